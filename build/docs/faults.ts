@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from "node:util";
-import { listDefaultFaultsUsing } from "../../harness/app/default-faults.ts";
+import { listDefaultFaultsImplementedBy } from "../../harness/app/default-faults.ts";
 import { machineNeeds } from "../../harness/cli/commands/list.ts";
 import {
   COMMAND_FAULTS,
@@ -41,7 +41,7 @@ function shortForms(): string {
       COMMAND_FAULTS.map((name) => [
         code(name),
         code(writeFault({ name, ms: 30 })),
-        listDefaultFaultsUsing(name).map(code).join(", "),
+        listDefaultFaultsImplementedBy(name).map(code).join(", "),
         SEARCH_FAULTS[name].differs ?? "",
       ]),
     ),

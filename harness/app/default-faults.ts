@@ -1,7 +1,7 @@
 import type { CommandFaultName } from "../contracts/command-fault.ts";
 
 export interface FaultTraits {
-  /** The equivalent faults in a virtual-time search. Absent if only real runs have this fault. */
+  /** The simulated faults that implement this fault under `--virtual`. Absent if it can be injected only into real processes. */
   inSearch?: readonly CommandFaultName[];
   /** True if the fault affects only Redis. */
   isRedisOnly?: true;
@@ -11,7 +11,7 @@ export interface FaultTraits {
 
 /** The traits of each default fault. Do not reorder: the order determines which faults a seed selects. */
 const FAULT_TRAITS = {
-  // In virtual time, `redis-kill` keeps the data, so it is the equivalent of refused connections.
+  // Refused connections are simulated with `redis-kill`, because the simulated Redis keeps its data while it is down.
   refuse: { inSearch: ["redis-kill"] },
   "reset-handshake": { inSearch: ["reset-handshake", "close-handshake"] },
   "redis-restart": { inSearch: ["redis-restart"], isRedisOnly: true },
@@ -23,7 +23,7 @@ const FAULT_TRAITS = {
   "managed-failover": { inSearch: ["managed-failover"], isRedisOnly: true, isRare: true },
   "redis-failover": { isRedisOnly: true },
   "redis-reshard": { isRedisOnly: true },
-  // In a real run, `redis-kill` loses all data.
+  // Killing a real Redis loses all its data, which happens only in deployments without persistence.
   "redis-kill": { isRedisOnly: true, isRare: true },
   "worker-clock": { inSearch: ["worker-clock"] },
   "worker-terminate": { inSearch: ["worker-terminate"] },
@@ -32,7 +32,7 @@ const FAULT_TRAITS = {
   reset: { inSearch: ["reset", "lose-reply"] },
   partition: { inSearch: ["partition", "delay-reply"] },
   "redis-pause": { isRedisOnly: true },
-  // The `redeliver` fault has no traits, because a separate search tests it.
+  // Delivering a job twice is tested by separate code in `scenario/`, so this entry only registers the fault's name.
   redeliver: {},
 } satisfies Record<string, FaultTraits>;
 
@@ -44,5 +44,5 @@ export const DEFAULT_FAULTS = Object.keys(FAULT_TRAITS) as [DefaultFaultName, ..
 export const getFaultTraits = (name: string): FaultTraits => FAULT_TRAITS[name as DefaultFaultName] ?? {};
 
 /** Lists the default faults that are implemented with the given virtual-time fault. */
-export const listDefaultFaultsUsing = (part: string): DefaultFaultName[] =>
+export const listDefaultFaultsImplementedBy = (part: string): DefaultFaultName[] =>
   DEFAULT_FAULTS.filter((name) => getFaultTraits(name).inSearch?.some((other) => other === part));

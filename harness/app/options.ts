@@ -7,7 +7,7 @@ import { DEFAULT_FAULTS } from "./default-faults.ts";
 const PROGRAM_HELP_GROUP = "Program";
 const EFFECTS_HELP_GROUP = "Effects";
 const PROPERTIES_HELP_GROUP = "What must hold";
-const WORK_GROUP = "Work";
+const WORK_HELP_GROUP = "Work";
 const FAULTS_HELP_GROUP = "Faults";
 const REDIS_HELP_GROUP = "Redis";
 
@@ -156,58 +156,58 @@ export const appOptions = {
   }),
 
   start: option({
-    group: WORK_GROUP,
+    group: WORK_HELP_GROUP,
     type: text("COMMAND"),
     examples: ["node enqueue.js", "node enqueue.js {id}"],
     whenAbsent: "the program finds its work by itself",
     summary: "Command that adds all jobs. If it contains {id}, it runs once for each job",
   }),
   due: option({
-    group: WORK_GROUP,
+    group: WORK_HELP_GROUP,
     type: text("WHEN"),
     examples: ["51 0 * * *", "10m", "CRON_TZ=Europe/Berlin 30 2 * * *"],
     summary: "The program runs a job by this cron expression or period, and each scheduled run must have one effect",
   }),
-  bullmq: option({ group: WORK_GROUP, type: text("QUEUE"), summary: "Add jobs to this queue of BullMQ" }),
+  bullmq: option({ group: WORK_HELP_GROUP, type: text("QUEUE"), summary: "Add jobs to this queue of BullMQ" }),
   jobOptions: option({
-    group: WORK_GROUP,
+    group: WORK_HELP_GROUP,
     type: text("JSON"),
     whenAbsent: "those of BullMQ; with --effect-sql, 50 attempts 2 s apart",
     examples: ['{"attempts":3,"backoff":1000}'],
     summary: "The options with which --bullmq adds each job",
   }),
   http: flag({
-    group: WORK_GROUP,
+    group: WORK_HELP_GROUP,
     summary: "The program serves HTTP. Each worker gets a free PORT, and APP_URL balances over them",
   }),
   request: option({
-    group: WORK_GROUP,
+    group: WORK_HELP_GROUP,
     type: text("REQUEST"),
     examples: ["POST /orders/{id}"],
     summary: "Send this request for each job, with the retries of a usual client. Implies --http",
   }),
   header: listOption({
-    group: WORK_GROUP,
+    group: WORK_HELP_GROUP,
     type: text("HEADER"),
     split: false,
     examples: ["Authorization: Bearer test"],
     summary: "A header for --request. {id} and {uuid} are replaced, as in --data",
   }),
   data: option({
-    group: WORK_GROUP,
+    group: WORK_HELP_GROUP,
     type: text("JSON"),
     default: '{"id":"{id}"}',
     summary:
       "Data of the jobs for --bullmq, or the body for --request. {id} is the number of the job, and {uuid} a UUID that stays the same across retries",
   }),
   jobs: option({
-    group: WORK_GROUP,
+    group: WORK_HELP_GROUP,
     type: whole({ max: 100_000 }),
     default: "100",
     summary:
       "How many jobs --bullmq, --request, or --start with {id} adds with --faults or --virtual. The default faults of a real run add as many as they need",
   }),
-  rate: option({ group: WORK_GROUP, type: rate, default: "20/s", summary: "How fast these jobs are added" }),
+  rate: option({ group: WORK_HELP_GROUP, type: rate, default: "20/s", summary: "How fast these jobs are added" }),
 
   faults: listOption({
     group: FAULTS_HELP_GROUP,

@@ -6,9 +6,9 @@ import type { Catalog, Row, Table, Tables } from "./outcome.ts";
 
 type Client = pg.Client | pg.Pool;
 
-// Lists the user's tables as a single JSON row. If the query returned several, the simulation would assume that the service inspects its
-// schema, and use slower resets.
-const LIST_TABLES = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS tables FROM (SELECT c.oid::regclass::text AS name,
+// Lists the user's tables as one JSON row. With several rows, the simulator would mistake this for the service inspecting its schema, and
+// reset the data more slowly.
+const LIST_TABLES_SQL = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS tables FROM (SELECT c.oid::regclass::text AS name,
   ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) AS columns,
   ARRAY(SELECT attname::text FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
     WHERE attrelid = c.oid AND attnum > 0 AND (attidentity <> '' OR attgenerated = '' AND pg_get_expr(adbin, adrelid) ~* $1)) AS generated,
@@ -21,7 +21,7 @@ const LIST_TABLES = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS tab
   EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'holdfast_rows') AS "hasJournal"
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind IN ('r', 'p') AND NOT relispartition AND ${IN_USER_SCHEMA}) found`;
-const GENERATED_DEFAULT_PATTERN = String.raw`(nextval|random|uuid\w*)\(`;
+const GENERATED_COLUMN_DEFAULT_PATTERN = String.raw`(nextval|random|uuid\w*)\(`;
 
 const LIST_VIEWS_AND_FUNCTIONS = `SELECT ARRAY(
   SELECT relname::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE ${IN_USER_SCHEMA}
@@ -33,7 +33,7 @@ const LIST_VIEWS_AND_FUNCTIONS = `SELECT ARRAY(
 const ADVANCE_SEQUENCES = `SELECT count(setval(c.oid, nextval(c.oid) + $1)) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind = 'S' AND ${IN_USER_SCHEMA}`;
 
-export interface ListedTable {
+export interface TableSchema {
   /** The table name, quoted for use in SQL. */
   name: string;
   columns: string[];
@@ -43,26 +43,26 @@ export interface ListedTable {
   hasJournal: boolean;
 }
 
-const unquote = (name: string): string => name.replaceAll('"', "");
-const describeTable = ({ generated, key, links }: ListedTable) => ({
+const unquoteIdentifier = (name: string): string => name.replaceAll('"', "");
+const pickTableMetadata = ({ generated, key, links }: TableSchema) => ({
   generated,
   key: key ?? undefined,
   links: links ?? {},
 });
 
-export const listTables = async (client: Client): Promise<ListedTable[]> =>
-  (await client.query<{ tables: ListedTable[] }>(LIST_TABLES, [GENERATED_DEFAULT_PATTERN])).rows[0]!.tables;
+export const listTables = async (client: Client): Promise<TableSchema[]> =>
+  (await client.query<{ tables: TableSchema[] }>(LIST_TABLES_SQL, [GENERATED_COLUMN_DEFAULT_PATTERN])).rows[0]!.tables;
 
 export async function readCatalog(client: Client): Promise<Catalog> {
   const tables = (await listTables(client)).map((table) => [
-    unquote(table.name),
-    { ...describeTable(table), columns: table.columns },
+    unquoteIdentifier(table.name),
+    { ...pickTableMetadata(table), columns: table.columns },
   ]);
   const { rows } = await client.query<{ names: string[] }>(LIST_VIEWS_AND_FUNCTIONS);
   return { tables: Object.fromEntries(tables), opaque: rows[0]!.names };
 }
 
-export async function readWholeTables(client: Client, listed: readonly ListedTable[]): Promise<Tables> {
+export async function readWholeTables(client: Client, listed: readonly TableSchema[]): Promise<Tables> {
   if (listed.length === 0) return {};
   const lists = listed.map(
     ({ name }, index) => `SELECT ${index} AS index, json_agg("row".*)::text AS rows FROM ${name} "row"`,
@@ -70,29 +70,34 @@ export async function readWholeTables(client: Client, listed: readonly ListedTab
   const { rows: lines } = await client.query<{ index: number; rows: string | null }>(lists.join(" UNION ALL "));
   return Object.fromEntries(
     lines.map(({ index, rows }): [string, Table] => [
-      unquote(listed[index]!.name),
-      { source: "rows", rows: parseExactly(rows ?? "[]") as Row[], ...describeTable(listed[index]!) },
+      unquoteIdentifier(listed[index]!.name),
+      { source: "rows", rows: parseExactly(rows ?? "[]") as Row[], ...pickTableMetadata(listed[index]!) },
     ]),
   );
 }
 
 /** Reads the rows that have changed since the checkpoint, from the change journal that Holdfast's triggers write. */
-export async function readChangedRows(client: Client, listed: readonly ListedTable[], own?: string): Promise<Tables> {
+export async function readChangedRows(client: Client, listed: readonly TableSchema[], own?: string): Promise<Tables> {
   const changes = await client.query<{ name: string; row: string; n: number }>(readChanges(own));
   const tables: Tables = {};
   for (const { name, row: text, n } of changes.rows) {
     const row = parseExactly(text) as Row;
-    if (!Object.hasOwn(tables, unquote(name))) {
+    if (!Object.hasOwn(tables, unquoteIdentifier(name))) {
       const known = listed.find((table) => table.name === name);
-      tables[unquote(name)] = { source: "rows", rows: [], before: [], ...(known && describeTable(known)) };
+      tables[unquoteIdentifier(name)] = {
+        source: "rows",
+        rows: [],
+        before: [],
+        ...(known && pickTableMetadata(known)),
+      };
     }
-    const { rows, before } = tables[unquote(name)]!;
+    const { rows, before } = tables[unquoteIdentifier(name)]!;
     for (let copies = Math.abs(n); copies > 0; copies--) (n > 0 ? rows : before!).push(row);
   }
   return tables;
 }
 
-/** Advances every sequence, so that generated ids differ between baseline runs and columns that copy them are excluded from comparisons. */
+/** Advances every PostgreSQL sequence, so that reruns get different ids. Columns that copy an id then differ too, and are recognized as not comparable. */
 export async function advanceSequences(client: Client, count: number): Promise<void> {
   await client.query(ADVANCE_SEQUENCES, [count]);
 }

@@ -1,22 +1,22 @@
 /** Matches numbers of 16 or more digits, which a double may round. */
-const MAY_BE_ROUNDED = /[\d.]{16}/;
+const LONG_NUMBER_PATTERN = /[\d.]{16}/;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
-/** True for a number that `parseExactly` has kept as a text. */
-export const isLongNumber = (value: unknown): value is string =>
+/** Whether a value is a number that `parseJsonLossless` has kept as a string, to avoid rounding it. */
+export const isLongNumberString = (value: unknown): value is string =>
   typeof value === "string" && /^-?[\d.]{16,}$/.test(value);
 
-/** As `JSON.parse`, but a number that a double would round stays the text of its digits. @throws SyntaxError */
+/** Like `JSON.parse`, but returns a number as a string of digits if a double would round it. @throws SyntaxError */
 export function parseExactly(json: string): unknown {
-  if (!MAY_BE_ROUNDED.test(json)) return JSON.parse(json);
+  if (!LONG_NUMBER_PATTERN.test(json)) return JSON.parse(json);
   return JSON.parse(
     json.replace(STRING_OR_NUMBER, (token) => {
-      if (!isLongNumber(token)) return token;
+      if (!isLongNumberString(token)) return token;
       // Strip trailing zeros, so that 1.50 and 1.5 compare as equal.
       const digits = token.includes(".") ? token.replace(/\.?0*$/, "") : token;
       const number = Number(digits);
       const isExact = String(number) === digits && Math.abs(number) <= Number.MAX_SAFE_INTEGER;
-      return isExact || !isLongNumber(digits) ? token : `"${digits}"`;
+      return isExact || !isLongNumberString(digits) ? token : `"${digits}"`;
     }),
   );
 }

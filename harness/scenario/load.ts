@@ -51,7 +51,7 @@ export async function loadStubsAndIgnores(written: string, cwd: string, evaluate
 
 export type StubsAndIgnores = Pick<Scenario, "services" | "ignore">;
 
-export const listOutlines = (scenarios: ReadonlyMap<string, Scenario>): ScenarioOutline[] =>
+export const summarizeScenarios = (scenarios: ReadonlyMap<string, Scenario>): ScenarioOutline[] =>
   [...scenarios].map(([name, { actions, idempotent = [], ignore = [], services = {} }]) => ({
     name,
     actions: Object.keys(actions),
@@ -68,13 +68,13 @@ export async function loadScenarios(written: string, cwd: string, evaluate: Impo
   const withActions = objects.filter((name) => "actions" in Object(exports[name]));
   const chosen = member ?? (objects.includes("default") ? "default" : undefined);
   const names = chosen === undefined ? withActions : objects.filter((name) => name === chosen);
-  if (names.length > 0) return new Map(names.map((name) => [name, checkScenario(exports[name], name, written)]));
+  if (names.length > 0) return new Map(names.map((name) => [name, validateScenario(exports[name], name, written)]));
   const next =
     withActions.length > 0 ? `It has ${withActions.join(", ")}.` : "Write `export default { actions: { … } }`.";
   throw scenarioError(`--scenario ${written}: the file exports no such scenario. ${next}`);
 }
 
-function checkScenario(value: unknown, name: string, written: string): Scenario {
+function validateScenario(value: unknown, name: string, written: string): Scenario {
   const refuse = (problem: string) => scenarioError(`The scenario "${name}" of ${written} is wrong: ${problem}.`);
   const { error } = scenarioSchema.safeParse(value);
   if (error) throw refuse(`${messageOf(error)}. Its members are ${Object.keys(scenarioSchema.shape).join(", ")}`);

@@ -1,11 +1,11 @@
 import type { CommandFault } from "../contracts/command-fault.ts";
 import { scenarioError } from "./file.ts";
 
-/** The ways in which a trial runs its actions, each with its name in stored counterexamples. */
+/** The kinds of test case. Each value is the name under which the kind is stored in replay files. */
 const TRIAL_MODES = {
   /** Two actions start concurrently, with no injected pause. Real runs repeat this many times. */
   together: "together",
-  /** The second action starts while a command of the first is paused. */
+  /** A forced race: the second request starts while one of the first request's database commands is paused. */
   interleaved: "during",
   /** One action is hit by a fault, and its client retries. */
   retried: "retried",
@@ -17,25 +17,25 @@ const TRIAL_MODES = {
   "early-callback": "early-callback",
   /** A stub sends each callback twice concurrently. */
   "double-callback": "double-callback",
-  /** The job of an action goes to a second worker, while a command of the first is paused. */
+  /** A job is delivered to a second worker while the first worker is paused in the middle of the same job. */
   redelivered: "redelivered",
-  /** Like `redelivered`, but the first worker is killed after the second has skipped the job. */
+  /** A job is delivered to two workers. The second skips it as a duplicate, and the first is then killed before it finishes. */
   "redelivered-and-killed": "redelivered-and-killed",
   /** The job is delivered again after it has finished. */
   "redelivered-afterwards": "redelivered-afterwards",
   /** The job is delivered again after it has finished and its leases have expired. */
   "redelivered-late": "redelivered-late",
-  /** The job of an action runs while a later command of that action is paused. */
+  /** A worker runs a job before the request that enqueued it has finished, because that request is paused. */
   overtaken: "overtaken",
-  /** A baseline: each action waits for the background work of the one before it. */
+  /** The actions run sequentially, each after the previous one's background work. This gives the expected results for races. */
   serial: "serial",
-  /** A sequential baseline that also waits for the recovery time, so that it is comparable with a run that had a fault. */
+  /** The actions run sequentially, followed by the same recovery wait as after a fault. This gives the expected results for runs with faults. */
   "serial-after-recovery": "serial-patient",
-  /** A baseline: each action waits only for the answer of the one before it. */
+  /** The actions run sequentially, but each starts right after the previous response, without waiting for background work. */
   "back-to-back": "back-to-back",
-  /** One action alone, to learn its commands. */
+  /** One action runs alone, to record its database commands and timing. */
   profiling: "watched",
-  /** No action, to learn what the service does while idle. */
+  /** No request is sent, to record what the service does while idle. */
   idle: "idle",
 } as const;
 
@@ -45,31 +45,31 @@ export interface Trial {
   scenario: string;
   mode: Mode;
   actions: readonly string[];
-  /** For a trial that injects an external service's error, the host whose stub returns it. */
+  /** The external host whose stub returns an error in this test case, if any. */
   failingHost?: string | undefined;
 }
 
 export interface Schedule {
   trial: Trial;
   faults: readonly CommandFault[];
-  /** Distinguishes repeated runs of one trial. Each number starts at a different process, and gets different ids, random values and times. */
+  /** The repeat number, when one test case runs several times. Each repeat sends its first request to another process, and gets other ids, random values and times. */
   variant?: number | undefined;
 }
 
-/** What a search knows of a scenario. It is plain data, because the scenario's code may run in another process. */
+/** A serializable summary of a user's scenario, without its functions, because those may run in another process than the search. */
 export interface ScenarioOutline {
   name: string;
   actions: string[];
   idempotent: readonly string[];
   ignore: readonly string[];
   hosts: string[];
-  /** If true, the two actions race only with each other. Other scenarios race each with itself. */
+  /** If true, only race the scenario's two requests against each other. Racing each against a copy of itself is covered by other scenarios. */
   isPairOnly?: boolean | undefined;
   /** Whether the scenario can share the service's processes with other scenarios. That requires a setup without requests, and no stubs. */
   sharesStart?: boolean | undefined;
   /** The Redis keys whose values are compared, each prefixed with `key:`. */
   comparedKeys?: readonly string[] | undefined;
-  /** True if the scenario's only action only puts a job of `--start` or `--bullmq` into its queue. */
+  /** True if the scenario tests a queue job from `--start` or `--bullmq` instead of an HTTP request. Its only action enqueues that job. */
   isJob?: boolean | undefined;
   /** Present if the action was recorded from the user's tests. */
   recorded?: RecordedRequestInfo | undefined;
@@ -78,7 +78,7 @@ export interface ScenarioOutline {
 export interface RecordedRequestInfo {
   status: number;
   hasWritten: boolean;
-  /** Decides the order of the search: whether the request read and then wrote the same data without a lock, and how many kinds of commands it sent. */
+  /** Hints for testing likely races first: whether the request read and then wrote the same data without a lock, and how many distinct commands it sent. */
   priority?: { isLikelyToRace: boolean; commands: number } | undefined;
   /** For a numbered name such as `POST /orders (2)`, a sentence that identifies the test request. */
   origin?: string | undefined;
@@ -104,7 +104,7 @@ export const serializeTrial = ({ scenario, mode, actions, failingHost }: Trial):
 ];
 
 /**
- * Parses a counterexample's trial. Without one, the first scenario's first two actions run concurrently.
+ * Parses the test case in a replay file. The default is to send the first scenario's first two actions concurrently.
  * @throws UsageError if the scenarios no longer have this trial
  */
 export function parseTrial(stored: readonly string[] | undefined, outlines: readonly ScenarioOutline[]): Trial {
@@ -122,7 +122,7 @@ export function parseTrial(stored: readonly string[] | undefined, outlines: read
   throw scenarioError(`There is no longer a scenario "${scenario}" with ${actions.join(" and ")}. Search again.`);
 }
 
-/** The name under which a trial's findings appear in the known-findings file. */
+/** Builds a test case's name, such as "pay and refund". Users list these names in their known-findings file, so they must stay stable. */
 export function nameTrial({ scenario, mode, actions, failingHost }: Trial, outline: ScenarioOutline): string {
   const subject = isRedelivered({ mode }) ? nameJob(actions[0]!, outline) : undefined;
   if (outline.recorded) return subject ?? scenario;

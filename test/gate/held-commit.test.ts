@@ -6,7 +6,7 @@ import { pipe, wireOf } from "../../harness/core/wire.ts";
 import { socketIn } from "../../harness/postgres/address.ts";
 import { postgresSetupSchema } from "../../harness/postgres/setup.ts";
 import { startAndSetUp } from "../../harness/postgres/start-plain.ts";
-import { Ports, relay } from "../../harness/scenario/warm/ports.ts";
+import { relay, TcpListenerGroup } from "../../harness/scenario/warm/ports.ts";
 import { Link } from "../../harness/traffic/link.ts";
 
 const supervisor = await startSupervisor({ runId: `held-commit-${process.pid}` });
@@ -26,7 +26,7 @@ const countJars = async () => (await observer.query("select from jars")).rowCoun
 
 /** Sends one statement through a link. */
 async function send(statement, isHeld) {
-  const ports = new Ports();
+  const ports = new TcpListenerGroup();
   onTestFinished(() => ports.close());
   await observer.query("delete from jars");
   const seen = { bytes: "", whileHeld: undefined, autocommit: undefined };

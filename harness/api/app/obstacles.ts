@@ -1,9 +1,9 @@
 // Finds what keeps a mode from running a program, and advises only what would then be accepted.
 
 import { resolve } from "node:path";
-import { type DefaultFaultName, listDefaultFaultsUsing } from "../../app/default-faults.ts";
+import { type DefaultFaultName, listDefaultFaultsImplementedBy } from "../../app/default-faults.ts";
 import { appOptions } from "../../app/options.ts";
-import { describeClockError, findLongTickInterval, SHORT_PERIOD_HINT } from "../../app/real/ticks.ts";
+import { describeClockError, findLongCronIntervalMs, SHORT_PERIOD_HINT } from "../../app/real/ticks.ts";
 import { flagName } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
 import { explainFixedClock } from "../../program/fixed-clock.ts";
@@ -54,7 +54,7 @@ export function listMissingFaults(mode: Mode, given: GivenOptions): Obstacle[] {
   const isTaken = (name: DefaultFaultName) => mode.faults.includes(name) || mode.ignoredFaults.includes(name);
   const missing = appOptions.onlyFaults.read(given.onlyFaults).filter((name) => !isTaken(name));
   return missing.map((name) => {
-    const namesake = listDefaultFaultsUsing(name).find((other) => mode.faults.includes(other));
+    const namesake = listDefaultFaultsImplementedBy(name).find((other) => mode.faults.includes(other));
     return {
       problem: `--only-faults ${name} does not work with ${mode.name}.`,
       remedy: namesake
@@ -66,7 +66,7 @@ export function listMissingFaults(mode: Mode, given: GivenOptions): Obstacle[] {
 }
 
 function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefined {
-  if (findLongTickInterval(plan) === undefined) return undefined;
+  if (findLongCronIntervalMs(plan) === undefined) return undefined;
   const refuse = (why: string, remedy = SHORT_PERIOD_HINT) => ({
     problem: describeClockError(why),
     remedy,

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { GUESS_NAMES } from "../../app/infer/guess.ts";
+import { OVERRIDABLE_ASSUMPTION_NAMES } from "../../app/infer/guess.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import type { AppPlan, EffectSource, RequestIdentity, Work } from "../../program/plan.ts";
 import { parseTimetable } from "../../program/timetable.ts";
@@ -78,7 +78,7 @@ function readVariable(written: string): [string, string] {
 function readStatement(written: string): [string, boolean] {
   const name = written.replace(/^no-/, "");
   const isKnown = (known: string) => (known.endsWith("=") ? name.startsWith(known) && name !== known : name === known);
-  if (GUESS_NAMES.some(isKnown)) return [name, name === written];
+  if (OVERRIDABLE_ASSUMPTION_NAMES.some(isKnown)) return [name, name === written];
   throw badValue(
     "assume",
     written,

@@ -7,8 +7,8 @@ export interface Guess {
   evidence: string;
 }
 
-/** The guesses that `--assume` overrides. Those that end in `=` take a key, or its pattern. */
-export const GUESS_NAMES = [
+/** The inferences about the program that users can override with `--assume`. Names that end in `=` are followed by a Redis key or key pattern. */
+export const OVERRIDABLE_ASSUMPTION_NAMES = [
   "job-names",
   "job-lock=",
   "periodic-lock=",
@@ -18,5 +18,5 @@ export const GUESS_NAMES = [
   "restorable-state",
 ] as const;
 
-/** What the user has stated with `--assume`, by the name of the guess. */
+/** The user's `--assume` overrides: for each inference's name, whether to treat it as true. */
 export type UserAssumptions = Readonly<Record<string, boolean>> | undefined;

@@ -1,4 +1,4 @@
-// Matches SQL statements to jobs. A row contains many numbers, so the column with the job's name is found by comparing rows with effects.
+// Matches SQL statements to jobs. A row contains many numbers, so the job id column is found by comparing rows with the ids in the jobs' side effects.
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 import { kindOf, wordsOf } from "../record/redis-commands.ts";
@@ -23,7 +23,7 @@ type FetchedJobRow = FetchedRow & { job: string; ids: string[] };
 
 export const textAndWords = (text: string): string[] => [...new Set([text, ...wordsOf(text)])];
 
-/** @param effects each job's effect, keyed by the job's name as it appears in SQL */
+/** Finds the table rows that hold each job. `effects` maps each job's id, as it appears in SQL, to the job's side effect. */
 export function findJobRows(statements: readonly SentStatement[], effects: ReadonlyMap<string, Effect>): JobRows {
   const kinds = [...groupBy(statements, kindOf).values()];
   const sent = new Map(kinds.flatMap(listParameterWords));
@@ -39,7 +39,7 @@ export function findJobRows(statements: readonly SentStatement[], effects: Reado
         const ofTable = own.filter((fetch) =>
           tablesOf(fetch.statement).some((one) => tablesOf(statement).includes(one)),
         );
-        // Match by row id in the queue's table, because one job's number may equal another job's id.
+        // Match statements on the queue's table by row id, and others by job number. In that table, one job's number may equal another job's row id.
         if (ofTable.length === 0) return sends(statement, job);
         return ofTable.some(({ ids }) => ids.some((id) => sends(statement, id)));
       }
@@ -65,7 +65,7 @@ function listParameterWords(same: readonly SentStatement[]): [SentStatement, Set
   ]);
 }
 
-/** Lists each cell of a row and each word in it, with a position that consists of the column and the preceding word. */
+/** Lists a row's cells and the words in them as candidates for the job id. Each is labelled by its column and preceding word, such as a JSON key. */
 const listWordPositions = ({ row }: FetchedRow): { place: string; word: string }[] =>
   row.flatMap((cell, column) => {
     const words = wordsOf(cell);
@@ -73,7 +73,7 @@ const listWordPositions = ({ row }: FetchedRow): { place: string; word: string }
     return [{ place: `${column}`, word: cell }, ...(words.length > 1 ? inner : [])];
   });
 
-/** Finds the column that holds the job name, as the one whose values best match later effects, and labels each row with it. */
+/** Labels each fetched row with its job id. The id column is the one whose values best match the ids in later side effects. */
 function matchRowsToJobs(same: readonly SentStatement[], effects: ReadonlyMap<string, Effect>): FetchedJobRow[] {
   const fetches = same.flatMap((statement) => statement.rows.map((row) => ({ statement, row })));
   const hits = fetches.flatMap((fetch) =>

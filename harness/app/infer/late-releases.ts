@@ -3,7 +3,7 @@ import type { CommandDetail } from "../../contracts/history.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { LockStep } from "../../program/record/activity.ts";
 import { isScript, keyPattern } from "../../redis/commands.ts";
-import { hasLockName } from "./locks.ts";
+import { hasLockLikeName } from "./locks.ts";
 import { sha1 } from "./script-names.ts";
 
 interface Lease {
@@ -19,7 +19,7 @@ interface Lease {
 }
 
 /** The limit on tracked keys. The oldest are evicted, because keys that are meant to expire are never released and would pile up. */
-const MAX_KEYS = 10_000;
+const MAX_TRACKED_KEYS = 10_000;
 const MAX_LEASES_PER_KEY = 100;
 
 /** Whether a key's value looks like a random lock token, unlike `1`, a timestamp or a cached document. */
@@ -29,17 +29,14 @@ export class LateReleaseDetector {
   /** Each key's unreleased leases, oldest first. */
   private readonly open = new Map<string, Lease[]>();
   private readonly deletingScripts = new Set<string>();
-  /** The patterns of the locks that are also read for another purpose than a release, such as to see whether they are free. */
+  /** The key patterns of locks that workers poll to see whether they are free. A GET of such a key does not indicate a release. */
   private readonly polled = new Set<string>();
-  /** The hash or name of the script that the server runs now. */
+  /** The hash or name of the Lua script that Redis is currently executing, if any. */
   private script: string | undefined;
   /** The client that sent the current command, or that called the currently running script. */
   private client = "";
 
-  /**
-   * Returns a late release, if the command is one. Call it for every command in execution order.
-   * @param step what the command did to a lock
-   */
+  /** Detects whether a Redis command tries to release an expired lock. Call it for every command in order; `step` is the lock change that it made. */
   read(command: CommandDetail, step: LockStep | undefined): LockStep | undefined {
     const { physicalKey: key, worker = 0, db, serverMs, client } = command;
     if (client !== "lua") this.noteRequest(command);
@@ -47,7 +44,7 @@ export class LateReleaseDetector {
     if (step) this.noteStep(id, step, serverMs);
     const leases = this.open.get(id);
     const own = leases?.filter((one) => one.worker === worker || one.client === client) ?? [];
-    const isLockRead = command.command === "GET" && client !== "lua" && hasLockName(key);
+    const isLockRead = command.command === "GET" && client !== "lua" && hasLockLikeName(key);
     if (isLockRead) this.noteLockRead(key, own.at(-1));
     if (!leases) return undefined;
     // A key that is incremented is a counter, not a lock.
@@ -95,7 +92,7 @@ export class LateReleaseDetector {
       // Replace the worker's earlier leases with the same token, because a release could not be attributed to one of them.
       const others = leases.filter((one) => one.worker !== worker || one.token !== token).slice(-MAX_LEASES_PER_KEY);
       this.open.set(id, [...others, { worker, client: this.client, token, endMs, script: this.script }]);
-      if (this.open.size > MAX_KEYS) this.open.delete(this.open.keys().next().value!);
+      if (this.open.size > MAX_TRACKED_KEYS) this.open.delete(this.open.keys().next().value!);
     } else if (leases.length === 0) this.open.delete(id);
   }
 

@@ -6,7 +6,7 @@ import { hasRole } from "../../program/queues.ts";
 import type { LockStep } from "../../program/record/activity.ts";
 import { findKeys } from "../../redis/commands.ts";
 import { LateReleaseDetector } from "./late-releases.ts";
-import { hasLockName } from "./locks.ts";
+import { hasLockLikeName } from "./locks.ts";
 
 export interface SeenCommand {
   serverMs: number;
@@ -23,7 +23,7 @@ export interface SeenCommand {
  * (`SET NX PX`, `SETNX` with `PEXPIRE`, or SET in a script). Replies are not needed, because replaying the commands in order gives each key's
  * state.
  */
-export function createLockReader(): (command: SeenCommand) => LockStep[] {
+export function createLockOperationDetector(): (command: SeenCommand) => LockStep[] {
   const replay = new ServerReplay(1);
   const lateReleases = new LateReleaseDetector();
   return ({ words: [name = "", ...args], ...seen }) => {
@@ -68,5 +68,5 @@ function isAcquireAttempt(change: KeyChange, detail: CommandDetail, replay: Serv
   const { client, physicalKey } = detail;
   // A script that checks a key before it sets it with a TTL takes a lock. A cache write has no such check.
   const hasReadKey = client === "lua" && typeof change.ttlMs === "number" && replay.isGuarded(detail);
-  return change.onlyIf === "absent" || hasReadKey || hasLockName(physicalKey) || hasRole("recheck", physicalKey);
+  return change.onlyIf === "absent" || hasReadKey || hasLockLikeName(physicalKey) || hasRole("recheck", physicalKey);
 }

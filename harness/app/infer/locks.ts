@@ -27,24 +27,24 @@ export interface LockStats {
   unguarded: boolean;
   /** True if a worker holds this lock while it does a job. */
   ofJobs: boolean;
-  /** True if one worker keeps the lock, and does nearly all jobs. */
+  /** True for a leader-election lock: one worker holds it permanently, and does nearly all jobs. */
   isLeaderLock: boolean;
 }
 
 /** Splits a Redis key at its separators: `lock:7` gives `lock` and `7`. */
 export const splitKey = (key: string): string[] => key.split(/[:/.{}|]+/);
 
-export const hasLockName = (key: string): boolean => /(?<![bc])lock|mutex|(?<!re)lease|semaphore|leader/i.test(key);
+export const hasLockLikeName = (key: string): boolean => /(?<![bc])lock|mutex|(?<!re)lease|semaphore|leader/i.test(key);
 
-/** A lock counts as a per-job lock if its acquires number at least this fraction of all effects. The fraction is low, because each job type may have its own lock. */
-const JOB_LOCK_MIN_EFFECT_SHARE = 0.2;
-/** A lock counts as a leader-election lock if at least this fraction of all effects came from a worker that was holding it. */
-const LEADER_MIN_EFFECT_SHARE = 0.9;
+/** A per-job lock must be acquired for at least this fraction of all completed jobs. The fraction is low, because each job type may have its own lock. */
+const MIN_ACQUIRES_PER_JOB_FOR_JOB_LOCK = 0.2;
+/** A lock counts as a leader-election lock if at least this fraction of all jobs were completed by a worker that was holding it. */
+const MIN_SHARE_OF_JOBS_DONE_BY_LEADER = 0.9;
 
 interface LockUsageCounters extends Omit<LockStats, "ofJobs" | "isLeaderLock"> {
   releasedByHolder: number;
   extendedByHolder: number;
-  /** The number of effects that workers produced while holding this lock. */
+  /** The number of job side effects that workers produced while holding this lock. */
   covered: number;
   holders: Set<string>;
 }
@@ -93,15 +93,15 @@ export function inferLocks(events: readonly AppEvent[], stated?: UserAssumptions
   const isForEach = (lock: LockUsageCounters) =>
     isReleased(lock) &&
     2 * lock.releasedByHolder >= lock.granted &&
-    lock.granted >= JOB_LOCK_MIN_EFFECT_SHARE * effects;
+    lock.granted >= MIN_ACQUIRES_PER_JOB_FOR_JOB_LOCK * effects;
   const isHeld = (lock: LockUsageCounters) =>
-    isReleased(lock) || hasLockName(lock.name) || (lock.granted <= 2 && lock.extendedByHolder > lock.granted);
+    isReleased(lock) || hasLockLikeName(lock.name) || (lock.granted <= 2 && lock.extendedByHolder > lock.granted);
   const hasLeader = effects > 0 && !all.some(isForEach);
   return all
     .filter((lock) => isHeld(lock) || stated?.[lockAssumptionName(lock)])
     .map((counted) => {
       const { releasedByHolder: _, extendedByHolder: __, holders: ___, covered, ...lock } = counted;
-      const belongsToLeader = hasLeader && lock.granted <= 2 && covered >= LEADER_MIN_EFFECT_SHARE * effects;
+      const belongsToLeader = hasLeader && lock.granted <= 2 && covered >= MIN_SHARE_OF_JOBS_DONE_BY_LEADER * effects;
       const ofJobs = stated?.[lockAssumptionName(lock)] ?? (belongsToLeader || isForEach(counted));
       return { ...lock, isLeaderLock: ofJobs && belongsToLeader, ofJobs };
     })
@@ -140,7 +140,7 @@ export const commandsByJob = (events: readonly AppEvent[]): ReadonlyMap<string, 
   );
 
 /** The maximum error between the timestamps of a worker's output and of its commands, which are read through separate channels. */
-export const OUTPUT_DELAY_NS = 500e6;
+export const MAX_STDOUT_LAG_NS = 500e6;
 
 /** One period during which a process held a lock. */
 export interface LockHold {
@@ -149,12 +149,12 @@ export interface LockHold {
   incarnation: number;
   grant: LockEvent;
   renewal?: LockEvent;
-  /** When the lease ends, with all renewals, in ns. */
+  /** When the lock expires, including all renewals, in ns since the run started. */
   leaseEndNs: number;
   release?: LockEvent;
-  /** The holder tried to release the lock after its lease had ended. */
+  /** The holder's attempt to release the lock after it had expired, if there was one. */
   lateRelease?: LockEvent;
-  /** The holder's first read of the key after its lease had ended. */
+  /** The holder's first GET of the lock's key after the lock had expired. This may be the token check that starts a release. */
   lateRead?: LockEvent;
   /** True if another worker deleted the lock without verifying that it was the owner. */
   isStolen?: boolean;
@@ -189,7 +189,7 @@ export function listLockHolds(events: readonly AppEvent[]): LockHold[] {
       current.renewal = event;
     } else if (current && op === "release" && !current.release) {
       current.release = event;
-      // A release counts as theft only by a worker that competed for the lock, and that either checked no token or uses the holder's token.
+      // Another worker's delete is a bug only if that worker also competed for the lock, and either checked no token or shares the holder's token.
       const isForeign = worker > 0 && current.worker > 0 && worker !== current.worker && tried.has(byProcess);
       current.isStolen = isForeign && (detail.checked === false || tried.get(byProcess) === current.grant.token);
     }

@@ -6,15 +6,15 @@ import { hasRole } from "../../program/queues.ts";
 import { type AppEvent, isLockEvent, listEffects, listMarks, processOf } from "../../program/record/events.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import type { Guess, UserAssumptions } from "./guess.ts";
-import { hasLockName, type LockHold, listLockHolds, lockAssumptionName, OUTPUT_DELAY_NS } from "./locks.ts";
+import { hasLockLikeName, type LockHold, listLockHolds, lockAssumptionName, MAX_STDOUT_LAG_NS } from "./locks.ts";
 
 export interface LeaseOverrun {
   hold: LockHold;
-  /** The event that shows that the holder was still working after the expiry: a release attempt, or its job's effect. */
+  /** The event that proves that the holder was still working after its lock expired: a release attempt, or its job's side effect. */
   sign: AppEvent;
-  /** Why the key counts as a lock. */
+  /** The report's explanation of why this Redis key was treated as a lock. */
   guess: Guess;
-  /** True if the key may be a throttle: it has no token or lock-like name, and its writer held another lock. */
+  /** True if the key may be a rate limit that is meant to expire: it has no token or lock-like name, and its writer also held a real lock. */
   isInconclusive: boolean;
 }
 
@@ -22,7 +22,7 @@ export interface LeaseOverrun {
  * How often holders must try to release a key before it counts as a lock. A key without a token or a lock-like name needs more, because cache
  * entries are sometimes deleted too. A wrong guess would fail a correct program, so the report states it.
  */
-const MIN_RELEASE_ATTEMPTS = { lock: { share: 0.5, times: 1 }, otherKey: { share: 0.9, times: 3 } };
+const MIN_RELEASES_TO_COUNT_AS_LOCK = { lock: { share: 0.5, times: 1 }, otherKey: { share: 0.9, times: 3 } };
 /** If more than this fraction of a pattern's keys are deleted by a worker other than their writer, the keys are job markers and not locks. */
 const MAX_SHARE_DELETED_BY_OTHERS = 0.1;
 
@@ -32,7 +32,7 @@ export function findLeaseOverruns(events: readonly AppEvent[], stated: UserAssum
   const effects = listEffects(events).length;
   const overNs = listMarks(events, "healed")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return [...groupBy(holds, ({ key }) => keyPattern(key))].flatMap(([name, same]) => {
-    // Attribute an effect after the expiry to this lock only if every job takes such a lock.
+    // A job that finishes after the lock expired shows an overrun only if every job takes this lock. Otherwise the job may be unrelated to it.
     const isTakenByEveryJob = effects > 0 && same.length >= effects;
     const nextEffects = isTakenByEveryJob ? mapAcquiresToEffects(events, name) : undefined;
     const findLateEffect = ({ grant, release, leaseEndNs }: LockHold) => {
@@ -49,18 +49,18 @@ export function findLeaseOverruns(events: readonly AppEvent[], stated: UserAssum
     const returned = new Set(
       same.filter((hold) => comparisons.has(hold) || triedToRelease(hold, findLateEffect(hold))),
     );
-    // Ignore locks acquired shortly before the round ended, whose holders had no time to release them.
+    // Ignore locks acquired shortly before the test ended, because their holders had no time to release them.
     const lastGrantNs = overNs - (late[0].sign.atNs - late[0].hold.grant.atNs);
     const known = same.filter((hold) => returned.has(hold) || (hold.worker > 0 && hold.grant.atNs < lastGrantNs));
-    const guess = describeGuess(name, known.length, returned.size);
+    const guess = explainLockAssumption(name, known.length, returned.size);
     const isLock = stated?.[guess.name] ?? looksLikeLock(name, known, returned);
     if (!isLock) return [];
     const isWeak = !stated?.[guess.name] && !hasTokenOrLockName(name, same);
-    return late.map((one) => ({ ...one, guess, isInconclusive: isWeak && heldAnotherLock(one.hold, holds) }));
+    return late.map((one) => ({ ...one, guess, isInconclusive: isWeak && didWriterHoldAnotherLock(one.hold, holds) }));
   });
 }
 
-/** Finds GETs after an expiry that start a GET-and-DEL release. Reused tokens suggest a leader that only polls its key, and are skipped. */
+/** Finds GETs of an expired lock that are the token check of a GET-then-DEL release. Finds none if tokens are reused, which suggests a leader polling its key. */
 function findTokenChecksAfterExpiry(holds: readonly LockHold[]): Map<LockHold, AppEvent> {
   const tokens = new Set(holds.map(({ grant }) => grant.token));
   const processes = new Set(holds.map(({ grant }) => processOf(grant)));
@@ -69,10 +69,10 @@ function findTokenChecksAfterExpiry(holds: readonly LockHold[]): Map<LockHold, A
 }
 
 const hasTokenOrLockName = (name: string, holds: readonly LockHold[]): boolean =>
-  hasLockName(name) || holds.some(({ lateRelease, release }) => (lateRelease ?? release)?.detail.checked);
+  hasLockLikeName(name) || holds.some(({ lateRelease, release }) => (lateRelease ?? release)?.detail.checked);
 
 /** Whether the key's writer also held a real lock (one that it released or renewed) when this key was written or expired. */
-function heldAnotherLock({ grant, leaseEndNs }: LockHold, holds: readonly LockHold[]): boolean {
+function didWriterHoldAnotherLock({ grant, leaseEndNs }: LockHold, holds: readonly LockHold[]): boolean {
   return holds.some((lock) => {
     const endNs = lock.release?.atNs ?? (lock.renewal ? lock.leaseEndNs : 0);
     const isHeld = [grant.atNs, leaseEndNs].some((atNs) => lock.grant.atNs <= atNs && atNs <= endNs);
@@ -83,20 +83,20 @@ function heldAnotherLock({ grant, leaseEndNs }: LockHold, holds: readonly LockHo
 function looksLikeLock(name: string, holds: readonly LockHold[], returned: ReadonlySet<LockHold>): boolean {
   const handedOn = holds.filter((hold) => hold.release && !returned.has(hold));
   if (handedOn.length > MAX_SHARE_DELETED_BY_OTHERS * holds.length) return false;
-  const { share, times } = MIN_RELEASE_ATTEMPTS[hasTokenOrLockName(name, holds) ? "lock" : "otherKey"];
+  const { share, times } = MIN_RELEASES_TO_COUNT_AS_LOCK[hasTokenOrLockName(name, holds) ? "lock" : "otherKey"];
   return returned.size >= Math.max(times, share * holds.length);
 }
 
-/** Whether the holder came back to release the lock. A plain read counts only if it coincides with the job's effect. */
+/** Whether the holder tried to release its lock. A GET after expiry counts if it came as the job finished, since GET-then-DEL releases stop at a missing key. */
 function triedToRelease(hold: LockHold, lateEffect: AppEvent | undefined): boolean {
   const { worker, release, lateRelease, lateRead } = hold;
   if (lateRelease || release?.worker === worker || hold.isStolen) return true;
   return (
-    lateRead !== undefined && lateEffect !== undefined && Math.abs(lateRead.atNs - lateEffect.atNs) < OUTPUT_DELAY_NS
+    lateRead !== undefined && lateEffect !== undefined && Math.abs(lateRead.atNs - lateEffect.atNs) < MAX_STDOUT_LAG_NS
   );
 }
 
-/** Maps each lock acquire to the same process's next effect, unless the process tried to acquire such a lock again first. */
+/** Maps each lock acquisition to the side effect of the job that it protected: the process's next one, unless it first tried to lock again. */
 function mapAcquiresToEffects(events: readonly AppEvent[], pattern: string): Map<AppEvent, AppEvent> {
   const lastAcquires = new Map<string, AppEvent>();
   const nextEffects = new Map<AppEvent, AppEvent>();
@@ -109,7 +109,7 @@ function mapAcquiresToEffects(events: readonly AppEvent[], pattern: string): Map
   return nextEffects;
 }
 
-const describeGuess = (name: string, granted: number, returned: number): Guess => ({
+const explainLockAssumption = (name: string, granted: number, returned: number): Guess => ({
   name: lockAssumptionName({ name }),
   isAssumed: true,
   evidence: `${name} was treated as a lock that must outlast its job, because its holder tried to release it after ${returned} of ${count(granted, "grant")}.`,

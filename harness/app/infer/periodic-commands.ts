@@ -1,8 +1,8 @@
 import { type AppPlan, listRoles } from "../../program/plan.ts";
 import { kindOf, type Request } from "../record/redis-commands.ts";
 
-/** A kind of command that a process sent before a fault, and not since. */
-export interface StoppedCommand {
+/** A Redis command that a worker sent periodically before a fault, and has not sent since. */
+export interface StoppedPeriodicCommand {
   worker: number;
   kind: string;
 }
@@ -12,11 +12,11 @@ export interface PeriodicCommands {
   note(request: Pick<Request, "worker" | "commands">): void;
   /** Returns the kinds of commands that a process sent regularly, each with its longest interval in ms. */
   measurePeriods(): Map<string, number>;
-  /** Finds the periodic commands that have stopped since `sinceNs`: no process of the role sends them, or their process sends nothing at all. */
-  findStopped(kinds: ReadonlyMap<string, number>, sinceNs: number): StoppedCommand[];
+  /** Finds the periodic commands that have stopped since `sinceNs`: no worker of the same type sends them any more, or their sender is completely silent. */
+  findStopped(kinds: ReadonlyMap<string, number>, sinceNs: number): StoppedPeriodicCommand[];
 }
 
-interface CommandTiming extends StoppedCommand {
+interface CommandTiming extends StoppedPeriodicCommand {
   incarnation: number;
   times: number;
   firstNs: number;
@@ -25,8 +25,8 @@ interface CommandTiming extends StoppedCommand {
 }
 
 /** The thresholds for a command to count as periodic. A short burst may be part of start-up, and a long interval would take too long to wait for. */
-const PERIODICITY = { times: 3, overNs: 1e9, gapNs: 5e9 };
-/** Limits memory use, because each command on a randomly named key counts as a new kind. */
+const PERIODIC_COMMAND_THRESHOLDS = { times: 3, overNs: 1e9, gapNs: 5e9 };
+/** The maximum number of distinct commands to track. Without a limit, commands on randomly named keys would use unbounded memory. */
 const MAX_COMMAND_KINDS = 10_000;
 
 export function watchPeriodicCommands(
@@ -61,7 +61,11 @@ export function watchPeriodicCommands(
     measurePeriods() {
       const periods = new Map<string, number>();
       for (const { kind, times, firstNs, lastNs, longestGapNs } of sent.values())
-        if (times >= PERIODICITY.times && lastNs - firstNs >= PERIODICITY.overNs && longestGapNs <= PERIODICITY.gapNs)
+        if (
+          times >= PERIODIC_COMMAND_THRESHOLDS.times &&
+          lastNs - firstNs >= PERIODIC_COMMAND_THRESHOLDS.overNs &&
+          longestGapNs <= PERIODIC_COMMAND_THRESHOLDS.gapNs
+        )
           periods.set(kind, Math.max(periods.get(kind) ?? 0, longestGapNs / 1e6));
       return periods;
     },

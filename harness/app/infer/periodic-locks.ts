@@ -3,15 +3,15 @@ import { groupBy } from "../../core/collections.ts";
 import type { Guess, UserAssumptions } from "./guess.ts";
 import type { LockHold } from "./locks.ts";
 
-/** A lock counts as periodic only after this many acquires in the baseline. */
-const MIN_ACQUIRES = 3;
+/** A lock belongs to a periodic task only if the same key was acquired at least this often in the fault-free run. */
+const MIN_ACQUIRES_OF_PERIODIC_LOCK = 3;
 
 const toAssumptionName = (key: string): string => `periodic-lock=${key}`;
 
-/** Lists the locks that the baseline acquired repeatedly. Keys with a multi-digit number are skipped, because they may be specific to one minute or job. */
+/** Lists the locks that the fault-free run acquired repeatedly. Keys with a multi-digit number are skipped, because they may belong to one minute or one job. */
 export function guessPeriodicLocks(holds: readonly LockHold[], stated: UserAssumptions): string[] {
   const isPeriodic = (key: string, grants: number) =>
-    stated?.[toAssumptionName(key)] ?? (grants >= MIN_ACQUIRES && !/\d\d/.test(key));
+    stated?.[toAssumptionName(key)] ?? (grants >= MIN_ACQUIRES_OF_PERIODIC_LOCK && !/\d\d/.test(key));
   return [...groupBy(holds, ({ key }) => key)].flatMap(([key, { length }]) => (isPeriodic(key, length) ? key : []));
 }
 

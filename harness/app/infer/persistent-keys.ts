@@ -10,18 +10,18 @@ type KeyWrite = Pick<PersistentKey, "command" | "worker" | "incarnation" | "writ
 interface KeyState {
   /** The key's writes that have not been undone, oldest first. For a counter, each increment is one write. */
   writes: KeyWrite[];
-  /** When the key's TTL ends. Writes before then are not permanent. */
+  /** When the key expires, or 0 if it has no TTL. An increment before that time keeps the TTL, so it cannot leave a permanent key. */
   expiresNs: number;
   askedNs?: number;
   wasRefused?: boolean;
 }
 
-const MAX_KEYS = 10_000;
-const MAX_WRITES = 100;
+const MAX_TRACKED_KEYS = 10_000;
+const MAX_TRACKED_WRITES_PER_KEY = 100;
 
 /** Infers from commands which keys have no TTL. Callers must confirm the result with Redis, because commands do not reveal restarts or rejected writes. */
 export class PersistentKeys {
-  /** The patterns of the written keys that the program also deletes, counts down, or gives a TTL. */
+  /** The patterns of keys that are evidently meant to be temporary, because the program also deletes, decrements or expires them. */
   readonly temporary = new Set<string>();
   private readonly states = new Map<string, KeyState>();
 
@@ -55,7 +55,7 @@ export class PersistentKeys {
     else if (change.kind === "expire" && state && change.ttlMs !== null) this.end(key, atNs + change.ttlMs * 1e6);
     else if (change.kind === "count" && !hasTtl) {
       if (!state) this.store(key, { writes: [write], expiresNs: 0 });
-      else if (state.writes.length < MAX_WRITES) state.writes.push(write);
+      else if (state.writes.length < MAX_TRACKED_WRITES_PER_KEY) state.writes.push(write);
     } else if (change.kind === "write" && change.type === "string") {
       if (change.onlyIf === "absent" && state && (hasTtl || state.writes.length > 0)) state.wasRefused = true;
       else if (typeof change.ttlMs === "number") this.end(key, atNs + change.ttlMs * 1e6);
@@ -78,11 +78,11 @@ export class PersistentKeys {
   }
 
   private noteTemporary(key: string): void {
-    if (this.temporary.size < MAX_KEYS) this.temporary.add(keyPattern(key));
+    if (this.temporary.size < MAX_TRACKED_KEYS) this.temporary.add(keyPattern(key));
   }
 
   private store(key: string, state: KeyState): void {
     this.states.set(key, state);
-    if (this.states.size > MAX_KEYS) this.states.delete(this.states.keys().next().value!);
+    if (this.states.size > MAX_TRACKED_KEYS) this.states.delete(this.states.keys().next().value!);
   }
 }

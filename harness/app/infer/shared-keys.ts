@@ -1,6 +1,6 @@
 import type { AppPlan } from "../../program/plan.ts";
 
-/** Whether the run sees neither effects nor responses, and must check by Redis keys that jobs reach the workers. */
+/** Whether Redis keys are the only evidence that jobs reach the workers, because neither side effects nor HTTP responses are observed. */
 export const needsQueueKeyCheck = ({ effects, http, work }: AppPlan): boolean =>
   !effects && !http && work.from !== "program";
 

@@ -16,32 +16,32 @@ import type { Guess, UserAssumptions } from "./guess.ts";
 import type { LockHold } from "./locks.ts";
 
 /** A machine stall longer than this fraction of a lease can make its renewal late, because libraries renew after a third to a half of the lease. */
-const STALL_SHARE_OF_LEASE = 1 / 3;
+const MAX_STALL_FRACTION_OF_TTL = 1 / 3;
 /** If the program waited for a CPU for more than this fraction of the time, a timeout or slow recovery is blamed on the machine. */
 const MAX_CPU_WAIT_SHARE = 2 / 3;
 
 /** How far back from a crash to look for CPU starvation that may have caused a timeout. */
 const CRASH_LOOKBACK_MS = 3_000;
 
-const ASSUMPTION_NAME = "machine-stalls";
+const MACHINE_STALLS_ASSUMPTION = "machine-stalls";
 
-/** The times in which a lease may have ended because the machine stalled. */
+/** Finds the periods in which the test machine stalled for long enough that a lock may have expired through no fault of the program. */
 export function findMachineStalls(
   events: readonly AppEvent[],
   holds: readonly LockHold[],
   stated: UserAssumptions,
 ): { stalls: Trial["stalls"]; guess?: Guess } {
-  if (stated?.[ASSUMPTION_NAME] === false) return { stalls: [] };
+  if (stated?.[MACHINE_STALLS_ASSUMPTION] === false) return { stalls: [] };
   const leaseNs = Math.min(...new Set(holds.map(({ grant }) => (grant.detail.leaseMs || Infinity) * 1e6)));
   const long = events
     .map((event) => ({ atNs: event.atNs, forNs: readStallMs(event) * 1e6 }))
-    .filter(({ forNs }) => forNs > leaseNs * STALL_SHARE_OF_LEASE);
+    .filter(({ forNs }) => forNs > leaseNs * MAX_STALL_FRACTION_OF_TTL);
   if (long.length === 0) return { stalls: [] };
   const longestNs = Math.max(...long.map(({ forNs }) => forNs));
   const evidence = `This machine stalled for ${duration(longestNs)}, which may have expired a lease of ${duration(leaseNs)}.`;
   return {
     stalls: long.map(({ atNs, forNs }) => ({ startNs: atNs - forNs, endNs: atNs + leaseNs })),
-    guess: { name: ASSUMPTION_NAME, isAssumed: true, evidence },
+    guess: { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence },
   };
 }
 
@@ -55,7 +55,7 @@ export function blameExpiryOnCpuLoad(
   { worker, atNs: doneNs }: AppEvent,
   stated: UserAssumptions,
 ): Guess | undefined {
-  if (stated?.[ASSUMPTION_NAME] === false) return undefined;
+  if (stated?.[MACHINE_STALLS_ASSUMPTION] === false) return undefined;
   const samples = events.filter(({ op }) => op === "sample");
   const waits = listMarks(events, "waited");
   function sumDelaysNs(fromNs: number, toNs: number): number {
@@ -66,10 +66,11 @@ export function blameExpiryOnCpuLoad(
     return 1e6 * (sumMs(waits, worker) + frozenMs);
   }
   const delayNs = sumDelaysNs(grant.atNs, doneNs) + MIN_RECORDED_STALL_MS * 1e6;
-  const mayMissRenewal = sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * STALL_SHARE_OF_LEASE;
+  const mayMissRenewal =
+    sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * MAX_STALL_FRACTION_OF_TTL;
   if (doneNs - delayNs > leaseEndNs && !mayMissRenewal) return undefined;
   const evidence = `This machine may have kept the holder of a lock waiting for ${duration(delayNs)}, which may be why its lease expired.`;
-  return { name: ASSUMPTION_NAME, isAssumed: true, evidence };
+  return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }
 
 /** Guesses that CPU starvation caused a crash, if the error mentions a timeout and the run was starved just before. */
@@ -78,37 +79,37 @@ export function blameCrashOnCpuLoad(
   { atNs, worker, detail }: WorkerEvent<"crashed">,
   stated: UserAssumptions,
 ): Guess | undefined {
-  if (stated?.[ASSUMPTION_NAME] === false || !/timed? ?out/i.test(detail.lastError ?? "")) return undefined;
+  if (stated?.[MACHINE_STALLS_ASSUMPTION] === false || !/timed? ?out/i.test(detail.lastError ?? "")) return undefined;
   const fromNs = atNs - CRASH_LOOKBACK_MS * 1e6;
   const waitedMs = sum(listMarks(events, "waited"), (wait) => measureOverlapMs(wait, fromNs, atNs));
   if (waitedMs <= CRASH_LOOKBACK_MS * MAX_CPU_WAIT_SHARE) return undefined;
   const evidence = `Before worker ${worker} crashed, a process of the run waited for a processor for ${duration(waitedMs * 1e6)}. That may be the cause of its timeout.`;
-  return { name: ASSUMPTION_NAME, isAssumed: true, evidence };
+  return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }
 
 /** Guesses that CPU starvation delayed a recovery. Undefined if the recovery was in time, or had enough CPU. */
 export function blameSlowRecoveryOnCpuLoad(events: readonly AppEvent[], stated: UserAssumptions): Guess | undefined {
   const [healing] = listMarks(events, "healing");
   const [attempt] = listMarks(events, "attempt");
-  if (!healing || !attempt || stated?.[ASSUMPTION_NAME] === false) return undefined;
+  if (!healing || !attempt || stated?.[MACHINE_STALLS_ASSUMPTION] === false) return undefined;
   const waits = listMarks(events, "waited").filter(({ atNs }) => atNs > healing.atNs && atNs <= attempt.atNs);
   const waitedNs = sum(waits, ({ detail }) => detail.waitedMs * 1e6);
   const wholeNs = attempt.atNs - healing.atNs;
   const wasInTime = wholeNs <= healing.detail.boundMs * 1e6;
   if (wasInTime || waitedNs <= wholeNs * MAX_CPU_WAIT_SHARE) return undefined;
   const evidence = `For ${duration(waitedNs)} of the ${duration(wholeNs)} after a fault, a process of the run waited for a processor. That may be why work did not resume.`;
-  return { name: ASSUMPTION_NAME, isAssumed: true, evidence };
+  return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }
 
 /**
  * Returns a function that estimates how many ms of a response time were due to machine stalls. Requests queue behind earlier ones, so stalls
  * count from when the worker last had no pending request.
  */
-export function measureDelayByStalls(
+export function createStallDelayEstimator(
   events: readonly AppEvent[],
   stated: UserAssumptions,
 ): (answer: AnswerEvent) => number {
-  if (stated?.[ASSUMPTION_NAME] === false) return () => 0;
+  if (stated?.[MACHINE_STALLS_ASSUMPTION] === false) return () => 0;
   const stalls = events.filter((event) => readStallMs(event) > 0);
   const busySinceNs = findBusyPeriods(listAnswers(events));
   return (answer) => {
@@ -118,7 +119,7 @@ export function measureDelayByStalls(
 }
 
 export const blameDelayOnCpuLoad = (delayMs: number): Guess => ({
-  name: ASSUMPTION_NAME,
+  name: MACHINE_STALLS_ASSUMPTION,
   isAssumed: true,
   evidence: `This machine kept the run waiting for ${duration(delayMs * 1e6)}, which may explain a late response.`,
 });
@@ -136,7 +137,7 @@ function findBusyPeriods(answers: readonly AnswerEvent[]): Map<AnswerEvent, numb
   return busySinceNs;
 }
 
-/** The largest possible overlap of a stall with an interval. A CPU wait is only known to lie within its sampling period. */
+/** The most time by which a machine stall can overlap an interval. This is an upper bound, because CPU waits are sampled and their exact start is unknown. */
 function measureOverlapMs(stall: AppEvent, fromNs: number, toNs: number, worker?: number): number {
   const stallMs = readStallMs(stall, worker);
   const windowMs = stall.op === "sample" ? stallMs : Math.max(stallMs, WAITS_EVERY_MS);

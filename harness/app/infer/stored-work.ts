@@ -11,14 +11,11 @@ export interface QueueInspector {
    * are missing, all other sets count too, because an unknown queue may use them.
    */
   open(options: { areJobsMissing: boolean }): Promise<ReadonlyMap<string, number>>;
-  /** The open connections, and whether each waits in a blocking command. */
+  /** Lists Redis's client connections, and whether each is waiting in a blocking command such as BLPOP. */
   clients(): Promise<{ address: string; isBlocked: boolean }[]>;
-  /**
-   * Call this when all jobs are done: key patterns that still have entries are then ignored as not holding jobs. Returns those in which a known
-   * queue keeps delayed jobs.
-   */
+  /** Call this when all jobs are done. Collections that still have entries are ignored from then on, as not being queues. Returns the keys with delayed jobs. */
   noteAllDone(): Promise<string[]>;
-  /** Lists the keys that may still hold one of these jobs: those that contain a job's name, and those whose pattern did not exist after the baseline. */
+  /** Lists the Redis keys that may still hold one of these jobs: those that contain its id, and those of a pattern that the fault-free run did not leave behind. */
   listTraces(jobs: readonly string[]): Promise<string[]>;
   /** Filters the keys to those that exist and have no TTL. */
   withoutTtl(keys: readonly string[]): Promise<string[]>;
@@ -32,7 +29,7 @@ export interface QueueInspector {
 
 const HOUR_S = 3_600;
 
-/** The patterns of the keys that were left when all jobs of the baseline were done. Parallel rounds share them. */
+/** The patterns of the Redis keys that remained after the fault-free run had finished all jobs. Such keys are not evidence of unfinished work. */
 export interface BaselineKeys {
   withEntries?: ReadonlySet<string>;
   all?: ReadonlySet<string>;
@@ -80,7 +77,7 @@ export function inspectQueues(primaries: () => Promise<readonly Redis[]>, baseli
         const kept: string[] = [];
         for (const key of await scanKeys(admin, "zset")) {
           const [, score] = left.includes(key) ? await admin.zrange(key, "0", "0", "WITHSCORES") : [];
-          if (hasRole("timed", key) || hourInScoreUnits(Number(score)) !== undefined) kept.push(key);
+          if (hasRole("timed", key) || oneHourInZsetScoreUnits(Number(score)) !== undefined) kept.push(key);
         }
         return kept;
       }),
@@ -89,7 +86,7 @@ export function inspectQueues(primaries: () => Promise<readonly Redis[]>, baseli
         for (const key of kept) {
           const jobs = await admin.zrange(key, "0", "-1", "WITHSCORES").catch(() => []);
           for (let at = 0; at < jobs.length; at += 2) {
-            await admin.zincrby(key, -(hourInScoreUnits(Number(jobs[at + 1])) ?? 0), jobs[at] ?? "");
+            await admin.zincrby(key, -(oneHourInZsetScoreUnits(Number(jobs[at + 1])) ?? 0), jobs[at] ?? "");
           }
         }
         await ageTtls(admin, HOUR_S * 1000);
@@ -109,11 +106,13 @@ async function inEachDatabase<Item>(admin: Redis, read: (client: Redis) => Promi
 }
 
 /** The units per second of timestamps in sorted-set scores: seconds, milliseconds, and BullMQ's milliseconds shifted by 12 bits. */
-const SCORE_UNITS_PER_SECOND = [1, 1_000, 1_000 * 4_096];
+const ZSET_TIMESTAMP_UNITS_PER_SECOND = [1, 1_000, 1_000 * 4_096];
 
 /** Converts one hour to the unit of a sorted-set score. Returns undefined unless the score is a timestamp within two days of now. */
-function hourInScoreUnits(score: number): number | undefined {
-  const units = SCORE_UNITS_PER_SECOND.find((each) => Math.abs(score / each - Date.now() / 1000) < 48 * HOUR_S);
+function oneHourInZsetScoreUnits(score: number): number | undefined {
+  const units = ZSET_TIMESTAMP_UNITS_PER_SECOND.find(
+    (each) => Math.abs(score / each - Date.now() / 1000) < 48 * HOUR_S,
+  );
   return units && units * HOUR_S;
 }
 

@@ -1,23 +1,23 @@
-// Learns a cron job's timing and claim commands from the baseline of a real run.
+// Measures a cron job in a fault-free run: how long it takes, and with which writes a worker claims a tick (one scheduled execution).
 
 import { groupBy } from "../../core/collections.ts";
 import { isBlocking, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
 
 export interface TickProfile {
-  /** How long before a tick the workers must start. */
+  /** How long before the cron job is due the workers must be started, to be ready in time. */
   leadMs: number;
-  /** The longest time from a tick to its effect. */
+  /** The longest delay from the cron job's scheduled time to its side effect. */
   runMs: number;
-  /** The writes with which workers claim a tick, in order. */
-  claims: readonly TickClaim[];
-  /** The fake clock's time at the end of the baseline. Later rounds start after it, because the program may have stored that time. */
+  /** The writes, such as SET NX, with which a worker wins the right to execute one scheduled run, in order. */
+  claims: readonly CronRunClaim[];
+  /** The fake clock's time when the fault-free run ended. Later tests start after this time, because the program may have stored it as its last run. */
   endMs: number;
 }
 
-export interface TickClaim {
+export interface CronRunClaim {
   worker: number;
   kind: string;
-  /** True if the reply was null or 0. That tells the worker that gets a lock from those that do not. */
+  /** True if the reply was null or 0, as it is for the workers that failed to get the lock. */
   isEmpty: boolean;
   /** Whether the reply contained strings. A polling script may always return a list, but it has strings only if it delivers a job. */
   hasTexts: boolean;
@@ -25,20 +25,20 @@ export interface TickClaim {
 
 const isEmptyReply = ({ value }: Request): boolean => value === "null" || value === 0;
 
-export const isClaim = (claim: TickClaim, request: Request): boolean =>
+export const matchesCronClaim = (claim: CronRunClaim, request: Request): boolean =>
   claim.kind === kindOf(request) &&
   claim.isEmpty === isEmptyReply(request) &&
   claim.hasTexts === request.texts.length > 0;
 
 /**
- * Guesses the writes with which a worker claims a tick: those between the tick and its effect that never got such a reply before the tick. If
- * several workers send one, the worker with the effect is preferred. A wrong guess only wastes a fault.
+ * Guesses the writes with which a worker claims a scheduled cron run: those between the due time and the side effect whose kind of reply was
+ * not seen earlier. The worker that ran the job is preferred. A wrong guess only wastes one injected fault.
  */
 export function findTickClaims(
   requests: readonly Request[],
   opensNs: number,
   effect: { atNs: number; worker: number },
-): TickClaim[] {
+): CronRunClaim[] {
   const writes = requests.filter((one) => !onlyReads(one) && one.value !== "error" && one.atNs < effect.atNs);
   const idle = writes.filter(({ atNs }) => atNs < opensNs);
   const hasTimedOut = (write: Request) => write.commands.some(isBlocking) && write.texts.length === 0;
@@ -50,7 +50,7 @@ export function findTickClaims(
       isEmpty: isEmptyReply(write),
       hasTexts: write.texts.length > 0,
     }))
-    .filter((claim) => !idle.some((one) => isClaim(claim, one)));
+    .filter((claim) => !idle.some((one) => matchesCronClaim(claim, one)));
   return [...groupBy(fresh, ({ kind }) => kind).values()].flatMap((same) => {
     const own = same.filter(({ worker }) => worker === effect.worker);
     // Prefer the write that succeeded, because a worker may consist of several competing processes.

@@ -1,10 +1,10 @@
-// Guesses that give a program more time to recover. `--recover-within` replaces them all.
+// Heuristic extensions of the deadline by which a program must recover from a fault. None applies if the user sets `--recover-within`.
 import { duration } from "../../core/words.ts";
 import type { Allowance } from "../../program/record/events.ts";
 
 /** A fully loaded machine adds this much to the recovery deadline. */
 const BUSY_MACHINE_EXTRA_MS = 15_000;
-/** A longer TTL probably belongs to a cache entry, not to a lease. */
+/** A Redis key with a TTL above this is assumed to be a cache entry, and not a lock whose expiry a job may be waiting for. */
 const MAX_LEASE_MS = 60_000;
 
 export function extraTimeForCpuLoad(slowdown: number): Allowance | undefined {
@@ -17,14 +17,14 @@ export function extraTimeForCpuLoad(slowdown: number): Allowance | undefined {
   };
 }
 
-export function extraTimeForTimeout(ms = 0): Allowance | undefined {
+export function extraTimeForQueueTimeout(ms = 0): Allowance | undefined {
   if (ms === 0) return undefined;
   const evidence = `Virtual time does not read the program's timeouts, and lets a job wait for up to ${duration(ms * 1e6)}.`;
   return { name: "unseen-timeout", ms, evidence };
 }
 
 /** Extends the recovery deadline by the longest TTL that is short enough to be a lease. */
-export function extraTimeForLease(ttlsMs: Iterable<number>, longestMs = MAX_LEASE_MS): Allowance | undefined {
+export function extraTimeForLockExpiry(ttlsMs: Iterable<number>, longestMs = MAX_LEASE_MS): Allowance | undefined {
   const ms = Math.max(0, ...[...ttlsMs].filter((ttlMs) => ttlMs <= longestMs));
   if (ms === 0) return undefined;
   return {

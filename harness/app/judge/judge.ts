@@ -9,7 +9,7 @@ import { judgeRecovery } from "./recovery.ts";
 export type JudgedFailure<Seen> = Failure & { incidents?: readonly Seen[] };
 
 export interface AppVerdict<Seen> {
-  /** Whether each property passed, failed or was not tested. Later code may change only its message. */
+  /** Whether each checked property passed, failed or was not tested. Reporting code may reword a message, but must not change the state. */
   properties: Property[];
   /** Violations and tolerated failures, sorted by severity and then by the number of affected jobs. */
   harms: JudgedFailure<Seen>[];
@@ -45,14 +45,14 @@ export function judgeApp<Seen extends ViolationEvent>(record: AppRecord<Seen>): 
       claim,
       tested,
       inconclusiveReasons: inconclusiveReason ? [inconclusiveReason] : [],
-      harms: judgeViolations(record, name),
+      harms: groupViolationsIntoFailures(record, name),
     })),
   ];
   const harms = rulings
     .flatMap((ruling) => ruling.harms)
     .sort((a, b) => SEVERITY_ORDER.indexOf(a.kind) - SEVERITY_ORDER.indexOf(b.kind) || b.units.length - a.units.length);
   return {
-    properties: rulings.map((ruling) => decideProperty(ruling, refusals)),
+    properties: rulings.map((ruling) => decidePropertyResult(ruling, refusals)),
     harms,
     refusals,
     hasBaselineFailed:
@@ -62,8 +62,8 @@ export function judgeApp<Seen extends ViolationEvent>(record: AppRecord<Seen>): 
   };
 }
 
-/** A violation fails the property. Otherwise it passes only if nothing was inconclusive and there is enough evidence. */
-function decideProperty(
+/** Decides one property's result. Any violation fails it. To pass, it must have been exercised, and no test of it may be inconclusive. */
+function decidePropertyResult(
   { name, harms, inconclusiveReasons, claim, tested }: PropertyFindings,
   refusals: string | undefined,
 ): Property {
@@ -76,7 +76,7 @@ function decideProperty(
   return { name, state: "not tested", message: refusals ?? [...new Set(reasons)].join(" ") };
 }
 
-/** The baseline may reject this many requests, or this share if that is more. */
+/** Without any fault, the service may reject this many requests, or this fraction if that is more. Beyond that, the test is inconclusive. */
 const MAX_REJECTED_REQUESTS = { units: 2, share: 0.05 };
 
 function checkRejectionRate(units: readonly JobRecord[]): string | undefined {
@@ -86,7 +86,7 @@ function checkRejectionRate(units: readonly JobRecord[]): string | undefined {
   return `${refused} of ${offered} requests were refused without any fault, so the run tests nothing.`;
 }
 
-function judgeViolations<Seen extends ViolationEvent>(
+function groupViolationsIntoFailures<Seen extends ViolationEvent>(
   { incidents, trials }: AppRecord<Seen>,
   property: string,
 ): JudgedFailure<Seen>[] {

@@ -11,7 +11,7 @@ import type {
   Trial,
 } from "./record.ts";
 
-/** The jobs of a trial's round. Rounds run in parallel, so filter by round before you filter by time. */
+/** Lists the jobs that ran on the same servers and workers (the same round) as a trial. Filtering by time is not enough, because rounds run in parallel. */
 export function listRoundJobs(
   { ledger, trials }: Pick<AppRecord, "ledger" | "trials">,
   { round }: Pick<Trial, "round">,
@@ -20,17 +20,17 @@ export function listRoundJobs(
   return ledger.filter(({ trial }) => ids.includes(trial));
 }
 
-export const listProbeJobs = ({ offeredNs, endNs }: Probe, ledger: readonly JobRecord[]): JobRecord[] =>
+export const listRecoveryCheckJobs = ({ offeredNs, endNs }: Probe, ledger: readonly JobRecord[]): JobRecord[] =>
   ledger.filter((unit) => unit.offeredNs >= offeredNs && unit.offeredNs <= endNs);
 
-/** The probe's jobs that were rejected, or were not done by its end. */
+/** Lists the jobs of a recovery check that were rejected, or were not finished when the check ended. */
 export const listFailedJobs = (probe: Probe, ledger: readonly JobRecord[]): JobRecord[] =>
-  listProbeJobs(probe, ledger).filter(
+  listRecoveryCheckJobs(probe, ledger).filter(
     ({ accepted, owesEffect, effects }) =>
       accepted === false || (owesEffect && !effects.some(({ atNs }) => atNs <= probe.endNs)),
   );
 
-/** Whether a probe succeeded: work resumed, and all of its jobs were accepted and done. */
+/** Whether a recovery check succeeded: work resumed, and all jobs submitted for the check were accepted and finished. */
 export const probePassed = (probe: Probe, ledger: readonly JobRecord[]): boolean =>
   probe.resumedNs !== undefined && probe.silentLocks.length === 0 && listFailedJobs(probe, ledger).length === 0;
 
@@ -84,7 +84,7 @@ function keepsLosingJobs({ attempts: [first, second] }: Recovery, ledger: readon
   return failed.length > 0 && failed.every(lacksEffect) && ofNewWorkers.some(lacksEffect);
 }
 
-/** Returns the trial's recovery failure, or a text that says why it is inconclusive. */
+/** Checks recovery from one fault. Returns the failure, a message if the result is inconclusive, or undefined if the program recovered. */
 function judgeTrialRecovery(record: AppRecord, trial: Trial, healing: Recovery): Failure | string | undefined {
   const { hasOwnBound } = record;
   const ledger = listRoundJobs(record, trial);
@@ -106,7 +106,7 @@ function judgeTrialRecovery(record: AppRecord, trial: Trial, healing: Recovery):
     (one) => one !== undefined && one !== false,
   );
   const cures = failed.map((holds) => later.find(holds)?.after);
-  // An inactive worker counts as stuck only if all workers become active after a restart.
+  // An inactive worker may simply have had no job. It counts as stuck only if restarting makes all workers active.
   const isOneStuck = works(first) && !reachesAll(first) && later.some(reachesAll);
   if (!cures.includes("an hour") && !cures.includes("a longer wait") && keepsLosingJobs(healing, ledger))
     return harm("keeps losing");

@@ -4,7 +4,7 @@ import type { Profile } from "../infer/profile.ts";
 import { trafficGate } from "./aim.ts";
 import { type ProfiledTestbed, until } from "./testbed.ts";
 
-const MAX_JOBS = 4;
+const MAX_BACKLOG_JOBS = 4;
 /** The backlog is sized so that one worker can finish it in this time, which is far below the shutdown grace period. */
 const MAX_BACKLOG_DURATION_MS = 5_000;
 const MAX_WORKER_PAUSE_MS = 2_000;
@@ -16,11 +16,11 @@ export function chooseBacklogSize({
 }: Pick<Profile, "claims" | "jobMs">): { jobs: number; holdMs: number } | undefined {
   if (!claims?.isQueue) return undefined;
 
-  const jobs = Math.min(MAX_JOBS, Math.floor(MAX_BACKLOG_DURATION_MS / jobMs));
+  const jobs = Math.min(MAX_BACKLOG_JOBS, Math.floor(MAX_BACKLOG_DURATION_MS / jobMs));
   return jobs > 1 ? { jobs, holdMs: MAX_WORKER_PAUSE_MS } : undefined;
 }
 
-/** Pauses the workers' SQL statements until a few jobs are queued and `aim` has armed the faults. */
+/** Builds up a backlog of a few jobs by pausing the workers' SQL, calls `aim` to prepare the faults, and then resumes the workers. */
 export async function withBacklog<Aimed>(
   testbed: ProfiledTestbed,
   aim: (hasBacklog: boolean) => Promise<Aimed>,

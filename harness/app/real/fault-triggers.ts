@@ -7,9 +7,9 @@ interface FaultTriggerOptions {
   currentJobState(worker: number): Promise<JobState>;
 }
 
-/** Triggers the user's faults at events, such as the second worker's third job. */
+/** Starts faults that the user tied to an event in `--faults`, such as the second worker's third job. */
 export interface FaultTriggers {
-  /** @param onTrigger is called when the event of a fault happens; returns false if the fault no longer waits */
+  /** Registers each worker's triggers. `onTrigger` is called when a trigger's event occurs, and returns false if the fault is no longer pending. */
   arm(triggers: readonly (readonly ArmedTrigger[])[], onTrigger: (line: TriggerLine) => boolean): void;
   notify(worker: number, event: TriggerEvent): void;
 }
@@ -20,9 +20,9 @@ interface PendingTrigger extends ArmedTrigger {
   isChecking: boolean;
 }
 
-/** How often to try to pause a worker before its job's effect. After that, a pause after the effect is accepted. */
-const MAX_TRIES_BEFORE_EFFECT = 5;
-/** After this many tries, a worker is stopped even if it has no job. */
+/** A pause signal may arrive after the job's side effect. It is retried on this many jobs, after which a late pause is accepted. */
+const MAX_TRIES_TO_PAUSE_MID_JOB = 5;
+/** After this many failed attempts to pause a worker during a job, it is paused even if it has no job. */
 const MAX_TRIES = 50;
 
 /**
@@ -41,7 +41,7 @@ export function createFaultTriggers({ workers, currentJobState }: FaultTriggerOp
       await target.stop();
       const inHand = await currentJobState(moment.worker);
       const tries = moment.seen - moment.nth;
-      if (inHand === "job" || tries >= (inHand === "none" ? MAX_TRIES : MAX_TRIES_BEFORE_EFFECT)) {
+      if (inHand === "job" || tries >= (inHand === "none" ? MAX_TRIES : MAX_TRIES_TO_PAUSE_MID_JOB)) {
         waiting = waiting.filter((other) => other !== moment);
         if (onTrigger(toTriggerMessage(moment))) return;
       }

@@ -1,20 +1,20 @@
-// The order of the rounds of a real run, and how long they will take: for its progress line, and to warn of a long run.
+// Orders the fault tests of a real run and estimates their duration, for the progress line and to warn about a long run.
 import { duration } from "../../core/words.ts";
 import type { PlannedTrial } from "./steps.ts";
 import type { RoundSpec } from "./testbed.ts";
 
 const WORKER_STARTUP_MS = 2_000;
-/** A trial runs `--start` up to four times: before its fault, during it, and for two recovery probes. */
-const BATCHES_PER_TRIAL = 4;
-/** The user is warned if the trials add up to more than this. */
+/** Testing one fault runs the producer (`--start`) up to four times: before the fault, during it, and twice to check recovery. */
+const PRODUCER_RUNS_PER_FAULT_TEST = 4;
+/** The user is warned if the estimated durations of all fault tests add up to more than this. */
 const LONG_RUN_WARNING_MS = 600_000;
-/** After this time, a long run that has found a violation starts no further trial. */
+/** Once a long run has found a violation and has taken this long, its remaining faults are skipped. */
 export const FAILED_RUN_TIME_LIMIT_MS = 210_000;
 
 /** The faults that find the most bugs, and therefore run first. */
 const PRIORITY_FAULTS = ["worker-kill", "worker-stop", "worker-terminate", "refuse"];
 
-/** Sorts rounds so that the most productive faults run first. In parallel runs the longest rounds follow, so that none is left running alone at the end. */
+/** Sorts fault tests so that those that find the most bugs come first. When run in parallel, the longest come next, so that none runs alone at the end. */
 export function orderRounds(rounds: readonly PlannedTrial[][], lanes: number): PlannedTrial[][] {
   function rank(trials: readonly PlannedTrial[]): number {
     const faults = trials.map(({ fault }) => fault);
@@ -24,7 +24,7 @@ export function orderRounds(rounds: readonly PlannedTrial[][], lanes: number): P
   return rounds.toSorted((a, b) => rank(a) - rank(b) || (lanes > 1 ? b[0]!.lastsMs - a[0]!.lastsMs : 0));
 }
 
-interface RunSpeed {
+interface DurationEstimateInputs {
   lanes: number;
   /** How long the `--start` command takes to add a batch. */
   batchMs: number;
@@ -36,25 +36,25 @@ interface RunSpeed {
  */
 export function forecastMs(
   rounds: readonly { step: RoundSpec; beganMs?: number }[],
-  { lanes, batchMs }: RunSpeed,
+  { lanes, batchMs }: DurationEstimateInputs,
 ): number {
   const nowMs = performance.now();
   const busyMs = Array.from({ length: lanes }, () => 0);
   for (const { step, beganMs = nowMs } of rounds) {
-    const leftMs = step.lastsMs + BATCHES_PER_TRIAL * batchMs - (nowMs - beganMs);
+    const leftMs = step.lastsMs + PRODUCER_RUNS_PER_FAULT_TEST * batchMs - (nowMs - beganMs);
     busyMs[busyMs.indexOf(Math.min(...busyMs))]! += WORKER_STARTUP_MS + Math.max(0, leftMs);
   }
   return Math.max(...busyMs);
 }
 
 /** Warns how long the rounds will take, and says how to shorten them. Returns undefined for a short run or a single round. */
-export function describeLongRun(steps: readonly RoundSpec[], pace: RunSpeed): string | undefined {
+export function describeLongRun(steps: readonly RoundSpec[], pace: DurationEstimateInputs): string | undefined {
   const { batchMs } = pace;
   const rounds = steps.map((step) => ({ step }));
   if (steps.length <= 1 || forecastMs(rounds, { ...pace, lanes: 1 }) <= LONG_RUN_WARNING_MS) return undefined;
   const totalMs = forecastMs(rounds, pace);
   if (totalMs <= FAILED_RUN_TIME_LIMIT_MS) return undefined;
-  const isBatchSlow = BATCHES_PER_TRIAL * batchMs > 10 * WORKER_STARTUP_MS;
+  const isBatchSlow = PRODUCER_RUNS_PER_FAULT_TEST * batchMs > 10 * WORKER_STARTUP_MS;
   const cause = isBatchSlow
     ? `, because --start takes ${duration(batchMs * 1e6)}, and each trial runs it up to four times`
     : "";

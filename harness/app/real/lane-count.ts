@@ -1,4 +1,4 @@
-// Decides how many rounds may run in parallel.
+// Decides how many faults can be tested in parallel, each on its own copy of the program and its servers.
 import { availableParallelism } from "node:os";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { hasProc } from "../../core/process-state.ts";
@@ -15,10 +15,10 @@ interface ParallelismInputs {
   rounds: number;
 }
 
-/** The memory budget for all parallel rounds. It leaves room for Holdfast and the producers within a total of 2 GB. */
+/** The memory budget for all parallel copies of the program. Within a total of 2 GB, it leaves room for Holdfast and for any producer commands. */
 const MEMORY_BUDGET_MB = { withCommands: 1_500, without: 1_700 };
 const MAX_PARALLEL_ROUNDS = 8;
-const ASSUMPTION_NAME = "separate-trials";
+const INDEPENDENT_TRIALS_ASSUMPTION = "separate-trials";
 
 export interface Parallelism {
   lanes: number;
@@ -30,14 +30,16 @@ export function chooseParallelism(
   machine = { cores: availableParallelism(), freeMb: process.availableMemory() / 2 ** 20 },
 ): Parallelism {
   const { plan, footprint, rounds } = needs;
-  const stated = plan.assume?.[ASSUMPTION_NAME];
+  const stated = plan.assume?.[INDEPENDENT_TRIALS_ASSUMPTION];
   if (rounds <= 1 || stated === false) return { lanes: 1 };
   const inRow = (why: string) => ({ lanes: 1, reason: `Trials run one at a time, because ${why}.` });
   const certain = findSharedResource(needs);
   if (certain) return inRow(certain);
   const likely = stated ? undefined : guessSharedResource(needs);
   if (likely)
-    return inRow(`${likely}. If several copies of the program can run independently, add --assume ${ASSUMPTION_NAME}`);
+    return inRow(
+      `${likely}. If several copies of the program can run independently, add --assume ${INDEPENDENT_TRIALS_ASSUMPTION}`,
+    );
 
   const budgetMb = MEMORY_BUDGET_MB["command" in plan.work ? "withCommands" : "without"];
   const byMemory = Math.min(budgetMb, machine.freeMb / 2) / footprint.memoryMb;
@@ -47,7 +49,9 @@ export function chooseParallelism(
     return inRow(
       byMemory < 2 ? `each needs ${Math.round(footprint.memoryMb)} MB` : "a single trial saturates the CPUs",
     );
-  const guess = stated ? "" : `, because the workers appear to share no other state (--assume no-${ASSUMPTION_NAME})`;
+  const guess = stated
+    ? ""
+    : `, because the workers appear to share no other state (--assume no-${INDEPENDENT_TRIALS_ASSUMPTION})`;
   return { lanes, reason: `Up to ${lanes} trials run in parallel on servers of their own${guess}.` };
 }
 

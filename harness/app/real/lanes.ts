@@ -1,4 +1,4 @@
-// A lane is one set of servers, on which rounds are played sequentially. Rounds in different lanes run in parallel.
+// A pool of server sets (lanes), each with its own Redis and PostgreSQL. Each set runs one fault test at a time, so several sets allow parallel tests.
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { reservePort } from "../../core/ports.ts";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
@@ -15,7 +15,7 @@ export type ServerEnvironment = Pick<RoundOptions, "plan" | "environment" | "dat
 export interface ServerSetOptions
   extends Omit<AppServerOptions, "workers" | "seed" | "takePort" | "baselineKeys">,
     ServerEnvironment {
-  /** An extra port of Redis, for programs with a hard-coded port. Undefined: 6379. 0: none. */
+  /** An extra Redis port, for programs with a hard-coded one. Undefined means 6379, and 0 means no extra port. */
   listen: number | undefined;
   openForLane(supervisor: Supervisor): Promise<ServerEnvironment & { close(): Promise<void> }>;
 }
@@ -23,18 +23,18 @@ export interface ServerSetOptions
 export type ServerSet = ServerEnvironment &
   Pick<RoundOptions, "servers" | "supervisor" | "temporaryFolder" | "freePorts">;
 
-type OpenLane = ServerSet & { closers: (() => Promise<unknown>)[]; hasFixedPorts: boolean };
+type RunningServerSet = ServerSet & { closers: (() => Promise<unknown>)[]; hasFixedPorts: boolean };
 
 /**
- * After a clock jump, a database has rows from the future, so its clock cannot go back. Later rounds get new servers, because a clock that is
- * ahead breaks some programs, such as gunicorn. A private network has room for only one PostgreSQL.
+ * Whether a server set must be replaced after a clock jump. Its rows have future timestamps, so its clock cannot go back, and a clock that is
+ * ahead breaks programs such as gunicorn. A private network keeps its set, because it has room for only one PostgreSQL.
  */
-const isStuckInFuture = ({ plan, clock, gateway }: ServerSet): boolean =>
+const hasIrreversibleClockJump = ({ plan, clock, gateway }: ServerSet): boolean =>
   clock?.isMoved === true && gateway !== undefined && !findTimetable(plan) && !isInPrivateNetwork();
 
 export class ServerSetPool {
   private readonly options: ServerSetOptions;
-  private readonly all: OpenLane[] = [];
+  private readonly all: RunningServerSet[] = [];
   private areFixedPortsFree = true;
   private readonly baselineKeys: BaselineKeys = {};
   private readonly busy = new Set<ServerSet>();
@@ -44,19 +44,19 @@ export class ServerSetPool {
     this.options = options;
   }
 
-  /** Runs `work` on the first free set of servers, or on a new one. Only one set serves the fixed ports, and it comes first. */
+  /** Runs `work` on a free set of servers, starting one if needed. The one set that listens on hard-coded ports such as 6379 is preferred. */
   async use<Result>(work: (lane: ServerSet) => Promise<Result>): Promise<Result> {
     const lane = this.all.find((one) => !this.busy.has(one)) ?? (await this.open());
     this.busy.add(lane);
     try {
       return await work(lane);
     } finally {
-      if (isStuckInFuture(lane)) await this.discard(lane);
+      if (hasIrreversibleClockJump(lane)) await this.discard(lane);
       this.busy.delete(lane);
     }
   }
 
-  private async discard(lane: OpenLane): Promise<void> {
+  private async discard(lane: RunningServerSet): Promise<void> {
     this.all.splice(this.all.indexOf(lane), 1);
     for (const close of lane.closers.splice(0).reverse()) await close();
     if (lane.hasFixedPorts) this.areFixedPortsFree = true;
@@ -70,14 +70,14 @@ export class ServerSetPool {
     );
   }
 
-  private async open(): Promise<OpenLane> {
+  private async open(): Promise<RunningServerSet> {
     const hasFixedPorts = this.areFixedPortsFree;
     this.areFixedPortsFree = false;
     const closers: (() => Promise<unknown>)[] = [];
     const number = this.closers.push(closers);
     const own = { ...this.options };
     if (number > 1) {
-      // Each set of servers has its own process group, because a round kills its whole group when it ends.
+      // Give each set of servers its own process group, because each fault test ends by killing the leftover processes in its group.
       const supervisor = { ...own.supervisor, group: number };
       const { close, ...surroundings } = await own.openForLane(supervisor);
       closers.push(close);

@@ -8,7 +8,7 @@ import { type Command, isBlocking, type Request } from "../record/redis-commands
 import { isStatement } from "../record/statements.ts";
 import { isIdlePoll, nameScript } from "./job-trail.ts";
 
-interface LastCommands {
+interface LastCommandTracker {
   note(request: Request): void;
   /** When a worker last got a reply, or 0 if never. Blocking reads that timed out do not count. */
   repliedNs(worker: number): number;
@@ -21,7 +21,7 @@ const MAX_COMMAND_LENGTH = 160;
 export function watchLastCommands(
   recorder: Pick<Recorder, "events" | "noteWorker">,
   nameOfScript: (hash: string) => string | undefined,
-): LastCommands {
+): LastCommandTracker {
   const latest = new Map<string, Request>();
   const repliesNs = new Map<number, number>();
   // Format a command without its values, because they may be the user's data.

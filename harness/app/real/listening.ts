@@ -1,4 +1,4 @@
-// Records when a worker shows the signs of its queue library's known defect: it is connected and alive, and asks for no job.
+// Detects a known bug of some queue libraries: after reconnecting, a worker keeps sending heartbeats but never asks for a job.
 import { QUEUES } from "../../program/queues.ts";
 import { processOf } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";

@@ -7,15 +7,15 @@ import { kindOf, wordsOf } from "../record/redis-commands.ts";
 import type { SentStatement } from "../record/statements.ts";
 import type { AppServers } from "./servers.ts";
 
-interface StatementObservation {
-  /** Whether an effect belongs to a job that an earlier round left in the database. */
+interface StatementObserver {
+  /** Whether a side effect comes from a job that an earlier fault test left in the database, and so must be ignored. */
   isLeftOver(effect: string): boolean;
-  /** Remembers the jobs whose rows may come back in a later round. */
+  /** Remembers the jobs that may remain in the database, so that a later fault test ignores them if they are redelivered. */
   finish(jobs: () => readonly string[]): void;
   close(): void;
 }
 
-interface Round {
+interface StatementObserverOptions {
   plan: AppPlan;
   profile: Profile | undefined;
   servers: AppServers;
@@ -25,9 +25,9 @@ interface Round {
 }
 
 export function observeStatements(
-  { plan, profile, servers: { postgres }, journal, recorder, activity }: Round,
+  { plan, profile, servers: { postgres }, journal, recorder, activity }: StatementObserverOptions,
   onStatement: (statement: SentStatement) => void,
-): StatementObservation {
+): StatementObserver {
   const stopListening = postgres?.onStatement((worker, statement) => {
     onStatement({ ...statement, worker, atNs: journal.now(), incarnation: recorder.incarnationOf(worker) });
     if (!profile?.claims || statement.value === "error") return;
@@ -36,7 +36,7 @@ export function observeStatements(
   });
   return {
     isLeftOver(effect) {
-      // Also match by the number in the effect's name: `/letters/7` belongs to job 7.
+      // Also match by the number in the side effect: a request to `/letters/7` belongs to job 7.
       const numbered = wordsOf(effect).filter((word) => /\d/.test(word));
       return [effect, ...(numbered.length === 1 ? numbered : [])].some((name) => postgres?.earlierJobs.has(name));
     },

@@ -1,6 +1,5 @@
-// Puts the private PostgreSQL of a real run behind the fault proxy, by the tunnel that `sim.inject` uses:
-//
-//   worker ─▶ its port of the gateway ─▶ its listener of the proxy ─▶ the exit of the tunnel ─▶ PostgreSQL
+// Routes each worker's PostgreSQL connections through the fault proxy, so that network faults apply to them. The path is: worker, its own
+// gateway port, its own proxy listener, the tunnel's exit, PostgreSQL.
 
 import net from "node:net";
 import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
@@ -23,13 +22,13 @@ export interface ProxiedPostgres {
   restart: FaultDefinition;
   /** Calls back for each statement of a worker, before its reply reaches the proxy. Returns a function that stops this. */
   onStatement(listener: StatementListener): () => void;
-  /** The jobs of earlier rounds whose rows may still be in this database. */
+  /** The ids of jobs from earlier fault tests whose rows may still be in this database. */
   earlierJobs: Set<string>;
 }
 
 type StatementListener = (worker: number, statement: Statement) => void;
 
-/** @param sources the clients' names at the proxy: first the producer's, then each worker's */
+/** Puts PostgreSQL behind the fault proxy. The fourth argument lists the clients' names at the proxy: first the producer's, then each worker's. */
 export async function proxyPostgres(
   gateway: Gateway,
   proxy: FaultProxy,

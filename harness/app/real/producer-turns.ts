@@ -1,7 +1,7 @@
-// Limits how many `--start` commands parallel rounds launch at the same time, because their memory and CPU use add up.
+// Limits how many producer commands (`--start`) parallel fault tests launch at the same time, because their memory and CPU use add up.
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 
-const MAX_PRODUCERS_IN_OTHER_ROUNDS = 2;
+const MAX_OTHER_STARTING_PRODUCERS = 2;
 /** A producer may never exit, so it blocks other producers for at most this time. */
 const MAX_WAIT_MS = 1_000;
 const POLL_INTERVAL_MS = 20;
@@ -9,7 +9,7 @@ const POLL_INTERVAL_MS = 20;
 export class ProducerThrottle {
   private readonly running = new Set<{ round: number; startedMs: number }>();
 
-  /** Runs a producer command once other rounds are starting few of their own. Without parallel rounds, it never waits. */
+  /** Runs a producer command, after a short wait if parallel fault tests are already starting several. Without parallel tests, it never waits. */
   async run<End>(round: number, signal: AbortSignal, command: () => Promise<End>): Promise<End> {
     for (let waitedMs = 0; waitedMs < MAX_WAIT_MS && this.isCrowded(round); waitedMs += POLL_INTERVAL_MS)
       await sleepUnlessAborted(POLL_INTERVAL_MS, signal);
@@ -22,7 +22,7 @@ export class ProducerThrottle {
     const sinceMs = performance.now() - MAX_WAIT_MS;
     return (
       [...this.running].filter((one) => one.round !== round && one.startedMs > sinceMs).length >
-      MAX_PRODUCERS_IN_OTHER_ROUNDS
+      MAX_OTHER_STARTING_PRODUCERS
     );
   }
 }

@@ -8,19 +8,19 @@ import { quotedLines } from "../../program/shell.ts";
 import type { BaselineFacts } from "../infer/profile.ts";
 import { type RealTestbed, until } from "./testbed.ts";
 
-/** How long a worker may take to connect to Redis, or to listen, on an idle machine, ms. */
-const START_LIMIT_MS = 30_000;
-/** Some programs connect only when they have a job. So after this time, the baseline adds jobs anyway, ms. */
+/** How long a worker may take to connect to Redis or to open its HTTP port, on an idle machine. */
+const STARTUP_TIMEOUT_MS = 30_000;
+/** How long to wait for workers to connect before submitting jobs anyway, because some programs connect only when they get work. */
 const LAZY_CONNECT_WAIT_MS = 5_000;
-/** A worker that has sent no new kind of command for this long has started, ms. */
-const STARTUP_QUIET_MS = 300;
-/** The proxy may report a connection this long after the program has reported its first job, ms. */
-const PROXY_DELAY_MS = 200;
+/** A worker's start-up counts as finished once it has sent no new type of Redis command for this long. */
+const IDLE_TIME_UNTIL_STARTED_MS = 300;
+/** How long to wait for the proxy to report a connection, which can lag behind the program's output for its first job. */
+const MAX_PROXY_REPORT_LAG_MS = 200;
 
-const startTimeoutMs = ({ plan }: RealTestbed): number => plan.startWithinMs ?? START_LIMIT_MS * measureSlowdown();
+const startTimeoutMs = ({ plan }: RealTestbed): number => plan.startWithinMs ?? STARTUP_TIMEOUT_MS * measureSlowdown();
 const programName = ({ plan }: RealTestbed): string => (plan.roles ? "The program" : plan.command.join(" "));
 
-/** Waits until the workers are ready for jobs. In the baseline, this finds out which of them listen on a port, and which connect to Redis before they have a job. */
+/** Waits until the workers are ready for jobs. Returns which of them listen on a port, and which connect to Redis before they have a job. */
 export async function untilStarted(
   testbed: RealTestbed,
   ports: readonly number[],
@@ -54,11 +54,11 @@ export async function untilStarted(
     areConnected,
     profile ? startTimeoutMs(testbed) : plan.http && !plan.roles ? LAZY_CONNECT_WAIT_MS : soonMs,
   );
-  // Wait for a cron job's first effect, which is the only sign that its scheduler has started. Earlier ticks are not checked.
+  // Wait for a cron job's first side effect, which is the only sign that its scheduler has started. Runs that were due earlier are not checked.
   if (findTimetable(plan)) await until(signal, observation.hadEffects, startTimeoutMs(testbed));
   for (let kinds = -1, tries = 0; kinds < observation.idleKinds.size && tries < 10; tries++) {
     kinds = observation.idleKinds.size;
-    await sleepUnlessAborted(STARTUP_QUIET_MS * measureSlowdown(), signal);
+    await sleepUnlessAborted(IDLE_TIME_UNTIL_STARTED_MS * measureSlowdown(), signal);
   }
   if (servesHttp(plan)) await areListening();
   return { listeners, eagerWorkers: [...servers.connected] };
@@ -72,29 +72,29 @@ const POSTGRES_ONLY_HINT = "If it uses only PostgreSQL: --postgres.";
 export const hasConnected = ({ plan, servers }: Pick<RealTestbed, "plan" | "servers">): boolean =>
   servers.connected.size > 0 || (servers.isPostgresUsed && plan.work.from !== "bullmq");
 
-const adviseOnAddress = ({ servers }: RealTestbed): string =>
+const getRedisAddressHint = ({ servers }: RealTestbed): string =>
   servers.postgres ? REDIS_ADDRESS_HINT : `${REDIS_ADDRESS_HINT} ${POSTGRES_ONLY_HINT}`;
 
 export const wrongRedisError = (testbed: RealTestbed): UsageError =>
   new UsageError(
-    `${programName(testbed)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${adviseOnAddress(testbed)}${quotedLines(testbed.workers.lastLines())}`,
+    `${programName(testbed)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${getRedisAddressHint(testbed)}${quotedLines(testbed.workers.lastLines())}`,
     { code: "OTHER_REDIS" },
   );
 
-/** Rejects if the program uses no server of the run. Never resolves. */
+/** Rejects if the program never connects to the test's Redis or PostgreSQL. Otherwise the promise stays pending, for use in `Promise.race`. */
 export async function rejectIfNeverConnected(testbed: RealTestbed): Promise<never> {
   const { servers, signal, workers, observation } = testbed;
   // A cron job without a lock may use no server at all, and is still worth testing for duplicates.
   if (findTimetable(testbed.plan)) return await new Promise(() => {});
   // A program that serves HTTP may connect only at its first request.
   const waitMs =
-    startTimeoutMs(testbed) + (testbed.plan.http ? LAZY_CONNECT_WAIT_MS * measureSlowdown() + START_LIMIT_MS : 0);
+    startTimeoutMs(testbed) + (testbed.plan.http ? LAZY_CONNECT_WAIT_MS * measureSlowdown() + STARTUP_TIMEOUT_MS : 0);
   const isConnected = () => hasConnected(testbed);
   const isInTime = await until(signal, () => isConnected() || observation.hadEffects(), waitMs);
-  if (await until(signal, isConnected, isInTime ? PROXY_DELAY_MS * measureSlowdown() : 0))
+  if (await until(signal, isConnected, isInTime ? MAX_PROXY_REPORT_LAG_MS * measureSlowdown() : 0))
     return await new Promise(() => {});
   const lines = quotedLines(workers.lastLines());
-  const advice = adviseOnAddress(testbed);
+  const advice = getRedisAddressHint(testbed);
   if (isInTime) throw wrongRedisError(testbed);
   throw new UsageError(
     `${programName(testbed)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs longer: --start-within. ${advice} ` +

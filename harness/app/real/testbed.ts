@@ -17,11 +17,11 @@ import type { TickRunner } from "./moved-ticks.ts";
 import type { Observation } from "./observe-round.ts";
 import type { AppServers } from "./servers.ts";
 
-/** The testbed of a real run, extended with the servers and processes that fault injection needs. */
+/** The test environment for real processes, including the servers, proxy and workers into which faults are injected. */
 export interface RealTestbed extends Testbed {
   recorder: Recorder;
   load: Load;
-  /** What the baseline revealed about the program. Undefined during the baseline itself. */
+  /** The program's locks, queue commands and timing, as measured in the fault-free run. Undefined during that run. */
   profile: Profile | undefined;
   topology: TopologyName;
   servers: AppServers;
@@ -31,17 +31,17 @@ export interface RealTestbed extends Testbed {
   movedTicks?: TickRunner | undefined;
   journal: Journal;
   startedAtMonotonicNs: string;
-  /** When the work of the round began, ns. The planned times of faults count from here. */
+  /** When job submission began. The start times of faults are relative to this. */
   loadStartNs: number;
   /** One function for each injected group of faults, which lists those that are currently active. */
   faults: (() => string[])[];
-  /** Is aborted when the run is interrupted, and at the end of the round. */
+  /** Aborts when the current fault test ends, or when the user interrupts the run. */
   signal: AbortSignal;
 }
 
 export type ProfiledTestbed = RealTestbed & { profile: Profile };
 
-/** What happens in one round, with new workers on an empty Redis. */
+/** Defines a round: one test that starts new workers on an empty Redis, submits jobs, and usually injects a fault. */
 export interface RoundSpec {
   /** The round's name in the progress line and in log file names. */
   name: string;
@@ -49,9 +49,9 @@ export interface RoundSpec {
   /** How many seconds a worker's clock is set behind. */
   clockBehindS?: ((worker: number) => number) | undefined;
   environmentOf?: ((worker: number) => Record<string, string>) | undefined;
-  /** Runs the round. `again` is a follow-up round for the faults that did not hit a running job. */
+  /** Runs the test. If some faults did not interrupt a running job, `again` is a follow-up test that retries them. */
   play(testbed: RealTestbed): Promise<{ isHealthy: boolean; again?: RoundSpec | undefined }>;
-  /** Runs after the user's check. */
+  /** An optional last step, which runs after the user's `--check` command and before the workers are stopped. */
   afterwards?: ((testbed: RealTestbed) => Promise<void>) | undefined;
 }
 
@@ -92,7 +92,7 @@ export function parseFault({ plan, topology, servers }: RealTestbed, text: strin
       forMs: PAST_CLIENT_TIMEOUT_MS,
     };
   }
-  // `worker-clock` is allowed for the user's program, because its offset is set through the environment at start-up.
+  // Clock skew normally needs Holdfast's built-in workers. Allow it here, because the offset is set through the user's environment variables at start-up.
   const context = {
     ...makeFaultContext({
       workers: plan.workers,
@@ -130,7 +130,7 @@ export interface InjectedFault {
   over: Promise<void>;
 }
 
-/** Injects one fault now, for the trial with this index in its round. `early` heals it before its time is over. */
+/** Injects a fault now, and records it under the trial with index `trial`. Aborting `early` ends the fault before its planned duration. */
 export function inject(testbed: RealTestbed, fault: PlannedFault, trial: number, early?: AbortSignal): InjectedFault {
   const { journal, loadStartNs, signal } = testbed;
   const id = `f${testbed.faults.length + 1}`;

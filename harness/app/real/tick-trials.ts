@@ -1,15 +1,15 @@
-// The default trials for a cron job on a fake clock. Each injects its fault just before one tick, or when a worker claims that tick.
+// The default fault tests for a cron job on a fake clock. Each injects its fault just before the job is due, or when a worker claims the run.
 import { type AppPlan, listRoles, listWorkers, type Role } from "../../program/plan.ts";
 import { STOP_GRACE_MS } from "../../program/stops.ts";
 import type { Profile } from "../infer/profile.ts";
-import { isClaim, type TickClaim } from "../infer/tick-profile.ts";
+import { type CronRunClaim, matchesCronClaim } from "../infer/tick-profile.ts";
 import type { TargetedFault } from "./aim.ts";
 import type { PlannedTrial } from "./steps.ts";
 
-/** How long a pause or outage at a tick lasts: long enough for the other workers to finish a short job. */
+/** The duration of a pause or outage that is injected when a cron job is due: long enough for the other workers to finish a short job. */
 const FAULT_DURATION_MS = 5_000;
 const CLOCK_SKEW_S = 2;
-/** A worker is killed after each of the last this many writes with which it claims a tick. */
+/** A worker may send several writes to claim a cron run. A kill is tested after each of the last ones, up to this number. */
 const MAX_KILL_POINTS = 3;
 
 const SKIPPED_FAULTS_NOTE =
@@ -30,9 +30,9 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
     const own = claims.filter(({ worker }) => workers.includes(worker));
     const [first] = own;
     const target = `target=worker:${workers[0]}`;
-    /** @param parameters end with `target=worker` or `target=client`, to which the worker's number is appended */
+    /** Plans a fault for the moment a worker claims the cron run. `parameters` must end with `target=worker` or `target=client`; the worker's number is appended. */
     function atClaim(
-      claim: TickClaim,
+      claim: CronRunClaim,
       fault: string,
       parameters: string,
       more: Partial<TargetedFault> = {},
@@ -40,14 +40,14 @@ export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boo
       const aim: TargetedFault = {
         at: "take",
         workers,
-        isMoment: (request) => isClaim(claim, request),
+        isMoment: (request) => matchesCronClaim(claim, request),
         fault: (worker) => `${fault}(${parameters}:${worker})`,
         ...more,
       };
       return { fault, lastsMs, aimed: true, aims: [aim] };
     }
     const hasCompetitor = workers.length > 1;
-    // A kill after the effect matters only if the job still has a lock to release or a queue entry to acknowledge.
+    // A kill after the job's side effect matters only if the worker still has a lock to release or a queue entry to acknowledge.
     const hasCleanupStep = profile.jobLocks.length > 0 || own.length > 1;
     const deploy = first
       ? atClaim(first, "worker-terminate", `grace=${STOP_GRACE_MS}ms, target=worker`)

@@ -1,4 +1,4 @@
-// Supports cron jobs (`--due`) in a real run. It waits for frequent ticks in real time, and advances a fake clock to infrequent ones.
+// Supports cron jobs (`--due`) on real processes. Frequent jobs are awaited in real time, and a fake clock skips ahead to infrequent ones.
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { MovedClock } from "../../program/moved-clock.ts";
@@ -7,9 +7,9 @@ import { findNextTick, findPreviousTick, listGapsMs } from "../../program/timeta
 import { prepareFaketime } from "../../redis/faketime.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 
-const MAX_REAL_TICK_WAIT_MS = 10_000;
-/** How far in the past the fake clock starts. A whole run needs about 30 ticks. */
-const CLOCK_REWIND = { ticks: 100, longestMs: 40 * 365 * 86_400_000 };
+const MAX_CRON_INTERVAL_ON_REAL_CLOCK_MS = 10_000;
+/** The fake clock starts this many cron runs in the past, at most `longestMs`, so that it never passes the real time. A whole test needs about 30 runs. */
+const FAKE_CLOCK_REWIND_LIMITS = { ticks: 100, longestMs: 40 * 365 * 86_400_000 };
 
 /** The advice given when the clock cannot be faked. It works with every program, server and system. */
 export const SHORT_PERIOD_HINT = "let the job run every 10s or more often in the test, and give that period to --due";
@@ -17,13 +17,13 @@ export const SHORT_PERIOD_HINT = "let the job run every 10s or more often in the
 export const describeClockError = (why: string): string =>
   `--due: a real run cannot move the clocks to the next tick, because ${why}.`;
 
-/** The longest interval between ticks in ms, or undefined if all intervals are short enough to wait for in real time. */
-export function findLongTickInterval(plan: AppPlan): number | undefined {
+/** Returns the longest interval between two cron runs in ms, or undefined if all intervals are short enough to wait for in real time. */
+export function findLongCronIntervalMs(plan: AppPlan): number | undefined {
   const timetable = findTimetable(plan);
   if (!timetable) return undefined;
   const nowMs = Date.now();
   const gapMs = Math.max(findNextTick(timetable, nowMs) - nowMs, ...listGapsMs(timetable, nowMs));
-  return gapMs > MAX_REAL_TICK_WAIT_MS ? gapMs : undefined;
+  return gapMs > MAX_CRON_INTERVAL_ON_REAL_CLOCK_MS ? gapMs : undefined;
 }
 
 /** Creates the fake clock for one set of servers. Resolves with undefined if libfaketime is missing. @throws UnavailableError if `--due` needs it */
@@ -32,7 +32,7 @@ export async function openMovedClock(
   supervisor: Supervisor,
   onProgress: (line: string) => void,
 ): Promise<MovedClock | undefined> {
-  const skipsTicks = findLongTickInterval(plan) !== undefined;
+  const skipsTicks = findLongCronIntervalMs(plan) !== undefined;
   try {
     const clock = new MovedClock(await prepareFaketime({ supervisor, onProgress }));
     if (skipsTicks) clock.set(chooseClockStartMs(findTimetable(plan)!, Date.now()));
@@ -49,7 +49,11 @@ export async function openMovedClock(
  */
 export function chooseClockStartMs(timetable: Timetable, nowMs: number): number {
   let startMs = nowMs;
-  for (let ticks = 0; ticks < CLOCK_REWIND.ticks && nowMs - startMs < CLOCK_REWIND.longestMs; ticks++)
+  for (
+    let ticks = 0;
+    ticks < FAKE_CLOCK_REWIND_LIMITS.ticks && nowMs - startMs < FAKE_CLOCK_REWIND_LIMITS.longestMs;
+    ticks++
+  )
     startMs = findPreviousTick(timetable, startMs);
   return startMs;
 }

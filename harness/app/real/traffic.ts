@@ -3,22 +3,19 @@ import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { LockStep } from "../../program/record/activity.ts";
 import { watchServer } from "../../redis/monitor.ts";
 import { parseMonitorLine } from "../../redis/monitor-line.ts";
-import { createLockReader, type SeenCommand } from "../infer/lock-traffic.ts";
+import { createLockOperationDetector, type SeenCommand } from "../infer/lock-traffic.ts";
 import type { AppServers } from "./servers.ts";
 
 interface TrafficListeners {
   /** Called for each lock operation. @param atNs when the server executed it; times are unique, which preserves the order */
   onStep(step: LockStep, atNs: number): void;
-  /** Every command of the program that a server executed, including those of scripts. */
+  /** Called for every command that Redis executes for the program, including commands inside Lua scripts. */
   onExecuted(command: SeenCommand, atNs: number): void;
-  /**
-   * A command that a client sent. Worker 0: an unknown client. It may still be a worker, because the proxy can report a connection after its
-   * first command.
-   */
+  /** Called for each command that a client sends. `worker` is 0 if the client is unknown, which includes a worker whose connection the proxy has yet to report. */
   onCommand(words: readonly string[], from: { worker: number; client: string; atNs: number }): void;
 }
 
-export interface Traffic {
+export interface RedisCommandMonitor {
   /** Waits until all commands that the servers executed before now are read, or until it is clear that a server does not answer. */
   caughtUp(): Promise<void>;
   close(): void;
@@ -35,8 +32,8 @@ export async function watchTraffic(
   { monitoredNodes, workerAt }: AppServers,
   now: () => number,
   listeners: TrafficListeners,
-): Promise<Traffic> {
-  const readLocks = createLockReader();
+): Promise<RedisCommandMonitor> {
+  const readLocks = createLockOperationDetector();
   let lastNs = 0;
   const markers = new Map<string, () => void>();
   // Ignore commands that come from another Redis node, because a replica's MONITOR repeats its primary's writes.

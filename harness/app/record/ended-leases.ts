@@ -3,7 +3,7 @@ import type { Evidence } from "../../contracts/check.ts";
 import { duration } from "../../core/words.ts";
 import { type AppEvent, listEffects, listMarks, listWorkerEvents, processOf } from "../../program/record/events.ts";
 import type { Guess, UserAssumptions } from "../infer/guess.ts";
-import { OUTPUT_DELAY_NS } from "../infer/locks.ts";
+import { MAX_STDOUT_LAG_NS } from "../infer/locks.ts";
 import { findLeaseOverruns, type LeaseOverrun } from "../infer/overruns.ts";
 import { blameExpiryOnCpuLoad } from "../infer/stalls.ts";
 import { listLockEvents } from "./evidence.ts";
@@ -39,7 +39,7 @@ export function readExpiredLeases(round: ObservedRound, stated: UserAssumptions)
   });
 }
 
-/** When fault injection began to delay replies, which is before the fault itself is recorded. Returns 0 for older histories that lack this event. */
+/** Returns when Holdfast began delaying replies in preparation for a fault, which precedes the fault's own event. Returns 0 for old logs without this time. */
 function findFaultsBeginNs(events: readonly AppEvent[]): number {
   if (events[0]?.round === 1) return Number.POSITIVE_INFINITY;
   return listMarks(events, "faults-begin")[0]?.atNs ?? 0;
@@ -55,7 +55,7 @@ function describeOverrun({ hold, sign }: LeaseOverrun, round: ObservedRound): Pi
     ...(rival ? [`Meanwhile, ${round.nameWorker(rival.worker)} had got the lock`] : []),
   ].join(". ");
   const effects = listEffects(round.events).filter(
-    ({ atNs }) => atNs > leaseEndNs && atNs < sign.atNs + OUTPUT_DELAY_NS,
+    ({ atNs }) => atNs > leaseEndNs && atNs < sign.atNs + MAX_STDOUT_LAG_NS,
   );
   const acts = [sign, ...(rival ? [rival] : [])].flatMap(
     (holder) => effects.find((effect) => processOf(effect) === processOf(holder)) ?? [],

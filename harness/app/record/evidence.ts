@@ -1,4 +1,4 @@
-// Describes a round's events for the report, and selects those that form one job's timeline.
+// Formats faults, exits and lock events for the report, and selects the events that form one job's timeline.
 import type { Evidence } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
@@ -11,7 +11,7 @@ import {
   processOf,
   type WorkerEvent,
 } from "../../program/record/events.ts";
-import { type LockHold, OUTPUT_DELAY_NS, splitKey } from "../infer/locks.ts";
+import { type LockHold, MAX_STDOUT_LAG_NS, splitKey } from "../infer/locks.ts";
 import type { AppFault, IndexedRound } from "./read-round.ts";
 import { wordsOf } from "./redis-commands.ts";
 
@@ -32,7 +32,7 @@ export function formatJobList(count: number, names: readonly string[]): string {
 export const nameActor = ({ worker, role = "worker" }: Actor): string =>
   worker === 0 ? "a worker" : `${role} ${worker}`;
 
-/** A fault as part of a sentence: `the test paused worker 1 for 31 s`. */
+/** Describes a fault as a clause, such as `the test paused worker 1 for 31 s`. */
 export function describeFault({ name, effects, workers, role, startNs, endNs }: AppFault): string {
   const worker = nameActor({ worker: workers[0] ?? 0, role });
   const lasted = duration(endNs - startNs);
@@ -56,11 +56,11 @@ export const describeFaults = (faults: readonly AppFault[]): string =>
     ? describeFault(faults[0])
     : `the test injected ${[...new Set(faults.map(({ name }) => name))].join(", ")}`;
 
-/** The command after which a process died. Undefined if it sent none, or the history does not have it. */
+/** Returns the last database command that a process sent before it crashed or was killed, or undefined if none was recorded. */
 export const findLastCommand = (events: readonly AppEvent[], death: AppEvent): string | undefined =>
   listWorkerEvents(events, "last-command").find((event) => processOf(event) === processOf(death))?.detail.command;
 
-/** The end of a process as part of a sentence. */
+/** Describes a process's exit as a clause, such as `the test killed worker 2`. */
 export function describeExit(end: WorkerEvent<"killed" | "stopping" | "crashed">, name = nameActor(end)): string {
   if (end.outcome === "killed") return `the test killed ${name}`;
   if (end.outcome === "stopping") return `the test told ${name} to end`;
@@ -78,7 +78,7 @@ export function findJobLockHolds(
 ): LockHold[] {
   const ofJob = commands.get(job) ?? [];
   const isNear = (hold: LockHold, event: CommandEvent) =>
-    processOf(hold) === processOf(event) && Math.abs(hold.grant.atNs - event.atNs) < OUTPUT_DELAY_NS;
+    processOf(hold) === processOf(event) && Math.abs(hold.grant.atNs - event.atNs) < MAX_STDOUT_LAG_NS;
   const byId = ofJob.flatMap((command) => {
     const { ids = [] } = command.detail;
     const near = holds.filter((hold) => isNear(hold, command) && splitKey(hold.key).some((part) => ids.includes(part)));
@@ -96,7 +96,7 @@ export function findJobLockHolds(
         ({ grant, release, ...hold }) =>
           processOf(hold) === processOf(effect) &&
           grant.atNs <= effect.atNs &&
-          (release?.atNs ?? effect.atNs) >= effect.atNs - OUTPUT_DELAY_NS / 50,
+          (release?.atNs ?? effect.atNs) >= effect.atNs - MAX_STDOUT_LAG_NS / 50,
       );
       return during.length === 1 ? during : [];
     });
@@ -106,7 +106,7 @@ export function findJobLockHolds(
   return [...new Set(all)].sort((a, b) => a.grant.atNs - b.grant.atNs);
 }
 
-const MAX_EVENTS = 48;
+const MAX_TIMELINE_EVENTS = 48;
 
 /** Builds a job's timeline: its commands, locks, lease expiries and effects, and the faults and crashes in the same period. */
 export function buildJobTimeline(
@@ -117,8 +117,7 @@ export function buildJobTimeline(
   const events = [...own, ...holds.flatMap(listLockEvents)].sort((a, b) => a.atNs - b.atNs);
   const ofWorkers = events.filter(({ worker, op }) => worker > 0 || op === "effect");
   const firstNs = (ofWorkers[0] ?? events[0])?.atNs ?? 0;
-  // For a job without an effect, include faults from its submission on. It can be lost before any worker gets it, if Redis delivers it to a
-  // client that has timed out.
+  // For a lost job, show faults from its submission on. It can be lost before any worker gets it, if Redis delivers it to a client that has timed out.
   const [fromNs, toNs] = ofWorkers.some(({ op }) => op === "effect")
     ? [firstNs, events.at(-1)?.atNs ?? 0]
     : [events[0]?.atNs ?? 0, firstNs + 60e9];
@@ -134,7 +133,7 @@ export function buildJobTimeline(
     .workerEvents("crashed")
     .filter((crash) => processes.has(processOf(crash)) && crash.atNs <= toNs);
   const all = [...events, ...crashes, ...faults.flatMap(eventsOfFault)].sort((a, b) => a.atNs - b.atNs);
-  all.splice(MAX_EVENTS / 2, all.length - MAX_EVENTS);
+  all.splice(MAX_TIMELINE_EVENTS / 2, all.length - MAX_TIMELINE_EVENTS);
   return all;
 }
 
@@ -143,7 +142,7 @@ export const eventsOfFault = ({ injected, healed }: FaultWindow): HistoryEvent[]
 
 export function listLockEvents({ key, grant, renewal, release, leaseEndNs, next }: LockHold): Evidence[] {
   const hasLease = Number.isFinite(leaseEndNs);
-  const hasExpired = hasLease && !release && (next === undefined || next.grant.atNs >= leaseEndNs - OUTPUT_DELAY_NS);
+  const hasExpired = hasLease && !release && (next === undefined || next.grant.atNs >= leaseEndNs - MAX_STDOUT_LAG_NS);
   const { round, arm } = grant;
   const expiry = { kind: "expired", node: 1, physicalKey: key };
   const atNs = Math.round(Math.min(leaseEndNs, next?.grant.atNs ?? leaseEndNs)) - 1;

@@ -14,7 +14,7 @@ import {
 import { capital } from "../../results/causes.ts";
 import type { Support } from "../../verdict/evidence.ts";
 import type { Guess } from "../infer/guess.ts";
-import { blameCrashOnCpuLoad, blameDelayOnCpuLoad, measureDelayByStalls } from "../infer/stalls.ts";
+import { blameCrashOnCpuLoad, blameDelayOnCpuLoad, createStallDelayEstimator } from "../infer/stalls.ts";
 import type { AppRecord, ViolationEvent } from "../judge/record.ts";
 import { readExpiredLeases } from "./ended-leases.ts";
 import { describeExit, findLastCommand, listLockEvents } from "./evidence.ts";
@@ -24,7 +24,7 @@ import type { ObservedRound } from "./read-round.ts";
 export interface ViolationReport extends ViolationEvent {
   check: string;
   class: string;
-  /** What happened, as part of a sentence. */
+  /** A clause that describes the violation in the report, such as "worker 1 deleted the lock of worker 2". */
   text: string;
   evidence: readonly Evidence[];
   lines: readonly string[];
@@ -38,7 +38,7 @@ interface PropertyCheck {
   check: string;
   class: string;
   found: FoundViolation[];
-  /** The evidence for a pass. By default, any work by the program is enough. */
+  /** The proof that this check was exercised, without which it cannot pass. By default, any work by the program is enough. */
   support?: Support;
   inconclusiveReason?: string | undefined;
   guesses?: Guess[];
@@ -84,14 +84,14 @@ export function findViolations(
   };
 }
 
-/** Whether the program did any work in a round. Without observable effects or responses, it is enough that a probe's jobs left their queue. */
+/** Whether the program did any work in a test. If neither side effects nor responses are observed, it is enough that new jobs left their queue. */
 const didAnyWork = ({ events }: ObservedRound): boolean =>
   events.some((event) => isWork(event) || isLockEvent(event)) ||
   listMarks(events, "attempt").some(
     ({ detail }) => detail.probe?.resumedNs !== undefined && detail.waiting.length === 0,
   );
 
-/** Checks for CROSSSLOT errors. Only Redis Cluster returns them, so the property is listed only if one occurred. */
+/** Checks for Redis Cluster's CROSSSLOT errors. Returns undefined if there were none, so that reports for other topologies do not list this check. */
 function checkHashSlots(rounds: Rounds): PropertyCheck | undefined {
   const found = rounds.flatMap(({ events, nameWorker }) =>
     listWorkerEvents(events, "cross-slot").map((event) => {
@@ -131,7 +131,7 @@ function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds)
   if (answerWithinMs === undefined) return undefined;
   const requests = rounds.flatMap(({ events }) => listAnswers(events)).length;
   const late = rounds.flatMap(({ events, wasInterrupted }) => {
-    const measureDelayMs = measureDelayByStalls(events, assume);
+    const measureDelayMs = createStallDelayEstimator(events, assume);
     return listAnswers(events)
       .filter(({ detail }) => detail.tookMs > answerWithinMs)
       .map((event) => {

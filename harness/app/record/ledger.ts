@@ -1,4 +1,4 @@
-// Builds the ledger: the list of all submitted jobs and requests, each with the effects that it had.
+// Builds the list of all submitted jobs and requests with their observed side effects, from which lost and duplicated jobs are found.
 
 import { groupBy } from "../../core/collections.ts";
 import { type AppPlan, findTimetable } from "../../program/plan.ts";
@@ -14,15 +14,15 @@ import type { Guess } from "../infer/guess.ts";
 import { chooseEffectMatcher, type EffectMatcher, type JobNames, learnJobNames } from "../infer/job-names.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
-import { type Downtime, matchEffectsToTicks } from "./tick-ledger.ts";
+import { type Downtime, matchEffectsToCronRuns } from "./tick-ledger.ts";
 
 export interface ReadJobsOptions {
-  /** How jobs are named, as learned from the baseline. Absent when the baseline itself is being read. */
+  /** How job ids appear in side effects, as learned from the fault-free run. If absent, this is inferred from the given events. */
   names?: JobNames | undefined;
   trial?: number;
-  /** Jobs that these processes did earlier. A further effect of one is recorded here as a duplicate. */
+  /** The jobs that the same workers finished before these events. Another side effect of such a job counts as a duplicate. */
   earlier?: readonly JobRecord[];
-  /** Periods in which workers were down, and may miss a tick. */
+  /** The periods in which workers were down, which excuse a missed cron run. */
   downtimes?: readonly Downtime[];
 }
 
@@ -37,9 +37,9 @@ export function readJobs(
   events: readonly AppEvent[],
   { names, trial = 0, earlier = [], downtimes = [] }: ReadJobsOptions = {},
 ): { units: JobRecord[]; guess: Guess | undefined } {
-  if (findTimetable(plan)) return { units: matchEffectsToTicks(plan, events, trial, downtimes), guess: undefined };
+  if (findTimetable(plan)) return { units: matchEffectsToCronRuns(plan, events, trial, downtimes), guess: undefined };
   const before = new Map(earlier.filter(({ effects }) => effects.length > 0).map((unit) => [`${unit.name}`, unit]));
-  // When reading the baseline itself, expect no particular jobs: its batch is what defines the expected jobs for later rounds.
+  // In the fault-free run, expect no particular jobs from a batch producer. That run is what defines the expected jobs for later tests.
   const { batch, ...learned } = names ?? { ...learnJobNames(plan, events), batch: undefined };
   const matching = chooseEffectMatcher(plan, { batch, ...learned }, events, new Set(before.keys()));
   const offered = readSubmissions(events, [...(batch ?? [])]).map(
@@ -51,7 +51,9 @@ export function readJobs(
       effects: [],
     }),
   );
-  const takeOpenUnit = matching.isByName ? matchByName(offered, matching) : matchByCount(offered, matching);
+  const takeOpenUnit = matching.isByName
+    ? matchEffectsByJobName(offered, matching)
+    : matchEffectsByOrder(offered, matching);
 
   const unasked: JobRecord[] = [];
   const known = new Map<string, JobRecord>();
@@ -84,10 +86,10 @@ export function readJobs(
   return { units: [...offered, ...unasked, ...ofClient], guess: matching.guess };
 }
 
-/** Finds the submitted job that an effect belongs to, among those that have none yet. */
+/** Finds the submitted job that caused a side effect, among the jobs that have no side effect yet. */
 type FindJobForEffect = (effect: string, atNs: number) => JobRecord | undefined;
 
-function matchByName(offered: readonly JobRecord[], { findJobs }: EffectMatcher): FindJobForEffect {
+function matchEffectsByJobName(offered: readonly JobRecord[], { findJobs }: EffectMatcher): FindJobForEffect {
   const byName = groupBy(offered, ({ name = "" }) => name);
   return (effect, atNs) => {
     const [job = ""] = findJobs(effect);
@@ -95,8 +97,8 @@ function matchByName(offered: readonly JobRecord[], { findJobs }: EffectMatcher)
   };
 }
 
-/** Matches effects, in time order, to jobs without one. Accepted jobs are preferred. */
-function matchByCount(offered: readonly JobRecord[], { isStray }: EffectMatcher): FindJobForEffect {
+/** For side effects without a job id: assigns each to the latest submitted job that has none yet, preferring jobs that the program accepted. */
+function matchEffectsByOrder(offered: readonly JobRecord[], { isStray }: EffectMatcher): FindJobForEffect {
   const open: JobRecord[] = [];
   let next = 0;
   return (effect, atNs) => {

@@ -1,4 +1,4 @@
-// Converts histories from before version 0.3, which have no trials or probes, so that other modules need only know the current format.
+// Converts event logs that were stored before version 0.3 to the current format, so that other modules need not know the old one.
 import { z } from "zod";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
@@ -8,7 +8,7 @@ import type { RecoveryCheck, TrialKind } from "../judge/record.ts";
 
 const stringListSchema = z.array(z.coerce.string()).catch([]);
 
-const stuckEventSchema = z.object({
+const legacyStuckEventSchema = z.object({
   boundMs: z.number().optional(),
   longTimeoutMs: z.number().optional().catch(undefined),
   isSilent: z.boolean().catch(false),
@@ -18,13 +18,16 @@ const stuckEventSchema = z.object({
   jobs: z.coerce.boolean(),
 });
 
-/** Reads the events of a stored round, of whichever version. */
+/** Parses the stored events of one test, upgrading them if an older Holdfast version wrote them. */
 export function readEvents(stored: readonly HistoryEvent[], faults: readonly FaultWindow[]): AppEvent[] {
   const events = parseEvents(stored.map(upgradeLegacyEvent));
   const [first] = events;
   if (!first) return [];
   const hasTrials = first.round === 1 || events.some(({ outcome }) => outcome === "trials");
-  const added = [...addBatchStart(events), ...(hasTrials ? [] : synthesizeTrialEvents(stored, events, faults))];
+  const added = [
+    ...synthesizeBatchStartEvent(events),
+    ...(hasTrials ? [] : synthesizeTrialEvents(stored, events, faults)),
+  ];
   return added.length === 0 ? events : [...added, ...events].sort((a, b) => a.atNs - b.atNs);
 }
 
@@ -36,14 +39,14 @@ function upgradeLegacyEvent(event: HistoryEvent): HistoryEvent {
 }
 
 /** Adds the event for the start of a job batch, which version 0.1 did not record. */
-function addBatchStart(events: readonly AppEvent[]): AppEvent[] {
+function synthesizeBatchStartEvent(events: readonly AppEvent[]): AppEvent[] {
   const hasEnd = events.some(({ outcome }) => outcome === "load-end");
   if (!hasEnd || events.some(({ op, job }) => op === "arrive" && job === undefined)) return [];
   const { atNs, round, arm } = events[0]!;
   return [{ atNs, round, arm, worker: 0, op: "arrive", phase: "invoke", detail: {} }];
 }
 
-/** Builds trial events for an old history: one trial per fault, and one recovery attempt per `stuck` or `retried` event. */
+/** Generates the events that logs before version 0.3 lack: one trial per fault, and one recovery check per `stuck` or `retried` event. */
 function synthesizeTrialEvents(
   stored: readonly HistoryEvent[],
   events: readonly AppEvent[],
@@ -55,7 +58,7 @@ function synthesizeTrialEvents(
     ({ atNs, round, arm, worker: 0, op: "round", phase: "info", outcome, detail }) as AppEvent;
 
   const [stuckMark] = find("stuck");
-  const stuck = stuckMark && stuckEventSchema.parse(stuckMark.detail ?? {});
+  const stuck = stuckMark && legacyStuckEventSchema.parse(stuckMark.detail ?? {});
   const healedNs = Math.max(0, ...faults.map(({ endNs }) => endNs));
   const resumedNs = events.find((event) => isWork(event) && event.atNs > healedNs)?.atNs;
   function makeAttempt(after: RecoveryCheck["after"], found: typeof stuck): RecoveryCheck {

@@ -24,7 +24,7 @@ export interface AppFault extends FaultWindow {
   role: string | undefined;
 }
 
-/** The part of a round that is needed to check for crashes, late responses and lock errors. Both real and virtual runs provide it. */
+/** The recorded data that is needed to check for crashes, late responses and lock errors. Both real and simulated runs provide it. */
 export interface ObservedRound {
   events: readonly AppEvent[];
   holds: readonly LockHold[];
@@ -33,17 +33,17 @@ export interface ObservedRound {
   wasInterrupted(worker: number, fromNs: number, toNs: number): boolean;
 }
 
-/** One round of the history, with indexes for looking up its events. Worker events include their role, if the program has roles. */
+/** The events of one round (a test on freshly started workers), with indexes for looking them up. Worker events include their `--role` name, if any. */
 export interface IndexedRound extends ObservedRound {
-  /** The round's number. Round 1 is the baseline. */
+  /** The test's sequence number within the run. Number 1 is the fault-free run. */
   round: number;
   faults: readonly AppFault[];
   commands: ReadonlyMap<string, readonly CommandEvent[]>;
   marks<Name extends MarkName>(name: Name): Mark<Name>[];
   workerEvents<Name extends WorkerEventName>(name: Name): WorkerEvent<Name>[];
-  /** The event that ended a process: our signal, or its own crash. */
+  /** Finds the event that ended a process: a signal from Holdfast, or a crash. */
   endOf(process: string): WorkerEvent<"killed" | "stopping" | "crashed"> | undefined;
-  /** True if the workers report their effects themselves, so a report can be lost with its worker. */
+  /** True if side effects are known only from the workers' own logs, so that a worker that dies before logging makes a finished job look lost. */
   hasSelfReportedEffects: boolean;
 }
 
@@ -56,7 +56,7 @@ export interface ParsedRound {
 /** A request may fail up to this long before the fault that cut it off is recorded. */
 const FAULT_LOG_LAG_NS = 1e9;
 
-/** Parses a stored history, of whichever version. A round that was interrupted while its workers started is left out. */
+/** Parses a stored event log from any Holdfast version. Tests that were interrupted during worker start-up are dropped. */
 export function parseRounds(plan: AppPlan, armRounds: readonly ArmRound[]): ParsedRound[] {
   const hasBegun = ({ events }: ArmRound) =>
     events.some(({ op, outcome }) => op === "effect" || outcome === "load-start" || outcome === "step");
@@ -69,7 +69,7 @@ export function parseRounds(plan: AppPlan, armRounds: readonly ArmRound[]): Pars
   });
 }
 
-/** Summarises the locks in the rounds with faults, or in the baseline if it is the only round. The baseline decides which are per-job locks. */
+/** Computes lock statistics from the tests with faults, or from the fault-free run if there were none. The fault-free run decides which locks are per job. */
 export function readLocks(
   { assume }: AppPlan,
   [baseline, ...later]: readonly Pick<ParsedRound, "events">[],

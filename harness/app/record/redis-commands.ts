@@ -5,7 +5,7 @@ export interface Command {
   name: string;
   args: readonly string[];
   keys: readonly string[];
-  /** The arguments that may be a job or a part of it. */
+  /** The command's arguments that may contain a job's payload or id. */
   values: readonly string[];
   does: "reads" | "moves" | "removes";
   /** For SQL only: a short form of the statement without its values. */
@@ -30,7 +30,7 @@ const DELETE_COMMAND = /^(DEL|UNLINK|LREM|ZREM|SREM|HDEL|XACK|XDEL|LTRIM|ZREMRAN
 /** Commands that count as reads, although Redis does not list them as such. */
 const READ_LIKE_COMMAND = /^(P?EXPIRE(AT)?|PERSIST|XINFO|WATCH)$/;
 /** For each group of commands, the index of the first argument that may contain a job. In other commands, any non-numeric argument may. */
-const FIRST_VALUE_INDEX: readonly (readonly [RegExp, number])[] = [
+const PAYLOAD_ARG_INDEX_BY_COMMAND: readonly (readonly [RegExp, number])[] = [
   [/^([LR]PUSH|SADD|[SZ]REM|HDEL|HM?GET|HSET(NX)?|HINCRBY|SISMEMBER|LPOS)$/, 1],
   [/^(LREM|SMOVE|ZADD|ZINCRBY)$/, 2],
 ];
@@ -49,7 +49,7 @@ function readCommand([word = "", ...args]: readonly string[], worker: number): C
     return { name, args, keys: args.slice(0, isJob ? 1 : 0), values: args.slice(1), does: "moves" };
   }
   const keys = findKeys(name, args);
-  const from = isScript(name) ? 2 + keys.length : FIRST_VALUE_INDEX.find(([names]) => names.test(name))?.[1];
+  const from = isScript(name) ? 2 + keys.length : PAYLOAD_ARG_INDEX_BY_COMMAND.find(([names]) => names.test(name))?.[1];
   const values = args.filter((arg, index) => (from === undefined ? !/^[\d.]*$/.test(arg) : index >= from));
   const reads = READ_LIKE_COMMAND.test(name) || (exists(name.toLowerCase()) && hasFlag(name.toLowerCase(), "readonly"));
   return { name, args, keys, values, does: reads ? "reads" : DELETE_COMMAND.test(name) ? "removes" : "moves" };
@@ -58,11 +58,11 @@ function readCommand([word = "", ...args]: readonly string[], worker: number): C
 export const onlyReads = ({ commands }: Pick<Request, "commands">): boolean =>
   commands.every(({ does }) => does === "reads");
 
-/** The kind of a request: the names of its commands, and the patterns of their keys. EVAL and EVALSHA are the same. */
+/** Normalizes a request to its command names and key patterns, such as `SET lock:*`, so that similar requests compare equal. EVALSHA becomes EVAL. */
 export const kindOf = ({ commands }: Pick<Request, "commands">): string =>
   commands
     .map(({ name, keys, kind }) => kind ?? [isScript(name) ? "EVAL" : name, ...keys.map(keyPattern)].join(" "))
     .join("; ");
 
-/** The words of a text: `{"invoice":7}` has `invoice` and `7`. */
+/** Splits a text into words: `{"invoice":7}` gives `invoice` and `7`. */
 export const wordsOf = (text: string): string[] => text.split(/[^\p{L}\p{N}_-]+/u);

@@ -31,7 +31,7 @@ const CONTROL_STATEMENT =
 const TABLE = /\b(?:from|into|join|(?<!(?:for|key|do) )update) (?:only )?(?:public\.)?([a-z_][\w.]*)/gi;
 /** Matches the name of a common table expression (`WITH name AS`). */
 const CTE_NAME = /(\w+) as (?:(?:not )?materialized )?\(/gi;
-const NON_TABLE_FROM = /\b(?:extract ?\( ?\S+|distinct) from /gi;
+const NON_TABLE_FROM_PATTERN = /\b(?:extract ?\( ?\S+|distinct) from /gi;
 const WRITE = /\b(insert into|merge into|(?<!(for|key) )update) /i;
 /** Matches calls of user-defined SQL functions, which may write even when a SELECT calls them. */
 const FUNCTION_CALL = /(?:^ ?call|^ ?select(?!.* from )| from) (?!pg_|now\b|unnest\b|set_config\b)([\w.]+)\(/i;
@@ -46,7 +46,7 @@ export function createStatementReader(): (batch: AnsweredBatch) => Statement | u
     const parts = open;
     open = [];
     const commitsEarlier = batch.tags.includes("COMMIT") && parts.some((part) => part !== statement);
-    return (commitsEarlier ? makeCommit(parts) : undefined) ?? statement;
+    return (commitsEarlier ? summarizeCommit(parts) : undefined) ?? statement;
   };
 }
 
@@ -83,7 +83,7 @@ const inlineParameters = ({ sql, values }: ExecutedSql): string =>
   sql.replace(/\$(\d+)/g, (_, nth: string) => quoteString(values[Number(nth) - 1]?.slice(0, 100) ?? ""));
 
 function readCommand({ sql, values }: ExecutedSql): Command {
-  const code = sql.replace(LITERAL, "?").replaceAll('"', "").replace(/\s+/g, " ").replace(NON_TABLE_FROM, "");
+  const code = sql.replace(LITERAL, "?").replaceAll('"', "").replace(/\s+/g, " ").replace(NON_TABLE_FROM_PATTERN, "");
   const literals = (sql.match(LITERAL) ?? []).map((literal) => literal.replace(/^[eE]?'|'$/g, ""));
   const bound = values.map((value) => value?.slice(0, MAX_SQL_LENGTH) ?? null);
   const [name = "", ...args] = showStatement(sql, bound).split(" ");
@@ -106,7 +106,7 @@ function findTables(code: string): string[] {
 }
 
 /** Describes a COMMIT by the writes that it commits. Undefined if there were none. */
-function makeCommit(parts: readonly Statement[]): Statement | undefined {
+function summarizeCommit(parts: readonly Statement[]): Statement | undefined {
   const writes = parts.filter((part) => !onlyReads(part));
   const first = writes[0]?.commands[0];
   if (!first) return undefined;

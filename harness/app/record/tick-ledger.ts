@@ -1,10 +1,10 @@
-// Lists a cron job's ticks with their effects. Effects are matched to ticks by time, so they need no names.
+// Matches a cron job's side effects to its scheduled runs (ticks). They are matched by time, so they need no ids.
 
 import { type AppPlan, listRoles } from "../../program/plan.ts";
 import { type AppEvent, listEffects, listMarks } from "../../program/record/events.ts";
 import type { JobRecord } from "../judge/record.ts";
 
-/** A time in which workers could do no work. */
+/** A period in which workers could not work, because of an injected fault or a machine stall. */
 export interface Downtime {
   /** The workers that were down. Empty means all, as in a server outage. */
   workers: readonly number[];
@@ -13,10 +13,10 @@ export interface Downtime {
 }
 
 /**
- * Assigns each effect to the latest tick that has none; if all have one, it is a duplicate. Programs may catch up at start-up, so effects
- * before the first tick are ignored, and those right after a clock jump are never duplicates.
+ * Assigns each side effect to the latest scheduled cron run that has none; if all have one, it is a duplicate. Programs may catch up at
+ * start-up, so side effects before the first run are ignored, and those right after a clock jump are never duplicates.
  */
-export function matchEffectsToTicks(
+export function matchEffectsToCronRuns(
   plan: AppPlan,
   events: readonly AppEvent[],
   trial: number,
@@ -30,7 +30,7 @@ export function matchEffectsToTicks(
   const moves = listMarks(events, "clock-moved");
   const units = ticks.map(({ detail: { name, dueNs, opensNs } }, index): JobRecord => {
     const wasAwaited = probedNs === undefined ? index < ticks.length - 1 || counts.has(dueNs) : opensNs <= probedNs;
-    const tick = { dueNs, wasAwaited, couldRun: couldRunAt(plan, dueNs, downtimes) };
+    const tick = { dueNs, wasAwaited, couldRun: wereWorkersAvailableAt(plan, dueNs, downtimes) };
     return { name, trial, offeredNs: opensNs, accepted: true, owesEffect: true, effects: [], tick };
   });
   const skippedNs = listMarks(events, "ticks-skipped")[0]?.atNs ?? Number.POSITIVE_INFINITY;
@@ -46,7 +46,7 @@ export function matchEffectsToTicks(
     const named = harmless || (areNamesOfRuns && byName.size > 1) ? byName.get(job) : undefined;
     const open = units.findLast((one) => one.offeredNs <= atNs && one.effects.length === 0 && isCounted(one));
     if (isAtStart && !open) continue;
-    // Once Holdfast has skipped ticks, an extra effect is not a duplicate, because the program may be catching up on them.
+    // Once Holdfast has skipped some scheduled runs, an extra execution is not a duplicate, because the program may be catching up on them.
     if (!open && atNs > skippedNs) continue;
     const unit: JobRecord = open === latest && !harmless ? latest : (named ?? open ?? latest);
     if (unit.effects.length === 0) {
@@ -58,7 +58,7 @@ export function matchEffectsToTicks(
   return units.filter(isCounted);
 }
 
-function couldRunAt(plan: AppPlan, dueNs: number, downtimes: readonly Downtime[]): boolean {
+function wereWorkersAvailableAt(plan: AppPlan, dueNs: number, downtimes: readonly Downtime[]): boolean {
   const present = downtimes.filter(({ startNs, endNs }) => startNs <= dueNs && dueNs <= endNs);
   const isDown = (worker: number) => present.some(({ workers }) => workers.length === 0 || workers.includes(worker));
   return present.length === 0 || !listRoles(plan).some(({ workers }) => workers.every(isDown));

@@ -1,4 +1,4 @@
-// Finds the guesses that changed a verdict, by judging the same events under the opposite of each.
+// Finds the assumptions about the program that the verdict depends on, by recomputing the verdict with each one negated.
 import { shellQuote } from "../../core/config/option.ts";
 import { duration } from "../../core/words.ts";
 import { describeRetries } from "../../program/job-options.ts";
@@ -10,16 +10,16 @@ import { judgeApp } from "../judge/judge.ts";
 import type { AppRecord, ViolationEvent } from "../judge/record.ts";
 import { listRoundJobs, measureRecovery } from "../judge/recovery.ts";
 
-/** A run's record, with the guesses on which it is based and access to each trial's events. */
-export interface RecordWithGuesses<Seen extends ViolationEvent = ViolationEvent> extends AppRecord<Seen> {
+/** The facts recorded in a run, together with the assumptions that were made to interpret them, and access to the raw events. */
+export interface RecordWithAssumptions<Seen extends ViolationEvent = ViolationEvent> extends AppRecord<Seen> {
   guesses: readonly Guess[];
   eventsOf(trial: number): readonly AppEvent[];
 }
 
-/** @param readAgain rebuilds the record from the same events, under a plan with other assumptions */
+/** Lists the assumptions that affect the verdict, for the report. `readAgain` reinterprets the same events under other assumptions. */
 export function findAssumptions(
   plan: AppPlan,
-  record: RecordWithGuesses,
+  record: RecordWithAssumptions,
   readAgain: (plan: AppPlan) => AppRecord,
 ): Assumption[] {
   const guesses = new Map(record.guesses.toReversed().map((guess) => [guess.name, guess]));
@@ -32,11 +32,16 @@ export function findAssumptions(
     return { name, message: `${evidence} Otherwise ${changes.join(", and ")}.`, override };
   });
   const retries = record.trials.some(({ startNs }) => startNs !== undefined) ? describeRetries(plan) : undefined;
-  return [...decisive, ...findUsedExtraTime(record), ...findAbandonedRows(record), ...(retries ? [retries] : [])];
+  return [
+    ...decisive,
+    ...findNeededDeadlineExtensions(record),
+    ...listLegacyLostRowAssumptions(record),
+    ...(retries ? [retries] : []),
+  ];
 }
 
 /** For histories before 0.6 only: reports the assumption that a job still waiting in a table was lost. Those versions could not advance the clocks to check. */
-function findAbandonedRows(record: AppRecord): Assumption[] {
+function listLegacyLostRowAssumptions(record: AppRecord): Assumption[] {
   if (record.hasOwnBound || !record.ledger.some(({ inRow }) => inRow)) return [];
   const losses = judgeApp(record).harms.filter(({ kind, excuse }) => kind === "lost" && !excuse);
   const unit = losses.flatMap(({ units }) => units).find(({ inRow }) => inRow);
@@ -48,25 +53,25 @@ function findAbandonedRows(record: AppRecord): Assumption[] {
   return [{ name: "abandoned-row", message, override: "--recover-within" }];
 }
 
-const HYPOTHETICAL_STATE_TEXTS = {
+const WHAT_IF_PHRASE_BY_VERDICT = {
   held: "would pass",
   violated: "would be violated",
   "not tested": "would be inconclusive",
 };
 
-/** How the properties would change under the opposite guess. A passing property that appears or disappears is ignored. */
+/** Describes which checks would have another result if an assumption were negated. A passing check that merely appears or disappears is ignored. */
 function listVerdictChanges(record: AppRecord, opposite: AppRecord): string[] {
   const readStates = (read: AppRecord) => new Map(judgeApp(read).properties.map(({ name, state }) => [name, state]));
   const [now, otherwise] = [readStates(record), readStates(opposite)];
   return [...new Set([...now.keys(), ...otherwise.keys()])].flatMap((name) => {
     const state = otherwise.get(name);
     if ((now.get(name) ?? "held") === (state ?? "held")) return [];
-    return `"${name}" ${state ? HYPOTHETICAL_STATE_TEXTS[state] : "would not be tested"}`;
+    return `"${name}" ${state ? WHAT_IF_PHRASE_BY_VERDICT[state] : "would not be tested"}`;
   });
 }
 
-/** The guessed extensions of the recovery deadline that a trial needed in order to pass. */
-function findUsedExtraTime({ trials, ledger, eventsOf }: RecordWithGuesses): Assumption[] {
+/** Lists the heuristic extensions of the recovery deadline without which the program would have failed, so that the report can disclose them. */
+function findNeededDeadlineExtensions({ trials, ledger, eventsOf }: RecordWithAssumptions): Assumption[] {
   const used = new Map<string, Assumption>();
   for (const { id, round, healing, tolerated } of trials) {
     const recoveryMs = healing && measureRecovery(healing, listRoundJobs({ ledger, trials }, { round }));

@@ -22,7 +22,7 @@ export interface CrashReport {
   row: TrialRow;
 }
 
-/** @param trial the id for the resulting row in the report's table of trials */
+/** Converts the results of killing a worker at each step of a job into report entries. `trial` is the id for their row in the table of faults. */
 export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: number, replay: string): CrashReport {
   const { steps, library, fixedClockReason } = crashes;
   const guarantee = (plan.guarantee ?? "exactly-once").replaceAll("-", " ");
@@ -94,7 +94,7 @@ function listDetails(
 
 const SEVERITY = { held: 0, "not tested": 1, violated: 2 };
 
-/** Unlike in `mergeProperties`, a pass does not outweigh "not tested": the baseline passing says nothing about an unknown crash step. */
+/** Merges the results of checks with the same name, keeping the worst. "Not tested" beats a pass, as passing without faults says nothing about a crash. */
 export function keepWorstProperties(properties: readonly Property[]): Property[] {
   return [...groupBy(properties, ({ name }) => name).values()].map((same) => {
     const worst = same.toSorted((a, b) => SEVERITY[b.state] - SEVERITY[a.state])[0]!;

@@ -6,7 +6,7 @@ import { capital } from "../../results/causes.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import type { JudgedFailure } from "../judge/judge.ts";
 import type { Recovery } from "../judge/record.ts";
-import { listProbeJobs, listRoundJobs, measureRecovery } from "../judge/recovery.ts";
+import { listRecoveryCheckJobs, listRoundJobs, measureRecovery } from "../judge/recovery.ts";
 import { describeFaults, eventsOfFault, formatJobList, listLockEvents, nameActor } from "../record/evidence.ts";
 import type { ViolationReport } from "../record/incidents.ts";
 import { MAX_DIAGNOSED_JOBS, type RecordedTrial, type RunRecord } from "../record/read-record.ts";
@@ -21,7 +21,7 @@ export type Failure = JudgedFailure<ViolationReport>;
 export interface Explanation extends Pick<JobDiagnosis, "class" | "message" | "evidence"> {
   check: string;
   count: number;
-  /** The trials that may have caused the failure. There are several only if their faults overlapped. */
+  /** The tested faults that may have caused the failure. There are several only if they were injected together. */
   suspects: readonly RecordedTrial[];
 }
 
@@ -64,7 +64,7 @@ export function explain(harm: Failure, record: RunRecord): Explanation {
   };
 }
 
-/** Describes a loss without a proven cause. It mentions a worker's death only if that was the round's only fault, because nothing ties the job to one of several. */
+/** Describes a lost job whose cause is unproven. A worker's death is mentioned only if it was the only fault, because nothing ties the job to one of several. */
 function describeUnknownCause({ events }: RecordedTrial, diagnosis: JobDiagnosis): string {
   if (diagnosis.class !== "no effect" || events.faults.length === 0) return "";
   return events.faults.length === 1
@@ -125,7 +125,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   const refused = units.filter(({ accepted }) => accepted === false).length;
   const ofProbe = (wrong: number, what: string) =>
     wrong > 0 &&
-    `${wrong} of ${count(listProbeJobs(probe!, ledger).length, "new job")} ${wrong === 1 ? "was" : "were"} ${what}`;
+    `${wrong} of ${count(listRecoveryCheckJobs(probe!, ledger).length, "new job")} ${wrong === 1 ? "was" : "were"} ${what}`;
   const silent = (probe?.silentWorkers ?? []).map(round.nameWorker);
   const facts = [
     probe && probe.resumedNs === undefined
@@ -208,7 +208,7 @@ function classifyErrors(errors: string): string {
   return /NOSCRIPT/.test(errors) ? "script not loaded again" : "stuck process";
 }
 
-export const MISSED_TICK_MESSAGE =
+export const MISSED_CRON_RUN_MESSAGE =
   "A tick at which no server could run, as in an outage or a deploy of all servers, was not run later.";
 
 /** Describes tolerated failures that have the same reason, in one message. */
@@ -218,15 +218,16 @@ export function describeTolerated(harms: readonly Failure[], record: RunRecord):
   const times = harms.reduce((sum, { units, incidents }) => sum + (incidents ?? units).length, 0);
   const jobs = `${count(times, "job")} ${kind === "twice" ? "ran again" : "had no effect"}`;
   if (excuse === "guarantee") return `${jobs} after a fault, as ${record.guarantee} delivery allows.`;
-  if (excuse === "unavoidable" && kind === "lost") return MISSED_TICK_MESSAGE;
+  if (excuse === "unavoidable" && kind === "lost") return MISSED_CRON_RUN_MESSAGE;
   if (excuse === "unavoidable")
     return `${count(times, "request")} waited for a worker that the test had paused or killed.`;
   if (excuse === "lost writes")
     return `${kind === "incident" ? "The check failed" : jobs} after Redis had lost writes in a failover.`;
   if (excuse === "long timeout")
-    return describeLongWait(trial.healing!.boundMs * 1e6, record.trials[trial.id]!.events.events);
+    return describeLateRedelivery(trial.healing!.boundMs * 1e6, record.trials[trial.id]!.events.events);
   const explained = explain(harm, record);
-  const wentOn = typeof measureRecovery(trial.healing ?? NO_RECOVERY, listRoundJobs(record, trial)) === "number";
+  const wentOn =
+    typeof measureRecovery(trial.healing ?? EMPTY_RECOVERY_RECORD, listRoundJobs(record, trial)) === "number";
   const what =
     kind === "lost" && wentOn ? `${jobs}: only stored jobs were lost, and the program recovered.` : explained.message;
   const fix = property === "recovery" || kind === "incident" ? findFix(explained.class, record.rounds) : undefined;
@@ -235,8 +236,8 @@ export function describeTolerated(harms: readonly Failure[], record: RunRecord):
     .join(" ");
 }
 
-/** Describes a job that came back only after the run had moved time forward. */
-export function describeLongWait(waitedNs: number, events: readonly AppEvent[]): string {
+/** Describes a job that was redelivered only after Holdfast had advanced the clocks. */
+export function describeLateRedelivery(waitedNs: number, events: readonly AppEvent[]): string {
   const [later] = listMarks(events, "waited-longer");
   if (later)
     return `A fault can delay a job. It was done within ${duration(later.detail.elapsedMs * 1e6)}${later.detail.obstacle ? "" : " of moved time, by restarted workers"}. To set a deadline, use --recover-within.`;
@@ -253,4 +254,4 @@ export function findFix(name: string, [baseline]: readonly IndexedRound[]): stri
     : fix;
 }
 
-const NO_RECOVERY: Recovery = { healedNs: 0, boundMs: 0, attempts: [] };
+const EMPTY_RECOVERY_RECORD: Recovery = { healedNs: 0, boundMs: 0, attempts: [] };

@@ -1,4 +1,4 @@
-// Tells a known defect of a queue library from a mistake in the user's program. The verdict is the same for both.
+// Distinguishes a known bug in a queue library from a bug in the user's program. This affects only the message, not the verdict.
 import { QUEUES } from "../../program/queues.ts";
 import { listEffects, processOf, type WorkerEvent } from "../../program/record/events.ts";
 import type { Failure } from "../judge/record.ts";
@@ -28,7 +28,7 @@ export function findLibraryDefect({ kind, trial, units }: Failure, { trials }: R
   };
 }
 
-/** The processes that connected after a fault, and had not asked for a job when their time to recover was over. */
+/** Lists the workers that reconnected after a fault, but had still not asked for a job at the recovery deadline. */
 function listWorkersNotPolling({ faults, marks, workerEvents, endOf }: IndexedRound): WorkerEvent<"not-listening">[] {
   const overNs = marks("attempt")[0]?.atNs ?? 0;
   return workerEvents("not-listening").filter((sign) => {

@@ -26,7 +26,7 @@ export function makeTrialRow(trial: RecordedTrial, { ledger, trials }: RunRecord
     refused: ofRound.filter(({ accepted }) => accepted === false).length,
     lost: trial.isComplete ? units.filter(isMissing).length : 0,
     twice: units.filter(isRepeated).length,
-    // A stuck process means no recovery, even if the other workers did the probe's jobs.
+    // Report no recovery if any worker stayed stuck, even if the other workers finished all new jobs.
     recoveredAfterMs: isStuck ? null : lead.healing && measureRecovery(lead.healing, ofRound),
     harm: own.some(({ excuse }) => !excuse) ? "violation" : own.length > 0 ? "limit" : undefined,
   };

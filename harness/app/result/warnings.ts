@@ -16,7 +16,7 @@ export function findWarnings(
   const events = rounds.flatMap((round) => round.events.filter(({ op }) => op === "worker"));
   const unguarded = locks.filter((lock) => lock.ofJobs && lock.unguarded).map(({ name }) => name);
   return [
-    ...findStoppedCommands(trials),
+    ...warnOfStoppedPeriodicCommands(trials),
     ...findLeaks(trials),
     ...new Set(listWorkerEvents(events, "warning").map(({ detail }) => detail.text)),
     listWorkerEvents(events, "killed").some(({ detail }) => detail.ignoredSigterm) && SLOW_SHUTDOWN_WARNING,
@@ -35,7 +35,7 @@ export function warnOfPossibleLock(rounds: readonly IndexedRound[], stated: User
   ];
 }
 
-/** Warns of the first lock that expired in use after the faults had healed. The baseline may simply have had no job that long. */
+/** Warns of the first lock that expired while in use after the faults had ended. The fault-free run may simply have had no job that long. */
 export function warnOfExpiredLease(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
   const ended = rounds.flatMap((round) => readExpiredLeases(round, stated)).find(({ cause }) => cause === "aftermath");
   if (!ended) return [];
@@ -44,8 +44,8 @@ export function warnOfExpiredLease(rounds: readonly IndexedRound[], stated: User
   ];
 }
 
-/** Warns of a periodic command that stopped after a fault, preferably in a trial that otherwise passed. */
-function findStoppedCommands(trials: readonly RecordedTrial[]): string[] {
+/** Warns of a periodic command that a worker stopped sending after a fault. A fault that caused no other failure is preferred as the example. */
+function warnOfStoppedPeriodicCommands(trials: readonly RecordedTrial[]): string[] {
   const marked = trials.filter(({ healing, events }) => healing && events.marks("stopped").length > 0);
   const trial = marked.find(({ healing }) => healing?.attempts.length === 1) ?? marked[0];
   if (!trial) return [];

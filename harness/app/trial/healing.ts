@@ -1,4 +1,4 @@
-// A trial's recovery phase: the program gets time to finish older jobs, and must then do new ones (a probe).
+// Checks recovery after a fault: the program gets time to finish its backlog, and must then complete newly submitted jobs (a probe).
 
 import { SWEEPER_WAIT_MS } from "../../program/clock-jumps.ts";
 import type { HeldLock } from "../../program/record/activity.ts";
@@ -7,25 +7,25 @@ import { lacksEffect } from "../judge/guarantee.ts";
 import type { Probe, RecoveryCheck } from "../judge/record.ts";
 import { probePassed } from "../judge/recovery.ts";
 import { waitForLateJobs } from "./late-jobs.ts";
-import { canProbe, probeInactiveWorkers, probeUntilPassed } from "./probe.ts";
-import { awaitWork, isQuiet, MISSING_JOB_WAIT_MS, missingJobWaitMs, SETTLE_MS, type WaitResult } from "./progress.ts";
+import { canGetNewJobs, probeInactiveWorkers, submitJobsUntilRecovered } from "./probe.ts";
+import { isQuiet, MISSING_JOB_WAIT_MS, missingJobWaitMs, SETTLE_MS, type WaitResult, waitForJobs } from "./progress.ts";
 import { findRecoveryBound } from "./recovery-bound.ts";
 import { createsOwnJobs, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
 /** How long restarted workers may take to look for abandoned jobs. Celery first looks after 10 s. */
-const NEW_WORKER_WAIT_MS = 15_000;
+const RESTARTED_WORKER_WAIT_MS = 15_000;
 const HOUR_MS = 3_600_000;
 
 export interface RecoveryOptions {
   /** How long the first job took before the fault. */
   usualMs: number;
-  /** True if failures of this trial are tolerated, so it need not wait to tell a lost job from a late one. */
+  /** True if failures under this fault do not fail the run, so there is no need to wait long enough to tell a lost job from a late one. */
   isTolerated?: boolean | undefined;
-  /** Whether the fault was aimed at a running job, whose claim may then stay until it times out. */
+  /** Whether the fault interrupts a running job, which may then stay locked or claimed until a queue timeout. */
   interruptsJob?: boolean | undefined;
-  /** Whether a lost job would not fail this trial. */
+  /** Whether losing a job is acceptable under this fault, as with at-most-once delivery. */
   allowsLoss?: boolean | undefined;
-  /** Waits for delayed jobs after a successful probe, before any worker is restarted. Only virtual time can afford that wait. */
+  /** Waits for delayed jobs once new jobs succeed again, before any worker is restarted. Only simulated runs can afford that wait. */
   awaitLateWork?: (() => Promise<void>) | undefined;
   /** Called after the first recovery check, while the original processes are still running. */
   afterFirstAttempt?: ((healedNs: number, isHealthy: boolean) => Promise<void>) | undefined;
@@ -38,11 +38,11 @@ interface Timeouts {
 }
 
 interface RecoveryStatus {
-  /** True if the probe's jobs were all done, or no probe was possible. */
+  /** True if all jobs submitted after the fault were finished, or if no new jobs could be submitted. */
   works: boolean;
-  /** Whether every worker has shown that it takes jobs, by serving a probe or by polling. */
+  /** Whether every worker has shown that it still takes jobs, by finishing a new one or by polling the queue. */
   areWorkersAlive: boolean;
-  /** Whether the probe reached every worker, and no job is waiting. */
+  /** Whether recovery is complete: every worker is active again, and no job is still waiting. */
   isHealthy: boolean;
   /** The queue keys that still have entries, even if those belong to finished jobs. */
   left: string[];
@@ -94,12 +94,12 @@ export async function testRecovery(testbed: Testbed, options: RecoveryOptions): 
       healedNs,
       mayRepeat,
       isBlocked: !last.works,
-      ageRedisData: () => letAnHourPass(testbed, last.left),
+      ageRedisData: () => ageRedisDataByOneHour(testbed, last.left),
     });
     if (!last.isHealthy) await checkRecovery(testbed, "a longer wait", newWorkerTimeouts(testbed, false), options);
     return false;
   }
-  if (isDone || isTolerated || !(await letAnHourPass(testbed, last.left))) return first.isHealthy;
+  if (isDone || isTolerated || !(await ageRedisDataByOneHour(testbed, last.left))) return first.isHealthy;
   await checkRecovery(testbed, "an hour", newWorkerTimeouts(testbed, false), options);
   return false;
 }
@@ -111,13 +111,13 @@ function listStaleLocks(testbed: Testbed, sinceNs: number): HeldLock[] {
 }
 
 function newWorkerTimeouts({ expected, clock }: Testbed, waitsForTimeouts: boolean): Timeouts {
-  const soonMs = (NEW_WORKER_WAIT_MS + 2 * expected.paceMs) * clock.slowdown() + expected.startupMs;
+  const soonMs = (RESTARTED_WORKER_WAIT_MS + 2 * expected.paceMs) * clock.slowdown() + expected.startupMs;
   const limitMs = soonMs + (waitsForTimeouts ? expected.timeoutsMs : 0);
   return { firstMs: limitMs, laterMs: limitMs };
 }
 
 /** Ages Redis's data by an hour, because some queues wait that long to redeliver a dead worker's job. Resolves with false if no job is waiting for a timeout. */
-async function letAnHourPass(testbed: Testbed, left: readonly string[]): Promise<boolean> {
+async function ageRedisDataByOneHour(testbed: Testbed, left: readonly string[]): Promise<boolean> {
   const { expected, recorder, activity, stored } = testbed;
   if (expected.queue === "hidden") return false;
   const nowNs = recorder.now();
@@ -132,7 +132,7 @@ async function letAnHourPass(testbed: Testbed, left: readonly string[]): Promise
   return true;
 }
 
-/** One recovery attempt: wait for older jobs, submit a probe, and wait for the remaining jobs. */
+/** Checks once whether the program works after a fault: waits for its backlog, submits new jobs, and waits for those. */
 async function checkRecovery(
   testbed: Testbed,
   after: RecoveryCheck["after"],
@@ -143,16 +143,16 @@ async function checkRecovery(
   const sinceNs = recorder.now();
   // Note whether HTTP requests are still pending. If so, the time until they are answered counts as recovery time.
   const hadRequests = testbed.load.isClient() && testbed.load.pending() > 0;
-  // If the clocks can be advanced later, do not wait now for jobs that await a timeout. They would delay the probe and inflate the recovery time.
+  // If the clocks can be advanced later, do not wait now for jobs that are held by a queue timeout. That wait would inflate the measured recovery time.
   const defersLateJobs =
     testbed.timeControl !== undefined &&
     !options.isTolerated &&
     testbed.plan.recoverWithinMs === undefined &&
     !hadRequests &&
     !expected.reusesNames &&
-    canProbe(testbed);
+    canGetNewJobs(testbed);
   const shortMs = missingJobWaitMs(testbed) + expected.startupMs;
-  // Wait for older jobs. Only the first recovery attempt includes those that were submitted before it began.
+  // Wait for the backlog. Jobs from before this check are awaited only the first time, and not again after a worker restart.
   const older = await waitForBacklog(
     testbed,
     after === "healing" ? 0 : sinceNs,
@@ -164,7 +164,7 @@ async function checkRecovery(
   const hadWorkWaiting = older.waiting.length > 0;
 
   let probe: Probe | undefined;
-  const hasNewJobs = canProbe(testbed) && !(expected.reusesNames && hadWorkWaiting);
+  const hasNewJobs = canGetNewJobs(testbed) && !(expected.reusesNames && hadWorkWaiting);
   if (hasNewJobs) {
     const backlogMs = backlogTimeMs({
       sinceNs,
@@ -172,11 +172,11 @@ async function checkRecovery(
       probeNs,
       hadWorkWaiting: (hadWorkWaiting && !defersLateJobs) || hadRequests,
     });
-    const timeoutMs = Math.min(nsToMs(probeNs - sinceNs), assumedTimeoutMs(testbed));
+    const timeoutMs = Math.min(nsToMs(probeNs - sinceNs), assumedRedeliveryTimeoutMs(testbed));
     const excusedMs = Math.min(backlogMs + timeoutMs, nsToMs(probeNs - sinceNs)) + options.usualMs;
-    probe = await probeUntilPassed(testbed, { sinceNs, boundMs: limits.firstMs, excusedMs });
+    probe = await submitJobsUntilRecovered(testbed, { sinceNs, boundMs: limits.firstMs, excusedMs });
   } else if (firstJobNs !== undefined) {
-    // If no new jobs can be added, the batch's remaining jobs serve as the probe.
+    // If the producer cannot add new jobs, measure recovery by the jobs that remain from its earlier batch.
     const silent = { silentWorkers: [], silentLocks: [] };
     probe = { offeredNs: sinceNs, endNs: probeNs, resumedNs: firstJobNs, excusedMs: options.usualMs, ...silent };
   }
@@ -210,8 +210,8 @@ async function checkRecovery(
   };
 }
 
-/** Extra waiting time for queue timeouts that the run cannot see. It is 0 with `--recover-within`. */
-const assumedTimeoutMs = ({ plan, expected }: Testbed): number =>
+/** Returns the extra time to wait for a redelivery timeout that Holdfast cannot observe. Returns 0 if the user set `--recover-within`. */
+const assumedRedeliveryTimeoutMs = ({ plan, expected }: Testbed): number =>
   plan.recoverWithinMs === undefined ? (expected.unseen?.timeoutMs ?? 0) : 0;
 
 /** How long to wait for a job that is no longer visible in Redis. If the guarantee allows losing it, the wait does not include possible hidden queue timeouts. */
@@ -232,9 +232,10 @@ async function waitForBacklog(
   const { expected, clock, recorder, activity } = testbed;
   const sinceNs = recorder.now();
   const timeoutsMs = options.isTolerated ? 0 : expected.timeoutsMs;
-  const end = await awaitWork(testbed, {
+  const end = await waitForJobs(testbed, {
     offeredNs,
-    stuckMs: () => Math.max(activity.workedNs() > sinceNs ? limits.laterMs : limits.firstMs, assumedTimeoutMs(testbed)),
+    stuckMs: () =>
+      Math.max(activity.workedNs() > sinceNs ? limits.laterMs : limits.firstMs, assumedRedeliveryTimeoutMs(testbed)),
     goneMs: missingJobTimeoutMs(testbed, missingJobWaitMs(testbed) + timeoutsMs + expected.startupMs),
     isOver: () => true,
   });
@@ -256,7 +257,7 @@ interface BacklogTimes {
  */
 function backlogTimeMs({ sinceNs, firstJobNs, probeNs, hadWorkWaiting }: BacklogTimes): number {
   if (firstJobNs !== undefined) return nsToMs(probeNs - firstJobNs);
-  // No job was done. That is the program's fault only if it had work to do.
+  // No job finished during the wait. Count the wait as recovery time only if jobs were waiting.
   return hadWorkWaiting ? 0 : nsToMs(probeNs - sinceNs);
 }
 
@@ -287,10 +288,10 @@ async function waitForRemainingJobs(
     return !mayJobReturn() && (createsOwnJobs(testbed) || isQuiet(testbed, 0, expected.paceMs));
   }
   const goneMs = missingJobTimeoutMs(testbed, missingJobWaitMs(testbed));
-  return (await awaitWork(testbed, { offeredNs: probeNs, stuckMs: () => maxWaitMs, goneMs, isOver })).waiting;
+  return (await waitForJobs(testbed, { offeredNs: probeNs, stuckMs: () => maxWaitMs, goneMs, isOver })).waiting;
 }
 
-/** Whether every job has had its effect. If so, unacknowledged entries that remain in the queue are not reported as stuck jobs. */
+/** Whether every job has produced its side effect. If so, unacknowledged entries that remain in the queue are not reported as stuck jobs. */
 function isAllDone({ ledger, load }: Testbed): boolean {
   const units = ledger();
   return units.some(({ owesEffect }) => owesEffect) && !units.some(lacksEffect) && load.pending() === 0;

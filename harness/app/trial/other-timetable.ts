@@ -8,19 +8,19 @@ import type { JobRecord } from "../judge/record.ts";
 import { readJobs } from "../record/ledger.ts";
 import { msToNs } from "./testbed.ts";
 
-/** An effect that is half an hour late more likely means another time zone than a slow job. */
+/** The longest plausible cron job. A side effect half an hour after the scheduled time more likely means a different time zone. */
 const MAX_JOB_DURATION_MS = 29 * 60_000;
-/** Effects from several workers within this time are attributed to the same tick. */
-const SAME_TICK_WINDOW_MS = 900;
+/** Side effects from several workers within this time are attributed to the same scheduled cron run. */
+const SAME_CRON_RUN_WINDOW_MS = 900;
 const MAX_SHOWN_ITEMS = 4;
 
-/** The longest allowed delay from a tick to its effect when there is no fault. */
+/** The longest allowed delay from a cron job's scheduled time to its side effect, when no fault is injected. */
 export const maxJobDurationMs = ({ recoverWithinMs = 0 }: AppPlan): number =>
   Math.max(MAX_JOB_DURATION_MS, recoverWithinMs);
 
 /**
- * @param events the events of a period without faults
- * @param wasTried whether the program reacted to a tick, in which case a missing effect is a bug
+ * Verifies from fault-free `events` that the program runs at the times in `--due`.
+ * @param wasTried whether the program woke up at a due time, in which case a missed run is a bug and not a wrong `--due`
  * @throws UsageError if the effects do not follow `--due`
  */
 export function verifyCronSchedule(
@@ -36,7 +36,7 @@ export function verifyCronSchedule(
     const times = unit.effects.map(({ atNs }) => atNs);
     if (times.length === 0) return index > 0 && (!isMissing(unit) || wasTried(dueNs));
     const gapNs = (units[index + 1]?.tick ?? ticker.next).dueNs - dueNs;
-    const moments = times.filter((atNs, at) => at === 0 || atNs - times[at - 1]! > msToNs(SAME_TICK_WINDOW_MS));
+    const moments = times.filter((atNs, at) => at === 0 || atNs - times[at - 1]! > msToNs(SAME_CRON_RUN_WINDOW_MS));
     // Distinguish duplicates from a more frequent cron schedule: duplicates number at most one per worker, and come soon after the tick.
     const runsMoreOften =
       moments.length > plan.workers || moments.at(-1)! - times[0]! > Math.min(longestNs, 0.4 * gapNs);

@@ -6,20 +6,20 @@ import type { Tick, Ticker } from "../../program/ticker.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import type { Probe } from "../judge/record.ts";
 import { probePassed } from "../judge/recovery.ts";
-import { awaitWork, missingJobWaitMs } from "./progress.ts";
+import { missingJobWaitMs, waitForJobs } from "./progress.ts";
 import { createsOwnJobs, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
-export const canProbe = (testbed: Testbed): boolean => createsOwnJobs(testbed) || testbed.load.canAdd();
+export const canGetNewJobs = (testbed: Testbed): boolean => createsOwnJobs(testbed) || testbed.load.canAdd();
 
-interface ProbeDeadline {
-  /** The start of the recovery time. Each worker must be active after it. */
+interface RecoveryDeadline {
+  /** When the recovery period began. Each worker must show activity after this time. */
   sinceNs: number;
   boundMs: number;
   /** Time that does not count as recovery time, such as work on the backlog. */
   excusedMs: number;
 }
 
-async function submitProbe(
+async function submitRecoveryCheckJobs(
   testbed: Testbed,
   jobs: number,
   sinceNs: number,
@@ -29,7 +29,7 @@ async function submitProbe(
   const offeredNs = recorder.now();
   // Submit without retries, because a retry would go to another worker and hide the one that failed.
   await load.add(jobs, { tries: 1 });
-  await awaitWork(testbed, {
+  await waitForJobs(testbed, {
     offeredNs,
     stuckMs: () => Math.max(leftMs, missingJobWaitMs(testbed)),
     goneMs: missingJobWaitMs(testbed),
@@ -48,8 +48,8 @@ async function submitProbe(
   };
 }
 
-/** Waits for the next tick, and then until it has had its effect or timed out. */
-async function awaitTick(testbed: Testbed, ticker: Ticker): Promise<{ tick: Tick; lastNs: number }> {
+/** Waits until the cron job is next due, and then until it has produced its side effect or timed out. */
+async function waitForNextCronRun(testbed: Testbed, ticker: Ticker): Promise<{ tick: Tick; lastNs: number }> {
   const { clock, recorder, activity } = testbed;
   if (testbed.movedTicks) return { tick: (await testbed.movedTicks.play()).tick, lastNs: recorder.now() };
   const passUntil =
@@ -64,18 +64,22 @@ async function awaitTick(testbed: Testbed, ticker: Ticker): Promise<{ tick: Tick
   return { tick, lastNs };
 }
 
-/** Tests a cron job's recovery at its next ticks. It may miss ticks until the recovery deadline, but must run after that. */
-async function probeTicks(testbed: Testbed, ticker: Ticker, { sinceNs, boundMs }: ProbeDeadline): Promise<Probe> {
+/** Checks that a cron job recovers from a fault. It may miss scheduled runs until the recovery deadline, but must run after that. */
+async function checkCronRecovery(
+  testbed: Testbed,
+  ticker: Ticker,
+  { sinceNs, boundMs }: RecoveryDeadline,
+): Promise<Probe> {
   const { recorder, activity } = testbed;
   const skippedBeforeMs = ticker.skippedMs;
-  /** The time that the fake clock skipped up to the last missed tick. It counts as recovery time, because the program saw it pass. */
+  /** The time that the fake clock skipped up to the last missed cron run. It counts as recovery time, because the program saw it pass. */
   let skippedMs = 0;
-  // Allow two ticks after the deadline, because a single missed tick does not prove that the processes are stuck.
+  // Allow two scheduled runs after the deadline, because a single missed run does not prove that the processes are stuck.
   for (let ticksAfterBound = 0; ; ) {
-    const { tick, lastNs } = await awaitTick(testbed, ticker);
+    const { tick, lastNs } = await waitForNextCronRun(testbed, ticker);
     const { opensNs: offeredNs, dueNs } = tick;
     const resumedNs = activity.firstWorkNs(offeredNs);
-    // Count recovery time only up to the last missed tick. After that, the program was merely waiting for the next tick.
+    // Count recovery time only up to the last missed cron run. After that, the program was merely waiting for its next scheduled time.
     const missed = testbed.ledger().findLast((unit) => lacksEffect(unit) && unit.offeredNs < offeredNs);
     const excusedMs = nsToMs((resumedNs ?? dueNs) - Math.max(sinceNs, missed?.tick?.dueNs ?? 0)) - skippedMs;
     const endNs = Math.min(recorder.now(), lastNs);
@@ -91,8 +95,8 @@ async function probeTicks(testbed: Testbed, ticker: Ticker, { sinceNs, boundMs }
  * 1. Small probes measure when work resumes. They repeat until every normally active worker has taken part.
  * 2. A larger probe confirms it, because a worker may do one job and never ask again, or a pool may have a dead connection.
  */
-export async function probeUntilPassed(testbed: Testbed, time: ProbeDeadline): Promise<Probe> {
-  if (testbed.ticker) return await probeTicks(testbed, testbed.ticker, time);
+export async function submitJobsUntilRecovered(testbed: Testbed, time: RecoveryDeadline): Promise<Probe> {
+  if (testbed.ticker) return await checkCronRecovery(testbed, testbed.ticker, time);
   const { expected, clock, recorder } = testbed;
   const { first, confirming } = expected.probeJobs;
   const stalledBeforeMs = clock.stalledMs();
@@ -104,19 +108,19 @@ export async function probeUntilPassed(testbed: Testbed, time: ProbeDeadline): P
   let isConfirming = false;
   let firstServed: Probe | undefined;
   for (;;) {
-    const offered = await submitProbe(testbed, isConfirming ? confirming : first, activeSinceNs, leftMs());
+    const offered = await submitRecoveryCheckJobs(testbed, isConfirming ? confirming : first, activeSinceNs, leftMs());
     const probe = { ...offered, excusedMs: excusedMs() };
     const isGood = probePassed(probe, testbed.ledger());
     firstServed = isGood ? (firstServed ?? probe) : undefined;
-    // Measure recovery up to the first of the consecutive successful probes.
+    // Recovery time ends at the first batch of new jobs that succeeded, so exclude the time spent on later, confirming batches.
     if (firstServed) probe.excusedMs = firstServed.excusedMs + nsToMs(probe.resumedNs! - firstServed.resumedNs!);
     const reachesAll = isGood && probe.silentWorkers.length === 0;
     const isOver = reachesAll ? isConfirming || confirming === 0 : leftMs() <= 0;
-    if (isOver || !canProbe(testbed)) return probe;
+    if (isOver || !canGetNewJobs(testbed)) return probe;
     if (reachesAll) {
       isConfirming = true;
       activeSinceNs = recorder.now();
-      // Extend the deadline, because it can take several probes to reach every worker again.
+      // Extend the deadline for the confirming check, because it can take several batches of jobs to reach every worker again.
       boundMs += Math.max(0, 2 * missingJobWaitMs(testbed) - leftMs());
     }
     const pauseMs = Math.max(3 * clock.lookAfterMs(elapsedMs() - excusedMs()), elapsedMs() / 10);
@@ -134,7 +138,7 @@ export async function probeInactiveWorkers(
   boundMs: number,
 ): Promise<Probe | undefined> {
   const { plan, activity, recorder } = testbed;
-  // HTTP services need no separate check, because the load balancer already sends every worker part of a probe.
+  // HTTP services need no separate check of inactive workers, because the load balancer already sends requests to each one.
   if (!testbed.retireWorkers || servesHttp(plan)) return undefined;
   const isActive = (worker: number) => activity.workedNs(worker) > healedNs;
   const isSilent = (worker: number) => activity.workedNs(worker) > 0 && !isActive(worker);
@@ -143,5 +147,5 @@ export async function probeInactiveWorkers(
   if (active.length === 0) return undefined;
   recorder.mark("retired", { workers: active });
   await testbed.retireWorkers(active, workers.filter(isSilent));
-  return await probeUntilPassed(testbed, { sinceNs: recorder.now(), boundMs, excusedMs: 0 });
+  return await submitJobsUntilRecovered(testbed, { sinceNs: recorder.now(), boundMs, excusedMs: 0 });
 }

@@ -4,11 +4,11 @@ import { waitUntil } from "../../program/clock.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import { createsOwnJobs, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
-/** How long a job may take while Redis shows no trace of it, in addition to the program's timeouts. */
+/** How long to wait for an unfinished job that is no longer visible in Redis, in addition to the program's own timeouts. */
 export const MISSING_JOB_WAIT_MS = 5_000;
-/** How long to wait for the last effects when no work is left. */
+/** How long to wait for trailing side effects, such as delayed log lines, after the queue is empty. */
 export const SETTLE_MS = 500;
-/** Effects that do not reduce the open work, as from an endlessly retried job, extend a wait by at most this. */
+/** Worker activity that does not reduce the number of unfinished jobs, such as endless retries, extends a wait by at most this long. */
 const MAX_WITHOUT_PROGRESS_MS = 120_000;
 
 export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, number) => total + number, 0);
@@ -53,7 +53,7 @@ export interface WaitResult {
   standstillMs: number;
 }
 
-export async function awaitWork(testbed: Testbed, wait: WaitOptions): Promise<WaitResult> {
+export async function waitForJobs(testbed: Testbed, wait: WaitOptions): Promise<WaitResult> {
   const { plan, expected, clock, recorder, activity, load } = testbed;
   const stalledBeforeMs = clock.stalledMs();
   const countMissing = () =>
@@ -72,7 +72,7 @@ export async function awaitWork(testbed: Testbed, wait: WaitOptions): Promise<Wa
   function measureIdleMs(open: number): number {
     if (open < leastOpen) progressNs = recorder.now();
     leastOpen = load.pending() > 0 ? open : Math.min(leastOpen, open);
-    // Count effects as progress, except for cron jobs, where a later tick's effect does nothing for a missed tick.
+    // Count any job's side effect as progress, except for cron jobs, where a later run does not make up for a missed one.
     const workedNs = (plan.effects && !testbed.ticker) || load.isClient() ? activity.workedNs() : 0;
     const movedNs = Math.max(progressNs, Math.min(workedNs, progressNs + msToNs(MAX_WITHOUT_PROGRESS_MS)));
     return nsToMs(recorder.now() - movedNs) - (clock.stalledMs() - stalledBeforeMs);

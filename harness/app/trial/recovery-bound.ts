@@ -1,22 +1,22 @@
 import type { AppPlan } from "../../program/plan.ts";
 import type { Allowance } from "../../program/record/events.ts";
-import { extraTimeForCpuLoad, extraTimeForTimeout } from "../infer/timeouts.ts";
-import type { Expectations, Testbed } from "./testbed.ts";
+import { extraTimeForCpuLoad, extraTimeForQueueTimeout } from "../infer/timeouts.ts";
+import type { ExpectedBehavior, Testbed } from "./testbed.ts";
 
-/** About the longest time that common clients wait before they reconnect or retry. */
-export const RECONNECT_MS = 30_000;
+/** The time that a program gets to reconnect after a fault. This is about the longest retry delay of common database clients. */
+export const MAX_CLIENT_RECONNECT_DELAY_MS = 30_000;
 
 /** How long work may take to resume after a fault heals: `--recover-within`, or else the reconnect time plus the program's timeouts and two jobs. */
 export const recoveryBoundMs = (
   { recoverWithinMs }: Pick<AppPlan, "recoverWithinMs">,
-  { timeoutsMs, paceMs }: Pick<Expectations, "timeoutsMs" | "paceMs">,
-): number => recoverWithinMs ?? Math.ceil((RECONNECT_MS + timeoutsMs + 2 * paceMs) / 1000) * 1000;
+  { timeoutsMs, paceMs }: Pick<ExpectedBehavior, "timeoutsMs" | "paceMs">,
+): number => recoverWithinMs ?? Math.ceil((MAX_CLIENT_RECONNECT_DELAY_MS + timeoutsMs + 2 * paceMs) / 1000) * 1000;
 
 export interface RecoveryBound {
   boundMs: number;
-  /** The recovery deadline without any guessed extensions. */
+  /** The recovery deadline without heuristic extensions, such as extra time for an overloaded machine. */
   knownBoundMs: number;
-  /** The guessed extensions that `boundMs` adds to `knownBoundMs`. */
+  /** The heuristic extensions included in the recovery deadline, such as extra time for an overloaded machine. */
   allowances: Allowance[];
   /** Extra time beyond the recovery deadline for jobs that were submitted before the faults healed. */
   backlogAllowance?: Allowance | undefined;
@@ -37,6 +37,6 @@ export function findRecoveryBound({ plan, expected, clock }: Testbed, waitsForTi
     boundMs: idleBoundMs + (busy?.ms ?? 0),
     knownBoundMs: idleBoundMs - (guessed?.ms ?? 0),
     allowances: [guessed, busy].filter((allowance) => allowance !== undefined),
-    backlogAllowance: extraTimeForTimeout(expected.unseen?.timeoutMs),
+    backlogAllowance: extraTimeForQueueTimeout(expected.unseen?.timeoutMs),
   };
 }

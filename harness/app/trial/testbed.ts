@@ -1,4 +1,4 @@
-// The interface through which a trial controls the program. Real runs, virtual-time runs and a test fake implement it.
+// The interface through which a fault test controls the user's program. It has real, simulated and fake (unit test) implementations.
 
 import type { Clock } from "../../program/clock.ts";
 import type { Load } from "../../program/load.ts";
@@ -10,21 +10,21 @@ import type { Tick, Ticker } from "../../program/ticker.ts";
 import type { QueueInspector } from "../infer/stored-work.ts";
 import type { JobRecord } from "../judge/record.ts";
 
-/** The facts from the baseline that decide what a trial waits for, and for how long. */
-export interface Expectations {
-  /** The longest job, or the longest time between two effects. */
+/** The program's behavior as measured without faults, which determines what to wait for after a fault, and for how long. */
+export interface ExpectedBehavior {
+  /** The longest job duration or gap between two completed jobs. Timeouts are scaled by this. */
   paceMs: number;
   startupMs: number;
-  /** How long the program may wait until it gives the job of a dead worker to another. */
+  /** How long the queue may take to redeliver a dead worker's job. */
   timeoutsMs: number;
-  /** The part of `timeoutsMs` that rests on a guess. */
+  /** The part of the redelivery timeout (`timeoutsMs`) that was guessed from a key's TTL, so that the report can disclose it. */
   guessedTimeout?: Allowance | undefined;
 
   /** Virtual time only: the longest lease and redelivery timeout that the program is assumed to have. */
   unseen?: { leaseMs: number; timeoutMs: number } | undefined;
   /** Whether workers claim rows in PostgreSQL, where the run cannot see waiting jobs. */
   claimsRows?: boolean;
-  /** The number of jobs in the first probe, and in the second that confirms recovery. 0 skips the second. */
+  /** How many new jobs to submit after a fault: a first batch to detect recovery, and a second to confirm it (0 for none). */
   probeJobs: { first: number; confirming: number };
   /** The locks that the program uses: one per job, one that a leader keeps while it does all jobs, or none. */
   locks: "of jobs" | "leader" | "none";
@@ -40,7 +40,7 @@ export interface Expectations {
 
 /** Advances a real run's clocks, to find out whether a missing job is only late. */
 export interface TimeControl {
-  /** Why the clocks cannot be moved, as part of a sentence. Undefined if they can. */
+  /** Returns the reason why the program's clock cannot be faked, for the report, or undefined if it can. */
   findObstacle(): string | undefined;
   /** Moves the clocks of the servers, and of workers that start afterwards. */
   advance(ms: number): void;
@@ -50,23 +50,23 @@ export interface TimeControl {
 }
 
 export interface Testbed {
-  /** Advances the clocks. Absent in virtual time, and for programs that find their own work. */
+  /** Advances the fake clock, to see whether a missing job is redelivered later. Absent in simulations, and for programs that generate their own jobs. */
   timeControl?: TimeControl | undefined;
   readonly plan: AppPlan;
-  readonly expected: Expectations;
+  readonly expected: ExpectedBehavior;
   readonly clock: Clock;
   readonly recorder: Pick<Recorder, "now" | "mark">;
   readonly activity: Activity;
   readonly load: Pick<Load, "add" | "pending" | "canAdd" | "isClient">;
   readonly stored: Pick<QueueInspector, "open" | "keptUntilLater" | "letAnHourPass">;
-  /** Tracks the cron job's ticks. Set only with `--due`, once the workers have started. */
+  /** Tracks the times at which the tested cron job is due. Set only with `--due`, once the workers have started. */
   ticker?: Ticker | undefined;
-  /** Skips ahead to the cron job's next tick; `play` resolves when that tick is over. Set only in real runs with a fake clock. */
+  /** Skips the fake clock ahead to the cron job's next scheduled run; `play` resolves when that run is over. Set only for real processes. */
   movedTicks?: { play(): Promise<{ tick: Tick }> } | undefined;
   /** Waits efficiently until a time that may be days away, or until `isOver`. If absent, an ordinary sleep is used. */
   readonly passUntil?: ((endNs: number, isOver?: () => boolean) => Promise<void>) | undefined;
   ledger(): JobRecord[];
-  /** Resolves when the effects and commands that have happened until now are known. */
+  /** Resolves once all side effects and database commands up to now have been recorded, since they are observed with a delay. */
   catchUp(): Promise<void>;
   isRunning(process: { worker: number; incarnation: number }): boolean;
   /** Stops all workers as a deployment does, and starts new ones. `meanwhile` runs in between. */

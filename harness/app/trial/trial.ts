@@ -1,7 +1,7 @@
 import { waitUntil } from "../../program/clock.ts";
 import { probePassed } from "../judge/recovery.ts";
 import { type RecoveryOptions, testRecovery } from "./healing.ts";
-import { probeUntilPassed } from "./probe.ts";
+import { submitJobsUntilRecovered } from "./probe.ts";
 import { holdsJobLock, missingJobWaitMs } from "./progress.ts";
 import { recoveryBoundMs } from "./recovery-bound.ts";
 import { createsOwnJobs, nsToMs, type Testbed } from "./testbed.ts";
@@ -9,11 +9,11 @@ import { createsOwnJobs, nsToMs, type Testbed } from "./testbed.ts";
 export interface TrialOptions extends Omit<RecoveryOptions, "usualMs"> {
   /** Injects the faults, and submits jobs while they last. Resolves when they have healed. */
   inject(): Promise<void>;
-  /** How long new work takes without a fault. Absent if the trial begins by measuring it. */
+  /** How long a new job takes without a fault. If absent, warm-up jobs are run first to measure it. */
   usualMs?: number | undefined;
 }
 
-/** Runs one trial: warm-up jobs, the faults, time to finish older jobs, and a probe. Only the fault injection differs between real and virtual time. */
+/** Tests one fault: runs warm-up jobs, injects the fault, and checks that old and new jobs finish. Real and simulated runs differ only in the injection. */
 export async function playTrial(testbed: Testbed, options: TrialOptions): Promise<"well" | "unwell" | "failed before"> {
   const usualMs = options.usualMs ?? (await warmUp(testbed));
   if (usualMs === undefined) return "failed before";
@@ -26,7 +26,7 @@ async function warmUp(testbed: Testbed): Promise<number | undefined> {
   const { expected, clock, recorder } = testbed;
   const boundMs = recoveryBoundMs({}, expected) + expected.startupMs;
   const oneProbe = { ...expected, regularWorkers: [], probeJobs: { ...expected.probeJobs, confirming: 0 } };
-  const probe = await probeUntilPassed(
+  const probe = await submitJobsUntilRecovered(
     { ...testbed, expected: oneProbe },
     { sinceNs: recorder.now(), boundMs, excusedMs: 0 },
   );

@@ -9,7 +9,7 @@ import type { Failure } from "../result/explain.ts";
 import { nsToMs } from "../trial/testbed.ts";
 
 /** The tolerance for comparing event times, which are rounded to whole ns, with timeline times, which are not. */
-const ROUNDING_MS = 0.001;
+const ROUNDING_TOLERANCE_MS = 0.001;
 
 /**
  * Returns the facts that distinguish one bug from another: a crash's source line, whether SIGTERM alone broke a job, or the server that the
@@ -36,19 +36,19 @@ export function findFailureTimeRange(service: Service, harm: Failure): Violation
   const [unit] = harm.units;
   const untilMs = findFailureEndMs(service, harm);
   if (!unit?.tick) return { fromMs: service.startedMs, untilMs };
-  // Start at the fault or the failed tick, to skip the successful ticks before them.
+  // Start the report's timeline at the fault or the failed cron run, to omit the successful runs before them.
   return { fromMs: Math.min(nsToMs(unit.offeredNs), ...service.place.scene.traffic.struckAtMs), untilMs };
 }
 
 function findFailureEndMs({ recorder: { events }, clock }: Service, { kind, units, incidents }: Failure): number {
   const [incident] = incidents ?? [];
   // End at the violating event, unless it is a failed `--check`, which runs last and so does not mark the time of the failure.
-  if (incident && incident.class !== "check failed") return nsToMs(incident.atNs) + ROUNDING_MS;
-  if (kind === "twice") return nsToMs(countedEffects(units[0]!).at(-1)!.atNs) + ROUNDING_MS;
+  if (incident && incident.class !== "check failed") return nsToMs(incident.atNs) + ROUNDING_TOLERANCE_MS;
+  if (kind === "twice") return nsToMs(countedEffects(units[0]!).at(-1)!.atNs) + ROUNDING_TOLERANCE_MS;
   const [runsOn] = listMarks(events, "runs-on");
-  if (runsOn && kind !== "slow") return nsToMs(runsOn.atNs) - ROUNDING_MS;
+  if (runsOn && kind !== "slow") return nsToMs(runsOn.atNs) - ROUNDING_TOLERANCE_MS;
   const [attempt, retired] = [listMarks(events, "attempt")[0], listMarks(events, "retired")[0]];
   const end = kind === "lost" && retired && units[0]!.offeredNs < retired.atNs ? retired : attempt;
   // End the range just before the event, to exclude the SIGTERM that Holdfast sends at the same instant.
-  return end ? nsToMs(end.atNs) - ROUNDING_MS : clock.nowMs();
+  return end ? nsToMs(end.atNs) - ROUNDING_TOLERANCE_MS : clock.nowMs();
 }

@@ -1,25 +1,22 @@
-// Detects jobs that a SIGTERM interrupted, whether it was a fault or one of the trial's own restarts.
+// Detects jobs that SIGTERM interrupted, whether it was an injected fault or a restart that Holdfast needed for another check.
 
 import { Activity, type HeldLock } from "../../program/record/activity.ts";
 import { processOf } from "../../program/record/events.ts";
 import { listStops, type Stop } from "../../program/stops.ts";
 import type { Service } from "../../program/virtual/service.ts";
-import { createLockReader } from "../infer/lock-traffic.ts";
+import { createLockOperationDetector } from "../infer/lock-traffic.ts";
 import { countedEffects } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { describeAbortedJob, SLOW_SHUTDOWN_WARNING } from "../result/deploys.ts";
 
-/**
- * Tracks job locks, and returns a function that warns of jobs interrupted by SIGTERM. Schedules with other faults are skipped, because those
- * can leave locks behind too.
- */
-export function watchShutdowns({ recorder, nameWorker, workers, place }: Service): () => void {
+/** Tracks job locks, and returns a function that warns of jobs interrupted by SIGTERM. Runs with other faults are skipped, as those leave locks behind too. */
+export function trackJobsInterruptedByShutdown({ recorder, nameWorker, workers, place }: Service): () => void {
   const { traffic, order, remarks } = place.scene;
   if (order.schedule.faults.some(({ name }) => name !== "worker-terminate")) return () => {};
-  // Use a separate lock tracker. The trial's own would change how long the trial waits, which must be the same in all schedules.
+  // Track locks separately here. Feeding the main tracker would change how long recovery is awaited, which must not depend on the injected fault.
   const locks = new Activity(recorder.now);
   const takenOver: HeldLock[] = [];
-  const readLocks = createLockReader();
+  const readLocks = createLockOperationDetector();
   traffic.onExecuted = ({ atMs: serverMs, db, client, words }, sender) => {
     const worker = sender ? workers.indexOf(sender) + 1 : 0;
     for (const step of readLocks({ serverMs, db, client, words, worker })) {
@@ -39,11 +36,11 @@ export function watchShutdowns({ recorder, nameWorker, workers, place }: Service
   };
 }
 
-/** Finds a shutdown of the worker that did a job first, before the job was repeated. */
+/** For a job that ran twice, finds a shutdown of the first worker before the second execution, which probably caused the duplicate. */
 export function findShutdownBeforeDuplicate({ recorder }: Service, unit: JobRecord): Stop | undefined {
   const [first, second] = countedEffects(unit);
   if (!first || !second) return undefined;
-  // An effect in a table does not identify its worker, so any later shutdown may be the cause.
+  // A side effect in a table does not identify its worker (0), so the later shutdown of any worker may be the cause.
   const belongsToJob = (stop: Stop) =>
     first.worker === 0 ? first.atNs <= stop.endNs : processOf(stop) === processOf(first);
   return listStops(recorder.events).find((stop) => belongsToJob(stop) && stop.startNs < second.atNs);

@@ -1,21 +1,21 @@
-// Explains a duplicate in virtual time by a lease that expired during the job.
+// Checks whether a job ran twice in a simulation because its lock expired while the first worker was still running it.
 import { cut } from "../../core/secrets.ts";
 import { duration } from "../../core/words.ts";
 import { hasRole } from "../../program/queues.ts";
 import { listEffects } from "../../program/record/events.ts";
 import type { Service } from "../../program/virtual/service.ts";
-import { createLockReader } from "../infer/lock-traffic.ts";
+import { createLockOperationDetector } from "../infer/lock-traffic.ts";
 import type { Effect } from "../judge/record.ts";
 
-const MAX_COMMANDS = 10_000;
+const MAX_RECORDED_COMMANDS = 10_000;
 
-/** Stores the executed Redis commands for later diagnosis. Searching them for locks right away would slow down every schedule. */
-export function keepExecutedCommands({ place, workers, recorder, executed }: Service): void {
+/** Stores the executed Redis commands, to analyze them only if the test fails. Searching them for locks right away would slow down every run. */
+export function recordExecutedCommands({ place, workers, recorder, executed }: Service): void {
   const { traffic } = place.scene;
   const { onExecuted } = traffic;
   traffic.onExecuted = (command, sender) => {
     onExecuted?.(command, sender);
-    if (executed.length < MAX_COMMANDS)
+    if (executed.length < MAX_RECORDED_COMMANDS)
       executed.push({ command, worker: sender ? workers.indexOf(sender) + 1 : 0, atNs: recorder.now() });
   };
 }
@@ -25,7 +25,7 @@ export function describeExpiredLease(
   { executed, recorder, nameWorker }: Service,
   effects: readonly Effect[],
 ): string | undefined {
-  const readLocks = createLockReader();
+  const readLocks = createLockOperationDetector();
   const leases = new Map<string, { worker: number; leaseMs: number; atNs: number }>();
   let description: string | undefined;
   for (const { command, worker, atNs } of executed) {
@@ -35,7 +35,7 @@ export function describeExpiredLease(
       if (step === "released") leases.delete(key);
       if (step === "granted" || step === "extended") leases.set(key, { worker, leaseMs, atNs });
       if (step !== "granted" || !old || old.worker === worker || atNs < old.atNs + old.leaseMs * 1e6) continue;
-      // Skip a key whose holder had already produced an effect. It was meant to expire, like the marker for an earlier cron run.
+      // Skip a key whose holder had already finished its job. That key was meant to expire, like the marker for an earlier cron run.
       const hasFinished = listEffects(recorder.events).some(
         (one) => one.worker === old.worker && one.atNs > old.atNs && one.atNs < atNs,
       );

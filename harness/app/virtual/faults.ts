@@ -11,7 +11,7 @@ export function chooseFaults(
   skipped: readonly DefaultFaultName[],
   isScenario = false,
 ): CommandFaultName[] {
-  // Scenario searches skip the Redis failover fault unless the user selects it.
+  // Runs with `--scenario` skip the Redis failover fault, unless the user selects it explicitly.
   const hasFailover = !isScenario && !skipped.includes("managed-failover");
   const unwanted = [...skipped, ...(hasFailover ? [] : ["managed-failover(old=closed)"])];
   const wanted =

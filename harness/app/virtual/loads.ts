@@ -1,4 +1,4 @@
-// The workloads during which the search injects faults. A schedule stores its workload's name, unless it uses the default.
+// The job submission patterns under which simulated faults are injected: the default one, a cold start and a burst. Replay files name any but the default.
 
 import { waitUntil } from "../../program/clock.ts";
 import { jobsOf } from "../../program/plan.ts";
@@ -14,22 +14,22 @@ export const FAULT_WINDOW_MS = 60_000;
 const SUBMIT_INTERVAL_MS = 10_000;
 /** A burst has this many jobs per worker, to exceed the default pool size of 10 in pg, postgres.js, Knex and TypeORM. */
 const BURST_JOBS_PER_WORKER = 12;
-/** A repeating fault stops after this many job submissions in which its command was not sent. */
-const MAX_BATCHES_WITHOUT_FAULT = 4;
+/** Jobs are submitted to keep triggering a repeating fault. That stops after this many batches in which the targeted command was not sent. */
+const MAX_TRIES_TO_RETRIGGER_FAULT = 4;
 
-const COLD_START_WORKLOAD = "quiet hour";
-/** The cold-start workload of earlier releases. Its grace period must not change, because stored counterexamples identify commands by their position. */
+const COLD_START_WORKLOAD_NAME = "quiet hour";
+/** The cold-start workload in replay files from earlier releases. Keep its grace period, because those files identify commands by their position. */
 export const LEGACY_COLD_START = { name: "cold", graceMs: 2_000 };
 
 export const isColdStart = ({ loadName }: Service): boolean =>
-  loadName === COLD_START_WORKLOAD || loadName === LEGACY_COLD_START.name;
+  loadName === COLD_START_WORKLOAD_NAME || loadName === LEGACY_COLD_START.name;
 
 /** Lists the additional workloads that apply to this program: a cold start after an idle hour, and a burst. */
 export function listWorkloads(service: Service): LoadOffer[] {
   const { plan, place } = service;
   const loads: LoadOffer[] = [];
   // Skip the cold-start workload for a program that is never idle, because restarting its workers would interrupt a job.
-  if (!createsOwnJobs(service)) loads.push({ name: COLD_START_WORKLOAD, aimsAt: "new kinds" });
+  if (!createsOwnJobs(service)) loads.push({ name: COLD_START_WORKLOAD_NAME, aimsAt: "new kinds" });
   const canBurst = plan.work.from === "requests" || plan.work.from === "bullmq";
   if (canBurst && place.scene.stage.postgres) loads.push({ name: "burst", aimsAt: "statements" });
   return loads;
@@ -46,8 +46,8 @@ export async function runWorkload(service: Service, testbed: Testbed, stored: Qu
   if (loadName === "burst") await load.add(BURST_JOBS_PER_WORKER * plan.workers, { isBurst: true });
   else await load.add(jobsOf(plan.work));
   await clock.sleep(createsOwnJobs(service) ? 2 * service.paceMs + 1_000 : 100);
-  await driveRepeatingFault(service, leftMs);
-  await workWhileFaultsLast(service, testbed, leftMs());
+  await submitJobsToRetriggerFault(service, leftMs);
+  await submitJobsDuringFaults(service, testbed, leftMs());
   // Keep waiting, in case the fault targets a command that only a timer sends.
   if (isColdStart(service)) await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
 }
@@ -65,10 +65,13 @@ async function startCold(service: Service, testbed: Testbed, stored: QueueInspec
   service.wasStartStruck = service.hasHadFaults;
 }
 
-/** Submits jobs while a repeating fault has repetitions left, and its command is still being sent. */
-async function driveRepeatingFault({ plan, clock, load, paceMs, place }: Service, leftMs: () => number): Promise<void> {
+/** Keeps submitting jobs, so that a fault that should hit the same command several times gets the chance to. */
+async function submitJobsToRetriggerFault(
+  { plan, clock, load, paceMs, place }: Service,
+  leftMs: () => number,
+): Promise<void> {
   const { traffic } = place.scene;
-  for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MAX_BATCHES_WITHOUT_FAULT && leftMs() > 0; ) {
+  for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MAX_TRIES_TO_RETRIGGER_FAULT && leftMs() > 0; ) {
     const before = traffic.repeatsLeft;
     if (load.canAdd()) await load.add(2 * plan.workers);
     await clock.sleep(Math.min(leftMs(), 1_000 + 2 * paceMs));
@@ -81,7 +84,7 @@ export function isFaultActive({ place, clock }: Service): boolean {
   return struck.some(({ name, ms = 0 }, index) => name !== "worker-clock" && struckAtMs[index]! + ms > clock.nowMs());
 }
 
-async function workWhileFaultsLast(service: Service, { ledger }: Testbed, limitMs: number): Promise<void> {
+async function submitJobsDuringFaults(service: Service, { ledger }: Testbed, limitMs: number): Promise<void> {
   const { plan, clock, load } = service;
   let offeredMs = clock.nowMs();
   async function isOver(): Promise<boolean> {

@@ -1,4 +1,4 @@
-// Puts a failure of a schedule into words. The first line says what broke, and later lines are its evidence.
+// Builds the failure messages of simulated runs. The first line says what went wrong, and later lines give the evidence.
 
 import { count, duration } from "../../core/words.ts";
 import { describeAnswer } from "../../program/http.ts";
@@ -15,30 +15,30 @@ import type { Violation } from "../../search/properties.ts";
 import type { Crash } from "../../simulation/scene/scene.ts";
 import { countedEffects, isMissing } from "../judge/guarantee.ts";
 import type { AppRecord } from "../judge/record.ts";
-import { listProbeJobs } from "../judge/recovery.ts";
-import { describeStop } from "../result/deploys.ts";
+import { listRecoveryCheckJobs } from "../judge/recovery.ts";
+import { describeShutdown } from "../result/deploys.ts";
 import { describeKeyReuse } from "../result/diagnosis.ts";
 import type { Failure } from "../result/explain.ts";
-import { describeLongWait, MISSED_TICK_MESSAGE, RESTART_OUTCOME_MESSAGES } from "../result/explain.ts";
+import { describeLateRedelivery, MISSED_CRON_RUN_MESSAGE, RESTART_OUTCOME_MESSAGES } from "../result/explain.ts";
 import { listFaultedServers } from "./causes.ts";
 import { findShutdownBeforeDuplicate } from "./deploys.ts";
 import { describeExpiredLease } from "./expired-lease.ts";
 import { isColdStart } from "./loads.ts";
 import { describeInactivity } from "./residue.ts";
 
-const LOST_OUTPUT_HINT =
+const LOG_LINE_MAY_BE_LOST_HINT =
   "If the program writes first and prints afterwards, the job may be done, and only the line is lost. --effect-sql and --effect-http observe the real effect instead of the log.";
-const UNNAMED_JOB_HINT =
+const ADD_JOB_ID_HINT =
   "The effects were only counted, so the job has no name. It gets one if each effect has the {id} or {uuid} of its job.";
 const POOL_EXHAUSTED_HINT =
   "The failure needed several repetitions of the fault, which suggests a leak. A connection is probably not returned to its pool when this command fails.";
 const POSSIBLE_DUPLICATE_HINT =
   "A lost run and a later double run can look like one late run, unless a group in --effect captures the name of each run.";
-const LATE_TIMER_HINT =
+const CRON_FIRED_AFTER_PAUSE_ADVICE =
   "A timer that is due during a pause fires after it. So claim each tick by a key with the time at which it was due, not the present time, and let the key outlast a pause.";
 const COLD_START_NOTE = "The workers had been stopped by SIGTERM, and started again after a quiet hour.";
-const SKIPPED_TICKS_NOTE = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
-const PARTIAL_TIMESTAMP_HINT =
+const SKIPPED_CRON_RUNS_NOTE = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
+const USE_FULL_TIMESTAMP_IN_KEY_HINT =
   "Earlier ticks had run. If a key or a row claims each tick, include the whole date and time: a minute, an hour, a day or a 12-hour time repeats.";
 const MAX_SHOWN_ITEMS = 4;
 
@@ -49,19 +49,19 @@ const WORKLOAD_NOTES: Record<string, string> = {
 };
 
 export function describeFailure(service: Service, record: AppRecord, harm: Failure): string {
-  const load = describeLoad(service, harm);
+  const load = describeWorkload(service, harm);
   const residue = Object.values(service.place.scene.residue ?? {}).map((text) => `Left behind: ${text}`);
   const [what = "", ...evidence] = describeByFailureKind(service, record, harm);
   return [what, residue, load, evidence].flat().join("\n");
 }
 
-function describeLoad(service: Service, { kind }: Failure): string[] {
+function describeWorkload(service: Service, { kind }: Failure): string[] {
   const { loadName = "", recorder } = service;
   return [
     WORKLOAD_NOTES[loadName] ?? [],
     isColdStart(service) ? COLD_START_NOTE : [],
-    listMarks(recorder.events, "ticks-skipped").length > 0 ? SKIPPED_TICKS_NOTE : [],
-    loadName === "calendar" && kind === "lost" ? PARTIAL_TIMESTAMP_HINT : [],
+    listMarks(recorder.events, "ticks-skipped").length > 0 ? SKIPPED_CRON_RUNS_NOTE : [],
+    loadName === "calendar" && kind === "lost" ? USE_FULL_TIMESTAMP_IN_KEY_HINT : [],
   ].flat();
 }
 
@@ -86,7 +86,7 @@ function describeLateness({ units }: Failure): string {
     : `A job was late, but not lost: it had its effect ${duration(lateNs)} after it was accepted.`;
 }
 
-/** Describes a failure that is reported as not guaranteed. Returns undefined if the report does not mention it. */
+/** Describes a tolerated failure for the report's "Not guaranteed" list. Returns undefined for failures that are not listed there. */
 export function describeTolerated(
   { recorder, ticker, place }: Service,
   { guarantee }: AppRecord,
@@ -95,10 +95,15 @@ export function describeTolerated(
   const { excuse, kind, trial } = harm;
   if (excuse === "long timeout") {
     if (isLate(harm)) return `${describeLateness(harm)} To set a bound, use --recover-within.`;
-    return describeLongWait(listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs, recorder.events);
+    return describeLateRedelivery(
+      listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs,
+      recorder.events,
+    );
   }
   if (excuse === "unavoidable")
-    return kind === "lost" ? MISSED_TICK_MESSAGE : "A request waited for a worker that the test had paused or killed.";
+    return kind === "lost"
+      ? MISSED_CRON_RUN_MESSAGE
+      : "A request waited for a worker that the test had paused or killed.";
   if (excuse !== "guarantee") return undefined;
   const what = kind === "twice" ? "ran twice" : ticker ? "was missed" : "was lost";
   const hasCrashed =
@@ -136,14 +141,14 @@ export function listJobIdentifiers(service: Service, { ledger }: AppRecord, harm
   return { own, others: [...all].filter((word) => !own.includes(word)) };
 }
 
-const quoteRejections = ({ nameWorker }: Service, refusals: readonly AnswerEvent[]): string[] =>
+const quoteRejectedRequests = ({ nameWorker }: Service, refusals: readonly AnswerEvent[]): string[] =>
   refusals.slice(0, MAX_SHOWN_ITEMS).map(({ worker, detail }) => `${nameWorker(worker)}: ${describeAnswer(detail)}`);
 
 export const describeBaselineErrors = (service: Service, refusals: readonly AnswerEvent[], cause: string): string =>
   [
     `Without any fault, ${count(refusals.length, "request")} got an error or no answer.`,
     cause,
-    ...quoteRejections(service, refusals),
+    ...quoteRejectedRequests(service, refusals),
   ].join("\n");
 
 export function describeInconclusiveBaseline(
@@ -151,7 +156,7 @@ export function describeInconclusiveBaseline(
   inconclusiveReason: string,
   refusals: readonly AnswerEvent[],
 ): string {
-  const quoted = quoteRejections(service, refusals).slice(0, 2);
+  const quoted = quoteRejectedRequests(service, refusals).slice(0, 2);
   const facts = quoted.length > 0 ? `${inconclusiveReason} ${quoted.join("; ")}.` : inconclusiveReason;
   return `${facts} timeline.txt in the run's folder shows what the program did.`;
 }
@@ -203,13 +208,13 @@ function describeLoss(service: Service, record: AppRecord, harm: Failure): strin
   if (keys.length > 0) return [`${lost} Work still waits in ${keys.join(", ")}.`];
   return [
     lost,
-    ...(findJobName(service, harm) === undefined ? [UNNAMED_JOB_HINT] : []),
-    ...(hasSelfReportedEffects(plan) && harm.trial.startNs !== undefined ? [LOST_OUTPUT_HINT] : []),
+    ...(findJobName(service, harm) === undefined ? [ADD_JOB_ID_HINT] : []),
+    ...(hasSelfReportedEffects(plan) && harm.trial.startNs !== undefined ? [LOG_LINE_MAY_BE_LOST_HINT] : []),
     ...waited,
   ];
 }
 
-const wasPausedAtTick = ({ place }: Service): boolean =>
+const wasPausedWhenCronWasDue = ({ place }: Service): boolean =>
   place.scene.traffic.struck.some(
     ({ name, at }) => name === "worker-stop" && ["(tick)", "(between ticks)"].includes(at.command),
   );
@@ -218,7 +223,8 @@ function describeDuplicate(service: Service, record: AppRecord, harm: Failure): 
   const { nameWorker } = service;
   const effects = countedEffects(harm.units[0]!);
   const stop = findShutdownBeforeDuplicate(service, harm.units[0]!);
-  const cause = describeExpiredLease(service, effects) ?? (wasPausedAtTick(service) && LATE_TIMER_HINT);
+  const cause =
+    describeExpiredLease(service, effects) ?? (wasPausedWhenCronWasDue(service) && CRON_FIRED_AFTER_PAUSE_ADVICE);
   const times = effects.length === 2 ? "twice" : `${effects.length} times`;
   return [
     `${nameJob(service, harm)} was done ${times}.${describeOtherJobsAndGuarantee(record, harm)}`,
@@ -228,7 +234,7 @@ function describeDuplicate(service: Service, record: AppRecord, harm: Failure): 
         ({ worker, atNs, text }) =>
           `${nameWorker(worker)} at ${service.ticker?.formatTime(atNs) ?? duration(atNs)}: ${text}`,
       ),
-    ...(stop ? [`Before the repeat, ${describeStop(stop, nameWorker(stop.worker))}.`] : []),
+    ...(stop ? [`Before the repeat, ${describeShutdown(stop, nameWorker(stop.worker))}.`] : []),
     ...(cause ? [cause] : []),
   ];
 }
@@ -251,13 +257,13 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Failure
     const resumed = duration(probe!.resumedNs! - healedNs);
     return [
       `Work resumed only ${resumed} after the faults were healed. The bound is ${duration(boundMs * 1e6)}.`,
-      ...quoteRejections(service, listRefusals(healedNs, probe!.offeredNs).slice(-2)),
+      ...quoteRejectedRequests(service, listRefusals(healedNs, probe!.offeredNs).slice(-2)),
     ];
   }
   function sayWhatFailed(): string {
     if (units[0]?.tick) return `the run of ${units[0].name} had not happened`;
     if (probe && units.length > 0)
-      return `${units.length} of ${count(listProbeJobs(probe, ledger).length, "fresh job")} were refused or not done`;
+      return `${units.length} of ${count(listRecoveryCheckJobs(probe, ledger).length, "fresh job")} were refused or not done`;
     if (probe?.resumedNs === undefined) return "no new work was done";
     if (waiting.length > 0) return `work still waited in ${waiting.join(", ")}`;
     return `${probe.silentWorkers.map(nameWorker).join(" and ")} did not work again`;
@@ -266,7 +272,7 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Failure
   const refusals = probe ? listRefusals(probe.offeredNs, endNs) : [];
   return [
     `${duration(endNs - healedNs)} after ${trial.fault ? "the faults were healed" : "work without any fault"}, ${sayWhatFailed()}.`,
-    ...quoteRejections(service, refusals),
+    ...quoteRejectedRequests(service, refusals),
     kind === "stuck process" && probe ? listInactiveWorkers(service, probe.offeredNs, refusals) : [],
     RESTART_OUTCOME_MESSAGES[kind] ?? [],
     kind === "stuck process" && service.place.scene.traffic.struck.some(({ times }) => times)
@@ -275,7 +281,7 @@ function describeRecovery(service: Service, { ledger }: AppRecord, harm: Failure
   ].flat();
 }
 
-/** Describes the workers that failed the probe without contacting the server that the fault hit. */
+/** Describes the workers that failed to recover and have stopped contacting the server that the fault hit. */
 function listInactiveWorkers(service: Service, probeNs: number, refusals: readonly AnswerEvent[]): string[] {
   const { recorder, workers, nameWorker, afterProbe } = service;
   const retired = listMarks(recorder.events, "retired")[0]?.detail.workers ?? [];

@@ -5,18 +5,18 @@ import type { Service } from "../../program/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
 import { msToNs, nsToMs } from "../trial/testbed.ts";
 
-/** How long the program runs unpaused before and after each tick. That outlasts the usual leases and retries. */
-const TICK_MARGIN_MS = 65_000;
-/** The minimum time for which the program runs between two pauses, in addition to the duration of its jobs. */
-const MIN_UNPAUSED_MS = 5_000;
+/** Workers are paused to skip idle time, but run for this long before and after each cron run. That outlasts the usual lock TTLs and retries. */
+const NO_PAUSE_AROUND_CRON_RUN_MS = 65_000;
+/** When workers are paused to skip idle time, they run for at least this long between two pauses, plus the duration of their jobs. */
+const MIN_RUN_TIME_BETWEEN_PAUSES_MS = 5_000;
 /** If simulating a wait would take more events than this, the workers are paused for it instead. */
-const MAX_EVENTS = { betweenTicks: 4_000, betweenPolls: 200 };
-/** The minimum number of simulated events from which their rate is estimated. */
+const MAX_SIMULATED_EVENTS_PER_WAIT = { betweenTicks: 4_000, betweenPolls: 200 };
+/** The number of simulated events needed before estimating from their rate whether a long wait is too expensive to simulate. */
 const MIN_SAMPLE_SIZE = 20;
-/** The longest time that a replay on real processes waits for a tick. */
+/** The longest time that a replay on real processes waits for a cron job to become due. */
 const MAX_REAL_WAIT_MS = 600_000;
 
-const IDLE_ASSUMPTION = {
+const PAUSES_ARE_HARMLESS_ASSUMPTION = {
   name: "idle-waits",
   message:
     "The program polls or keeps short timers, so it was paused during long waits, and its leases expired. Holdfast assumes that these pauses do not change its behaviour.",
@@ -24,19 +24,20 @@ const IDLE_ASSUMPTION = {
 };
 
 /** Waits for a late job. The workers are paused for at most a quarter of the time waited so far, which bounds the error in the job's measured delay. */
-export async function awaitLateWork(
+export async function fastForwardUntilJobsDone(
   service: Service,
   isDone: () => boolean,
   limitMs: number,
   mayPause?: () => boolean,
 ): Promise<void> {
   const { clock } = service;
-  const sleep = (ms: number) => fastForward(service, ms, MIN_UNPAUSED_MS, MAX_EVENTS.betweenPolls, mayPause);
+  const sleep = (ms: number) =>
+    fastForward(service, ms, MIN_RUN_TIME_BETWEEN_PAUSES_MS, MAX_SIMULATED_EVENTS_PER_WAIT.betweenPolls, mayPause);
   await waitUntil({ ...clock, sleep }, isDone, limitMs);
 }
 
 /**
- * Waits until a moment at or before the next tick.
+ * Advances virtual time to `endNs`, which must not be after the next cron run.
  * @param isIdle whether no work is outstanding
  * @param isOver ends the wait sooner
  */
@@ -53,9 +54,15 @@ export async function fastForwardUntil(
     scene.giveUp(
       `Real processes would wait ${duration(msToNs(leftMs()))} for the next tick. Give the job a shorter period.`,
     );
-  if (leftMs() > 5 * TICK_MARGIN_MS) {
-    await awaitLateWork(service, isOver ?? isIdle, leftMs() - TICK_MARGIN_MS);
-    if (!isOver) await fastForward(service, leftMs() - TICK_MARGIN_MS, TICK_MARGIN_MS, MAX_EVENTS.betweenTicks);
+  if (leftMs() > 5 * NO_PAUSE_AROUND_CRON_RUN_MS) {
+    await fastForwardUntilJobsDone(service, isOver ?? isIdle, leftMs() - NO_PAUSE_AROUND_CRON_RUN_MS);
+    if (!isOver)
+      await fastForward(
+        service,
+        leftMs() - NO_PAUSE_AROUND_CRON_RUN_MS,
+        NO_PAUSE_AROUND_CRON_RUN_MS,
+        MAX_SIMULATED_EVENTS_PER_WAIT.betweenTicks,
+      );
   }
   await (isOver ? waitUntil(clock, isOver, leftMs()) : clock.sleep(leftMs()));
 }
@@ -69,10 +76,10 @@ async function fastForward(
 ): Promise<void> {
   const { plan, clock, effects } = service;
   const countEvents = () => service.place.scene.stage.countEvents?.() ?? 0;
-  const isPausable = ms > TICK_MARGIN_MS && plan.assume?.[IDLE_ASSUMPTION.name] !== false;
+  const isPausable = ms > NO_PAUSE_AROUND_CRON_RUN_MS && plan.assume?.[PAUSES_ARE_HARMLESS_ASSUMPTION.name] !== false;
   const [startMs, startEvents] = [clock.nowMs(), countEvents()];
   const leftMs = () => startMs + ms - clock.nowMs();
-  const wake = ms > MIN_UNPAUSED_MS ? effects.pausePolling() : undefined;
+  const wake = ms > MIN_RUN_TIME_BETWEEN_PAUSES_MS ? effects.pausePolling() : undefined;
   for (let stepMs = leastAwakeMs + 2 * service.paceMs; leftMs() > 0.5; stepMs = clock.nowMs() - startMs) {
     const events = countEvents() - startEvents;
     const isCostly = events >= MIN_SAMPLE_SIZE && (events * leftMs()) / (ms - leftMs()) > maxEvents;
@@ -90,7 +97,8 @@ async function pauseWorkers({ plan, clock, workers, place: { scene } }: Service,
   const isSilent = () => [...scene.traffic.uses.values()].every(({ activeMs }) => clock.nowMs() - activeMs > 2);
   await waitUntil({ ...clock, lookAfterMs: () => 3 }, isSilent, Math.min(ms, 100));
   const { assumptions } = scene.remarks;
-  if (!plan.assume?.[IDLE_ASSUMPTION.name] && !assumptions.includes(IDLE_ASSUMPTION)) assumptions.push(IDLE_ASSUMPTION);
+  if (!plan.assume?.[PAUSES_ARE_HARMLESS_ASSUMPTION.name] && !assumptions.includes(PAUSES_ARE_HARMLESS_ASSUMPTION))
+    assumptions.push(PAUSES_ARE_HARMLESS_ASSUMPTION);
   scene.note(TEST, "life", `pauses all processes, and lets ${duration(msToNs(ms))} pass`);
   const resumes = workers.map((actor) => actor.pause());
   await clock.sleep(Math.max(0, endMs - clock.nowMs()));

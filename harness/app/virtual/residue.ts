@@ -1,4 +1,4 @@
-// Finds leaks that a probe would miss, by comparing the servers' state after a trial with that after the baseline.
+// Finds leaked keys, connections, transactions and locks, by comparing the servers' state after a fault with their state after the fault-free run.
 
 import { greatest, groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
@@ -8,9 +8,9 @@ import type { Connection, Inventory } from "../../program/virtual/inventory.ts";
 import { withTitles } from "../../traffic/timeline.ts";
 
 export interface Leak {
-  /** Identifies the kind of leak across schedules and processes. */
+  /** A key that groups the same kind of leak across test runs and processes, so that it is reported once. */
   subject: string;
-  /** Identifies one leaked resource. It changes whenever the resource is used. */
+  /** Identifies the leaked resource and its last use. If this value is unchanged after a wait, the resource is really abandoned. */
   identity: string;
   text: string;
 }

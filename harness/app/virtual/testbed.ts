@@ -6,19 +6,19 @@ import type { Service } from "../../program/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
 import type { JobNames } from "../infer/job-names.ts";
 import { inspectQueues, type QueueInspector } from "../infer/stored-work.ts";
-import { extraTimeForLease } from "../infer/timeouts.ts";
+import { extraTimeForLockExpiry } from "../infer/timeouts.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { readJobs } from "../record/ledger.ts";
-import type { Expectations, Testbed } from "../trial/testbed.ts";
+import type { ExpectedBehavior, Testbed } from "../trial/testbed.ts";
 import { LEGACY_COLD_START } from "./loads.ts";
 
 /** How long a job may wait without `--recover-within`. An idle program costs little in virtual time, so this outlasts the usual timeouts. */
 export const NO_PROGRESS_TIMEOUT_MS = 300_000;
 /** The host name for Holdfast's own Redis commands, which keeps them out of the timeline. */
-const ADMIN_HOST = "holdfast-admin";
+const REDIS_ADMIN_HOST = "holdfast-admin";
 
 export interface Baseline {
-  /** The number of events recorded during the baseline. */
+  /** The number of events recorded in the fault-free phase, which is the index at which the events of the fault phase start. */
   events: number;
   units: readonly JobRecord[];
   names: JobNames;
@@ -27,10 +27,13 @@ export interface Baseline {
 
 export function openQueueInspector({ place }: Service): QueueInspector {
   const { switchboard, stage } = place.scene;
-  switchboard.services.set(ADMIN_HOST, (client) => stage.dialRedis(client, 0, 0));
+  switchboard.services.set(REDIS_ADMIN_HOST, (client) => stage.dialRedis(client, 0, 0));
   let admin: Redis | undefined;
   return inspectQueues(async () => {
-    admin ??= new Redis({ host: ADMIN_HOST, enableReadyCheck: false, disableClientInfo: true }).on("error", () => {});
+    admin ??= new Redis({ host: REDIS_ADMIN_HOST, enableReadyCheck: false, disableClientInfo: true }).on(
+      "error",
+      () => {},
+    );
     return [admin];
   });
 }
@@ -73,10 +76,10 @@ export function makeTestbed(
 
   return {
     plan,
-    // This is a getter because the timeouts depend on the program's TTLs, more of which become known as the schedule runs.
-    get expected(): Expectations {
-      // A dead holder's lease blocks ticks, so cron jobs may wait for longer leases than other programs.
-      const lease = extraTimeForLease(scene.traffic.ttlsMs, service.ticker && NO_PROGRESS_TIMEOUT_MS);
+    // The expected timing is a getter, because it depends on the program's TTLs, and more of those become known as the simulation runs.
+    get expected(): ExpectedBehavior {
+      // A dead worker's lock blocks all cron runs until it expires, so cron jobs are allowed longer lock TTLs than other programs.
+      const lease = extraTimeForLockExpiry(scene.traffic.ttlsMs, service.ticker && NO_PROGRESS_TIMEOUT_MS);
       const leaseMs = lease?.ms ?? 0;
       return {
         paceMs: service.paceMs,
@@ -84,7 +87,7 @@ export function makeTestbed(
         timeoutsMs: leaseMs,
         guessedTimeout: lease,
         unseen: { leaseMs: service.hasHadFaults ? leaseMs : 0, timeoutMs: NO_PROGRESS_TIMEOUT_MS },
-        // Keep the probe small, since it runs in every schedule.
+        // Check recovery with only one job per worker, because this check is repeated in every simulated run.
         probeJobs: { first: plan.workers, confirming: 0 },
         locks: "none",
         queue: "polled",
@@ -110,7 +113,7 @@ export function makeTestbed(
       await meanwhile?.();
       startWorkers(service);
     },
-    // Without a fault, an inactive worker simply got no job, and needs no separate probe.
+    // Test inactive workers in isolation only after a fault. Without one, an inactive worker simply got no job.
     get retireWorkers() {
       return service.hasHadFaults ? retireWorkers : undefined;
     },

@@ -1,4 +1,4 @@
-// The workload for a cron job in virtual time: one tick without faults, one with faults, and a third that checks recovery.
+// Tests a cron job in virtual time over three scheduled runs (ticks): one without faults, one with faults, and one that checks recovery.
 
 import { waitUntil } from "../../program/clock.ts";
 import { listWorkers } from "../../program/plan.ts";
@@ -9,31 +9,31 @@ import { lacksEffect } from "../judge/guarantee.ts";
 import { readJobs } from "../record/ledger.ts";
 import { maxJobDurationMs, verifyCronSchedule } from "../trial/other-timetable.ts";
 import { msToNs, nsToMs } from "../trial/testbed.ts";
-import { countConsecutiveTicks, listSameTimeTicks, listWarmUpTicks } from "./calendar.ts";
+import { countConsecutiveCronRuns, listCronRunsAtSameClockTime, listWarmUpCronRuns } from "./calendar.ts";
 import { FAULT_WINDOW_MS, isFaultActive } from "./loads.ts";
 import { fastForwardUntil } from "./pass-time.ts";
 import { NO_PROGRESS_TIMEOUT_MS, startWorkers, stopWorkers } from "./testbed.ts";
 import {
   chooseLongFaultMs,
-  JUST_BEFORE_TICK_MS,
+  INJECT_BEFORE_CRON_DUE_MS,
+  listCronFaults,
   listDstSchedules,
-  listKillsAtClaim,
-  listTickFaults,
+  listKillsAfterCronClaim,
 } from "./tick-faults.ts";
 
-/** A scheduler that wakes at a tick sends its first command within this time. */
-const WAKE_UP_WINDOW_MS = 200;
-/** How long after an effect faults are still injected, so that they can hit commands such as a lock release. */
+/** A scheduler is assumed to have woken up for a cron run if it sends a command within this time after the run is due. */
+const SCHEDULER_WAKE_UP_WINDOW_MS = 200;
+/** Fault injection stays enabled for this long after the job's side effect, so that it can hit commands such as a lock release. */
 const WAIT_AFTER_EFFECT_MS = 500;
-/** The month-long test stops at this many effects. It has fewer than 500 ticks, so the program must be catching up on all skipped ones. */
-const MAX_EFFECTS = 2_000;
+/** The month-long cron test stops after this many executions. It checks under 500 runs, so more means that the program catches up on all skipped ones. */
+const MAX_CRON_EXECUTIONS = 2_000;
 
 export class CronWorkload {
   private readonly service: Service;
   private readonly ticker: Ticker;
-  /** The ticks at which the program sent a command, after it had been silent. */
+  /** The due times at which the idle program sent a command, which shows that it tried to run the cron job. */
   private readonly triedNs = new Set<number>();
-  /** True in a search's first schedule, where a missed tick may mean a wrong `--due` instead of a bug. */
+  /** True in the very first simulated run, where a missed cron run may mean that the user's `--due` is wrong instead of a bug. */
   private readonly isFirst: boolean;
   private readonly firstMs: number;
 
@@ -47,7 +47,7 @@ export class CronWorkload {
     ticker.run(service.clock.sleep).catch((error: unknown) => scene.threw(error));
   }
 
-  /** Plays the first tick, and measures how long its run takes. */
+  /** Lets the cron job run for the first time, and measures how long it takes. */
   async playBaseline(): Promise<void> {
     const { service, ticker } = this;
     const { plan, clock, recorder, activity } = service;
@@ -55,7 +55,7 @@ export class CronWorkload {
     await this.passUntil(dueNs);
     const hasRun = () => activity.workedNs() >= opensNs;
     await waitUntil(clock, hasRun, maxJobDurationMs(plan));
-    // Keep waiting, so that the error can say when the program does run.
+    // If the cron job did not run when due, keep waiting, so that the error message can say when it does run.
     if (!hasRun()) await this.passUntil(Math.max(ticker.next.dueNs, recorder.now()), hasRun);
     service.paceMs = Math.max(0, nsToMs((activity.firstWorkNs(opensNs) ?? 0) - dueNs));
     await service.effects.caughtUp();
@@ -63,32 +63,32 @@ export class CronWorkload {
       service.place.scene.schedules = [
         ...listDstSchedules(plan, ticker.timetable),
         ...(this.isCalendarLonger() ? [{ trial: ["calendar"], faults: [] }] : []),
-        ...listTickFaults(service, ticker.next.gapMs),
+        ...listCronFaults(service, ticker.next.gapMs),
       ];
   }
 
-  /** Runs the ticks between the baseline tick and the recovery check. */
+  /** Simulates the cron runs under test, which come after the first, fault-free run and before the recovery check. */
   play(): Promise<void> {
     return this.service.loadName === "calendar" ? this.playCalendar() : this.playFaults();
   }
 
-  /** Whether the month-long test covers more ticks than a normal schedule. For a monthly job it does not. */
+  /** Whether simulating a whole month would cover more cron runs than an ordinary test does. For a monthly job it would not. */
   private isCalendarLonger(): boolean {
-    return listSameTimeTicks(this.ticker.timetable, this.firstMs).at(-1)! > this.ticker.next.wallMs;
+    return listCronRunsAtSameClockTime(this.ticker.timetable, this.firstMs).at(-1)! > this.ticker.next.wallMs;
   }
 
   private async playCalendar(): Promise<void> {
     const { ticker, firstMs } = this;
-    for (let left = countConsecutiveTicks(ticker.timetable, firstMs); left > 0; left--)
+    for (let left = countConsecutiveCronRuns(ticker.timetable, firstMs); left > 0; left--)
       await this.passUntil(ticker.next.dueNs);
-    for (const tickMs of listSameTimeTicks(ticker.timetable, firstMs)) {
+    for (const tickMs of listCronRunsAtSameClockTime(ticker.timetable, firstMs)) {
       if (tickMs < ticker.next.wallMs) continue;
-      // Wait until just before the next tick, when the workers are most likely to be idle.
+      // Wait until just before the next cron run, when the workers are most likely to be idle.
       await this.passUntil(ticker.next.opensNs - msToNs(1));
       await this.service.effects.caughtUp();
-      // Stop after a missed tick, because catching up on skipped ticks would hide it.
+      // Stop if a cron run was missed. Skipping ahead could hide that, because the program may then catch up.
       if (!this.isIdle()) return;
-      if (listEffects(this.service.recorder.events).length > MAX_EFFECTS) {
+      if (listEffects(this.service.recorder.events).length > MAX_CRON_EXECUTIONS) {
         this.service.place.scene.remarks.warnings.calendar = `The program catches up on every skipped tick, so a whole month would take too long. No tick after ${ticker.formatTime(ticker.next.dueNs)} was tested.`;
         return;
       }
@@ -97,12 +97,12 @@ export class CronWorkload {
     }
   }
 
-  /** Skips ahead to a tick, since a month can have millions. The workers are stopped meanwhile, because paused ones might run every missed tick when they resume. */
+  /** Skips ahead to a later cron run, since a month can have millions. The workers are stopped meanwhile, as paused ones might replay every missed run. */
   private async skipTo(tickMs: number): Promise<void> {
     const { service, ticker } = this;
     const { plan, recorder } = service;
-    const [startMs, ...warmUp] = listWarmUpTicks(ticker.timetable, tickMs, plan.startWithinMs ?? START_WITHIN_MS);
-    // Skip ticks only if the break is long enough for the old workers' leases to expire.
+    const [startMs, ...warmUp] = listWarmUpCronRuns(ticker.timetable, tickMs, plan.startWithinMs ?? START_WITHIN_MS);
+    // Stop the workers and skip ahead only if the gap is long enough for their locks to expire.
     if (startMs! - ticker.next.wallMs < NO_PROGRESS_TIMEOUT_MS) return;
     recorder.mark("ticks-skipped", {});
     service.place.scene.mayBeBusy = true;
@@ -110,13 +110,13 @@ export class CronWorkload {
     const { dueNs } = ticker.next;
     const passUntilWall = (wallMs: number) => this.passUntil(dueNs - msToNs(tickMs - wallMs));
     await stopWorkers(service, listWorkers(plan), "so that ticks can be skipped");
-    // Start the workers on a period boundary, so that `setInterval` lines up with the ticks.
+    // Start the workers exactly at a due time, so that a `setInterval` in the program lines up with the expected schedule.
     await passUntilWall(startMs! + 1);
     startWorkers(service);
     for (const wallMs of warmUp) await passUntilWall(wallMs);
   }
 
-  /** Runs the tick at which faults are injected, or the ticks around a daylight saving change. */
+  /** Simulates the cron run at which faults are injected, or the runs around a daylight saving change. */
   private async playFaults(): Promise<void> {
     const { service, ticker } = this;
     const { sim, clock, activity, paceMs, workers } = service;
@@ -126,17 +126,17 @@ export class CronWorkload {
     const { opensNs, dueNs, gapMs } = ticker.next;
     await this.passUntil(dueNs - msToNs(chooseLongFaultMs(gapMs)));
     scene.reachMoment("(between ticks)", workers);
-    await this.passUntil(dueNs - msToNs(JUST_BEFORE_TICK_MS));
+    await this.passUntil(dueNs - msToNs(INJECT_BEFORE_CRON_DUE_MS));
     await sim.run(async () => {
       scene.reachMoment("(tick)", workers);
       await waitUntil(clock, () => activity.workedNs() >= opensNs, FAULT_WINDOW_MS + 2 * paceMs);
       await clock.sleep(WAIT_AFTER_EFFECT_MS);
       await waitUntil(clock, () => !isFaultActive(service), 2 * FAULT_WINDOW_MS);
     });
-    scene.schedules?.push(...listKillsAtClaim(service, opensNs));
+    scene.schedules?.push(...listKillsAfterCronClaim(service, opensNs));
   }
 
-  /** @throws UsageError if the program's cron schedule differs from `--due` */
+  /** Throws a UsageError if the program does not run at the times that the user gave in `--due`. @throws UsageError if the program's cron schedule differs from `--due` */
   checkTimetable(): void {
     const { plan, recorder } = this.service;
     if (this.isFirst) verifyCronSchedule(plan, this.ticker, recorder.events, (dueNs) => this.triedNs.has(dueNs));
@@ -152,9 +152,9 @@ export class CronWorkload {
 
   private watchTick(dueNs: number): void {
     const { stage, traffic } = this.service.place.scene;
-    // Sample a hash of the traffic twice before the tick and once after it. If only the last sample differs, the program woke at the tick.
+    // Sample a hash of the traffic twice before the due time and once after it. If only the last sample differs, the program woke up for the cron run.
     const shapes: number[] = [];
-    for (const offsetMs of [-WAKE_UP_WINDOW_MS, -1, WAKE_UP_WINDOW_MS])
+    for (const offsetMs of [-SCHEDULER_WAKE_UP_WINDOW_MS, -1, SCHEDULER_WAKE_UP_WINDOW_MS])
       stage.after(nsToMs(dueNs) + offsetMs - stage.nowMs(), () => {
         shapes.push(traffic.shape);
         if (shapes.length === 3 && shapes[0] === shapes[1] && shapes[1] !== shapes[2]) this.triedNs.add(dueNs);

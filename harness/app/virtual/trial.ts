@@ -1,4 +1,4 @@
-// Runs one schedule of `harness app --virtual`: the baseline, and then a trial with the schedule's faults.
+// Runs one simulated test case of `harness app --virtual`: jobs without faults first, then the injected faults and a recovery check.
 
 import type { Sim } from "../../contracts/simulation.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -16,29 +16,29 @@ import { learnJobNames } from "../infer/job-names.ts";
 import type { QueueInspector } from "../infer/stored-work.ts";
 import { isMissing, lacksEffect } from "../judge/guarantee.ts";
 import { readJobs } from "../record/ledger.ts";
-import { RECONNECT_MS } from "../trial/recovery-bound.ts";
+import { MAX_CLIENT_RECONNECT_DELAY_MS } from "../trial/recovery-bound.ts";
 import { createsOwnJobs, msToNs, nsToMs } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
-import { watchShutdowns } from "./deploys.ts";
-import { keepExecutedCommands } from "./expired-lease.ts";
+import { trackJobsInterruptedByShutdown } from "./deploys.ts";
+import { recordExecutedCommands } from "./expired-lease.ts";
 import { waitForLateJobs } from "./late-work.ts";
 import { listWorkloads, runWorkload } from "./loads.ts";
 import { describeLeaks, findLeaks, type Leak } from "./residue.ts";
 import { type Baseline, makeTestbed, NO_PROGRESS_TIMEOUT_MS, openQueueInspector } from "./testbed.ts";
 import { CronWorkload } from "./tick-load.ts";
-import { watchUntakenJobs } from "./untaken-jobs.ts";
-import { dropInvalidChecks, hasNewLoss, judgeBaseline, judgeTrial } from "./verdict.ts";
+import { createUnconsumedQueueCheck } from "./untaken-jobs.ts";
+import { dropInapplicableChecks, hasUnreportedJobLoss, judgeBaseline, judgeTrial } from "./verdict.ts";
 
 /** A resource counts as leaked after this time. It exceeds the 10 s after which pg's pool closes an idle connection. */
 const LEAK_CONFIRMATION_MS = 15_000;
 
-/** Runs one schedule. Counterexamples identify commands by position, so changing the workload or timing before the faults heal can invalidate stored ones. */
+/** Runs one simulated test case. Replay files identify commands by position, so changing the workload or timing before the faults end can break them. */
 export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
   const service = new Service(sim, plan, place);
   const stored = openQueueInspector(service);
-  const findUntaken = watchUntakenJobs(service, stored);
-  const warnOfDeploys = watchShutdowns(service);
-  keepExecutedCommands(service);
+  const findUntaken = createUnconsumedQueueCheck(service, stored);
+  const warnOfDeploys = trackJobsInterruptedByShutdown(service);
+  recordExecutedCommands(service);
   await service.start();
   place.scene.reachMoment("(start)", service.workers);
   if (!(await service.awaitStart())) {
@@ -54,8 +54,8 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   const timetable = findTimetable(plan);
   service.ticker = timetable && new Ticker(timetable, service.recorder);
   const ticks = service.ticker && new CronWorkload(service, service.ticker);
-  const baseline = await (ticks ? playFirstTick(service, ticks) : playBaseline(service, stored, findUntaken));
-  // Judge the baseline, unless a cron job already had a fault during its first tick, as with clock skew from start-up.
+  const baseline = await (ticks ? runCronBaseline(service, ticks) : runBaseline(service, stored, findUntaken));
+  // Check the fault-free phase, unless a cron job already had a fault during its first run, as with clock skew from start-up.
   if (!(ticks && service.hasHadFaults) && judgeBaseline(service, baseline) === "over") return;
   service.isInBaseline = false;
   const testbed = makeTestbed(service, stored, baseline, ticks?.passUntil);
@@ -68,7 +68,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
     },
     async awaitLateWork() {
       ticks?.checkTimetable();
-      const isDone = () => !testbed.ledger().some(isMissing) || !hasNewLoss(service, baseline);
+      const isDone = () => !testbed.ledger().some(isMissing) || !hasUnreportedJobLoss(service, baseline);
       if (!isDone()) await waitForLateJobs(service, isDone);
     },
     // Look for leaks now, before a restart closes the old workers' connections.
@@ -79,7 +79,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
       left = findLeaks(baseline.inventory, service.afterProbe);
     },
   });
-  const { check: command } = dropInvalidChecks(service, plan);
+  const { check: command } = dropInapplicableChecks(service, plan);
   if (command !== undefined) await runUserCheck(service, command);
   // Record the leaks before judging, so that a violation can name them as its cause.
   if (left.length > 0) place.scene.residue = describeLeaks(left);
@@ -97,8 +97,8 @@ async function confirmLeaks(service: Service, baseline: Baseline, left: readonly
   return later.filter(({ identity }) => left.some((one) => one.identity === identity));
 }
 
-/** Runs a cron job's first tick as its baseline. The result lists no events or jobs, because all ticks are judged together later. */
-async function playFirstTick(service: Service, ticks: CronWorkload): Promise<Baseline> {
+/** Runs a cron job once, to measure it before faults are injected. The result lists no events or jobs, because all cron runs are checked together later. */
+async function runCronBaseline(service: Service, ticks: CronWorkload): Promise<Baseline> {
   await ticks.playBaseline();
   if (service.activity.workedNs() === 0 && !service.hasHadFaults) {
     const [first] = listMarks(service.recorder.events, "tick");
@@ -119,7 +119,7 @@ async function playFirstTick(service: Service, ticks: CronWorkload): Promise<Bas
 }
 
 /** Runs jobs without faults, to measure the program's speed and learn which jobs its producer adds. */
-async function playBaseline(
+async function runBaseline(
   service: Service,
   stored: QueueInspector,
   findUntaken: () => Promise<string | undefined>,
@@ -127,7 +127,7 @@ async function playBaseline(
   const { plan, clock, recorder, load } = service;
   const startNs = recorder.now();
   const readUnits = () => readJobs(plan, recorder.events).units;
-  /** The times at which jobs had their effects, or were accepted if the run observes no effects. */
+  /** Lists the times at which jobs finished, or were accepted if their side effects are not observed. */
   function listWorkTimes(): number[] {
     const acceptance = plan.work.from === "command" ? "deliver" : "arrive";
     const op = plan.effects ? "effect" : acceptance;
@@ -144,7 +144,7 @@ async function playBaseline(
     if (createsOwnJobs(service)) return times.length > plan.workers;
     if (load.pending() > 0 || readUnits().some(lacksEffect)) return false;
     if (plan.work.from !== "command") return true;
-    // A batch's size is unknown, so it counts as done when its effects stop.
+    // The size of the producer's batch is unknown, so it counts as done when no job has finished for a while.
     return times.length > 0 && recorder.now() - times.at(-1)! > msToNs(1_000 + 2 * measurePaceMs());
   }
 
@@ -172,7 +172,7 @@ async function playBaseline(
 async function runUserCheck(service: Service, command: string): Promise<void> {
   const { plan, clock, recorder } = service;
   const { healedNs } = listMarks(recorder.events, "healing")[0]!.detail;
-  const waitMs = service.hasHadFaults ? (plan.recoverWithinMs ?? RECONNECT_MS) : 0;
+  const waitMs = service.hasHadFaults ? (plan.recoverWithinMs ?? MAX_CLIENT_RECONNECT_DELAY_MS) : 0;
   await clock.sleep(Math.max(0, nsToMs(healedNs) + waitMs - clock.nowMs()));
   await service.check(command);
 }

@@ -6,7 +6,7 @@ import type { QueueInspector } from "../infer/stored-work.ts";
 import { NO_PROGRESS_TIMEOUT_MS } from "./testbed.ts";
 
 /** Returns a function that waits for a worker to access the producer's queue, and resolves with an error message if none does. Call this before the workers start. */
-export function watchUntakenJobs(
+export function createUnconsumedQueueCheck(
   { plan, place, clock }: Service,
   stored: QueueInspector,
 ): () => Promise<string | undefined> {

@@ -1,4 +1,4 @@
-// Judges a virtual-time schedule with the same rules as a real run, and reports the result to the search.
+// Computes the verdict of a simulated run with the same rules as for real processes, and reports it to the fault search.
 
 import { remembered } from "../../core/remembered.ts";
 import type { AppPlan } from "../../program/plan.ts";
@@ -15,7 +15,7 @@ import { findViolations, type ViolationReport } from "../record/incidents.ts";
 import { readJobs } from "../record/ledger.ts";
 import { readRecovery } from "../record/read-record.ts";
 import type { ObservedRound } from "../record/read-round.ts";
-import { findAssumptions, type RecordWithGuesses } from "../result/assumptions.ts";
+import { findAssumptions, type RecordWithAssumptions } from "../result/assumptions.ts";
 import { findCauses, findFailureTimeRange } from "./causes.ts";
 import { findShutdownBeforeDuplicate } from "./deploys.ts";
 import { listLateJobs } from "./late-work.ts";
@@ -30,9 +30,9 @@ import {
 import type { Baseline } from "./testbed.ts";
 import { listDowntimes } from "./tick-faults.ts";
 
-type VirtualRecord = RecordWithGuesses<ViolationReport>;
+type VirtualRecord = RecordWithAssumptions<ViolationReport>;
 
-const BASELINE: Trial = { id: 0, round: 1, fault: null, isComplete: true, stalls: [] };
+const FAULT_FREE_TRIAL: Trial = { id: 0, round: 1, fault: null, isComplete: true, stalls: [] };
 
 /** The order in which findings are listed, most severe first. A crash or failed check (`incident`) ranks above a duplicate. */
 const SEVERITY_RANK: Record<Failure["kind"], number> = {
@@ -46,24 +46,24 @@ const SEVERITY_RANK: Record<Failure["kind"], number> = {
   slow: 5,
 };
 
-/** Judges the work before the first fault. */
+/** Checks the jobs that ran before any fault was injected. Returns "over" if they already failed, so that the test ends. */
 export function judgeBaseline(service: Service, baseline: Baseline): "over" | "goes on" {
-  // Judge the baseline without `--check`, which runs only at the end of the trial.
+  // Check the fault-free phase without the user's `--check` command, which runs only at the end of the test.
   const readRecord = (plan: AppPlan) => makeRecord(service, { ...plan, check: undefined }, baseline, undefined);
   const { hasBaselineFailed, harms } = judgeApp(readRecord(service.plan));
   if (!hasBaselineFailed) return "goes on";
   reportVerdict(service, readRecord);
-  // A baseline that has only known findings does not end the schedule.
+  // Continue to the faults if the only failures so far are ones that have already been reported or listed as known.
   return service.place.scene.isOver || harms.every(({ excuse }) => excuse) ? "over" : "goes on";
 }
 
 export function judgeTrial(service: Service, baseline: Baseline): void {
   const trial = readTrial(service);
-  reportVerdict(service, (plan) => makeRecord(service, dropInvalidChecks(service, plan), baseline, trial));
+  reportVerdict(service, (plan) => makeRecord(service, dropInapplicableChecks(service, plan), baseline, trial));
 }
 
-/** Whether the schedule would report a lost job now. A loss that the search has reported already is not worth hours of waiting. */
-export function hasNewLoss(service: Service, baseline: Baseline): boolean {
+/** Whether this run would report a new lost-job bug if it ended now. A bug that was already reported is not worth simulating hours of waiting. */
+export function hasUnreportedJobLoss(service: Service, baseline: Baseline): boolean {
   const { passesOver = [] } = service.place.scene.order.schedule;
   const { harms } = judgeApp(makeRecord(service, { ...service.plan, check: undefined }, baseline, readTrial(service)));
   return harms.some((harm) => {
@@ -81,7 +81,7 @@ function readTrial(service: Service): Trial {
   const endMs = (listMarks(events, "attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY) / 1e6;
   const wasKilled = exits.some(({ signal, atMs }) => signal === "SIGKILL" && atMs <= endMs);
   return {
-    ...BASELINE,
+    ...FAULT_FREE_TRIAL,
     id: 1,
     healing: readRecovery(service.plan, events),
     ...(struck.length > 0 && {
@@ -93,7 +93,7 @@ function readTrial(service: Service): Trial {
 }
 
 /** Disables checks that a special workload would break: `--check` after skipped time, and `--answer-within` in a burst. */
-export function dropInvalidChecks(service: Service, plan: AppPlan): AppPlan {
+export function dropInapplicableChecks(service: Service, plan: AppPlan): AppPlan {
   const { loadName, recorder } = service;
   if (isColdStart(service) || listMarks(recorder.events, "ticks-skipped").length > 0)
     return { ...plan, check: undefined };
@@ -110,11 +110,11 @@ function shouldReport(service: Service, { kind, property }: Failure): boolean {
 
 function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: Trial | undefined): VirtualRecord {
   const { events } = service.recorder;
-  // Ignore events after we stopped the active workers to probe the inactive ones, unless that probe failed.
+  // Holdfast may have stopped the active workers to test the inactive ones alone. Ignore the events from then on, unless that test failed.
   const retired = trial?.healing?.attempts.length === 1 ? listMarks(events, "retired")[0] : undefined;
   const ofTrial = events.slice(baseline.events, retired && events.indexOf(retired));
   const before = readJobs(plan, events.slice(0, baseline.events));
-  const id = trial?.fault ? trial.id : BASELINE.id;
+  const id = trial?.fault ? trial.id : FAULT_FREE_TRIAL.id;
   const downtimes = service.ticker ? listDowntimes(service) : [];
   const during = readJobs(plan, ofTrial, { names: baseline.names, earlier: before.units, trial: id, downtimes });
   const { units } = during;
@@ -129,8 +129,10 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
     ledger: [...before.units, ...units.filter(isJudgedUnit)],
-    trials: trial ? [BASELINE, { ...trial, late: listLateJobs(service, units, trial) }, ...restarts] : [BASELINE],
-    ...findViolations(plan, [toObservedRound(service)], () => (trial ?? BASELINE).id),
+    trials: trial
+      ? [FAULT_FREE_TRIAL, { ...trial, late: listLateJobs(service, units, trial) }, ...restarts]
+      : [FAULT_FREE_TRIAL],
+    ...findViolations(plan, [toObservedRound(service)], () => (trial ?? FAULT_FREE_TRIAL).id),
     guesses: [before.guess, during.guess].filter((guess) => guess !== undefined),
     eventsOf: () => events,
   };
@@ -144,7 +146,13 @@ function blameDuplicatesOnRestarts(service: Service, trial: Trial, units: readon
     if (!stop || (trial.startNs !== undefined && trial.startNs < countedEffects(unit)[1]!.atNs)) continue;
     const { startNs, wasKilled } = stop;
     const id = trial.id + 1 + restarts.size;
-    const makeTrial = (): Trial => ({ ...BASELINE, id, fault: "worker-terminate", startNs, graceful: !wasKilled });
+    const makeTrial = (): Trial => ({
+      ...FAULT_FREE_TRIAL,
+      id,
+      fault: "worker-terminate",
+      startNs,
+      graceful: !wasKilled,
+    });
     unit.trial = remembered(restarts, `${startNs} ${wasKilled}`, makeTrial).id;
   }
   return [...restarts.values()];
@@ -209,7 +217,7 @@ function reportVerdict(service: Service, readRecord: (plan: AppPlan) => VirtualR
       });
     else reason ??= "Even without a fault, new jobs were rejected or not done.";
   }
-  // Do not report an inconclusive result for a schedule with a known failure or a special workload, because other schedules test the same properties.
+  // Do not report an inconclusive result for a run with a known failure, a burst or a cold start, because other runs cover the same checks.
   const isTestedElsewhere = (wasStruck && harms.some(({ excuse }) => !excuse)) || service.loadName !== undefined;
   if (reason && !isTestedElsewhere)
     scene.giveUp(wasStruck ? reason : describeInconclusiveBaseline(service, reason, refusals));

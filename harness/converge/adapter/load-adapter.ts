@@ -11,7 +11,7 @@ import { HarnessError, messageOf, UnavailableError, UsageError } from "../../cor
 import { builtFile, cacheFolder } from "../../core/folders.ts";
 import { exportedFunction, loadModule, placeOfError, reasonNotLoaded } from "../../core/load-module.ts";
 import { withinTime } from "../../core/waiting.ts";
-import { adaptApplication, functionSchema as fn, networkSchema } from "../app/definition.ts";
+import { createAdapterFromDefinition, functionSchema as fn, networkSchema } from "../app/definition.ts";
 import type { CrdtRef } from "../plan.ts";
 import { same, show, valueNumber } from "../values.ts";
 import { type LoadedAdapter, withChanges } from "../world/replica.ts";
@@ -42,7 +42,9 @@ async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAda
       const adapter = await withinTime(CREATE_LIMIT_MS, created, () => {
         throw new Error(`its promise was still pending after ${CREATE_LIMIT_MS / 1_000} s`);
       });
-      return isApplication ? ((await adaptApplication(adapter, ref)) as CrdtAdapter) : checkAdapter(adapter, ref.path);
+      return isApplication
+        ? ((await createAdapterFromDefinition(adapter, ref)) as CrdtAdapter)
+        : checkAdapter(adapter, ref.path);
     } catch (error) {
       const place = placeOfError(error, ref.path);
       throw failure(

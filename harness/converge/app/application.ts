@@ -4,9 +4,9 @@ import type { ReplicasDefinition } from "../../contracts/replicas.ts";
 export interface StateTransfer {
   /** The `defineReplicas` option that selected this transfer, such as `yjs`. */
   member: string;
-  /** What counterexamples call the transferred data: `state`, `Yjs update`. */
+  /** The name that failure reports use for the transferred data, such as `state` or `Yjs update`. */
   displayName: string;
-  /** Throws if the document of a new replica is not where the definition says. */
+  /** Checks that the user's `yjs`, `automerge` or `loro` function returns a valid document for a new replica, and throws otherwise. */
   prepare?(app: unknown): unknown;
   /** Returns the receiver's version, so that the sender can send only the missing changes. */
   version?(app: unknown): unknown;
@@ -25,17 +25,17 @@ export interface Application {
   transfer: StateTransfer | undefined;
   /** Whether the network may drop messages that the application sends with `send`. */
   losesMessages: boolean;
-  /** What the profiling run learned about the application. Undefined while that run is in progress. */
-  profile?: AppProfile;
+  /** Facts about the application from a fault-free run before the search, such as whether it uses timers. Undefined during that run. */
+  profile?: ObservedAppBehavior;
 }
 
 const SYNC_OPTIONS = ["merge", "receive", "sync", "yjs", "automerge", "loro"] as const;
 
 /** The `defineReplicas` options through which this application's replicas receive each other's changes. */
-export const listSyncOptions = ({ definition }: Application): string[] =>
+export const listDefinedSyncOptions = ({ definition }: Application): string[] =>
   SYNC_OPTIONS.filter((member) => definition[member] !== undefined);
 
-export interface AppProfile {
+export interface ObservedAppBehavior {
   /** True if an application call has returned a promise or started a timer, so that calls can overlap. */
   isAsync: boolean;
   hasTimers: boolean;

@@ -1,32 +1,32 @@
 // Compares a view with the views of several baseline runs, ignoring parts that vary between those runs, such as timestamps and random ids.
 import { same, show } from "../values.ts";
 
-/** Whether a view differs from the baseline views (`samples`) in a part on which all of those agree. */
-export function differs(view: unknown, samples: readonly unknown[]): boolean {
+/** Whether a replica's view differs from the expected views (`samples`). Parts that vary between the samples, such as timestamps, are ignored. */
+export function differsFromSamples(view: unknown, samples: readonly unknown[]): boolean {
   const [first] = samples;
   if (samples.some((sample) => same(view, sample))) return false;
   if (samples.every((sample) => same(sample, first))) return true;
-  if (samples.every(isRecord)) return !isRecord(view) || recordDiffers(toMap(view), samples.map(toMap));
+  if (samples.every(isRecord)) return !isRecord(view) || recordDiffersFromSamples(toMap(view), samples.map(toMap));
   if (!samples.every(isList)) return false;
   const lists = samples.map((sample) => [...sample]);
-  return !isList(view) || itemsDiffer([...view], lists);
+  return !isList(view) || listDiffersFromSamples([...view], lists);
 }
 
-function recordDiffers(record: FieldMap, samples: readonly FieldMap[]): boolean {
+function recordDiffersFromSamples(record: FieldMap, samples: readonly FieldMap[]): boolean {
   const common = new Set([...samples[0]!.keys()].filter((key) => samples.every((sample) => sample.has(key))));
   const fieldDiffers = (key: string) =>
     !record.has(key) ||
-    differs(
+    differsFromSamples(
       record.get(key),
       samples.map((sample) => sample.get(key)),
     );
-  // Compare only the values of object keys that some baseline runs lack, because those keys may be random ids.
+  // Keys that only some of the expected objects have may be random ids, so compare their values and ignore the keys.
   const listOthers = (fields: FieldMap) => [...fields].flatMap(([key, value]) => (common.has(key) ? [] : [value]));
-  return [...common].some(fieldDiffers) || itemsDiffer(listOthers(record), samples.map(listOthers));
+  return [...common].some(fieldDiffers) || listDiffersFromSamples(listOthers(record), samples.map(listOthers));
 }
 
 /** Compares lists by how often each value occurs. Order is ignored, because lists are often sorted by timestamps or random ids. */
-function itemsDiffer(items: readonly unknown[], samples: readonly (readonly unknown[])[]): boolean {
+function listDiffersFromSamples(items: readonly unknown[], samples: readonly (readonly unknown[])[]): boolean {
   const { length } = samples[0]!;
   if (samples.some((sample) => sample.length !== length)) return false;
   if (items.length !== length) return true;
@@ -61,7 +61,7 @@ const isRecord = (value: unknown): value is object =>
 const toMap = (record: object): FieldMap =>
   new Map(record instanceof Map ? Array.from(record, ([key, value]) => [show(key), value]) : Object.entries(record));
 
-/** Splits an object by key, or a list of rows by index. A list of primitives is not split, because an index does not identify its items. */
+/** Splits a value into parts that can be compared separately: an object by key, an array of rows by index. Arrays of primitives have no stable index, so no parts. */
 export function splitByKeyOrIndex(value: unknown): FieldMap {
   if (isRecord(value)) return toMap(value);
   if (!Array.isArray(value) || !value.every((item) => isRecord(item) || isList(item))) return new Map();

@@ -1,7 +1,7 @@
 // Deep copies of views and messages. `structuredClone` is unsuitable: it drops class methods, rejects proxies, and is slow.
 
 /** Deep copies check for circular references only from this nesting depth on, because tracking every object would double their time. */
-const CYCLE_CHECK_DEPTH = 32;
+const MIN_DEPTH_FOR_CYCLE_CHECK = 32;
 
 /** A deep copy in which class instances keep their methods. */
 export const copyMessage = (value: unknown): unknown => deepCopy(value, false, 0, undefined);
@@ -11,7 +11,7 @@ export const copyView = (value: unknown): unknown => deepCopy(value, true, 0, un
 
 function deepCopy(value: unknown, usesJson: boolean, depth: number, ancestors: Set<unknown> | undefined): unknown {
   if (typeof value !== "object" || value === null) return usesJson && typeof value === "function" ? undefined : value;
-  if (depth < CYCLE_CHECK_DEPTH) return copyObject(value, usesJson, depth + 1, undefined);
+  if (depth < MIN_DEPTH_FOR_CYCLE_CHECK) return copyObject(value, usesJson, depth + 1, undefined);
   const path = ancestors ?? new Set();
   if (path.has(value))
     throw new TypeError("the value has a circular reference. A view, a message and a saved state must be plain data");
@@ -45,17 +45,19 @@ function copyObject(value: object, usesJson: boolean, depth: number, ancestors: 
 const CLONEABLE_CLASSES = [Date, RegExp, Error, ArrayBuffer, Blob];
 
 /** Lists all keys and primitive values in a view. */
-export function listLeaves(value: unknown, leaves: unknown[] = []): unknown[] {
+export function listKeysAndPrimitives(value: unknown, leaves: unknown[] = []): unknown[] {
   if (typeof value !== "object" || value === null) leaves.push(value);
   else
     for (const item of Symbol.iterator in value ? (value as Iterable<unknown>) : Object.entries(value))
-      listLeaves(item, leaves);
+      listKeysAndPrimitives(item, leaves);
   return leaves;
 }
 
-/** Finds the unique values from `pick.fresh()` in a view, even inside longer strings or in upper case. */
-export const listUniqueValues = (view: unknown): string[] =>
-  listLeaves(view).flatMap((leaf) => (typeof leaf === "string" && leaf.toLowerCase().match(/v\d+(-\d+)?/g)) || []);
+/** Lists the unique strings ("v1", "v2", ...) that `pick.fresh()` generated and a view contains, even inside longer strings or in upper case. */
+export const listGeneratedStrings = (view: unknown): string[] =>
+  listKeysAndPrimitives(view).flatMap(
+    (leaf) => (typeof leaf === "string" && leaf.toLowerCase().match(/v\d+(-\d+)?/g)) || [],
+  );
 
 /** The length of the largest list, map or object within a view. */
 export function maxCollectionSize(value: unknown): number {

@@ -6,7 +6,7 @@ import { nearestName } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
 import { show } from "../values.ts";
 import type { LoadedAdapter } from "../world/replica.ts";
-import { loadTransfer } from "./transfers.ts";
+import { loadStateTransfer } from "./transfers.ts";
 
 export const functionSchema = z.custom<(...args: never[]) => unknown>(
   (value) => typeof value === "function",
@@ -103,7 +103,7 @@ const OPTION_DEPENDENCIES = [
   ["restoreServer", "saveServer"],
 ] as const;
 
-function findSyncProblem(definition: ReplicasDefinition): OptionProblem | undefined {
+function findSyncOptionProblem(definition: ReplicasDefinition): OptionProblem | undefined {
   for (const [member, partner] of OPTION_DEPENDENCIES) {
     if (definition[member] && !definition[partner]) return [member, `\`${member}\` needs \`${partner}\` beside it.`];
   }
@@ -137,12 +137,12 @@ function findUnknownAction({ losesNoUpdate, actions }: ReplicasDefinition): Opti
  * Validates a `defineReplicas` definition, and wraps it in the adapter interface that the search uses for all CRDTs.
  * @throws UsageError if the definition is invalid
  */
-export async function adaptApplication(
+export async function createAdapterFromDefinition(
   given: unknown,
   { name, path }: { name: string; path: string },
 ): Promise<LoadedAdapter> {
   const definition = given as ReplicasDefinition;
-  const problem = findSchemaProblem(given) ?? findSyncProblem(definition) ?? findUnknownAction(definition);
+  const problem = findSchemaProblem(given) ?? findSyncOptionProblem(definition) ?? findUnknownAction(definition);
   if (problem) throw definitionError(path, ...problem);
   const { network = {}, sync, server } = definition;
   const refuse = (): never => {
@@ -164,7 +164,7 @@ export async function adaptApplication(
       path,
       definition,
       actions: Object.keys(definition.actions),
-      transfer: await loadTransfer(definition, path),
+      transfer: await loadStateTransfer(definition, path),
       losesMessages: network.survivesLoss ?? sync !== undefined,
     },
   };

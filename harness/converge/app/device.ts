@@ -6,8 +6,8 @@ import type { Request } from "./network.ts";
 import { MICROTASK_TURNS } from "./steps.ts";
 import type { ReplicaProcess } from "./time.ts";
 
-/** A call into the application's code. It may remain pending while later steps run. */
-export interface Call {
+/** A call into the tested application's code. An async call may still be pending while later test steps run. */
+export interface ApplicationCall {
   /** The name of the called function: a `defineReplicas` option, an action, or a server method. */
   name: string;
   /** The kind of call. `member` covers calls such as `view` and `save`, whose result Holdfast awaits before it continues. */
@@ -19,9 +19,9 @@ export interface Call {
   isExpectedError?(error: unknown): boolean;
 }
 
-export interface DeviceHost {
+export interface DeviceObserver {
   /** Reports an exception. `call` is undefined if it came from a timer, a listener or an unhandled rejection. */
-  noteError(device: Device, error: unknown, call: Call | undefined, hasLostRequest: boolean): void;
+  noteError(device: Device, error: unknown, call: ApplicationCall | undefined, hasLostRequest: boolean): void;
   /** True once an action, a sync or a message handler has returned a promise. */
   isAsync: boolean;
 }
@@ -30,7 +30,7 @@ export class Device {
   readonly index: number;
   readonly id: string;
   readonly process: ReplicaProcess;
-  /** Starts at 1, and increases with each restart of the replica. */
+  /** How many times this replica has been started: 1 at first, and one more after each restart. */
   readonly incarnation: number;
   app: unknown;
   /** Whether the replica is running: its `create` has finished, and its `close` has not been called. */
@@ -38,14 +38,14 @@ export class Device {
   /** A copy of the latest result of the replica's `view()`. */
   view: unknown;
   hasView = false;
-  readonly calls: Call[] = [];
+  readonly calls: ApplicationCall[] = [];
   readonly requests: Request[] = [];
   /** The number of this replica's requests that failed because the request or the response was lost. */
   lostRequests = 0;
   answeredRequests = 0;
-  private readonly host: DeviceHost;
+  private readonly host: DeviceObserver;
 
-  constructor(index: number, incarnation: number, process: ReplicaProcess, host: DeviceHost) {
+  constructor(index: number, incarnation: number, process: ReplicaProcess, host: DeviceObserver) {
     this.index = index;
     this.incarnation = incarnation;
     this.id = process.name;
@@ -54,7 +54,7 @@ export class Device {
     process.onCrash = (error) => host.noteError(this, error, undefined, false);
   }
 
-  hasPendingCall(role: Call["role"]): boolean {
+  hasPendingCall(role: ApplicationCall["role"]): boolean {
     return this.calls.some((call) => call.role === role);
   }
 
@@ -63,8 +63,8 @@ export class Device {
     return this.calls.length > 0 && (this.hasPendingCall("action") || this.hasPendingCall("receive"));
   }
 
-  /** Schedules a call to run when virtual time next advances. An optional second call starts after a delay of `turns` (microtasks at first; see MICROTASK_TURNS). */
-  start(call: Call, second?: Call, turns = 0): void {
+  /** Schedules `call` to run when virtual time next advances. To test a race, `second` starts `turns` microtasks later (see MICROTASK_TURNS for longer delays). */
+  start(call: ApplicationCall, second?: ApplicationCall, turns = 0): void {
     const { process } = this;
     this.calls.push(call);
     if (second) this.calls.push(second);
@@ -82,7 +82,7 @@ export class Device {
   }
 
   /** Starts a call shortly after the given timer fires. The call is prepared lazily, because the application may clear the timer. */
-  startAfter(timer: VirtualEvent, prepare: () => Call | undefined, turns: number): void {
+  startAfter(timer: VirtualEvent, prepare: () => ApplicationCall | undefined, turns: number): void {
     const { run } = timer;
     timer.run = () => {
       run!();
@@ -101,7 +101,7 @@ export class Device {
     await time.advanceTo(time.nowNs);
   }
 
-  private async invokeLater(call: Call, turns: number): Promise<void> {
+  private async invokeLater(call: ApplicationCall, turns: number): Promise<void> {
     const { time } = this.process;
     if (turns > MICROTASK_TURNS)
       await new Promise<void>((resolve) => time.at(time.nowNs + (turns - MICROTASK_TURNS - 1) * 1e6, resolve));
@@ -109,7 +109,7 @@ export class Device {
     this.invoke(call);
   }
 
-  private invoke(call: Call): void {
+  private invoke(call: ApplicationCall): void {
     const lostBefore = this.lostRequests;
     const end = (value: unknown) => {
       call.onResult?.(value);

@@ -11,19 +11,19 @@ import type { World } from "../world/world.ts";
 import type { Application } from "./application.ts";
 import { copyMessage } from "./copy.ts";
 import { definitionError } from "./definition.ts";
-import { type Call, Device, type DeviceHost } from "./device.ts";
-import { Network, NetworkError, type Payload, type Request } from "./network.ts";
+import { type ApplicationCall, Device, type DeviceObserver } from "./device.ts";
+import { type MessagePayload, Network, NetworkError, type Request } from "./network.ts";
 import type { StepLog } from "./step-log.ts";
-import { ReplicaProcess, ScheduleTime } from "./time.ts";
+import { ReplicaProcess, ReplicaVirtualTime } from "./time.ts";
 
-/** Thrown to abort a schedule after its failure has been recorded in `World.failure`. */
-export const SCHEDULE_FAILED = new Error("The schedule has failed");
+/** Thrown to abort the current test case. The error has no details, because the failure is already stored in `World.failure`. */
+export const ABORT_SCHEDULE_ERROR = new Error("The schedule has failed");
 
 /** Timers that are due within this time, such as simulated storage delays, fire in the step that started them. Longer timers fire in later steps. */
 export const SHORT_TIMER_NS = 20e6;
 /** A call counts as hung if it is still pending after this many timers and message deliveries. */
-const MAX_EVENTS_PER_CALL = 10_000;
-/** During profiling, a pending call also gets this much real time, for example to load a module on first use. */
+const MAX_EVENTS_BEFORE_HANG = 10_000;
+/** Before the search, a call that is stuck in virtual time gets this much real time to finish, because it may be loading a module. */
 const REAL_IO_TIMEOUT_MS = 3_000;
 const REAL_IO_POLL_MS = 10;
 
@@ -32,11 +32,11 @@ const FAILURE_CODE_BY_CHECK: ReadonlyMap<string, string> = new Map([
   ["checkAtRest", "REST-CHECK"],
 ]);
 
-const THREAD_NAME = randomBytes(4).toString("hex");
+const RANDOM_THREAD_ID = randomBytes(4).toString("hex");
 let scheduleCount = 0;
 
-/** Returns the id of the replica at an index. The index after the last initial replica belongs to the replica that joins at the end. */
-export const nameReplica = (index: number, { adapter, hasServer }: Pick<World, "adapter" | "hasServer">): string =>
+/** Returns a replica's id. Index 0 is "server" if there is one, and the replica that joins at the end of a test is "new". */
+export const getReplicaId = (index: number, { adapter, hasServer }: Pick<World, "adapter" | "hasServer">): string =>
   hasServer && index === 0 ? "server" : (listRegionIds(adapter)[index] ?? "new");
 
 /** TypeError and similar errors indicate a bug, so they fail a schedule even if an injected fault triggered them. */
@@ -44,23 +44,23 @@ export const isProgrammingError = (error: unknown): boolean =>
   /^(Type|Reference|Syntax|Assertion)Error$/.test(Object(error).name);
 
 /** The `defineReplicas` options that start a replica or server from saved state. */
-export type LoadOption = "load" | "loadServer" | "restoreServer";
+export type LoadFunctionName = "load" | "loadServer" | "restoreServer";
 
-export class Devices implements DeviceHost {
+export class DeviceCluster implements DeviceObserver {
   readonly world: World;
   readonly application: Application;
   readonly stepLog: StepLog | undefined;
-  readonly time = new ScheduleTime();
+  readonly time = new ReplicaVirtualTime();
   readonly network: Network;
   readonly all: Device[] = [];
   /** All broadcast messages and their senders. They are replayed to a late-joining replica that has no `sync` to catch up with. */
-  readonly broadcasts: [from: number, letter: Payload][] = [];
+  readonly broadcasts: [from: number, letter: MessagePayload][] = [];
   hasAddressedMessages = false;
   isAsync = false;
   /** How many calls the application has rejected because of clock drift. */
   driftRefusals = 0;
   /** The first unexpected exception from the application, and the call that threw it. */
-  thrown: { error: unknown; call: Call | undefined } | undefined;
+  thrown: { error: unknown; call: ApplicationCall | undefined } | undefined;
   /** The name of a call that needed real time to finish, which means that it depends on real I/O. */
   waitedInRealTime: string | undefined;
   private readonly incarnations: number[] = [];
@@ -79,12 +79,12 @@ export class Devices implements DeviceHost {
   }
 
   /** Starts a replica or the server, either empty or from saved state. */
-  async boot(index: number, from?: { saved: unknown; member: LoadOption }): Promise<Device> {
+  async boot(index: number, from?: { saved: unknown; member: LoadFunctionName }): Promise<Device> {
     const { world, incarnations } = this;
     const { definition, transfer, path } = this.application;
     incarnations[index] = (incarnations[index] ?? 0) + 1;
     const seed = world.randomSeed + 2 ** 16 * index + 2 ** 20 * incarnations[index];
-    const process = new ReplicaProcess(nameReplica(index, world), this.time, this.findClock(index), seed);
+    const process = new ReplicaProcess(getReplicaId(index, world), this.time, this.findClock(index), seed);
     const device = new Device(index, incarnations[index], process, this);
     this.all[index] = device;
     const context = this.makeContext(device);
@@ -109,7 +109,7 @@ export class Devices implements DeviceHost {
     this.isClosing = true;
     const isServer = this.world.hasServer && device.index === 0;
     if (isUp && (isServer ? typeof Object(app).close === "function" : definition.close)) {
-      const call: Call = {
+      const call: ApplicationCall = {
         name: "close",
         role: "member",
         run: () => (isServer ? Object(app).close() : definition.close!(app)),
@@ -124,27 +124,26 @@ export class Devices implements DeviceHost {
     this.isClosing = false;
   }
 
-  /** Calls the application, and waits for the result. */
   async callAndWait(device: Device, name: string, run: () => unknown): Promise<unknown> {
     let result: unknown;
     const onResult = (value: unknown) => {
       result = value;
     };
-    const call: Call = { name, role: "member", run, onResult };
+    const call: ApplicationCall = { name, role: "member", run, onResult };
     device.start(call);
     await this.time.advanceTo(this.time.nowNs);
     if (device.calls.includes(call) && !(await this.complete(device, call))) this.failByHang(device, call);
-    if (this.world.failure) throw SCHEDULE_FAILED;
+    if (this.world.failure) throw ABORT_SCHEDULE_ERROR;
     return result;
   }
 
   /** Delivers the device's requests and responses, and fires timers, until the call finishes. Returns false if the call hangs. */
-  async complete(device: Device, call: Call): Promise<boolean> {
+  async complete(device: Device, call: ApplicationCall): Promise<boolean> {
     const { time, network, world } = this;
     const isOpen = () => device.calls.includes(call);
     const isOwn = (message: number) => device.requests.includes(network.open(message).request!);
     await time.advanceTo(time.nowNs);
-    for (let waits = 0; waits < MAX_EVENTS_PER_CALL && isOpen(); waits++) {
+    for (let waits = 0; waits < MAX_EVENTS_BEFORE_HANG && isOpen(); waits++) {
       world.heartbeat[HEARTBEAT.progress]!++;
       const message = network.listInFlight().find(isOwn);
       if (call.name === "close" && device.requests.length > 0) this.failRequest(device, device.requests[0]!);
@@ -161,12 +160,12 @@ export class Devices implements DeviceHost {
     return !isOpen();
   }
 
-  failByHang({ index }: Device, { name }: Call): never {
+  failByHang({ index }: Device, { name }: ApplicationCall): never {
     this.world.fail("CRASH", index, "it ends", `${name}() never ends`, `${name}() never ends`);
-    throw SCHEDULE_FAILED;
+    throw ABORT_SCHEDULE_ERROR;
   }
 
-  /** Runs all started calls, and fires the timers that are due within SHORT_TIMER_NS. */
+  /** Runs the application calls that have been scheduled, and fires the timers that are due within SHORT_TIMER_NS. */
   async settle(): Promise<void> {
     const { time } = this;
     const endNs = time.nowNs + SHORT_TIMER_NS;
@@ -174,7 +173,7 @@ export class Devices implements DeviceHost {
     for (let atNs = time.nowNs; atNs <= endNs; atNs = time.nextTimerNs()) await time.advanceTo(atNs);
   }
 
-  noteError(device: Device, error: unknown, call: Call | undefined, hasLostRequest: boolean): void {
+  noteError(device: Device, error: unknown, call: ApplicationCall | undefined, hasLostRequest: boolean): void {
     if (this.isClosing && !device.isUp && call?.name !== "close") return;
     // Tolerate an injected NetworkError that a call passes on to its caller. Outside a call, it is an unhandled rejection that would crash Node.
     if (call && error instanceof NetworkError) return;
@@ -191,7 +190,7 @@ export class Devices implements DeviceHost {
     );
   }
 
-  post(from: number, to: number, payload: Payload): void {
+  post(from: number, to: number, payload: MessagePayload): void {
     const message = this.network.post(from, to, payload, this.time.stepId);
     this.stepLog?.noteSent(message, from, to);
   }
@@ -201,7 +200,7 @@ export class Devices implements DeviceHost {
   }
 
   /** Removes a message from the network, and returns the call that delivers it to its receiver. */
-  prepareArrival(message: number): Call {
+  prepareArrival(message: number): ApplicationCall {
     const { world, network } = this;
     const { definition, transfer } = this.application;
     const [sender, device] = [this.all[world.mail.from[message]!]!, this.receiverOf(message)];
@@ -260,7 +259,7 @@ export class Devices implements DeviceHost {
     return true;
   }
 
-  private prepareRequest(client: Device, request: Request, args: unknown[]): Call {
+  private prepareRequest(client: Device, request: Request, args: unknown[]): ApplicationCall {
     const name = request.path.join(".");
     const owner = request.path.slice(0, -1).reduce<unknown>((part, key) => Object(part)[key], this.all[0]!.app);
     const method: unknown = name === "" ? owner : Object(owner)[request.path.at(-1)!];
@@ -276,7 +275,7 @@ export class Devices implements DeviceHost {
         "server",
         `A client gives api.${name}() a function, which cannot be sent over a network. Let the server call \`send\`, and add \`receive\`.`,
       );
-    // Respond only to the first copy of a duplicated request.
+    // The client waits for one response only, so discard the server's response to a duplicate of its request.
     const isCopy = request.hasArrived === true;
     request.hasArrived = true;
     const answer = (kind: "answer" | "error", body: unknown) => {
@@ -303,7 +302,7 @@ export class Devices implements DeviceHost {
   private makeContext(device: Device): AppContext {
     return {
       id: device.id,
-      storageName: `${device.id}-${THREAD_NAME}-${this.number}`,
+      storageName: `${device.id}-${RANDOM_THREAD_ID}-${this.number}`,
       api: this.world.hasServer ? this.makeApi(device, []) : undefined,
       send: (message, to) => this.send(device, message, to),
     };
@@ -318,11 +317,11 @@ export class Devices implements DeviceHost {
     if (!this.application.definition.receive)
       throw new TypeError("send() needs a `receive` function to handle the message");
     if (this.isCutOff(device)) return;
-    const payload: Payload = { kind: "message", body: copyMessage(message) };
+    const payload: MessagePayload = { kind: "message", body: copyMessage(message) };
     // When `send` is used as an event listener, its second argument can be anything. Only a string is treated as a receiver.
     const isForAll = typeof to !== "string" || (world.hasServer && device.index > 0);
     const ids = Array.from({ length: Math.max(world.regions.length, this.all.length) }, (_, index) =>
-      nameReplica(index, world),
+      getReplicaId(index, world),
     );
     if (!isForAll && !ids.includes(to))
       throw new TypeError(`send() got the unknown receiver ${show(to)}; the valid ids are ${ids.join(", ")}`);

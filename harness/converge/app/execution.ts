@@ -10,44 +10,44 @@ import { type RecordedStep, StaleStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
 import { copyMessage, copyView } from "./copy.ts";
-import type { Call, Device } from "./device.ts";
-import { Devices, type LoadOption, SCHEDULE_FAILED, SHORT_TIMER_NS } from "./devices.ts";
-import { History } from "./history.ts";
-import { Choices, NOTHING_TO_PICK } from "./pick.ts";
+import type { ApplicationCall, Device } from "./device.ts";
+import { ABORT_SCHEDULE_ERROR, DeviceCluster, type LoadFunctionName, SHORT_TIMER_NS } from "./devices.ts";
+import { ActionHistory } from "./history.ts";
+import { NOTHING_TO_PICK_ERROR, RandomArgumentPicker } from "./pick.ts";
 import { SingleWriterCheck } from "./single-writer.ts";
 import type { StepLog } from "./step-log.ts";
-import type { ActionStep, MessageOverlap, Overlap } from "./steps.ts";
+import type { ActionStep, CallDuringDelivery, ConcurrentCall } from "./steps.ts";
 import { andThen } from "./transfers.ts";
 
-/** A wait step ends after this many timers, so that a short `setInterval` cannot use up the search's time. */
-const MAX_TIMERS_PER_WAIT = 100;
-/** When two messages race, the longest time for which the second is delayed while the first one's handler waits for timers. */
+/** A step that lets time pass stops after firing this many timers, so that a short `setInterval` cannot use up the time budget. */
+const MAX_TIMERS_FIRED_PER_WAIT = 100;
+/** To race two messages, the second is delivered while the first one's handler awaits a timer. Timers further away than this are not used. */
 const MAX_HANDLER_WAIT_NS = 1e9;
 
-export class Execution {
+export class ScheduleExecution {
   readonly world: World;
-  readonly devices: Devices;
+  readonly devices: DeviceCluster;
   readonly singleWriter: SingleWriterCheck;
-  readonly history = new History();
-  /** False when replaying seeds or counterexamples from before version 5 of the schedule generator, which had no sequential baseline. */
+  readonly history = new ActionHistory();
+  /** Whether results are compared with a sequential, fault-free run. False for seeds and counterexamples from before generator version 5, which did not do that. */
   readonly hasSequentialBaseline: boolean;
-  /** The actions and faults that the schedule has had so far. */
+  /** The names of the actions and faults that have occurred so far in this test case. */
   readonly used = new Set<string>();
-  /** The current step, in replayable form. */
+  /** The step that is being executed, in the form that is stored for replay. */
   step: RecordedStep | undefined;
   actions = 0;
-  /** How often a view has changed. */
+  /** The number of times that any replica's view has changed, to detect when syncing makes no more progress. */
   changes = 0;
   /** The wall clock of the first replica when a view last changed. */
   changedAtMs = 0;
-  /** True during the checks after the final sync, whose failures are not attributed to a single step. */
+  /** True while the final state is checked, after all replicas have synced. A failure at that point is not attributed to any step. */
   isIdle = false;
   /** True if the time limit expired before the schedule finished. Such a schedule is not checked. */
   wasCutShort = false;
   private readonly role: "judged" | "baseline";
-  /** The earliest time to which a wall clock was set. */
+  /** The earliest time to which any replica's wall clock has been set, including by injected clock jumps. */
   private earliestMs: number;
-  /** How many more short timers may fire in the current step. Undefined if there is no limit. */
+  /** The number of timers that the current step may still fire. Undefined means all that are due within SHORT_TIMER_NS. */
   private timersLeft: number | undefined;
   private hasLimitedTimers = false;
   private backup: { saved: unknown } | undefined;
@@ -57,7 +57,7 @@ export class Execution {
     this.world = world;
     this.role = role;
     this.earliestMs = world.startMs;
-    this.devices = new Devices(world, stepLog);
+    this.devices = new DeviceCluster(world, stepLog);
     this.hasSequentialBaseline = hasSequentialBaseline(world.options.generator);
     this.singleWriter = new SingleWriterCheck(world, !this.hasSequentialBaseline);
     if (role === "baseline") this.singleWriter.disable();
@@ -69,7 +69,7 @@ export class Execution {
     return Math.ceil(latestMs + this.devices.time.nowMs - this.earliestMs);
   }
 
-  /** Lets time pass for all wall clocks, but not for timers. */
+  /** Advances `Date.now()` on every replica without firing any timer. */
   moveClocks(ms: number): void {
     for (const { clock } of this.world.regions) clock.ms += ms;
     this.world.latestMs += ms;
@@ -110,7 +110,7 @@ export class Execution {
     return hadEffect;
   }
 
-  /** Fires the earliest short timer. Returns false if there is none, or the step may fire no more. */
+  /** Fires the next timer if it is due within SHORT_TIMER_NS. Returns false if none is, or if the step has reached its timer limit. */
   private async fireShortTimer(): Promise<boolean> {
     const { time, all, stepLog } = this.devices;
     const atNs = time.nextTimerNs();
@@ -150,13 +150,13 @@ export class Execution {
     }
   }
 
-  /** Runs all started calls, then reads and checks the view of each replica whose code has run. */
+  /** Runs the scheduled application calls, then calls `view()` and `check()` on each replica whose state may have changed. */
   async settle(): Promise<true> {
     const { devices, world } = this;
     const { definition } = devices.application;
     await (this.timersLeft === undefined ? devices.settle() : devices.time.advanceTo(devices.time.nowNs));
     for (const device of devices.replicas) {
-      if (world.failure) throw SCHEDULE_FAILED;
+      if (world.failure) throw ABORT_SCHEDULE_ERROR;
       // Skip busy replicas: `view()` may wait for a lock that the pending call holds, which would force that call to finish early.
       if (!device.process.hasRun || device.isBusy) continue;
       const view = await devices.callAndWait(device, "view", () => this.readView(device));
@@ -170,7 +170,7 @@ export class Execution {
       device.process.hasRun = false;
       this.singleWriter.judgeView(device);
     }
-    if (world.failure) throw SCHEDULE_FAILED;
+    if (world.failure) throw ABORT_SCHEDULE_ERROR;
     return true;
   }
 
@@ -209,7 +209,7 @@ export class Execution {
     this.changes++;
     this.changedAtMs = this.devices.all[0]!.process.wallMs();
     if (this.actions === 0 || this.world.hasChanged) return;
-    // Record that the schedule changed data, unless the replica only received the server's initial data.
+    // Record that the test changed data, since a test without changes proves nothing. Receiving the server's seed data does not count.
     this.world.hasChanged =
       this.devices.application.profile?.initialData === undefined || this.step?.event === "action";
   }
@@ -228,8 +228,8 @@ export class Execution {
       world.fail("VIEW-CHECK", device.index, "check() passes", `check() returned false for ${show(device.view)}`);
   }
 
-  /** Runs one of the user's actions. In a baseline run, `original` holds the choices to repeat. */
-  async act(step: ActionStep, original?: Choices): Promise<boolean> {
+  /** Runs one of the user's actions. To repeat an earlier run of the action, pass that run's random choices as `original`. */
+  async act(step: ActionStep, original?: RandomArgumentPicker): Promise<boolean> {
     const { devices, singleWriter, world, history } = this;
     const { definition, actions } = devices.application;
     if (!actions.includes(step.name)) this.refuse(`there is no action "${step.name}"`);
@@ -237,7 +237,7 @@ export class Execution {
     const action = definition.actions[step.name]!;
     const recordsItemNames =
       devices.stepLog !== undefined || (this.hasSequentialBaseline && this.role === "judged" && history.isSequential);
-    const choices = new Choices(step, action, recordsItemNames, original);
+    const choices = new RandomArgumentPicker(step, action, recordsItemNames, original);
     const act = history.begin(step, device, choices);
     const { lostRequests, answeredRequests } = device;
     const end = (outcome: "returned" | "rejected", result: unknown) => {
@@ -256,7 +256,7 @@ export class Execution {
       });
     const run = () => action.call(definition.actions, device.app, choices.pick);
     const runAndRead = () => andThen(run(), (result) => andThen(readIntermediateView(), () => result));
-    const prepare = (): Call => {
+    const prepare = (): ApplicationCall => {
       const logged = devices.stepLog?.addStep("operation", device.index, () => `${device.id}: ${choices.describe()}`);
       return {
         name: step.name,
@@ -266,10 +266,10 @@ export class Execution {
           end("returned", result);
           world.coverage.actions.add(step.name);
         },
-        onError: (error) => (error === NOTHING_TO_PICK ? history.forget(act) : end("rejected", error)),
+        onError: (error) => (error === NOTHING_TO_PICK_ERROR ? history.forget(act) : end("rejected", error)),
         isExpectedError(error) {
-          if (logged && error === NOTHING_TO_PICK) logged.refused = "there is nothing to pick from";
-          return error === NOTHING_TO_PICK;
+          if (logged && error === NOTHING_TO_PICK_ERROR) logged.refused = "there is nothing to pick from";
+          return error === NOTHING_TO_PICK_ERROR;
         },
       };
     };
@@ -281,7 +281,7 @@ export class Execution {
     this.startWithOverlap(device, prepare, step.beside);
     await this.settle();
 
-    // Detect an action that may still change the view through a timer that it started. The expected view is then unknown.
+    // An action that left a timer pending, such as a debounced write, may change the view later. A later change then cannot be blamed on a sync.
     const mayBeIncomplete = this.changes === changesBefore || this.timersLeft !== undefined;
     if (mayBeIncomplete && !device.isBusy && (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer)
       singleWriter.disable();
@@ -289,7 +289,7 @@ export class Execution {
   }
 
   /** Starts a call. If `beside` is set, also starts an overlapping call: a sync, or the delivery of the replica's oldest pending message. */
-  private startWithOverlap(device: Device, prepare: () => Call, beside: Overlap | undefined): void {
+  private startWithOverlap(device: Device, prepare: () => ApplicationCall, beside: ConcurrentCall | undefined): void {
     this.noteOpenCall(device);
     const earlier = beside?.isFirst ? this.prepareOverlappingCall(device, beside.call) : undefined;
     const own = prepare();
@@ -308,8 +308,8 @@ export class Execution {
     this.devices.stepLog?.noteOverlap();
   }
 
-  /** Delivers a message, and begins a second call inside one of the awaits of its handler. */
-  private async deliverWithOverlap(message: number, { call, turns, timers = 0 }: MessageOverlap): Promise<true> {
+  /** Delivers a message, and starts a second call on the receiver while the message handler is suspended at an `await`. */
+  private async deliverWithOverlap(message: number, { call, turns, timers = 0 }: CallDuringDelivery): Promise<true> {
     const { devices } = this;
     const { time } = devices;
     const device = devices.receiverOf(message);
@@ -333,7 +333,7 @@ export class Execution {
   }
 
   /** Prepares a duplicate delivery. Returns undefined if the network may not duplicate this kind of message. */
-  private prepareDuplicate(message: number): Call | undefined {
+  private prepareDuplicate(message: number): ApplicationCall | undefined {
     const { network } = this.devices;
     const { kind } = network.open(message);
     if (!network.mayRepeat(kind)) return undefined;
@@ -341,7 +341,7 @@ export class Execution {
     return this.devices.prepareArrival(message);
   }
 
-  private prepareOverlappingCall(device: Device, call: Overlap["call"]): Call | undefined {
+  private prepareOverlappingCall(device: Device, call: ConcurrentCall["call"]): ApplicationCall | undefined {
     const { devices } = this;
     if (call === "sync")
       return this.canSync(device) ? this.prepareSync(device, devices.all[device.index === 0 ? 1 : 0]!) : undefined;
@@ -356,7 +356,7 @@ export class Execution {
     return this.devices.application.definition.sync !== undefined && !device.hasPendingCall("sync");
   }
 
-  private prepareSync(device: Device, peer: Device): Call {
+  private prepareSync(device: Device, peer: Device): ApplicationCall {
     const { stepLog, application } = this.devices;
     stepLog?.addStep("send", device.index, `${device.id}: sync(${this.world.hasServer ? "" : `"${peer.id}"`})`);
     return { name: "sync", role: "sync", run: () => application.definition.sync!(device.app, peer.id) };
@@ -441,7 +441,7 @@ export class Execution {
     const endNs = startNs + ms * 1e6;
     let passedMs = 0;
     stepLog?.addStep("wait", replicas[0]!.index, () => `${formatDurationMs(passedMs)} pass`);
-    for (let timers = 0; timers < MAX_TIMERS_PER_WAIT && time.nowNs < endNs; timers++) {
+    for (let timers = 0; timers < MAX_TIMERS_FIRED_PER_WAIT && time.nowNs < endNs; timers++) {
       await time.advanceTo(Math.min(endNs, time.nextTimerNs()));
       passedMs = Math.round((time.nowNs - startNs) / 1e6);
     }
@@ -481,7 +481,7 @@ export class Execution {
     return await this.reboot(device, await this.save(device, saver), isServer ? "loadServer" : "load");
   }
 
-  /** Fires pending short timers before a replica's state is saved, because a restart models a clean shutdown. */
+  /** Lets writes that are waiting on a short timer finish before a replica's state is saved, because a restart models a clean shutdown. */
   private async finishPendingWrites(): Promise<void> {
     if (this.hasLimitedTimers) await this.settle();
   }
@@ -515,7 +515,7 @@ export class Execution {
     return this.devices.callAndWait(device, member, () => andThen(definition[member]!(device.app), copyMessage));
   }
 
-  private async reboot(device: Device, saved: unknown, member: LoadOption): Promise<true> {
+  private async reboot(device: Device, saved: unknown, member: LoadFunctionName): Promise<true> {
     this.history.noteLoss();
     await this.devices.shutDown(device);
     this.singleWriter.noteRestart(await this.devices.boot(device.index, { saved, member }));

@@ -2,8 +2,8 @@
 import type { SometimesKey } from "../world/coverage.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
-import { nameReplica } from "./devices.ts";
-import type { Execution } from "./execution.ts";
+import { getReplicaId } from "./devices.ts";
+import type { ScheduleExecution } from "./execution.ts";
 
 export function describeApplication({ adapter, hasServer, fifo, causal, survivesDuplicates }: World) {
   const { definition, actions, losesMessages } = adapter.application!;
@@ -25,22 +25,22 @@ export function describeApplication({ adapter, hasServer, fifo, causal, survives
   ];
   return {
     actions,
-    regionIds: Array.from({ length: REGION_IDS.length + 1 }, (_, index) => nameReplica(index, { adapter, hasServer })),
+    regionIds: Array.from({ length: REGION_IDS.length + 1 }, (_, index) => getReplicaId(index, { adapter, hasServer })),
     sometimes: sometimes.filter((key) => key !== false),
     leftOut: leftOut.filter((text) => typeof text === "string"),
     switchedOff: [],
   };
 }
 
-const FAULTS = ["clock", "loss", "duplicate", "reordering", "overlap", "restart"];
+const COMMON_FAULT_NAMES = ["clock", "loss", "duplicate", "reordering", "overlap", "restart"];
 
 /** Lists the actions and faults that did not occur in a schedule, and so cannot have caused its failure. */
-export function listUnusedActionsAndFaults({ used, devices }: Execution): string[] {
+export function listUnusedActionsAndFaults({ used, devices }: ScheduleExecution): string[] {
   const { actions, definition } = devices.application;
   const declared = [
     definition.saveServer && "server restart",
     definition.restoreServer && "restore",
     definition.network?.repeatsRequests && "repeated request",
   ].filter((name) => typeof name === "string");
-  return [...FAULTS, ...declared, ...actions.map((name) => `${name}()`)].filter((name) => !used.has(name));
+  return [...COMMON_FAULT_NAMES, ...declared, ...actions.map((name) => `${name}()`)].filter((name) => !used.has(name));
 }

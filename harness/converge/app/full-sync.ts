@@ -2,33 +2,33 @@
 
 import { fingerprint, same, show, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
-import { copyView, listLeaves, maxCollectionSize } from "./copy.ts";
+import { copyView, listKeysAndPrimitives, maxCollectionSize } from "./copy.ts";
 import type { Device } from "./device.ts";
-import { nameReplica, SCHEDULE_FAILED } from "./devices.ts";
-import type { Execution } from "./execution.ts";
+import { ABORT_SCHEDULE_ERROR, getReplicaId } from "./devices.ts";
+import type { ScheduleExecution } from "./execution.ts";
 
-/** The step id that seeds the replicas' random numbers during the final sync. */
+/** Replicas seed their random numbers with the current step's id. The sync at the end of a test is not a step, so it uses this fixed id. */
 const FINAL_SYNC_STEP_ID = 2 ** 20;
-/** Diverged replicas get this many more sync rounds without new messages. The pause between rounds quadruples, to outlast a retry backoff. */
-const BACKOFF_ROUNDS = 6;
+/** Replicas that disagree but send nothing new are synced this many more times before they fail. The pause quadruples each time, to outlast a retry backoff. */
+const MAX_SYNC_RETRIES = 6;
 const FIRST_BACKOFF_MS = 60_000;
 /** Limits on the pending timers that one sync round fires. Diverged replicas get more time, because a late timer may still repair them. */
-const TIMER_LIMITS_WHEN_AGREED = { withinNs: 60e9, timers: 1_000 };
+const TIMER_LIMITS_WHEN_CONVERGED = { withinNs: 60e9, timers: 1_000 };
 const TIMER_LIMITS_WHEN_DIVERGED = { withinNs: 86_400e9, timers: 200_000 };
 /** A timer that sends a message is slower to simulate, so it counts as this many timers towards the limit. */
-const SENDING_TIMER_COST = 16;
-/** A sync round also fires up to this many newly started timers, because one timer may only schedule the next, as in a retry. */
+const MESSAGE_SENDING_TIMER_WEIGHT = 16;
+/** After the pending timers have fired, up to this many timers that they started fire too, because a retry often chains several timers. */
 const MAX_CHAINED_TIMERS = 8;
-/** The minimum limit on sync rounds. The limit grows with the number of actions and the size of the data. */
+/** Replicas may always sync this many times before they are reported as never becoming idle. More actions and more data raise the limit. */
 const MIN_SYNC_ROUND_LIMIT = 40;
-/** The messages allowed per link and per permitted round, before the replicas are reported as never becoming idle. */
-const MESSAGES_PER_ROUND = 8;
+/** The message budget for each pair of replicas in each round of syncing. Replicas that exceed the total are reported as never becoming idle. */
+const MAX_MESSAGES_PER_LINK_AND_ROUND = 8;
 /** A continuously polling client counts as idle after this many consecutive requests and responses with no new content. */
-const POLLS_UNTIL_IDLE = 8;
+const EMPTY_POLLS_UNTIL_IDLE = 8;
 /** Wall clocks advance by this much after a full sync, so that the next action gets a later timestamp than the actions before it. */
 const CLOCK_STEP_AFTER_SYNC_MS = 10;
 
-export async function checkFinalState(execution: Execution): Promise<void> {
+export async function checkFinalState(execution: ScheduleExecution): Promise<void> {
   const { world, devices } = execution;
   const { stepLog, application } = devices;
   execution.step = undefined;
@@ -48,13 +48,13 @@ export async function checkFinalState(execution: Execution): Promise<void> {
       if (!(await devices.complete(device, open))) devices.failByHang(device, open);
       await exchange.runUntilIdle();
     }
-  compareViews(execution, "DIVERGED");
+  failIfViewsDiffer(execution, "DIVERGED");
   const { agreedAt = { rounds: 0, wallMs: healedAtMs } } = exchange;
   if (hadDiffered) world.coverage.noteAgreement(agreedAt.rounds, Math.max(0, agreedAt.wallMs - healedAtMs));
   // Without `sync` or a server, a new replica cannot obtain messages that were addressed to others, so the late-joiner check is skipped.
   if (application.definition.sync || world.hasServer || !devices.hasAddressedMessages) {
     await exchange.join();
-    compareViews(execution, "LATE-JOINER");
+    failIfViewsDiffer(execution, "LATE-JOINER");
     if (world.hasChanged) world.coverage.count("late joiners");
   } else world.coverage.count("skipped joiners");
   execution.isIdle = true;
@@ -66,7 +66,7 @@ export async function checkFinalState(execution: Execution): Promise<void> {
   if (application.definition.checkAtRest && !execution.used.has("restore")) await runUserFinalCheck(execution);
 }
 
-async function runUserFinalCheck({ devices, world, history }: Execution): Promise<void> {
+async function runUserFinalCheck({ devices, world, history }: ScheduleExecution): Promise<void> {
   const device = devices.replicas[0]!;
   const { view, index } = device;
   const result = await devices.callAndWait(device, "checkAtRest", () =>
@@ -77,8 +77,8 @@ async function runUserFinalCheck({ devices, world, history }: Execution): Promis
   else if (world.hasChanged) world.coverage.count("checks at rest");
 }
 
-/** Performs a full sync in the middle of a schedule. */
-export async function performFullSync(execution: Execution, step: RecordedStep): Promise<true> {
+/** Executes a step in which all replicas sync without faults until nothing changes. */
+export async function performFullSync(execution: ScheduleExecution, step: RecordedStep): Promise<true> {
   const { stepLog, time, replicas } = execution.devices;
   execution.beginStep(step);
   stepLog?.beginExchange("all replicas sync without faults, until nothing changes");
@@ -90,7 +90,7 @@ export async function performFullSync(execution: Execution, step: RecordedStep):
 }
 
 /** Heals partitions, and syncs until nothing changes. Returns whether the replicas agree; under clock skew, they may legitimately differ. */
-export function syncUntilIdle(execution: Execution): Promise<boolean> {
+export function syncUntilIdle(execution: ScheduleExecution): Promise<boolean> {
   execution.world.cut.fill(0);
   execution.world.cuts = 0;
   return new FullSync(execution, "midway").tryToAgree(() => false);
@@ -101,7 +101,7 @@ export function syncUntilIdle(execution: Execution): Promise<boolean> {
  * @param writer the replica that has just acted. Its action may not be visible yet, so agreement on `viewBefore` does not count
  */
 export async function syncUntilViewsAgree(
-  execution: Execution,
+  execution: ScheduleExecution,
   writer?: Device,
   viewBefore?: unknown,
 ): Promise<boolean> {
@@ -118,12 +118,12 @@ export async function syncUntilViewsAgree(
   return await new FullSync(execution, "midway").tryToAgree(isDone);
 }
 
-/** Thrown to abandon a mid-schedule sync that never becomes idle. Only the final sync reports that as a failure. */
+/** Thrown to abandon a sync in the middle of a test if the replicas never stop sending. That is reported as a failure only at the end of the test. */
 const NEVER_IDLE_ERROR = new Error("The replicas never become idle");
-/** A mid-schedule sync gives up on diverged views after this many rounds without a change. */
-const MAX_UNCHANGED_ROUNDS = 3;
+/** A sync in the middle of a test stops waiting for the replicas to agree after this many rounds in which no view changed. */
+const MAX_SYNC_ROUNDS_WITHOUT_CHANGE = 3;
 
-function compareViews(execution: Execution, oracle: string): void {
+function failIfViewsDiffer(execution: ScheduleExecution, oracle: string): void {
   const { world, devices } = execution;
   const { replicas } = devices;
   if (viewsAgree(replicas)) return;
@@ -140,27 +140,27 @@ function compareViews(execution: Execution, oracle: string): void {
     actual,
   );
   world.failure!.comparedWith = usual.index;
-  throw SCHEDULE_FAILED;
+  throw ABORT_SCHEDULE_ERROR;
 }
 
 const viewsAgree = (replicas: readonly Device[]): boolean =>
   replicas.every(({ view, isBusy }) => !isBusy && same(view, replicas[0]!.view));
 
 class FullSync {
-  /** The round in which the views first agreed, and the time of the last view change before that. */
+  /** For the time-to-convergence statistic: the sync round in which all replicas first agreed, and the time of the last change before that. */
   agreedAt: { rounds: number; wallMs: number } | undefined;
   private rounds = 0;
-  private readonly execution: Execution;
+  private readonly execution: ScheduleExecution;
   private readonly when: "midway" | "at the end";
-  /** Returns true when the sync may stop early. */
+  /** An optional stop condition, with which the caller can end the sync before the replicas are idle. */
   private isDone = (): boolean => false;
   /** Hashes of the messages delivered so far, to detect when the replicas only repeat themselves. */
   private readonly seen = new Set<number>();
-  /** The views before the sync. Their size determines the limit on rounds. */
+  /** The replicas' views before the sync. Larger data is allowed more sync rounds, because it may be paginated. */
   private readonly views: unknown[];
   private size: number | undefined;
 
-  constructor(execution: Execution, when: "midway" | "at the end" = "at the end") {
+  constructor(execution: ScheduleExecution, when: "midway" | "at the end" = "at the end") {
     this.execution = execution;
     this.when = when;
     this.views = [
@@ -174,11 +174,11 @@ class FullSync {
     const { execution } = this;
     const { replicas, application } = execution.devices;
     this.isDone = isDone;
-    // A paginated sync can fetch a page that changes no view, so message-based applications need two quiet rounds.
+    // A paginated sync can fetch a page that changes no view, so applications with their own sync protocol must show no change for two rounds.
     const quietRounds = application.transfer ? 1 : 2;
     try {
       await this.deliverAll();
-      for (let unchanged = 0; unchanged < (viewsAgree(replicas) ? quietRounds : MAX_UNCHANGED_ROUNDS); ) {
+      for (let unchanged = 0; unchanged < (viewsAgree(replicas) ? quietRounds : MAX_SYNC_ROUNDS_WITHOUT_CHANGE); ) {
         const changesBefore = execution.changes;
         await this.runRound();
         if (isDone()) return true;
@@ -213,8 +213,8 @@ class FullSync {
       if (viewsAgree(replicas)) return;
       // New message content counts as progress, as in a paginated sync. The round limit still applies, because ids or timestamps make every message new.
       if (seen.size === seenBefore) silent++;
-      if (silent > BACKOFF_ROUNDS || this.exceedsRoundLimit(++unchanged)) return;
-      if (unchanged <= BACKOFF_ROUNDS) await this.pause(FIRST_BACKOFF_MS * 4 ** (unchanged - 1));
+      if (silent > MAX_SYNC_RETRIES || this.exceedsRoundLimit(++unchanged)) return;
+      if (unchanged <= MAX_SYNC_RETRIES) await this.pause(FIRST_BACKOFF_MS * 4 ** (unchanged - 1));
     }
   }
 
@@ -223,7 +223,7 @@ class FullSync {
     const { devices, world } = execution;
     const index = devices.all.length;
     const missed = devices.application.losesMessages ? [] : devices.broadcasts;
-    devices.stepLog?.addStep("join", index, `${nameReplica(index, world)} joins as a new replica`);
+    devices.stepLog?.addStep("join", index, `${getReplicaId(index, world)} joins as a new replica`);
     for (const [from, payload] of missed) if (world.isLinked(from, index)) devices.post(from, index, payload);
     const joiner = await devices.boot(index);
     await execution.settle();
@@ -263,7 +263,7 @@ class FullSync {
     const pending = [...time.listTimers()];
     let isAgreed = viewsAgree(replicas);
     for (let fired = 0; ; fired++) {
-      const { withinNs, timers } = isAgreed ? TIMER_LIMITS_WHEN_AGREED : TIMER_LIMITS_WHEN_DIVERGED;
+      const { withinNs, timers } = isAgreed ? TIMER_LIMITS_WHEN_CONVERGED : TIMER_LIMITS_WHEN_DIVERGED;
       const awaited = fired < MAX_CHAINED_TIMERS ? time.listTimers() : pending;
       if (this.isDone() || fired >= timers || !awaited.some(({ run, atNs }) => run && atNs <= startNs + withinNs))
         break;
@@ -271,7 +271,7 @@ class FullSync {
       await time.advanceTo(time.nextTimerNs());
       if (this.execution.world.mail.inFlightCount === 0) continue;
       await this.deliverAll();
-      fired += SENDING_TIMER_COST;
+      fired += MESSAGE_SENDING_TIMER_WEIGHT;
       isAgreed = viewsAgree(replicas);
     }
     await this.execution.settle();
@@ -290,8 +290,12 @@ class FullSync {
     const { mail } = execution.world;
     const { network, all, application } = execution.devices;
     const waiting = mail.inFlightCount;
-    const perRound = MESSAGES_PER_ROUND * all.length ** 2;
-    for (let count = 0, idle = 0; mail.inFlightCount > 0 && idle < waiting + POLLS_UNTIL_IDLE * all.length; count++) {
+    const perRound = MAX_MESSAGES_PER_LINK_AND_ROUND * all.length ** 2;
+    for (
+      let count = 0, idle = 0;
+      mail.inFlightCount > 0 && idle < waiting + EMPTY_POLLS_UNTIL_IDLE * all.length;
+      count++
+    ) {
       if (this.exceedsRoundLimit(Math.max(count / perRound, mail.inFlightCount / all.length ** 2) - waiting))
         this.failAsNeverIdle(`${count} messages have arrived, and each triggers another`);
       const message = mail.inFlight[0]!;
@@ -306,11 +310,11 @@ class FullSync {
     }
   }
 
-  /** Whether the sync has taken too many rounds. Each action and each value is allowed two: one to reach the server, and one to come back. */
+  /** Whether syncing should have finished by now. Two rounds are allowed per action and per stored value: one to reach the server, one to come back. */
   private exceedsRoundLimit(rounds: number): boolean {
     if (rounds <= MIN_SYNC_ROUND_LIMIT) return false;
     // During profiling, the size of the server's initial data is still unknown, so allow for 500 values.
-    this.size ??= listLeaves(this.views).length + (this.execution.devices.application.profile ? 0 : 500);
+    this.size ??= listKeysAndPrimitives(this.views).length + (this.execution.devices.application.profile ? 0 : 500);
     return rounds > MIN_SYNC_ROUND_LIMIT + 2 * (this.execution.actions + this.size);
   }
 
@@ -319,6 +323,6 @@ class FullSync {
     if (this.when === "midway") throw NEVER_IDLE_ERROR;
     execution.isIdle = true;
     execution.world.fail("NO-QUIESCENCE", execution.devices.replicas[0]!.index, "the replicas become idle", actual);
-    throw SCHEDULE_FAILED;
+    throw ABORT_SCHEDULE_ERROR;
   }
 }

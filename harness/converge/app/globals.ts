@@ -1,4 +1,4 @@
-// Gives the code of replicas the simulation's clocks, timers and random numbers. All other code of the thread keeps the real ones.
+// Replaces clocks, timers and random numbers with simulated ones while replica code runs. All other code in the thread keeps the real ones.
 import crypto from "node:crypto";
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
@@ -8,12 +8,12 @@ import { digest } from "../../simulation/node/web-crypto.ts";
 import { replaceTimers } from "../../simulation/time/replace-timers.ts";
 import { runningReplica } from "./time.ts";
 
-let isInstalled = false;
+let areVirtualGlobalsInstalled = false;
 
 /** Replaces the global clocks, timers and random numbers. Call it before loading the application, because libraries capture globals at import time. */
 export function installVirtualGlobals(): void {
-  if (isInstalled) return;
-  isInstalled = true;
+  if (areVirtualGlobalsInstalled) return;
+  areVirtualGlobalsInstalled = true;
   const realNow = Date.now;
   replaceDate(() => runningReplica()?.wallMs() ?? realNow());
   Object.defineProperty(Date, "name", { value: "Date" });
@@ -58,16 +58,16 @@ function virtualizeForReplicasOnly(owner: object, original: Record<string, unkno
     Object.defineProperty(owner, name, {
       configurable: true,
       writable: true,
-      value: makeRealOrVirtual(original[name], value, owner),
+      value: createRealOrVirtualDispatcher(original[name], value, owner),
     });
   }
 }
 
-function makeRealOrVirtual(real: unknown, virtual: object, owner: unknown): object {
+function createRealOrVirtualDispatcher(real: unknown, virtual: object, owner: unknown): object {
   const call = (...args: unknown[]) => Reflect.apply((runningReplica() ? virtual : real) as () => unknown, owner, args);
   const both = typeof virtual === "function" ? call : {};
   // Also wrap nested functions, such as `hrtime.bigint` and `scheduler.wait`.
   for (const key of [...Object.keys(virtual), ...Object.getOwnPropertySymbols(virtual)])
-    Reflect.set(both, key, makeRealOrVirtual(Object(real)[key], Reflect.get(virtual, key), real));
+    Reflect.set(both, key, createRealOrVirtualDispatcher(Object(real)[key], Reflect.get(virtual, key), real));
   return both;
 }

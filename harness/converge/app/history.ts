@@ -2,27 +2,27 @@
 import type { PastAction } from "../../contracts/replicas.ts";
 import { same } from "../values.ts";
 import type { Device } from "./device.ts";
-import type { Choices } from "./pick.ts";
+import type { RandomArgumentPicker } from "./pick.ts";
 import type { ActionStep } from "./steps.ts";
 
-/** Schedules with more actions get no sequential baseline, which costs one full sync for each action. */
+/** Test cases with more actions than this are not compared with a sequential run, which is slow because it syncs all replicas after every action. */
 const MAX_BASELINE_ACTIONS = 16;
 
 export interface ActionRecord {
   readonly step: ActionStep;
   readonly device: Device;
-  readonly choices: Choices;
+  readonly choices: RandomArgumentPicker;
   /** The replica's wall clock when the action began. */
   readonly wallMs: number;
   /** Earlier actions that the acting replica may not have seen. */
   readonly concurrentActions: readonly ActionRecord[];
-  /** True if a full sync preceded this action, and the acting replica still showed the view from that sync. */
+  /** True if all replicas had synced just before this action, and the acting replica's view had not changed since. */
   readonly beganFullySynced: boolean;
   readonly viewBefore: unknown;
   /** The replica's first view after the action finished. */
   after?: { view: unknown };
   outcome: "open" | "returned" | "rejected";
-  /** What the call returned, or why it was rejected. */
+  /** The action's return value, or the error that it threw. */
   result?: unknown;
   /** True if the replica received a server response while the action was running. */
   isAnswered: boolean;
@@ -31,18 +31,18 @@ export interface ActionRecord {
 }
 
 /** Whether an action had changed its own replica's view by the time it returned. */
-export const isVisibleToWriter = ({ after, viewBefore }: ActionRecord): boolean =>
+export const hasChangedLocalView = ({ after, viewBefore }: ActionRecord): boolean =>
   after !== undefined && !same(after.view, viewBefore);
 
-export class History {
-  /** The actions in starting order, except those that were skipped because `pick` got an empty list. */
+export class ActionHistory {
+  /** All actions so far, in the order in which they started. An action that was skipped for lack of an item to act on is removed. */
   readonly records: ActionRecord[] = [];
   /** The actions that are not yet known to have reached all replicas. */
   private unsynced: ActionRecord[] = [];
   private awaitingView: ActionRecord[] = [];
   private lastFullSync: { view: unknown } | undefined;
 
-  /** True while no actions were concurrent, and the history is short enough for a sequential baseline with one more action. */
+  /** True if no two actions have been concurrent so far, and one more action would still be within MAX_BASELINE_ACTIONS. */
   get isSequential(): boolean {
     return (
       this.records.length < MAX_BASELINE_ACTIONS &&
@@ -54,14 +54,14 @@ export class History {
     return this.records.length > 0 && this.records.length <= MAX_BASELINE_ACTIONS;
   }
 
-  /** Lists the actions that a replica may not have seen. Between full syncs, it is only known to have seen its own visible actions. */
+  /** Lists the actions whose changes a replica may not have yet. Until all replicas sync, only its own completed, visible changes are certain. */
   listUnseenActions(index: number): ActionRecord[] {
     const isSeen = (act: ActionRecord) =>
-      act.device.index === index && isVisibleToWriter(act) && !hasUnknownOutcome(act);
+      act.device.index === index && hasChangedLocalView(act) && !hasUnknownOutcome(act);
     return this.unsynced.filter((act) => !isSeen(act));
   }
 
-  begin(step: ActionStep, device: Device, choices: Choices): ActionRecord {
+  begin(step: ActionStep, device: Device, choices: RandomArgumentPicker): ActionRecord {
     const { lastFullSync, unsynced, records } = this;
     const { isSequential } = this;
     const act: ActionRecord = {
@@ -98,10 +98,10 @@ export class History {
   /** After a message loss or a restart, marks as indeterminate every action that neither its replica's view nor the server had confirmed. */
   noteLoss(): void {
     for (const act of this.unsynced)
-      act.isIndeterminate ||= !isVisibleToWriter(act) && !(act.outcome === "returned" && act.isAnswered);
+      act.isIndeterminate ||= !hasChangedLocalView(act) && !(act.outcome === "returned" && act.isAnswered);
   }
 
-  /** Records a full sync. If the view is unchanged and a timer is pending, the last action may still be waiting for that timer. */
+  /** Records that all replicas have synced. If nothing changed and a timer is pending, the last action may be debounced, so its outcome is marked unknown. */
   recordFullSync(view: unknown, hasTimers: boolean): void {
     const [first, last] = [this.unsynced[0], this.unsynced.at(-1)];
     if (last && hasTimers && same(view, this.lastFullSync ? this.lastFullSync.view : first!.viewBefore))

@@ -1,20 +1,28 @@
-// Checks a schedule's final view against a sequential baseline of the same actions.
+// Checks the replicas' final state against a run of the same actions one at a time, without faults.
 import { show, showBeside } from "../values.ts";
-import { differs } from "./compare-views.ts";
-import type { Execution } from "./execution.ts";
+import { differsFromSamples } from "./compare-views.ts";
+import type { ScheduleExecution } from "./execution.ts";
 import { type ActionRecord, hasUnknownOutcome } from "./history.ts";
-import { describeActions, judgeConcurrentPair } from "./lost-update.ts";
+import { checkForLostUpdate, describeActions } from "./lost-update.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
 
 /** The lost-update check skips schedules with any of these faults, so that only concurrency can explain a loss. */
-const DISQUALIFYING_FAULTS = ["clock", "loss", "duplicate", "repeated request", "restart", "server restart", "restore"];
+const FAULTS_THAT_SKIP_LOST_UPDATE_CHECK = [
+  "clock",
+  "loss",
+  "duplicate",
+  "repeated request",
+  "restart",
+  "server restart",
+  "restore",
+];
 
-export async function judgeHistory(execution: Execution): Promise<void> {
+export async function compareWithSequentialRun(execution: ScheduleExecution): Promise<void> {
   const { history, used, world } = execution;
   const { records } = history;
   if (!history.fitsBaseline || !world.hasChanged) return;
   const [previous, last] = [records.at(-2), records.at(-1)!];
-  // Skip the check if the last action failed or earlier ones were concurrent. A failed action may be partly applied, which a baseline cannot reproduce.
+  // Skip the comparison if earlier actions were concurrent, or the last one failed. A failed action may be partly applied, which a rerun cannot reproduce.
   if (last.outcome !== "returned" || records.slice(0, -1).some(({ concurrentActions }) => concurrentActions.length > 0))
     return;
   if (last.concurrentActions.length === 0) return await checkSequentialHistory(execution);
@@ -22,12 +30,16 @@ export async function judgeHistory(execution: Execution): Promise<void> {
     last.concurrentActions.length === 1 &&
     last.concurrentActions[0] === previous &&
     previous!.device.index !== last.device.index;
-  if (isPair && !records.some(hasUnknownOutcome) && !DISQUALIFYING_FAULTS.some((fault) => used.has(fault)))
-    await judgeConcurrentPair(execution);
+  if (
+    isPair &&
+    !records.some(hasUnknownOutcome) &&
+    !FAULTS_THAT_SKIP_LOST_UPDATE_CHECK.some((fault) => used.has(fault))
+  )
+    await checkForLostUpdate(execution);
 }
 
-/** If every replica had seen all earlier actions when it acted, faults must not change the final view. This checks that against the sequential baseline. */
-async function checkSequentialHistory(execution: Execution): Promise<void> {
+/** Checks a test case without concurrent actions: despite the injected faults, its final state must equal that of a fault-free run. */
+async function checkSequentialHistory(execution: ScheduleExecution): Promise<void> {
   const { world, devices, history, used } = execution;
   const { records } = history;
   const { view, index } = devices.replicas[0]!;
@@ -35,12 +47,15 @@ async function checkSequentialHistory(execution: Execution): Promise<void> {
   do {
     if (!(await baseline.addRun())) return;
     const withoutLast = baseline.runs.map(({ turns }) => turns.at(-1)!.viewBefore);
-    if (!differs(view, baseline.views) || (records.at(-1)!.isIndeterminate && !differs(view, withoutLast))) {
+    if (
+      !differsFromSamples(view, baseline.views) ||
+      (records.at(-1)!.isIndeterminate && !differsFromSamples(view, withoutLast))
+    ) {
       world.coverage.count("calm runs");
       return;
     }
   } while (!baseline.isComplete);
-  if (!records.every((act, turn) => actedAsInBaseline(act, turn, baseline))) return;
+  if (!records.every((act, turn) => hadSameEffectAsInBaseline(act, turn, baseline))) return;
   const [expected] = baseline.views;
   if (used.has("restore")) {
     const example = `${describeActions(records, ", ")} end as ${show(view)}, and without the restore as ${show(expected)}`;
@@ -55,11 +70,11 @@ async function checkSequentialHistory(execution: Execution): Promise<void> {
  * Whether an action had the same local effect as in the baseline. A correct replica can act differently, for example after a restart has cleared its undo
  * history. The final views are then not comparable, so bugs that first show in such an action are missed.
  */
-function actedAsInBaseline(act: ActionRecord, turn: number, { runs }: SequentialBaseline): boolean {
+function hadSameEffectAsInBaseline(act: ActionRecord, turn: number, { runs }: SequentialBaseline): boolean {
   const { beganFullySynced, device, choices, viewBefore, after } = act;
   if (beganFullySynced && (device.incarnation === 1 || choices.fresh.length > 0)) return true;
   const turns = runs.map((run) => run.turns[turn]!);
   const befores = turns.map((each) => each.viewBefore);
   const afters = turns.map((each) => (each.act?.after ? each.act.after.view : each.viewBefore));
-  return !differs(viewBefore, befores) && !differs(after?.view, afters);
+  return !differsFromSamples(viewBefore, befores) && !differsFromSamples(after?.view, afters);
 }

@@ -1,16 +1,16 @@
 // Detects lost updates: one of two concurrent actions leaves no trace, although it affects the result in both sequential orders.
 import { same, show, showBeside } from "../values.ts";
-import { differs, splitByKeyOrIndex } from "./compare-views.ts";
-import { listLeaves } from "./copy.ts";
-import type { Execution } from "./execution.ts";
+import { differsFromSamples, splitByKeyOrIndex } from "./compare-views.ts";
+import { listKeysAndPrimitives } from "./copy.ts";
+import type { ScheduleExecution } from "./execution.ts";
 import type { ActionRecord } from "./history.ts";
-import { nameItem } from "./pick.ts";
+import { identifyItem } from "./pick.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
 
-/** The number of baseline runs with just one of two concurrent actions. Few are needed, because they only identify timestamps and random ids. */
+/** Each of two concurrent actions is also run alone, up to this many times. Few runs are needed, because they only identify timestamps and random ids. */
 const MAX_SINGLE_ACTION_RUNS = 4;
 
-/** One part of the view, as it appears in each kind of run. Each entry of `serial` and `alone` holds samples from several baseline runs. */
+/** The values to compare for two actions: after running them concurrently, before them, after each serial order, and after each alone. Inner arrays are reruns. */
 interface ComparedViews {
   concurrent: unknown;
   before: unknown;
@@ -20,7 +20,7 @@ interface ComparedViews {
 }
 
 /** Checks for a lost update in a schedule whose last two actions were concurrent, and whose earlier actions were sequential. */
-export async function judgeConcurrentPair(execution: Execution): Promise<void> {
+export async function checkForLostUpdate(execution: ScheduleExecution): Promise<void> {
   const { world, devices, history } = execution;
   const { view } = devices.replicas[0]!;
   const earlier = history.records.slice(0, -2);
@@ -31,11 +31,11 @@ export async function judgeConcurrentPair(execution: Execution): Promise<void> {
   do {
     for (const baseline of serial) {
       if (!(await baseline.addRun())) return;
-      if (!differs(view, baseline.views)) return world.coverage.count("concurrent pairs");
+      if (!differsFromSamples(view, baseline.views)) return world.coverage.count("concurrent pairs");
     }
     for (const baseline of alone)
       if (baseline.runs.length < MAX_SINGLE_ACTION_RUNS && !(await baseline.addRun())) return;
-    // At least two baseline runs are needed to tell which parts of the view vary.
+    // Two sequential runs are needed to tell which fields vary by themselves, such as timestamps and random ids.
     if (serial[0]!.runs.length === 1) continue;
     const outcomes: ComparedViews = {
       concurrent: view,
@@ -43,38 +43,44 @@ export async function judgeConcurrentPair(execution: Execution): Promise<void> {
       serial: serial.map(({ views }) => views),
       alone: alone.map(({ views }) => views),
     };
-    lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejected(act, alone[side]!));
+    lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejectedByServer(act, alone[side]!));
     if (lost.length === 0) return world.coverage.count("concurrent pairs");
   } while (!serial.every(({ isComplete }) => isComplete));
   world.coverage.count("concurrent pairs");
   // If the server rejected either action, nothing is reported: when both have the same effect, we cannot tell which one is missing.
-  if (!pair.some((act, side) => wasRejected(act, alone[side]!))) reportLostUpdate(execution, lost, serial);
+  if (!pair.some((act, side) => wasRejectedByServer(act, alone[side]!))) reportLostUpdate(execution, lost, serial);
 }
 
 function isUpdateLost(outcomes: ComparedViews, pair: readonly ActionRecord[], side: number): boolean {
   const fresh = pair.flatMap(({ choices }) => choices.fresh);
-  const showsAny = (view: unknown) => fresh.some((value) => hasText(view, value));
+  const showsAny = (view: unknown) => fresh.some((value) => viewContainsText(view, value));
   const keepsNeither = !showsAny(outcomes.concurrent) && outcomes.serial.every(([view]) => showsAny(view));
-  if (keepsNeither || !differs(outcomes.concurrent, outcomes.alone[1 - side]!)) return true;
+  if (keepsNeither || !differsFromSamples(outcomes.concurrent, outcomes.alone[1 - side]!)) return true;
   // An update does not count as lost if its unique values appear anywhere in the final view, such as in a conflict copy. Numeric fields are checked regardless.
   const own = pair[side]!.choices.fresh;
-  return isLostInField(outcomes, side, own.length === 0 || own.some((value) => !hasText(outcomes.concurrent, value)));
+  return isUpdateLostInField(
+    outcomes,
+    side,
+    own.length === 0 || own.some((value) => !viewContainsText(outcomes.concurrent, value)),
+  );
 }
 
 /** Whether any string in the view contains `text`. Substrings count, because an editor can insert a value next to other characters. */
-const hasText = (view: unknown, text: string): boolean =>
-  listLeaves(view).some((leaf) => typeof leaf === "string" && leaf.toLowerCase().includes(text));
+const viewContainsText = (view: unknown, text: string): boolean =>
+  listKeysAndPrimitives(view).some((leaf) => typeof leaf === "string" && leaf.toLowerCase().includes(text));
 
-function isLostInField(outcomes: ComparedViews, side: number, judgesAnyPart: boolean): boolean {
+function isUpdateLostInField(outcomes: ComparedViews, side: number, judgesAnyPart: boolean): boolean {
   const { concurrent, before, serial, alone } = outcomes;
-  if (!serial.every((samples) => differs(concurrent, samples))) return false;
-  const matchesOtherActionAlone = !differs(concurrent, alone[1 - side]!) && differs(before, alone[side]!);
-  const isErased = (concurrent == null || same(concurrent, before)) && alone.every((each) => differs(concurrent, each));
+  if (!serial.every((samples) => differsFromSamples(concurrent, samples))) return false;
+  const matchesOtherActionAlone =
+    !differsFromSamples(concurrent, alone[1 - side]!) && differsFromSamples(before, alone[side]!);
+  const isErased =
+    (concurrent == null || same(concurrent, before)) && alone.every((each) => differsFromSamples(concurrent, each));
   if ((matchesOtherActionAlone || isErased) && (judgesAnyPart || typeof concurrent === "number")) return true;
   const keys = [...splitByKeyOrIndex(serial[0]![0]).keys()];
   // Rows are matched by index, which works only for lists of equal length.
   const isMatched = (key: string) => !Array.isArray(concurrent) || splitByKeyOrIndex(concurrent).has(key);
-  return keys.filter(isMatched).some((key) => isLostInField(selectField(outcomes, key), side, judgesAnyPart));
+  return keys.filter(isMatched).some((key) => isUpdateLostInField(selectField(outcomes, key), side, judgesAnyPart));
 }
 
 function selectField({ concurrent, before, serial, alone }: ComparedViews, key: string): ComparedViews {
@@ -91,14 +97,14 @@ function selectField({ concurrent, before, serial, alone }: ComparedViews, key: 
  * Guesses whether the server reported a conflict: the action returned a different result than it does when it runs alone. Numbers other than HTTP 4xx codes
  * are ignored, because they are usually versions. A wrong guess hides a lost update.
  */
-function wasRejected({ isAnswered, result }: ActionRecord, alone: SequentialBaseline): boolean {
-  const describe = (value: unknown) => nameItem(value)?.replaceAll(/\b(?!4\d\d\b)\d+/g, "#");
+function wasRejectedByServer({ isAnswered, result }: ActionRecord, alone: SequentialBaseline): boolean {
+  const describe = (value: unknown) => identifyItem(value)?.replaceAll(/\b(?!4\d\d\b)\d+/g, "#");
   const usual = alone.runs.map(({ turns }) => describe(turns.at(-1)!.act?.result));
-  return isAnswered && differs(describe(result), usual);
+  return isAnswered && differsFromSamples(describe(result), usual);
 }
 
 function reportLostUpdate(
-  { world, devices, history }: Execution,
+  { world, devices, history }: ScheduleExecution,
   lost: readonly ActionRecord[],
   serial: readonly SequentialBaseline[],
 ): void {

@@ -3,7 +3,7 @@ import { show } from "../values.ts";
 import { canArrive } from "../world/messages.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
-import type { MessageName } from "./steps.ts";
+import type { MessageId } from "./steps.ts";
 
 /** A client's call to a server method through the `api` proxy. */
 export interface Request {
@@ -14,15 +14,15 @@ export interface Request {
   hasArrived?: boolean;
 }
 
-export interface Payload {
+export interface MessagePayload {
   kind: "state" | "message" | "request" | "answer" | "error";
   body: unknown;
   request?: Request | undefined;
-  /** What a counterexample displays if `body` is binary. */
+  /** The value that failure reports show in place of `body`, if `body` is binary. */
   shown?: unknown;
 }
 
-interface Envelope extends Payload {
+interface MessageEnvelope extends MessagePayload {
   sentIn: number;
   /** A vector clock for causal delivery: for each sender, the last message that this message may depend on. */
   causes: readonly number[];
@@ -35,7 +35,7 @@ export class NetworkError extends Error {
 }
 
 /** Formats a message body for display. JSON text is parsed first, because its escaped quotes are hard to read. */
-function showBody(body: unknown): string {
+function formatMessageBody(body: unknown): string {
   if (typeof body !== "string" || !/^\s*[[{]/.test(body)) return show(body);
   try {
     return `JSON ${show(JSON.parse(body))}`;
@@ -49,24 +49,24 @@ const EMPTY_VECTOR_CLOCK: readonly number[] = [];
 export class Network {
   private readonly world: World;
   private readonly causes: number[][] = [];
-  private lastPayload: Payload | undefined;
+  private lastPayload: MessagePayload | undefined;
 
   constructor(world: World) {
     this.world = world;
   }
 
-  post(from: number, to: number, payload: Payload, sentIn: number): number {
+  post(from: number, to: number, payload: MessagePayload, sentIn: number): number {
     const { kind, body, request, shown } = payload;
     const { mail, causal } = this.world;
-    // All copies of a broadcast share one vector clock entry.
+    // A broadcast posts the same payload once per receiver. Advance the sender's vector clock only for the first copy.
     if (causal && payload !== this.lastPayload) this.causesAt(from)[from] = mail.count;
     this.lastPayload = payload;
     const causes = causal ? this.causesAt(from).slice() : EMPTY_VECTOR_CLOCK;
-    return mail.post(from, 0, to, 0, 0, { kind, body, request, shown, sentIn, causes } satisfies Envelope);
+    return mail.post(from, 0, to, 0, 0, { kind, body, request, shown, sentIn, causes } satisfies MessageEnvelope);
   }
 
-  open(message: number): Envelope {
-    return this.world.mail.payload[message] as Envelope;
+  open(message: number): MessageEnvelope {
+    return this.world.mail.payload[message] as MessageEnvelope;
   }
 
   /** Lists the undelivered messages, oldest first. */
@@ -89,7 +89,7 @@ export class Network {
   }
 
   /** Whether the network may deliver messages of this kind twice. */
-  mayRepeat(kind: Payload["kind"]): boolean {
+  mayRepeat(kind: MessagePayload["kind"]): boolean {
     if (kind === "request") return this.world.adapter.application!.definition.network?.repeatsRequests === true;
     return (kind === "message" || kind === "state") && this.world.survivesDuplicates;
   }
@@ -103,7 +103,7 @@ export class Network {
       known[from] = Math.max(known[from] ?? -1, last);
   }
 
-  name(message: number): MessageName {
+  name(message: number): MessageId {
     const { from, to } = this.world.mail;
     const { sentIn } = this.open(message);
     let nth = 0;
@@ -114,7 +114,7 @@ export class Network {
   }
 
   /** Finds a recorded message. After shrinking or a code change it may not exist, so the oldest undelivered message on its link is used instead. */
-  find({ region, to, sentIn, nth }: MessageName): number | undefined {
+  find({ region, to, sentIn, nth }: MessageId): number | undefined {
     const { mail } = this.world;
     const isOnLink = (message: number) =>
       REGION_IDS[mail.from[message]!] === region && REGION_IDS[mail.to[message]!] === to;
@@ -130,10 +130,14 @@ export class Network {
     const method = request?.path.join(".");
     const { transfer } = this.world.adapter.application!;
     if (kind === "state")
-      return transfer!.isOpaque ? `the ${transfer!.displayName} for ${show(shown)}` : `the state ${showBody(body)}`;
-    if (kind === "request") return `${method}(${(body as unknown[]).map(showBody).join(", ")})`;
+      return transfer!.isOpaque
+        ? `the ${transfer!.displayName} for ${show(shown)}`
+        : `the state ${formatMessageBody(body)}`;
+    if (kind === "request") return `${method}(${(body as unknown[]).map(formatMessageBody).join(", ")})`;
     if (kind === "error") return `${method}() threw ${body instanceof Error ? body : show(body)}`;
-    return kind === "answer" ? `${method}() returned${body === undefined ? "" : ` ${showBody(body)}`}` : showBody(body);
+    return kind === "answer"
+      ? `${method}() returned${body === undefined ? "" : ` ${formatMessageBody(body)}`}`
+      : formatMessageBody(body);
   }
 
   private causesAt(region: number): number[] {

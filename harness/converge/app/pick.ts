@@ -1,24 +1,24 @@
 import type { Picker } from "../../contracts/replicas.ts";
 import { Random } from "../../core/random-stream.ts";
 import { show } from "../values.ts";
-import type { ActionStep, Choice } from "./steps.ts";
+import type { ActionStep, RecordedChoice } from "./steps.ts";
 
-/** Thrown by `pick` on an empty list, to skip the action. */
-export const NOTHING_TO_PICK = new Error("There is nothing to pick from, so the action is skipped");
+/** Thrown to skip an action that asks `pick` for a random item of an empty list, such as deleting a row when there are none. */
+export const NOTHING_TO_PICK_ERROR = new Error("There is nothing to pick from, so the action is skipped");
 
-/** Most bugs need two actions on the same item, so actions with an odd seed pick only among this many items at the start of a list. */
-const HOT_ITEM_COUNT = 3;
+/** Most bugs need two actions on the same item. To make that likely, some actions (those with an odd seed) choose only among a list's first few items. */
+const CONTENDED_ITEM_COUNT = 3;
 
-/** Implements `pick` for one action, and records its random choices for replay. */
-export class Choices {
-  readonly made: Choice[] = [];
-  /** What each call of `pick` returned. */
+/** Implements `pick`, the function from which a user's action gets random arguments, and records the results for replay. */
+export class RandomArgumentPicker {
+  readonly made: RecordedChoice[] = [];
+  /** The random arguments that the action has received from `pick`, in order. */
   readonly values: unknown[] = [];
   readonly pick: Picker;
   /** For each call of `pick`, the names of all items that it could choose from. */
   private readonly lists: (readonly (string | undefined)[])[] = [];
   private readonly source: string;
-  private readonly original: Choices | undefined;
+  private readonly original: RandomArgumentPicker | undefined;
   private readonly step: ActionStep;
   private readonly random: Random;
   private readonly recordsItemNames: boolean;
@@ -27,7 +27,12 @@ export class Choices {
    * @param recordsItemNames whether to record picked items by name. That is slow, so it is done only for steps that may be replayed
    * @param original in a baseline run, the choices to repeat
    */
-  constructor(step: ActionStep, action: (...args: never[]) => unknown, recordsItemNames: boolean, original?: Choices) {
+  constructor(
+    step: ActionStep,
+    action: (...args: never[]) => unknown,
+    recordsItemNames: boolean,
+    original?: RandomArgumentPicker,
+  ) {
     this.source = recordsItemNames ? String(action) : "";
     this.original = original;
     this.step = step;
@@ -41,7 +46,7 @@ export class Choices {
 
   /** Formats the action as a call with its picked values: `move("v1", "done")`. */
   describe(): string {
-    const discarded = listDiscardedPicks(this.source);
+    const discarded = detectUnusedPickResults(this.source);
     const isGuard = (at: number) =>
       (discarded.length === this.made.length && discarded[at]) ||
       (this.lists[at]?.length === 1 && (this.values[at] ?? true) === true);
@@ -58,31 +63,31 @@ export class Choices {
     return value;
   }
 
-  /** Whether a picked item that is missing in a baseline run was deleted. If all items seem to be missing, they merely have other random ids. */
+  /** When a rerun cannot find the item that was originally picked, tells whether it was deleted. If no item matches, the rerun merely has other random ids. */
   private isGone(names: readonly (string | undefined)[]): boolean {
     const before = this.original?.lists[this.made.length];
     return before !== undefined && (names.length < before.length || before.some((name) => names.includes(name)));
   }
 
-  private get recorded(): Choice | undefined {
+  private get recorded(): RecordedChoice | undefined {
     return this.step.picks[this.made.length];
   }
 
   private pickItem<Item>(given: Iterable<Item>): Item {
     if (!(Symbol.iterator in Object(given)))
       throw new TypeError(
-        `pick needs a list, but got ${given instanceof Promise ? "a promise. Await it first" : (nameItem(given) ?? "an object")}`,
+        `pick needs a list, but got ${given instanceof Promise ? "a promise. Await it first" : (identifyItem(given) ?? "an object")}`,
       );
     const items: readonly Item[] = Array.isArray(given) ? given : [...given];
     const name = this.recorded?.name;
-    let index = this.drawIndex(items.length, this.step.seed % 2 === 1 ? HOT_ITEM_COUNT : items.length);
-    if (name !== undefined && nameItem(items[index]) !== name) {
-      const names = items.map(nameItem);
+    let index = this.drawIndex(items.length, this.step.seed % 2 === 1 ? CONTENDED_ITEM_COUNT : items.length);
+    if (name !== undefined && identifyItem(items[index]) !== name) {
+      const names = items.map(identifyItem);
       if (names.includes(name)) index = names.indexOf(name);
-      else if (this.isGone(names)) throw NOTHING_TO_PICK;
+      else if (this.isGone(names)) throw NOTHING_TO_PICK_ERROR;
     }
-    if (this.recordsItemNames && !this.original) this.lists[this.made.length] = items.map(nameItem);
-    this.made.push({ index, name: this.recordsItemNames ? nameItem(items[index]) : undefined });
+    if (this.recordsItemNames && !this.original) this.lists[this.made.length] = items.map(identifyItem);
+    this.made.push({ index, name: this.recordsItemNames ? identifyItem(items[index]) : undefined });
     return items[index]!;
   }
 
@@ -96,7 +101,7 @@ export class Choices {
   }
 
   private pickFresh(): string {
-    // Generate a unique value from the step id. It gets a suffix in replays, whose recorded values were renumbered and could collide with it.
+    // Unique values are "v" plus the step id. A replay adds a suffix to new values, so that they cannot collide with its stored, renumbered values.
     const isFirst = this.made.every((choice) => choice.fresh === undefined);
     const fresh =
       this.recorded?.fresh ??
@@ -106,7 +111,7 @@ export class Choices {
   }
 
   private drawIndex(count: number, among: number): number {
-    if (count <= 0) throw NOTHING_TO_PICK;
+    if (count <= 0) throw NOTHING_TO_PICK_ERROR;
     const drawn = Math.floor(this.random.fraction() * Math.min(count, among));
     return Math.min(this.recorded?.index ?? drawn, count - 1);
   }
@@ -116,20 +121,20 @@ export class Choices {
  * For each `pick` call in an action's source, guesses whether its result is discarded, which makes it a precondition and not an argument. A wrong guess
  * affects only how the step is displayed. `pick([])` always throws, so it is not counted.
  */
-const listDiscardedPicks = (source: string): boolean[] =>
+const detectUnusedPickResults = (source: string): boolean[] =>
   Array.from(
     source.matchAll(/(?<=(\$\{|\S)\s*)\bpick(\.\w+)?\((?!\[\]\))/g),
     ([, before = "", method]) => !method && /^[;{}]$/.test(before),
   );
 
-const MAX_NAME_LENGTH = 80;
+const MAX_ITEM_NAME_LENGTH = 80;
 
 /** Identifies an item for replay: by its id if it has one, otherwise by its value. Returns undefined for class instances and deep objects. */
-export function nameItem(item: unknown): string | undefined {
+export function identifyItem(item: unknown): string | undefined {
   if (typeof item === "function") return item.name || undefined;
   if (typeof item === "object" && item !== null && "id" in item && Object(item.id) !== item.id)
     return `{id: ${show(item.id)}}`;
-  return isShallowData(item, 3) ? show(item).slice(0, MAX_NAME_LENGTH) : undefined;
+  return isShallowData(item, 3) ? show(item).slice(0, MAX_ITEM_NAME_LENGTH) : undefined;
 }
 
 const isShallowData = (value: unknown, depth: number): boolean =>

@@ -7,16 +7,16 @@ import { locateError } from "../world/exception.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
 import { World } from "../world/world.ts";
-import type { AppProfile } from "./application.ts";
+import type { ObservedAppBehavior } from "./application.ts";
 import { definitionError } from "./definition.ts";
-import { Execution } from "./execution.ts";
+import { ScheduleExecution } from "./execution.ts";
 import { checkFinalState, syncUntilIdle, syncUntilViewsAgree } from "./full-sync.ts";
 import { runWithReplicas } from "./run-schedule.ts";
 import { makeWaitStep } from "./steps.ts";
 import { runningReplica } from "./time.ts";
 
 /** The async_hooks resource types that indicate real I/O. Its timing cannot be controlled, so schedules would not be reproducible. */
-const UNCONTROLLED_IO: Readonly<Record<string, string>> = {
+const REAL_IO_BY_ASYNC_RESOURCE: Readonly<Record<string, string>> = {
   TCPWRAP: "a socket",
   TCPSERVERWRAP: "a socket",
   UDPWRAP: "a socket",
@@ -31,14 +31,14 @@ const UNCONTROLLED_IO: Readonly<Record<string, string>> = {
 export async function profileApplication(
   adapter: PreparedAdapter,
   heartbeat: Int32Array | undefined,
-): Promise<AppProfile> {
+): Promise<ObservedAppBehavior> {
   const world = new World(adapter, { regions: 3, maxEvents: 1, heartbeat });
   const begin = () =>
     world.begin({ pool: world.poolNumber(0), finishBits: 0, randomSeed: 0, startMs: START_MS }, 0, false);
-  const play = async (work: (execution: Execution) => Promise<void>) => {
+  const play = async (work: (execution: ScheduleExecution) => Promise<void>) => {
     begin();
     let hasBegun = false;
-    const execution = await runWithReplicas(new Execution(world, undefined), (begun) => {
+    const execution = await runWithReplicas(new ScheduleExecution(world, undefined), (begun) => {
       hasBegun = true;
       begun.singleWriter.disable();
       return work(begun);
@@ -52,7 +52,7 @@ export async function profileApplication(
   let real: { what: string; place: string | undefined } | undefined;
   const hook = createHook({
     init(_, type) {
-      const what = UNCONTROLLED_IO[type];
+      const what = REAL_IO_BY_ASYNC_RESOURCE[type];
       if (what && runningReplica()) real ??= { what, place: locateError(new Error()) };
     },
   }).enable();
@@ -62,10 +62,10 @@ export async function profileApplication(
     throw definitionError(devices.application.path, devices.waitedInRealTime ?? "create", problem, real?.place);
   }
   let hasExpiringData = false;
-  // Failures in the expiry runs are ignored: the search will find them again, and report them with their steps.
+  // These runs only detect whether data expires. Their failures are ignored, because the search will find them again and report them with their steps.
   for (let run = 0; run < DATA_EXPIRY_CHECK_RUNS && !hasExpiringData; run++) {
     begin();
-    await runWithReplicas(new Execution(world, undefined, "baseline"), async (execution) => {
+    await runWithReplicas(new ScheduleExecution(world, undefined, "baseline"), async (execution) => {
       hasExpiringData = await viewChangesWithTime(execution, run);
     });
   }
@@ -77,7 +77,7 @@ export async function profileApplication(
   };
 }
 
-async function runEveryAction(execution: Execution): Promise<void> {
+async function runEveryAction(execution: ScheduleExecution): Promise<void> {
   const { devices } = execution;
   const { actions, definition, path } = devices.application;
   const [writer, other] = [devices.all[1]!, devices.all[2]!];
@@ -105,7 +105,7 @@ const HOUR_MS = 3_600_000;
 const DATA_EXPIRY_CHECK_RUNS = 2;
 
 /** Detects expiring data: after each action, advances clocks and timers, and checks whether the view changes. */
-async function viewChangesWithTime(execution: Execution, run: number): Promise<boolean> {
+async function viewChangesWithTime(execution: ScheduleExecution, run: number): Promise<boolean> {
   const { devices } = execution;
   const { time, application } = devices;
   const writer = devices.all[1]!;
@@ -130,7 +130,7 @@ async function viewChangesWithTime(execution: Execution, run: number): Promise<b
   return false;
 }
 
-function throwIfDefinitionError({ world: { failure }, devices }: Execution, hasBegun: boolean): void {
+function throwIfDefinitionError({ world: { failure }, devices }: ScheduleExecution, hasBegun: boolean): void {
   if (failure === undefined) return;
   const { path, definition } = devices.application;
   const { error, call } = devices.thrown ?? {};

@@ -1,32 +1,32 @@
-// Generates targeted races: delivers the messages of the latest actions one by one, and delivers a second message while each handler is running. Random steps
-// rarely do this, because they deliver most requests as part of a complete sync.
+// Generates steps that make two message handlers race on one replica, by delivering a second message while the first is being handled. Purely
+// random steps rarely do this, because they usually run a sync to completion.
 import type { Random } from "../../core/random-stream.ts";
 import { REGION_IDS } from "../world/region.ts";
-import type { Devices } from "./devices.ts";
-import { type AppStep, type MessageOverlap, MICROTASK_TURNS } from "./steps.ts";
+import type { DeviceCluster } from "./devices.ts";
+import { type AppStep, type CallDuringDelivery, MICROTASK_TURNS } from "./steps.ts";
 
-/** What races with a message: its own duplicate (`repeat`), or the next message for the same receiver (`receive`). */
-type RacingCall = Exclude<MessageOverlap["call"], "sync">;
+/** The second message in a race: a duplicate of the first (`repeat`), or the next message for the same receiver (`receive`). */
+type RacingMessageKind = Exclude<CallDuringDelivery["call"], "sync">;
 
-/** A race is limited to this many messages, because a client may poll continuously. */
+/** The generator stops racing messages after this many deliveries, because a polling client never runs out of messages. */
 const MAX_RACE_MESSAGES = 12;
-/** The racing message arrives after at most this many timers of the first message's handler have fired. */
-const MAX_TIMER_DELAY = 8;
+/** To race with a message handler, a second message is delivered after the handler has awaited between zero and this many timers. */
+const MAX_TIMERS_BEFORE_SECOND_MESSAGE = 8;
 
-export class MessageRace {
-  private readonly devices: Devices;
+export class MessageRaceGenerator {
+  private readonly devices: DeviceCluster;
   private readonly random: Random;
-  /** The writers that have not begun their sync yet. */
+  /** The replicas that have made a change and must still start a sync, which produces the messages to race. */
   private writers: string[] = [];
-  private racingCall: RacingCall = "receive";
+  private racingCall: RacingMessageKind = "receive";
   private messagesLeft = 0;
 
-  constructor(devices: Devices, random: Random) {
+  constructor(devices: DeviceCluster, random: Random) {
     this.devices = devices;
     this.random = random;
   }
 
-  begin(writers: readonly string[], racingCalls: readonly RacingCall[]): void {
+  begin(writers: readonly string[], racingCalls: readonly RacingMessageKind[]): void {
     const { application, network, world } = this.devices;
     const { transfer, definition } = application;
     const mayRepeat =
@@ -40,7 +40,7 @@ export class MessageRace {
     this.messagesLeft = MAX_RACE_MESSAGES;
   }
 
-  beginSometimes(writers: readonly string[], racingCalls: readonly RacingCall[]): void {
+  beginSometimes(writers: readonly string[], racingCalls: readonly RacingMessageKind[]): void {
     if (this.random.below(2) === 0) this.begin(writers, racingCalls);
   }
 
@@ -64,11 +64,13 @@ export class MessageRace {
   }
 
   /** Chooses when the racing message arrives. Counting timers and microtasks instead of time hits short awaits as often as long ones. */
-  private chooseOverlapPoint(): MessageOverlap {
+  private chooseOverlapPoint(): CallDuringDelivery {
     const { random } = this;
     const { application, time } = this.devices;
     const hasTimers = application.profile?.hasTimers || time.hadTimers;
-    const timers = hasTimers ? this.draw([0, 0, 0, 1, 1 + random.below(2), 1 + random.below(MAX_TIMER_DELAY)]) : 0;
+    const timers = hasTimers
+      ? this.draw([0, 0, 0, 1, 1 + random.below(2), 1 + random.below(MAX_TIMERS_BEFORE_SECOND_MESSAGE)])
+      : 0;
     const turns = this.draw([0, 0, random.below(4), random.below(MICROTASK_TURNS), MICROTASK_TURNS + 1]);
     return { call: this.racingCall, isFirst: false, turns, timers };
   }

@@ -3,21 +3,21 @@ import { HEARTBEAT } from "../world/heartbeat.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import type { World } from "../world/world.ts";
 import { definitionError } from "./definition.ts";
-import { SCHEDULE_FAILED } from "./devices.ts";
-import { Execution } from "./execution.ts";
+import { ABORT_SCHEDULE_ERROR } from "./devices.ts";
+import { ScheduleExecution } from "./execution.ts";
 import { checkFinalState, performFullSync } from "./full-sync.ts";
 import { StepGenerator } from "./step-generator.ts";
 import type { StepLog } from "./step-log.ts";
 
 export interface AppRunHooks {
-  /** Called before each event of the schedule. */
+  /** Called before each step of the test case, with the step's index. */
   before?(event: number): void;
-  /** If true, the final sync and its checks are skipped. */
+  /** If true, the run ends after its last step, without syncing the replicas and checking that they converge. */
   readonly skipsFinish?: boolean;
   /** `stepLog` collects readable steps for the report. `recorded` collects the steps that had an effect, for replay. */
   readonly stepLog?: StepLog;
   readonly recorded?: RecordedStep[];
-  /** The index of an event that is known to hang. It is recorded but not run, and the schedule ends there. */
+  /** The index of a step that is known to hang. The run records that step for the report, and stops without executing it. */
   readonly stopsAt?: number;
 }
 
@@ -30,8 +30,8 @@ export function runAppSchedule(
   source: Int32Array | readonly RecordedStep[],
   hooks: AppRunHooks = {},
   endMs = Number.POSITIVE_INFINITY,
-): Promise<Execution> {
-  return runWithReplicas(new Execution(world, hooks.stepLog), async (execution) => {
+): Promise<ScheduleExecution> {
+  return runWithReplicas(new ScheduleExecution(world, hooks.stepLog), async (execution) => {
     const stepGenerator = source instanceof Int32Array ? new StepGenerator(execution, source) : undefined;
     const events = stepGenerator ? (source.length - HEADER) / STRIDE : source.length;
     const enter = (event: number) => {
@@ -69,7 +69,7 @@ export function runAppSchedule(
   });
 }
 
-/** The event kind under which each step counts for coverage. The step generator may substitute these steps for the event that was drawn. */
+/** Maps a step to its category in the coverage statistics. The randomly drawn category can be wrong, because the generator may substitute these steps. */
 const EVENT_KIND_BY_STEP: Readonly<Record<string, number>> = {
   rest: KIND.send,
   sync: KIND.send,
@@ -82,16 +82,16 @@ const toEventKind = ({ event }: RecordedStep, drawn: number): number => EVENT_KI
 
 /** Starts the replicas, runs `play` in their virtual time until the first failure, and closes them. */
 export function runWithReplicas(
-  execution: Execution,
-  play: (execution: Execution) => Promise<void>,
-): Promise<Execution> {
+  execution: ScheduleExecution,
+  play: (execution: ScheduleExecution) => Promise<void>,
+): Promise<ScheduleExecution> {
   const { devices } = execution;
   return devices.time.drive(async () => {
     try {
       await execution.begin().catch((error: unknown) => explainResourceLeak(execution, error));
       await play(execution);
     } catch (error) {
-      if (error !== SCHEDULE_FAILED) throw error;
+      if (error !== ABORT_SCHEDULE_ERROR) throw error;
     } finally {
       for (const device of devices.all.toReversed()) await devices.shutDown(device);
     }
@@ -101,7 +101,7 @@ export function runWithReplicas(
 
 /** If `create` worked during profiling but throws now, earlier replicas have probably leaked a resource, such as open databases. */
 function explainResourceLeak(
-  { world: { failure }, devices: { application, thrown } }: Execution,
+  { world: { failure }, devices: { application, thrown } }: ScheduleExecution,
   error: unknown,
 ): never {
   if (!failure || thrown?.call?.name !== "create" || !application.profile || application.definition.close) throw error;

@@ -1,8 +1,8 @@
 // The sequential baseline repeats a schedule's actions one at a time, with correct clocks, no faults, and a full sync after each action.
 import { Random } from "../../core/random-stream.ts";
 import { World } from "../world/world.ts";
-import { SCHEDULE_FAILED } from "./devices.ts";
-import { Execution } from "./execution.ts";
+import { ABORT_SCHEDULE_ERROR } from "./devices.ts";
+import { ScheduleExecution } from "./execution.ts";
 import { syncUntilIdle, syncUntilViewsAgree } from "./full-sync.ts";
 import type { ActionRecord } from "./history.ts";
 import { runWithReplicas } from "./run-schedule.ts";
@@ -10,11 +10,11 @@ import { runWithReplicas } from "./run-schedule.ts";
 export interface BaselineRun {
   /** The view on which all replicas agree after the last action. */
   view: unknown;
-  /** Each action's record, and the agreed view before it. `act` is undefined if the action was skipped because `pick` got an empty list. */
+  /** One entry per action, with the view that all replicas had before it. `act` is undefined if the action was skipped for lack of an item to act on. */
   turns: { viewBefore: unknown; act: ActionRecord | undefined }[];
 }
 
-/** Baseline runs vary their seed and timing, to reveal which parts of a view are random ids or timestamps. */
+/** The settings that differ between reruns of the same actions. Fields that then differ too are random ids or timestamps, and are not compared. */
 interface SeedAndTiming {
   seedOffset: number;
   startOffsetMs: number;
@@ -25,24 +25,24 @@ interface SeedAndTiming {
 }
 
 /** Shifting the start time by this offset changes every date field, from the year to the millisecond. */
-const START_OFFSET_MS = ((400 * 24 + 13) * 3_600 + 17 * 60 + 23) * 1_000 + 457;
+const CLOCK_START_OFFSET_MS = ((400 * 24 + 13) * 3_600 + 17 * 60 + 23) * 1_000 + 457;
 const SHORT_ACTION_GAP_MS = 10;
-/** The minimum time between actions in a slow baseline run: long enough to change a view that shows ages in seconds. */
+/** Some reruns wait at least this long between actions, to reveal fields that depend on elapsed time, such as an age in seconds. */
 const LONG_ACTION_GAP_MS = 1_000;
-/** How many baseline runs reveal all varying parts of a view. The chance that two random ids sort the same way in 24 runs is 1 in 8 million. */
-const RUNS_NEEDED = { plain: 2, withTime: 6, withRandom: 24 };
+/** The number of reruns needed to find all fields that vary by themselves. Two random ids sort the same way in 24 runs with a chance of 1 in 8 million. */
+const BASELINE_RUNS_NEEDED = { plain: 2, withTime: 6, withRandom: 24 };
 
 /** Baseline runs use a separate simulation state (`World`), so that they do not add to the search's coverage counts. */
 const baselineWorlds = new WeakMap<World, World>();
 
-/** The baseline runs for one list of actions. Callers add runs lazily, while a difference from the tested schedule remains unexplained. */
+/** Computes the expected results of a list of actions, by running them sequentially without faults. Callers add runs only while a mismatch remains unexplained. */
 export class SequentialBaseline {
   readonly runs: BaselineRun[] = [];
-  private readonly execution: Execution;
+  private readonly execution: ScheduleExecution;
   private readonly records: readonly ActionRecord[];
-  private runsNeeded = RUNS_NEEDED.plain;
+  private runsNeeded = BASELINE_RUNS_NEEDED.plain;
 
-  constructor(execution: Execution, records: readonly ActionRecord[]) {
+  constructor(execution: ScheduleExecution, records: readonly ActionRecord[]) {
     this.execution = execution;
     this.records = records;
   }
@@ -51,12 +51,12 @@ export class SequentialBaseline {
     return this.runs.map(({ view }) => view);
   }
 
-  /** Whether there are enough baseline runs to know which parts of the view vary. */
+  /** Whether the actions have been rerun often enough to know which fields vary by themselves, such as timestamps. */
   get isComplete(): boolean {
     return this.runs.length >= this.runsNeeded;
   }
 
-  /** Adds a baseline run. Returns false if that run failed or never became idle; the main search reports such failures. */
+  /** Runs the actions sequentially once more. Returns false if that run failed or never became idle; the main search reports such failures. */
   async addRun(): Promise<boolean> {
     const { world } = this.execution;
     const variation = this.vary(this.runs.length);
@@ -64,7 +64,7 @@ export class SequentialBaseline {
     const randomSeed = world.randomSeed + variation.seedOffset;
     const startMs = world.startMs + variation.startOffsetMs;
     baseline.begin({ pool: baseline.poolNumber(0), finishBits: world.finishBits, randomSeed, startMs }, 0, false);
-    const execution = new Execution(baseline, undefined, "baseline");
+    const execution = new ScheduleExecution(baseline, undefined, "baseline");
     const { time } = execution.devices;
     time.stopsWallClocks = variation.minimisesElapsedTime;
     let run: BaselineRun | undefined;
@@ -73,16 +73,16 @@ export class SequentialBaseline {
     });
     if (run === undefined || baseline.failure) return false;
     const needed = time.hadRandom
-      ? RUNS_NEEDED.withRandom
+      ? BASELINE_RUNS_NEEDED.withRandom
       : time.hadClockReads || time.hadTimers
-        ? RUNS_NEEDED.withTime
+        ? BASELINE_RUNS_NEEDED.withTime
         : 0;
     this.runsNeeded = Math.max(this.runsNeeded, needed);
     this.runs.push(run);
     return true;
   }
 
-  /** Varies the baseline runs: run 0 reuses the schedule's seed, run 1 waits longer than its clock skew, and run 2 reuses its gaps between actions. */
+  /** Chooses a rerun's seed and timing. Run 0 keeps the test case's seed, run 1 waits out its clock skew, and run 2 keeps its delays between actions. */
   private vary(number: number): SeedAndTiming {
     const { records, execution } = this;
     const longMs = LONG_ACTION_GAP_MS + 2 * execution.clockSpanMs;
@@ -95,7 +95,7 @@ export class SequentialBaseline {
     return {
       // Replica seeds already use the lower bits for the replica's index and restart count, so the offset stays above those.
       seedOffset: 2 ** 26 * number,
-      startOffsetMs: number === 2 ? 0 : START_OFFSET_MS * (number % 7),
+      startOffsetMs: number === 2 ? 0 : CLOCK_START_OFFSET_MS * (number % 7),
       minimisesElapsedTime: number !== 1,
       gapMs: gaps[number] ?? (() => (random.below(2) === 0 ? SHORT_ACTION_GAP_MS : longMs)),
     };
@@ -111,7 +111,7 @@ function getBaselineWorld(world: World): World {
 }
 
 async function runSequentially(
-  execution: Execution,
+  execution: ScheduleExecution,
   records: readonly ActionRecord[],
   { minimisesElapsedTime, gapMs }: SeedAndTiming,
 ): Promise<BaselineRun> {
@@ -119,7 +119,7 @@ async function runSequentially(
   const turns: BaselineRun["turns"] = [];
   const readView = () => devices.replicas[0]!.view;
   const assertIdle = (isIdle: boolean) => {
-    if (!isIdle) throw SCHEDULE_FAILED;
+    if (!isIdle) throw ABORT_SCHEDULE_ERROR;
   };
   if (devices.application.profile?.initialData) assertIdle(await syncUntilIdle(execution));
   execution.moveClocks(SHORT_ACTION_GAP_MS);
@@ -133,7 +133,7 @@ async function runSequentially(
     );
     const gap = gapMs(turn);
     execution.moveClocks(gap);
-    // Expired data disappears only when the views are read again, or after a sync.
+    // The clock jump may have expired data. Read the views and sync again, because applications remove expired data only then.
     if (gap > SHORT_ACTION_GAP_MS && devices.time.hadClockReads) {
       await execution.readViews();
       assertIdle(await syncUntilViewsAgree(execution));

@@ -2,28 +2,28 @@
 // misses such a bug if it needs no fault, or is visible only between two syncs.
 import { same, show, showBeside } from "../values.ts";
 import type { World } from "../world/world.ts";
-import { listLeaves, listUniqueValues } from "./copy.ts";
+import { listGeneratedStrings, listKeysAndPrimitives } from "./copy.ts";
 import type { Device } from "./device.ts";
-import { type ActionRecord, isVisibleToWriter } from "./history.ts";
+import { type ActionRecord, hasChangedLocalView } from "./history.ts";
 
 /** The shortest TTL that application data is assumed to have. A view that changes sooner than this is not excused as expired data. */
-const MIN_TTL_MS = 100;
+const MIN_ASSUMED_DATA_TTL_MS = 100;
 
 export class SingleWriterCheck {
   private readonly world: World;
-  /** Whether any change that a sync makes to the writer's view fails. Seeds and counterexamples of generator versions up to 4 rely on that. */
+  /** If true, any change that a sync makes to the writing replica's view is a failure. Replays from generator versions up to 4 need this stricter rule. */
   private readonly forbidsAnyChange: boolean;
   private writer: Device | undefined;
   private expected: unknown;
-  /** The only writer's earlier views, to detect a sync that reverts to one of them. */
+  /** Earlier views of the one replica that writes, to detect a sync that reverts to one of them. */
   private readonly earlier: unknown[] = [];
-  /** The writer's view after its last action. Set only after a sync has changed that view. */
+  /** The view that the last action produced, kept once a sync has changed it. If that view returns later, the change was a glitch. */
   private replaced: { view: unknown } | undefined;
-  /** The names of actions that are known to take effect locally. If one of them leaves the view unchanged, it was a no-op. */
+  /** The actions that have been seen to change the view without a server response. If one of them changes nothing, no later sync will apply it. */
   private readonly localActions = new Set<string>();
   private last: ActionRecord | undefined;
   private firstWallMs = 0;
-  /** The writer's view right after an action that overlapped another call, and the unique values that the action wrote. */
+  /** The view right after an action that raced with a sync, and the unique values that the action wrote, to check that the sync does not erase them. */
   private intermediate: { view: unknown; fresh: readonly string[] } | undefined;
   /**
    * Whether the writer's view can be checked now.
@@ -47,7 +47,7 @@ export class SingleWriterCheck {
     const { device } = act;
     const initialData = this.world.adapter.application!.profile?.initialData;
     const lacksSeed = this.writer === undefined && initialData !== undefined && !same(device.view, initialData.view);
-    // The server may process the requests of two pending actions in either order.
+    // With two actions pending, the server may process their requests in either order, so the correct view is unknown.
     const isConcurrent = !this.forbidsAnyChange && device.hasPendingCall("action") && device.requests.length > 0;
     if (this.writer === undefined) this.firstWallMs = act.wallMs;
     this.writer ??= device;
@@ -101,7 +101,11 @@ export class SingleWriterCheck {
 
   private mayHaveExpired({ process }: Device): boolean {
     const { hasExpiringData } = this.world.adapter.application!.profile ?? {};
-    return !this.forbidsAnyChange && hasExpiringData === true && process.wallMs() - this.firstWallMs > MIN_TTL_MS;
+    return (
+      !this.forbidsAnyChange &&
+      hasExpiringData === true &&
+      process.wallMs() - this.firstWallMs > MIN_ASSUMED_DATA_TTL_MS
+    );
   }
 
   /** Whether a later sync may legitimately apply the last action, or roll it back if it was rejected. */
@@ -109,17 +113,17 @@ export class SingleWriterCheck {
     const act = this.last!;
     if (this.forbidsAnyChange || act.outcome === "open") return false;
     if (act.outcome === "rejected") return true;
-    if (!isVisibleToWriter(act)) return !this.localActions.has(act.step.name);
+    if (!hasChangedLocalView(act)) return !this.localActions.has(act.step.name);
     if (!act.isAnswered) this.localActions.add(act.step.name);
     return false;
   }
 
-  /** Checks that values which an action made visible are still there after the overlapping call has finished. */
+  /** Fails if a value that an action wrote has disappeared once a concurrent sync or message handler has finished. */
   private judgeOverlap(device: Device): void {
     if (this.intermediate === undefined) return;
     const { view: intermediate, fresh } = this.intermediate;
     this.intermediate = undefined;
-    const read = this.forbidsAnyChange ? listLeaves : listUniqueValues;
+    const read = this.forbidsAnyChange ? listKeysAndPrimitives : listGeneratedStrings;
     const [before, after] = [read(intermediate), read(device.view)];
     if (fresh.some((value) => before.includes(value) && !after.includes(value))) this.fail(device, intermediate);
   }
@@ -143,12 +147,12 @@ export class SingleWriterCheck {
   private revertsWrite(view: unknown): boolean {
     const { expected, earlier } = this;
     if (earlier.some((old) => same(old, view))) return true;
-    const known = new Set(listLeaves([expected, earlier]));
-    if (listLeaves(view).some((leaf) => !known.has(leaf))) return false;
+    const known = new Set(listKeysAndPrimitives([expected, earlier]));
+    if (listKeysAndPrimitives(view).some((leaf) => !known.has(leaf))) return false;
     const haveSame = (list: (value: unknown) => unknown[]) =>
       same(list(view).map(show).sort(), list(expected).map(show).sort());
     // The sync is wrong if it removed, restored or duplicated a written value, or if it only reordered the values.
-    return !haveSame(listUniqueValues) || haveSame(listLeaves);
+    return !haveSame(listGeneratedStrings) || haveSame(listKeysAndPrimitives);
   }
 
   private fail({ index, id, view }: Device, expected: unknown, actual = view, when = ""): void {

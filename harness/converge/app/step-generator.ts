@@ -1,4 +1,4 @@
-// Turns the integers of a generated schedule into the steps of an application.
+// Decodes a randomly generated test case, which is an array of integers, into steps such as actions, syncs and faults.
 import { Random } from "../../core/random-stream.ts";
 import { hasPendingTimers } from "../generator.ts";
 import {
@@ -15,17 +15,17 @@ import { EVENTS } from "../world/events.ts";
 import { type RecordedStep, recordStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { Application } from "./application.ts";
-import type { Devices } from "./devices.ts";
-import type { Execution } from "./execution.ts";
-import type { History } from "./history.ts";
-import { MessageRace } from "./race.ts";
+import type { DeviceCluster } from "./devices.ts";
+import type { ScheduleExecution } from "./execution.ts";
+import type { ActionHistory } from "./history.ts";
+import { MessageRaceGenerator } from "./race.ts";
 import {
   type ActionStep,
-  ALL_DELIVERIES,
+  type ConcurrentCall,
+  DELIVER_ALL_MESSAGES,
   MICROTASK_TURNS,
   makeFullSyncStep,
   makeWaitStep,
-  type Overlap,
   WAIT_DURATIONS_MS,
 } from "./steps.ts";
 
@@ -43,37 +43,37 @@ export const listEventKinds = ({ definition }: Application): ReadonlySet<EventKi
     ...(definition.restoreServer ? (["backup", "restore"] as const) : []),
   ]);
 
-/** Schedules with more events than this mostly repeat one action, so that the data grows to hundreds of rows. */
-const LONG_SCHEDULE_EVENTS = 200;
-const DELIVERY_COUNTS = [0, 0, 0, 1, 2, 3, ALL_DELIVERIES, ALL_DELIVERIES];
+/** Test cases with more steps than this mostly repeat one action, so that the data grows to hundreds of rows. */
+const LONG_TEST_THRESHOLD_STEPS = 200;
+const MESSAGES_PER_SYNC_CHOICES = [0, 0, 0, 1, 2, 3, DELIVER_ALL_MESSAGES, DELIVER_ALL_MESSAGES];
 
 /**
  * Fully random (`free`) schedules have too many concurrent actions to compare with a sequential baseline, so some schedules are constrained:
  * - `sequential`: a replica acts only after it has seen all earlier actions. Faults happen between the actions.
  * - `pair`: a few sequential actions, followed by two concurrent ones, without faults.
  */
-type ScheduleShape = "free" | "sequential" | "pair";
-const SCHEDULE_SHAPES: readonly ScheduleShape[] = ["free", "free", "sequential", "pair"];
-/** The schedule shapes to draw from when calls overlap. Fully random schedules are favoured: their many actions best hit a one-microtask window. */
-const SHAPES_WITH_OVERLAPS: readonly ScheduleShape[] = ["free", "free", "free", "pair"];
-/** The numbers of actions to draw from, for sequential schedules and for those that end in a concurrent pair. */
-const ACTION_COUNTS = { sequential: [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
-/** For each kind of schedule, one schedule in N includes targeted message races (see race.ts). */
-const SCHEDULES_PER_RACE = { free: 6, sequential: 3, pair: 2 };
-const CLOCK_LAGS_MS = [50, 1_000, 30_000, 3_600_000];
-/** The maximum number of events that follow the last action of a sequential schedule. */
-const MAX_TRAILING_EVENTS = 24;
+type ConcurrencyPattern = "free" | "sequential" | "pair";
+const CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free", "sequential", "pair"];
+/** The kinds of test case to draw from when async calls are raced. Unconstrained (`free`) ones are favoured, as their many actions best hit a one-microtask window. */
+const ASYNC_CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free", "free", "pair"];
+/** A test case draws its number of actions from one of these lists: `sequential` if no actions are concurrent, `pair` if the last two are. */
+const ACTION_COUNT_CHOICES = { sequential: [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
+/** One test case in N deliberately races two message handlers (see race.ts). N depends on the kind of test case. */
+const MESSAGE_RACE_ONE_IN = { free: 6, sequential: 3, pair: 2 };
+const CLOCK_LAG_CHOICES_MS = [50, 1_000, 30_000, 3_600_000];
+/** In a test case with a fixed number of actions, at most this many syncs and faults follow the last action. */
+const MAX_STEPS_AFTER_LAST_ACTION = 24;
 
-/** One schedule in this many leaves short timers pending between steps, so that any number of calls can overlap inside a short write. */
-const PENDING_TIMERS_ONE_IN = 3;
-/** How many short timers a step fires when timers are left pending. Timers mostly fire during syncs, so that one sync can overtake another. */
-const TIMERS_PER_STEP = { sync: [0, 0, 0, 1, 1, 1, 2, 4], other: [0, 0, 0, 0, 0, 0, 0, 1] };
+/** One test case in this many does not fire short timers at the end of each step, so that later steps can run in the middle of an async storage write. */
+const LEAVE_TIMERS_PENDING_ONE_IN = 3;
+/** In test cases that leave timers pending, each step draws from these lists how many to fire. Syncs fire more, so that one sync can overtake another. */
+const TIMERS_TO_FIRE_CHOICES = { sync: [0, 0, 0, 1, 1, 1, 2, 4], other: [0, 0, 0, 0, 0, 0, 0, 1] };
 /** Wait durations that are shorter than a typical storage write, so that overlapping calls start at different times. */
-const SHORT_WAITS_MS = [1, 1, 2, 5];
+const SHORT_WAIT_CHOICES_MS = [1, 1, 2, 5];
 
 /** Generates the steps of one schedule. Each schedule uses a random subset of actions and faults, so that a frequent failure cannot mask the others. */
 export class StepGenerator {
-  private readonly devices: Devices;
+  private readonly devices: DeviceCluster;
   private readonly schedule: Int32Array;
   private readonly random: Random;
   /** The action names to draw from. A name is repeated to give it more weight. */
@@ -83,24 +83,24 @@ export class StepGenerator {
   private readonly leavesTimersPending: boolean;
   private readonly hasOverlaps: boolean;
   private readonly prefersHotItems: boolean;
-  /** The number of events to run. A third of the schedules stop early, because later actions often overwrite a wrong value. */
+  /** The number of steps to run. A third of the test cases stop early, because later actions often overwrite a wrong value. */
   private events: number;
-  private readonly history: History;
-  private readonly shape: ScheduleShape = "free";
+  private readonly history: ActionHistory;
+  private readonly shape: ConcurrencyPattern = "free";
   private readonly maxActions: number = Number.POSITIVE_INFINITY;
-  /** The replica that will act next, once the full sync that was inserted for it has run. */
+  /** The index of the replica that was chosen for the next action, while that action waits for all replicas to sync. */
   private nextWriter: number | undefined;
-  /** Whether to set the next writer's clock back before it acts. Random clock faults rarely hit the replica that writes next. */
+  /** Whether to set a replica's clock back just before its action. Random clock faults rarely hit the replica that writes next. */
   private stepsClockBack = false;
   private isEnding = false;
   private last: ActionStep | undefined;
-  private readonly race: MessageRace | undefined;
+  private readonly race: MessageRaceGenerator | undefined;
 
-  constructor({ devices, history, hasSequentialBaseline }: Execution, schedule: Int32Array) {
+  constructor({ devices, history, hasSequentialBaseline }: ScheduleExecution, schedule: Int32Array) {
     const events = eventCount(schedule);
     const { actions, profile } = devices.application;
     const random = new Random().seed(schedule[HEAD.random]!, schedule[HEAD.finish]!);
-    const isLong = events > LONG_SCHEDULE_EVENTS;
+    const isLong = events > LONG_TEST_THRESHOLD_STEPS;
     this.devices = devices;
     this.schedule = schedule;
     this.random = random;
@@ -116,28 +116,29 @@ export class StepGenerator {
     this.leavesTimersPending =
       hasPendingTimers(devices.world.options.generator) &&
       !isLong &&
-      schedule[HEAD.random]! % PENDING_TIMERS_ONE_IN === 0;
+      schedule[HEAD.random]! % LEAVE_TIMERS_PENDING_ONE_IN === 0;
     // Draw the kind of schedule from a separate random stream, so that seeds of generator version 4 still produce the same random schedules.
-    const shapes = this.hasOverlaps ? SHAPES_WITH_OVERLAPS : SCHEDULE_SHAPES;
+    const shapes = this.hasOverlaps ? ASYNC_CONCURRENCY_PATTERNS : CONCURRENCY_PATTERNS;
     const ofShape = new Random().seed(schedule[HEAD.finish]!, schedule[HEAD.random]!);
     if (hasSequentialBaseline && !isLong && !this.hasOneWriter) this.shape = shapes[ofShape.below(shapes.length)]!;
     if (this.shape === "pair" && devices.replicas.length < 2) this.shape = "sequential";
-    if (hasSequentialBaseline && !isLong && profile?.isAsync && ofShape.below(SCHEDULES_PER_RACE[this.shape]) === 0)
-      this.race = new MessageRace(devices, ofShape);
+    if (hasSequentialBaseline && !isLong && profile?.isAsync && ofShape.below(MESSAGE_RACE_ONE_IN[this.shape]) === 0)
+      this.race = new MessageRaceGenerator(devices, ofShape);
     if (this.shape === "free") return;
-    this.maxActions = this.draw(ACTION_COUNTS[this.shape]);
+    this.maxActions = this.draw(ACTION_COUNT_CHOICES[this.shape]);
     this.events = events;
   }
 
-  /** Returns the step for an event, or undefined if the event is skipped. */
+  /** Generates the step at index `event` of the test case. Returns undefined if that step is skipped. */
   choose(event: number): RecordedStep | undefined {
     const step = this.chooseStep(event);
     const { application, time } = this.devices;
     if (!this.leavesTimersPending || !(application.profile?.hasTimers || time.hadTimers)) return step;
     if (step === undefined || !("id" in step) || step.event === "rest") return step;
-    const maxTimers = this.draw(TIMERS_PER_STEP[step.event === "sync" ? "sync" : "other"]);
-    if (step.event === "sync") return { ...step, maxTimers, deliveries: this.draw([step.deliveries, ALL_DELIVERIES]) };
-    if (step.event === "wait") return { ...step, maxTimers, ms: this.draw([step.ms, ...SHORT_WAITS_MS]) };
+    const maxTimers = this.draw(TIMERS_TO_FIRE_CHOICES[step.event === "sync" ? "sync" : "other"]);
+    if (step.event === "sync")
+      return { ...step, maxTimers, deliveries: this.draw([step.deliveries, DELIVER_ALL_MESSAGES]) };
+    if (step.event === "wait") return { ...step, maxTimers, ms: this.draw([step.ms, ...SHORT_WAIT_CHOICES_MS]) };
     return { ...step, maxTimers };
   }
 
@@ -164,7 +165,7 @@ export class StepGenerator {
     }
     if (kind === "send") {
       const peer = world.hasServer ? 0 : (index + 1 + (b % (replicas.length - 1))) % replicas.length;
-      return { event: "sync", id, region, to: REGION_IDS[peer]!, deliveries: this.draw(DELIVERY_COUNTS) };
+      return { event: "sync", id, region, to: REGION_IDS[peer]!, deliveries: this.draw(MESSAGES_PER_SYNC_CHOICES) };
     }
     if (kind === "clock" && (!this.hasClockFaults || random.below(3) === 0))
       return makeWaitStep(id, this.draw(WAIT_DURATIONS_MS));
@@ -176,12 +177,12 @@ export class StepGenerator {
     return { event: kind === "again" ? "repeat" : "drop", id, ...name };
   }
 
-  /** Whether a schedule that is compared with a sequential baseline may include this event. */
+  /** Whether this kind of step may come next in a constrained test case, whose result must stay comparable with a sequential run. */
   private allows(kind: EventKind, event: number): boolean {
     const { records, isSequential } = this.history;
     if (!this.isEnding && (records.length >= this.maxActions || !isSequential)) {
       this.isEnding = true;
-      this.events = Math.min(this.events, event + this.random.below(MAX_TRAILING_EVENTS));
+      this.events = Math.min(this.events, event + this.random.below(MAX_STEPS_AFTER_LAST_ACTION));
     }
     if (kind === "operation") return !this.isEnding;
     // After two concurrent actions, allow single message deliveries, because their order can decide whether an update is lost.
@@ -198,7 +199,7 @@ export class StepGenerator {
       const rival = this.draw(devices.replicas.filter(({ index }) => index !== previous));
       return this.chooseAction(id, REGION_IDS[rival.index]!, random.below(4) === 0);
     }
-    // Choose whether the previous replica acts again. The actions that precede a concurrent pair all run on one replica, which saves syncs.
+    // Decide whether the same replica also runs the next action. Setup actions before two concurrent ones stay on one replica, which saves syncs.
     const staysWithWriter = this.shape === "pair" ? left > 2 : random.below(4) === 0;
     const writer = nextWriter ?? (staysWithWriter ? previous : drawn);
     const hasUnseenActions = history.listUnseenActions(writer).length > 0;
@@ -210,11 +211,11 @@ export class StepGenerator {
     }
     if (this.stepsClockBack && nextWriter !== undefined && left === Number.POSITIVE_INFINITY && records.length > 0) {
       this.stepsClockBack = false;
-      return { event: "clock", region: REGION_IDS[writer]!, ms: -this.draw(CLOCK_LAGS_MS) };
+      return { event: "clock", region: REGION_IDS[writer]!, ms: -this.draw(CLOCK_LAG_CHOICES_MS) };
     }
     this.stepsClockBack = this.hasClockFaults;
     this.nextWriter = undefined;
-    // If the writer may still be missing an action after a full sync, the schedule cannot stay sequential, so it ends.
+    // End the test case if the replica may still lack an earlier change after syncing, because its next action would be concurrent with that change.
     this.isEnding = hasUnseenActions;
     if (hasUnseenActions) this.events = id;
     return hasUnseenActions ? undefined : this.chooseAction(id, REGION_IDS[writer]!, false);
@@ -236,8 +237,8 @@ export class StepGenerator {
     return this.last;
   }
 
-  /** Decides whether a targeted message race follows the action that was just chosen. */
-  private planRace(race: MessageRace, writer: string): void {
+  /** Decides whether to make message handlers race while the action that was just chosen is synced. */
+  private planRace(race: MessageRaceGenerator, writer: string): void {
     const { records } = this.history;
     const both = [records.at(-1)?.step.region ?? writer, writer];
     if (this.shape === "free") race.beginSometimes(both, ["repeat", "receive"]);
@@ -246,7 +247,7 @@ export class StepGenerator {
     else if (records.length + 1 === this.maxActions) race.begin(both, ["receive"]);
   }
 
-  private chooseOverlap(call: Overlap["call"]): Overlap | undefined {
+  private chooseOverlap(call: ConcurrentCall["call"]): ConcurrentCall | undefined {
     const { random } = this;
     if (!this.hasOverlaps || random.below(2) === 0) return undefined;
     const turns = this.draw([

@@ -7,14 +7,14 @@ interface StepLogLine {
   step: ConvergeStep;
   /** Produces the text lazily, because an action's arguments are known only after it has run. */
   write(): string;
-  /** True if the line is part of a full sync, whose irrelevant steps are omitted from the report. */
+  /** True if the line was logged while all replicas were syncing without faults. The report omits such lines unless they explain the failure. */
   isInExchange: boolean;
   hadEffect: boolean;
 }
 
-/** Limits on the steps shown for the final sync. A step has an effect if it changes a view. */
-const MAX_STEPS_WITHOUT_EFFECT = 12;
-const MAX_STEPS_WITH_EFFECT = 20;
+/** A failure report shows at most this many steps of the final sync, counted separately for steps that changed a view and steps that did not. */
+const MAX_NO_OP_STEPS_SHOWN = 12;
+const MAX_VIEW_CHANGES_SHOWN = 20;
 
 const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set(["CONCURRENT-LOSS", "REST-CHECK"]);
 
@@ -71,7 +71,7 @@ export class StepLog {
   conclude(failure: Failure | undefined, isIdle: boolean): { steps: ConvergeStep[]; failedAt: number } {
     const logged = new Set<string>();
     let effective = 0;
-    // For full syncs that finished before the failure, only steps that changed a view are shown.
+    // Find the start of the sync during which the test failed. Earlier syncs are abridged to the steps that changed a view.
     const failingFrom = this.isExchanging
       ? this.lines.findLastIndex(({ step }) => step.kind === "settle")
       : Number.POSITIVE_INFINITY;
@@ -81,7 +81,7 @@ export class StepLog {
       if (!isInExchange || step.kind === "settle" || step.kind === "join" || (!isIdle && line === this.lines.at(-1)))
         return true;
       if (at < failingFrom) return hadEffect;
-      if (hadEffect) return effective++ < MAX_STEPS_WITH_EFFECT;
+      if (hadEffect) return effective++ < MAX_VIEW_CHANGES_SHOWN;
       // If the replicas agree on a wrong view, messages that changed nothing do not help to explain it.
       if (FAILURES_WITHOUT_DIVERGENCE.has(failure?.oracle)) return false;
       // Show a message that changed no view only if one of the two disagreeing replicas sent or received it.
@@ -90,7 +90,7 @@ export class StepLog {
       const isInvolved =
         step.received && [failure?.region, failure?.comparedWith].some((region) => region === from || region === to);
       if (!isInvolved || logged.has(content)) return false;
-      return logged.add(content).size <= MAX_STEPS_WITHOUT_EFFECT;
+      return logged.add(content).size <= MAX_NO_OP_STEPS_SHOWN;
     });
     return { steps: kept.map(({ step }) => step), failedAt: isIdle ? kept.length : Math.max(0, kept.length - 1) };
   }

@@ -5,69 +5,75 @@ import { REGION_IDS } from "../world/region.ts";
 const region = z.enum(REGION_IDS as [string, ...string[]]);
 const wholeNumber = z.int().nonnegative();
 
-/** A step's id stays the same when shrinking removes other steps. */
+/** A step's id. Unlike its index, the id stays the same when a failing test case is minimized by removing steps. */
 const id = z.int().positive();
 
-/** One recorded result of `pick`. A replay looks the item up by `name`, and falls back to `index`. */
-const choiceSchema = z.strictObject({
+/** One random argument that an action received. A replay looks the item up by `name`, and falls back to `index`. */
+const recordedChoiceSchema = z.strictObject({
   index: wholeNumber.optional(),
   name: z.string().optional(),
   fresh: z.string().optional(),
 });
 
-/** A second call that overlaps a step's own call on the same replica. The later of the two starts after `turns` (see MICROTASK_TURNS). */
-const overlapSchema = z.strictObject({
+/** A sync or message delivery that races with a step on the same replica. `turns` is the delay between their starts (see MICROTASK_TURNS). */
+const concurrentCallSchema = z.strictObject({
   call: z.enum(["receive", "sync"]),
   isFirst: z.boolean(),
   turns: wholeNumber.max(100),
 });
-const beside = overlapSchema.optional();
+const beside = concurrentCallSchema.optional();
 
 /** Describes a call that overlaps a message delivery, which may be the message's own duplicate. It starts after `timers` of the receiver's timers have fired. */
-const messageOverlapSchema = overlapSchema.extend({
+const callDuringDeliverySchema = concurrentCallSchema.extend({
   call: z.enum(["receive", "sync", "repeat"]),
   timers: wholeNumber.max(100).optional(),
 });
 
 /** Identifies a message for replay: by sender, receiver, the step that sent it, and its position among that step's messages on the link. */
-const message = { region, to: region, sentIn: wholeNumber, nth: wholeNumber };
+const messageIdFields = { region, to: region, sentIn: wholeNumber, nth: wholeNumber };
 
-/** How many short timers fire in a step. The others stay pending, so their calls overlap with later steps. By default, all of them fire. */
+/** The number of short timers that a step fires; by default, all. Calls that wait for the other timers stay pending, and race with later steps. */
 const maxTimers = wholeNumber.max(100).optional();
 
 export const appStepSchemas = [
-  // `seed` determines any random choices that are not recorded in `picks`.
+  // Runs one of the user's actions. `picks` holds its recorded random arguments, and `seed` generates any others.
   z.strictObject({
     event: z.literal("action"),
     id,
     region,
     name: z.string(),
     seed: wholeNumber,
-    picks: z.array(choiceSchema),
+    picks: z.array(recordedChoiceSchema),
     beside,
     maxTimers,
   }),
-  // `deliveries` is the maximum number of the sync's messages that are delivered within this step.
+  // Starts a sync between two replicas, and delivers up to `deliveries` of its messages. The others stay in flight.
   z.strictObject({ event: z.literal("sync"), id, region, to: region, deliveries: wholeNumber, maxTimers }),
-  z.strictObject({ event: z.literal("arrive"), id, ...message, beside: messageOverlapSchema.optional(), maxTimers }),
-  z.strictObject({ event: z.literal("repeat"), id, ...message, maxTimers }),
-  z.strictObject({ event: z.literal("drop"), id, ...message, maxTimers }),
+  z.strictObject({
+    event: z.literal("arrive"),
+    id,
+    ...messageIdFields,
+    beside: callDuringDeliverySchema.optional(),
+    maxTimers,
+  }),
+  z.strictObject({ event: z.literal("repeat"), id, ...messageIdFields, maxTimers }),
+  z.strictObject({ event: z.literal("drop"), id, ...messageIdFields, maxTimers }),
   // A full sync: partitions heal, and all replicas sync until nothing changes. Clock skew remains.
   z.strictObject({ event: z.literal("rest"), id, region }),
-  // Time passes for all replicas. `region` is unused, but readers of stored steps expect every step to have a region or a message.
+  // Lets time pass on all replicas. `region` (a replica id) is unused here, but code that reads stored steps requires either that or a message.
   z.strictObject({ event: z.literal("wait"), id, region, ms: wholeNumber, maxTimers }),
 ] as const;
 
 export type AppStep = z.infer<(typeof appStepSchemas)[number]>;
 export type ActionStep = Extract<AppStep, { event: "action" }>;
-export type MessageName = Pick<Extract<AppStep, { event: "drop" }>, keyof typeof message>;
-export type Choice = z.infer<typeof choiceSchema>;
-export type Overlap = z.infer<typeof overlapSchema>;
-export type MessageOverlap = z.infer<typeof messageOverlapSchema>;
+export type MessageId = Pick<Extract<AppStep, { event: "drop" }>, keyof typeof messageIdFields>;
+export type RecordedChoice = z.infer<typeof recordedChoiceSchema>;
+export type ConcurrentCall = z.infer<typeof concurrentCallSchema>;
+export type CallDuringDelivery = z.infer<typeof callDuringDeliverySchema>;
 
-/** A number of deliveries that is large enough to complete a sync. */
-export const ALL_DELIVERIES = 64;
-/** An overlapping call is delayed by a number of turns. The first this many are microtasks, the next is a `setImmediate`, and each further one is 1 ms. */
+/** A limit on message deliveries that is high enough for a sync to run to completion. */
+export const DELIVER_ALL_MESSAGES = 64;
+/** The delay between two racing calls is a number of turns. Turns up to this number are microtasks, the next is a `setImmediate`, and each later one is 1 ms. */
 export const MICROTASK_TURNS = 32;
 export const WAIT_DURATIONS_MS: readonly number[] = [1, 10, 50, 100, 300, 1_000, 3_000, 10_000, 60_000];
 
@@ -89,12 +95,13 @@ export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppS
 
 function simplifyArguments(step: Exclude<AppStep, { event: "rest" }>, actions: readonly string[]): AppStep[] {
   if (step.event === "wait") return WAIT_DURATIONS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));
-  if (step.event === "sync") return step.deliveries < ALL_DELIVERIES ? [{ ...step, deliveries: ALL_DELIVERIES }] : [];
+  if (step.event === "sync")
+    return step.deliveries < DELIVER_ALL_MESSAGES ? [{ ...step, deliveries: DELIVER_ALL_MESSAGES }] : [];
   if (step.event === "repeat" || step.event === "drop") return [{ ...step, event: "arrive" }];
   const { beside: second, ...alone } = step;
   const forms: AppStep[] = second ? [alone] : [];
   if (step.event === "arrive") return forms;
-  // Try the actions that are defined earlier. If the schedule still fails, the failure does not depend on this particular action.
+  // Try replacing the action with each one that is defined before it. If the test still fails, the failure does not depend on this action.
   for (const name of actions.slice(0, actions.indexOf(step.name))) forms.push({ ...step, name });
   for (const [at, { index = 0 }] of step.picks.entries()) {
     for (const less of index > 0 ? [0, Math.floor(index / 2)] : [])
@@ -114,7 +121,7 @@ export function listSequentialVariants(step: AppStep, regions: readonly string[]
   if (alone.event === "arrive" && second.call === "repeat") return [[alone, { ...alone, event: "repeat" }]];
   const own = step.event === "arrive" ? step.to : step.region;
   const peers = regions.filter((peer) => peer !== own);
-  // These steps name a message that does not exist, so `Network.find` falls back to the oldest message on the link.
+  // Build the second call as a step of its own. Its message id matches nothing on purpose, so a replay delivers the oldest pending message.
   const others = peers.map(
     (peer): AppStep =>
       second.call === "sync"

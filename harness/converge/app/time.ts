@@ -1,4 +1,4 @@
-// The virtual time of a schedule. Each replica is a process in it, and Holdfast's own code runs between their events.
+// The simulated clock and event loop of one test case. Each replica is a virtual process, and Holdfast's own code runs between their events.
 import { Random } from "../../core/random-stream.ts";
 import { type Simulation, setSimulation } from "../../simulation/time/current-simulation.ts";
 import { timersById } from "../../simulation/time/timers.ts";
@@ -9,13 +9,13 @@ let currentReplica: ReplicaProcess | undefined;
 /** Returns the replica whose code is running, or undefined while Holdfast's own code runs. */
 export const runningReplica = (): ReplicaProcess | undefined => currentReplica;
 
-class Orchestrator extends VirtualProcess {
+class TestDriverProcess extends VirtualProcess {
   override enter(): void {
     currentReplica = undefined;
   }
 }
 
-export class ScheduleTime extends VirtualTime {
+export class ReplicaVirtualTime extends VirtualTime {
   /** The current step's id. It seeds the replicas' random numbers, so that they stay the same when shrinking removes earlier steps. */
   stepId = 0;
   /** True once any replica has started a timer. */
@@ -25,7 +25,7 @@ export class ScheduleTime extends VirtualTime {
   hadRandom = false;
   /** If true, the replicas' wall clocks do not advance with virtual time. */
   stopsWallClocks = false;
-  private readonly orchestrator = new Orchestrator(ORCHESTRATOR, this);
+  private readonly orchestrator = new TestDriverProcess(ORCHESTRATOR, this);
   private timers: VirtualEvent[] = [];
 
   override at(atNs: number, run: () => void, process?: VirtualProcess): VirtualEvent {
@@ -37,7 +37,7 @@ export class ScheduleTime extends VirtualTime {
     return event;
   }
 
-  /** The timers and immediates of the replicas that are still to fire. */
+  /** Lists the replicas' pending timers and immediates. */
   listTimers(): readonly VirtualEvent[] {
     if (this.timers.length > 0)
       this.timers = this.timers.filter(({ run, process }) => run && process.state !== "ended");
@@ -54,7 +54,7 @@ export class ScheduleTime extends VirtualTime {
     return new Promise((resolve) => this.at(atNs, resolve, this.orchestrator));
   }
 
-  /** Runs `work` in virtual time. `work` must not await anything except `advanceTo`. */
+  /** Runs the simulated event loop until `work` resolves. `work` may await only `advanceTo`, because the loop does not wait for real I/O. */
   async drive<Value>(work: () => Promise<Value>): Promise<Value> {
     let result: Promise<Value> | undefined;
     let isOver = false;
@@ -74,7 +74,7 @@ export class ScheduleTime extends VirtualTime {
 
 /** The virtual process of a replica. A restart creates a new process. */
 export class ReplicaProcess extends VirtualProcess implements Simulation {
-  declare readonly time: ScheduleTime;
+  declare readonly time: ReplicaVirtualTime;
   /** True if the replica's code has run since its view was last read. */
   hasRun = false;
   private readonly clock: { ms: number };
@@ -83,7 +83,7 @@ export class ReplicaProcess extends VirtualProcess implements Simulation {
   private seededAt = -1;
 
   /** @param clock the replica's wall clock at virtual time 0. Clock faults change it */
-  constructor(name: string, time: ScheduleTime, clock: { ms: number }, seed: number) {
+  constructor(name: string, time: ReplicaVirtualTime, clock: { ms: number }, seed: number) {
     super(name, time);
     this.clock = clock;
     this.seed = seed;

@@ -11,11 +11,14 @@ import { copyMessage } from "./copy.ts";
 export const andThen = <Value>(value: unknown, next: (value: Value) => unknown): unknown =>
   isPromise(value) ? value.then(next as (value: unknown) => unknown) : next(value as Value);
 
-export async function loadTransfer(definition: ReplicasDefinition, path: string): Promise<StateTransfer | undefined> {
+export async function loadStateTransfer(
+  definition: ReplicasDefinition,
+  path: string,
+): Promise<StateTransfer | undefined> {
   const { yjs, automerge, loro, state } = definition;
-  if (yjs) return transferYjs(yjs, await importFromUserProject("yjs", path));
-  if (automerge) return transferAutomerge(automerge, await importFromUserProject("@automerge/automerge", path));
-  if (loro) return transferLoro(loro);
+  if (yjs) return createYjsTransfer(yjs, await importFromUserProject("yjs", path));
+  if (automerge) return createAutomergeTransfer(automerge, await importFromUserProject("@automerge/automerge", path));
+  if (loro) return createLoroTransfer(loro);
   return (
     state && {
       member: "state",
@@ -27,16 +30,16 @@ export async function loadTransfer(definition: ReplicasDefinition, path: string)
   );
 }
 
-/** Loads the build of a package that the application has loaded. Another build would not know the classes of its documents. */
+/** Imports the same build (CommonJS or ESM) of a package as the user's application, because the other build would fail `instanceof` checks on its documents. */
 async function importFromUserProject<Library>(name: string, path: string): Promise<Library> {
   const load = createRequire(path);
   if (load.resolve(name) in load.cache) return load(name);
   return await import((await typeScriptLoader()).esmResolve(name, { parentURL: pathToFileURL(path) }));
 }
 
-type FindDocument = (app: unknown) => unknown;
+type DocumentGetter = (app: unknown) => unknown;
 
-function transferYjs(find: FindDocument, Y: typeof import("yjs")): StateTransfer {
+function createYjsTransfer(find: DocumentGetter, Y: typeof import("yjs")): StateTransfer {
   type Doc = InstanceType<typeof Y.Doc>;
   return {
     member: "yjs",
@@ -58,7 +61,7 @@ function transferYjs(find: FindDocument, Y: typeof import("yjs")): StateTransfer
   };
 }
 
-function transferLoro(find: FindDocument): StateTransfer {
+function createLoroTransfer(find: DocumentGetter): StateTransfer {
   type Doc = import("loro-crdt").LoroDoc;
   return {
     member: "loro",
@@ -91,7 +94,10 @@ function findAutomergeHandle(app: unknown, found: unknown): AutomergeHandle {
   return { doc: () => found, update: (change) => Object.assign(owner, { [key]: change(owner[key]!) }) };
 }
 
-function transferAutomerge(find: FindDocument, automerge: typeof import("@automerge/automerge")): StateTransfer {
+function createAutomergeTransfer(
+  find: DocumentGetter,
+  automerge: typeof import("@automerge/automerge"),
+): StateTransfer {
   const use = (app: unknown, work: (handle: AutomergeHandle) => unknown) =>
     andThen(find(app), (found) => work(findAutomergeHandle(app, found)));
   return {

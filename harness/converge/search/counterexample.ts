@@ -1,6 +1,6 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
-import { listSyncOptions } from "../app/application.ts";
+import { listDefinedSyncOptions } from "../app/application.ts";
 import { StepLog } from "../app/step-log.ts";
 import { LAW_ORACLES } from "../oracles/end-oracles.ts";
 import { cellNames } from "../schedule/pool.ts";
@@ -127,7 +127,7 @@ function* describe(runner: Runner, run: Run, described: Described): Task<Counter
     ...(runner.scene && {
       needs: [...runner.scene.used].sort(),
       lacks: failure?.lacks,
-      syncsBy: listSyncOptions(runner.scene.devices.application),
+      syncsBy: listDefinedSyncOptions(runner.scene.devices.application),
     }),
     eventsBefore: Math.min(described.events, (failure?.event ?? described.events) + 1),
     eventsAfter: described.events,

@@ -2,9 +2,9 @@ import { setImmediate } from "node:timers/promises";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { Random } from "../../core/random-stream.ts";
 import { StorageError } from "../../core/storage-error.ts";
-import type { Execution } from "../app/execution.ts";
+import type { ScheduleExecution } from "../app/execution.ts";
 import { listUnusedActionsAndFaults } from "../app/facts.ts";
-import { judgeHistory } from "../app/judge-history.ts";
+import { compareWithSequentialRun } from "../app/judge-history.ts";
 import { type AppRunHooks, runAppSchedule } from "../app/run-schedule.ts";
 import { reloadRegion } from "../oracles/end-oracles.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
@@ -41,7 +41,7 @@ export class Runner {
   readonly world: World;
   readonly allOracles: boolean;
   /** For an application: how its last schedule ended. */
-  scene: Execution | undefined;
+  scene: ScheduleExecution | undefined;
   private readonly options: RunnerOptions;
   private readonly stepTierOnly: boolean;
   /** The setup of the running schedule. All schedules reuse this object. */
@@ -120,7 +120,7 @@ export class Runner {
     world.begin(this.setup, 0, false);
     const scene = await runAppSchedule(world, source, hooks, endMs);
     this.scene = scene;
-    if (scene.hasSequentialBaseline && scene.isIdle && !world.failure) await judgeHistory(scene);
+    if (scene.hasSequentialBaseline && scene.isIdle && !world.failure) await compareWithSequentialRun(scene);
     if (world.failure) world.failure.lacks = listUnusedActionsAndFaults(scene);
     else if (scene.wasCutShort) return undefined;
     coverage.schedules++;

@@ -1,4 +1,4 @@
-// Turns the job that `--start` or `--bullmq` adds into an action. The producer runs once, and each schedule re-enqueues the data that it stored.
+// Lets the race search test a queue job instead of an HTTP request. The producer runs once, and each test run re-enqueues the data that it stored.
 
 import type { Redis } from "ioredis";
 import { UsageError } from "../../core/errors.ts";
@@ -37,7 +37,7 @@ export class JobSource implements ActionSource {
   /** The longest idle gap between two steps of the job, measured on its first run. */
   private longestIdleMs: number | undefined;
 
-  /** @throws UsageError */
+  /** Loads the user's optional file with stubs and ignored fields. @throws UsageError if the file is invalid */
   static async open({ scenario }: AppPlan, cwd: string): Promise<JobSource> {
     return new JobSource(scenario === undefined ? {} : await loadStubsAndIgnores(scenario, cwd, importTypeScript));
   }
@@ -50,7 +50,7 @@ export class JobSource implements ActionSource {
     return Object.keys(this.additions.services ?? {});
   }
 
-  /** What the verdict does not cover, for the report. */
+  /** The limitations of testing this job, for the report's "Not tested" list. */
   get leftOut(): string[] {
     return [
       `data assumed to belong to the queue (${this.facts?.sources.join(", ")})`,
@@ -59,7 +59,7 @@ export class JobSource implements ActionSource {
   }
 
   async load(): Promise<Scenario> {
-    // The testbed puts the job into its queue, so the action has nothing left to do.
+    // The scenario's action is a no-op, because Holdfast enqueues the job itself by restoring the data that the producer stored.
     return { ...this.additions, actions: { [ACTION_NAME]: async () => new Response() } };
   }
 

@@ -1,5 +1,5 @@
 // Compares the tables of two runs, ignoring noise (ids, timestamps and tokens that differ in every run).
-import { isLongNumber } from "../exact-json.ts";
+import { isLongNumberString } from "../exact-json.ts";
 import type { Outcome, Row, Table, Tables } from "../outcome.ts";
 import { isObject, listComparedRows, type VolatileFields } from "./noise.ts";
 
@@ -15,56 +15,58 @@ export interface MaskedRow {
   cells: Readonly<Record<string, string>>;
 }
 
-/** A row that one of two outcomes has more often than the other. */
-export interface Difference extends MaskedRow {
+/** One line of the diff between the tested run and a sequential run: a table row, external call or response that is extra or missing. */
+export interface RowDifference extends MaskedRow {
   table: string;
   source: Table["source"] | "answers";
   host?: string | undefined;
-  /** True if only the run under test has this row; false if only the baseline has it. */
+  /** True if only the tested run has this row; false if only the sequential run that it is compared with has it. */
   isExtra: boolean;
-  /** Whether this extra row duplicates a row of the baseline. */
+  /** True if this extra row is an exact duplicate of an expected row. */
   isRepeat?: boolean | undefined;
 }
 
-/** How many levels of foreign keys to follow. The limit also stops cycles. */
+/** When rows are compared, foreign keys are replaced by the referenced rows up to this depth. The limit also stops cycles. */
 const MAX_FOREIGN_KEY_DEPTH = 2;
 /** Shorter strings are not treated as references to a primary key, because they could match by chance. */
 const MIN_ID_LENGTH = 12;
 
-export const isIgnored = (name: string, { host }: Table, { ignored }: FieldMasks): boolean =>
+export const isTableIgnored = (name: string, { host }: Table, { ignored }: FieldMasks): boolean =>
   ignored.some((entry) => entry === name || entry.replace(/:\d+$/, "") === host);
 
 /** Formats a value, with `*` for fields that differ in every run. @param resolve describes the row that a generated id refers to */
-export function describeValue(
+export function formatMaskedValue(
   value: unknown,
   field: string,
   masks: FieldMasks,
   resolve?: (id: unknown) => string | undefined,
 ): string {
   if (value === null || value === undefined) return "null";
-  if (Array.isArray(value)) return `[${value.map((item) => describeValue(item, field, masks, resolve)).join(", ")}]`;
+  if (Array.isArray(value))
+    return `[${value.map((item) => formatMaskedValue(item, field, masks, resolve)).join(", ")}]`;
   if (masks.noise.has(field)) return resolve?.(value) ?? "*";
-  if (isLongNumber(value)) return value;
+  if (isLongNumberString(value)) return value;
   if (!isObject(value)) return JSON.stringify(value);
   const names = Object.keys(value).filter((name) => !masks.ignored.includes(`${field}.${name}`));
   return `{${names
     .sort()
-    .map((name) => `${name}: ${describeValue(value[name], `${field}.${name}`, masks, resolve)}`)
+    .map((name) => `${name}: ${formatMaskedValue(value[name], `${field}.${name}`, masks, resolve)}`)
     .join(", ")}}`;
 }
 
-export const joinCells = (cells: MaskedRow["cells"]): string =>
+export const formatRowCells = (cells: MaskedRow["cells"]): string =>
   Object.entries(cells)
     .map(([column, text]) => `${column}=${text}`)
     .join(" ");
 
 /** Returns a function that masks ids and timestamps in a run's rows. A foreign key is replaced by the content of the row that it references. */
-function makeMasker(tables: Tables, schema: Tables, masks: FieldMasks, maxDepth: number) {
+function createRowMasker(tables: Tables, schema: Tables, masks: FieldMasks, maxDepth: number) {
   const indexes = new Map<string, Map<unknown, Row>>();
   const findRow = (name: string, column: string, value: unknown) => {
     if (!indexes.has(`${name}.${column}`)) {
       const index = new Map(tables[name]?.rows.map((row) => [row[column], row]));
-      // Pre-existing rows have stable keys and appear only in outcomes that changed them, so compare references to them by key.
+      // Compare references to rows that existed before the run by key, not by content. Their keys are stable, and we have their content only if the
+      // run changed them.
       for (const row of tables[name]?.before ?? []) index.delete(row[column]);
       indexes.set(`${name}.${column}`, index);
     }
@@ -85,10 +87,10 @@ function makeMasker(tables: Tables, schema: Tables, masks: FieldMasks, maxDepth:
       columns.map((column) => {
         const link = schema[name]!.links?.[column];
         const linked = link && row[column] !== null ? follow(link.table, link.column, row[column]) : undefined;
-        return [column, linked ?? describeValue(row[column], `${name}.${column}`, masks, resolve)];
+        return [column, linked ?? formatMaskedValue(row[column], `${name}.${column}`, masks, resolve)];
       }),
     );
-    return { cells, text: joinCells(cells) };
+    return { cells, text: formatRowCells(cells) };
   };
   return mask;
 }
@@ -98,13 +100,16 @@ export function findDifferences(
   { tables: seen }: Pick<Outcome, "tables">,
   { tables: baseline }: Pick<Outcome, "tables">,
   masks: FieldMasks,
-): Difference[] {
+): RowDifference[] {
   const schema = { ...seen, ...baseline };
-  const compared = Object.entries(schema).filter(([name, table]) => !isIgnored(name, table, masks));
+  const compared = Object.entries(schema).filter(([name, table]) => !isTableIgnored(name, table, masks));
   // Compare without following foreign keys first. Otherwise one changed row would also be reported for every row that references it.
   for (const depth of [0, MAX_FOREIGN_KEY_DEPTH]) {
-    const [maskOwn, maskOther] = [makeMasker(seen, schema, masks, depth), makeMasker(baseline, schema, masks, depth)];
-    const differences = compared.flatMap(([table, { source, host }]): Difference[] => {
+    const [maskOwn, maskOther] = [
+      createRowMasker(seen, schema, masks, depth),
+      createRowMasker(baseline, schema, masks, depth),
+    ];
+    const differences = compared.flatMap(([table, { source, host }]): RowDifference[] => {
       const rows = listComparedRows(table, seen, baseline).map((row) => maskOwn(table, row));
       const expected = listComparedRows(table, baseline, seen).map((row) => maskOther(table, row));
       const written = new Set(expected.slice(0, baseline[table]?.rows.length ?? 0).map(({ text }) => text));

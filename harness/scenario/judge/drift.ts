@@ -1,21 +1,21 @@
 // Detects drift: identical runs that leave different results. It reveals state in the service's memory or on disk, which a database reset does not
 // clear.
-import { isLongNumber } from "../exact-json.ts";
+import { isLongNumberString } from "../exact-json.ts";
 import { type Outcome, showStatus } from "../outcome.ts";
 import { type FieldMasks, findDifferences } from "./compare.ts";
 import { listChangedFields } from "./harm.ts";
-import { compareAnswers, describeStatus, type JudgeRules } from "./judge.ts";
-import { findTimeFields, findVolatileFields, readTimeMs } from "./noise.ts";
+import { type ComparisonRules, describeStatus, diffResponses } from "./judge.ts";
+import { findTimeFields, findVolatileFields, parseTimestampMs } from "./noise.ts";
 
-type IgnoreRules = Pick<JudgeRules, "ignored" | "noise">;
+type IgnoreRules = Pick<ComparisonRules, "ignored" | "noise">;
 
-/** Says how runs of the same requests differ beyond their ids, times and tokens. Undefined if they do not. */
+/** Describes how runs of the same requests differ, ignoring ids, timestamps and tokens. Returns undefined if the runs agree. */
 export function findNondeterminism(runs: readonly Outcome[], rules: IgnoreRules): string | undefined {
-  const masks = makeMasks(runs, rules);
+  const masks = buildFieldMasks(runs, rules);
   const [first, ...others] = runs as [Outcome, ...Outcome[]];
   for (const other of others) {
     const [was, is] = [first, other].map(({ answers }) => answers.map(showStatus).join(", "));
-    if (compareAnswers(other, first, describeStatus).length > 0) return `got ${was} in one run, and ${is} in another`;
+    if (diffResponses(other, first, describeStatus).length > 0) return `got ${was} in one run, and ${is} in another`;
     const differences = findDifferences(other, first, masks);
     if (differences[0])
       return `left different ${differences[0].source} (${listChangedFields(differences).join(", ")}) in two runs`;
@@ -25,13 +25,13 @@ export function findNondeterminism(runs: readonly Outcome[], rules: IgnoreRules)
 
 /** The tables whose rows differ between runs of the same requests. */
 export function findUnstableTables(runs: readonly Outcome[], rules: IgnoreRules): string[] {
-  const masks = makeMasks(runs, rules);
+  const masks = buildFieldMasks(runs, rules);
   const differences = runs.slice(1).flatMap((other) => findDifferences(other, runs[0]!, masks));
   return [...new Set(differences.filter(({ source }) => source === "rows").map(({ table }) => table))];
 }
 
-function makeMasks(runs: readonly Outcome[], rules: IgnoreRules): FieldMasks {
-  // Learn which fields to mask from inserted rows only. Otherwise an update that only some runs make would be masked too.
+function buildFieldMasks(runs: readonly Outcome[], rules: IgnoreRules): FieldMasks {
+  // Detect always-varying fields (ids, timestamps) from new row versions only. Otherwise an update that only some runs make would be ignored as one of them.
   const noise = new Set([...findVolatileFields([runs.map(dropPreviousRowVersions)]), ...runs.flatMap(findTimeFields)]);
   for (const field of runs.flatMap(listUpdatedNumericColumns)) noise.delete(field);
   return { noise: new Set([...noise, ...rules.noise]), ignored: rules.ignored };
@@ -50,7 +50,7 @@ function listUpdatedNumericColumns({ tables }: Outcome): string[] {
     ),
   );
   const isAmount = (value: unknown) =>
-    isLongNumber(value) || (typeof value === "number" && readTimeMs(value) === undefined);
+    isLongNumberString(value) || (typeof value === "number" && parseTimestampMs(value) === undefined);
   return Object.entries(tables).flatMap(([name, { rows, before = [] }]) =>
     Object.keys(rows.length === before.length ? (rows[0] ?? {}) : {})
       .filter((column) => rows.every((row) => isAmount(row[column]) && !ids.has(row[column])))

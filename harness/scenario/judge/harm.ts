@@ -4,29 +4,29 @@ import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
 import { type Answer, isAccepted, type Outcome, showStatus } from "../outcome.ts";
 import { isRedelivered, isRetried, type Trial } from "../trial.ts";
-import { type Difference, joinCells } from "./compare.ts";
-import { isRepeatedCall, type RunVerdict } from "./judge.ts";
+import { formatRowCells, type RowDifference } from "./compare.ts";
+import { isDuplicateExternalCall, type RunVerdict } from "./judge.ts";
 import type { ActionOrder } from "./orders.ts";
 import { formatDuration } from "./times.ts";
 
-const MAX_LINES = 8;
-const MAX_COLUMNS = 5;
-const MAX_CONTEXT_COLUMNS = 2;
+const MAX_DIFF_LINES = 8;
+const MAX_DIFF_COLUMNS = 5;
+const MAX_UNCHANGED_COLUMNS_SHOWN = 2;
 /** Pairing missing rows with extra rows is quadratic, so only this many candidates per table are considered. */
-const MAX_PAIRED_ROWS = 50;
+const MAX_ROW_MATCH_CANDIDATES = 50;
 const COUNT_WORDS = ["not at all", "once", "twice", "three times"];
 const IDEMPOTENCY_KEY_ADVICE =
   "Each call had a different Idempotency-Key. Derive the key from a value that exists before the request.";
 
-/** For each action, one table name per row that the action inserts. */
+/** Maps each action to the tables into which it inserts. A table is listed once for each inserted row. */
 export type InsertedTablesByAction = Readonly<Record<string, readonly string[]>>;
 
-/** A row whose values differ from the baseline, or that exists in only one of the two runs. */
+/** A row that differs between the tested run and the sequential run, or that exists in only one of them. */
 interface RowChange {
-  /** The row in the tested run, or the baseline's row if the tested run lacks it. */
-  row: Difference;
-  /** The same row in the baseline. */
-  expected?: Difference;
+  /** The row as the tested run left it. If that run lacks the row, this is the expected row instead. */
+  row: RowDifference;
+  /** The expected version of the row, from the sequential run. Absent if only one of the two runs has the row. */
+  expected?: RowDifference;
   /** The columns in which `row` and `expected` differ. */
   columns: string[];
 }
@@ -34,7 +34,7 @@ interface RowChange {
 interface ExplanationContext {
   /** The rows that each action adds when it runs alone. */
   additions?: InsertedTablesByAction;
-  /** The name of the job that the first action adds. */
+  /** How the failure message refers to the background job that the request enqueues. */
   job?: string;
 }
 
@@ -45,26 +45,26 @@ export function explainViolation(
   { additions = {}, job = "the job" }: ExplanationContext = {},
 ): string[] {
   const { grade, nearest } = ruling;
-  const subject = describeTrial(trial, job);
+  const subject = describeTestedSituation(trial, job);
   if (grade === "blocked") {
     const { answer, waitedMs } = seen.probe!;
     return [
-      `${subject} no longer works: it gets ${listStatuses([answer])}${waitedMs > 0 ? `, even ${formatDuration(waitedMs)} later` : ""}.`,
+      `${subject} no longer works: it gets ${formatStatuses([answer])}${waitedMs > 0 ? `, even ${formatDuration(waitedMs)} later` : ""}.`,
       "Without the fault, the same call succeeds. Look for a lock without a TTL, or a connection that is never returned to its pool.",
     ];
   }
-  const changes = matchRows(nearest.data);
+  const changes = pairMissingAndExtraRows(nearest.data);
   const harm =
     changes.length > 0
       ? (describeSuccessWithoutRows(isRedelivered(trial) ? [] : seen.answers, changes, additions) ??
         summariseChanges(changes))
-      : `got ${listStatuses(seen.answers)}. Sequentially, they get ${listStatuses(nearest.baseline.answers)}`;
+      : `got ${formatStatuses(seen.answers)}. Sequentially, they get ${formatStatuses(nearest.baseline.answers)}`;
   return [
     `${subject} ${harm}.`,
     ...(isRetried(trial) ? [describeRetries(seen.answers, ruling)] : []),
     `+ marks this run, and - marks ${isRedelivered(trial) ? "one delivery" : `the closest sequential run (${describeOrder(nearest.order)})`}:`,
     ...describeDifferences([...nearest.data, ...nearest.statuses]),
-    ...(changes.some(({ row }) => isRepeatedCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
+    ...(changes.some(({ row }) => isDuplicateExternalCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
       ? [IDEMPOTENCY_KEY_ADVICE]
       : []),
     ...(isRetried(trial) ? describeMissingEffects(ruling) : []),
@@ -84,11 +84,11 @@ function describeSuccessWithoutRows(
   const addsThem = ({ action }: Answer) =>
     missing.every(([table, rows]) => additions[action]?.filter((name) => name === table).length === rows.length);
   if (!successes.some(addsThem)) return undefined;
-  const tables = new Intl.ListFormat("en-GB").format(missing.map(([table]) => table).slice(0, MAX_LINES));
-  return `got ${listStatuses(answers)}, but ${successes.length > 1 ? "one" : "the"} success stored nothing in ${tables}`;
+  const tables = new Intl.ListFormat("en-GB").format(missing.map(([table]) => table).slice(0, MAX_DIFF_LINES));
+  return `got ${formatStatuses(answers)}, but ${successes.length > 1 ? "one" : "the"} success stored nothing in ${tables}`;
 }
 
-function describeTrial({ mode, actions: [first, second], failingHost }: Trial, job: string): string {
+function describeTestedSituation({ mode, actions: [first, second], failingHost }: Trial, job: string): string {
   if (mode === "redelivered") return `Two workers ran ${job} concurrently, and`;
   if (mode === "redelivered-and-killed")
     return `One worker skipped ${job}, and the worker that was running it died. That`;
@@ -102,35 +102,35 @@ function describeTrial({ mode, actions: [first, second], failingHost }: Trial, j
   return first === second ? `Two concurrent calls of ${first}` : `Concurrent calls of ${first} and ${second}`;
 }
 
-const listStatuses = (answers: readonly Answer[], between = " and "): string => answers.map(showStatus).join(between);
+const formatStatuses = (answers: readonly Answer[], between = " and "): string => answers.map(showStatus).join(between);
 
-/** Describes the responses to a retried request, and how many fault-free calls they could correspond to. */
+/** Explains a retried request in a failure message: the status of each attempt, and how many times the request may therefore have taken effect. */
 function describeRetries(tries: readonly Answer[], { comparisons }: RunVerdict): string {
   const counts = COUNT_WORDS.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
   const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts);
-  return `It got ${listStatuses(tries, ", then ")}. So the result must be as if it had been called ${allowed}, without a fault.`;
+  return `It got ${formatStatuses(tries, ", then ")}. So the result must be as if it had been called ${allowed}, without a fault.`;
 }
 
-/** If the closest baseline sent no request, the diff shows only what a half-finished request did. This adds what it failed to do. */
+/** Describes what a half-finished request failed to do. This is needed when the diff is against a run with no request, and so shows only what it did do. */
 function describeMissingEffects({ nearest, comparisons }: RunVerdict): string[] {
   const whole = comparisons.find(({ order }) => order.actions.length === 1);
   if (nearest.order.actions.length > 0 || !whole) return [];
-  return [`Compared with a complete call, it ${summariseChanges(matchRows(whole.data))}.`];
+  return [`Compared with a complete call, it ${summariseChanges(pairMissingAndExtraRows(whole.data))}.`];
 }
 
 export function describeOrder({ actions }: ActionOrder): string {
   return actions.length === 0 ? "no request at all" : actions.join(", then ") + (actions.length === 1 ? " alone" : "");
 }
 
-/** Joins each missing row with the extra row of its table that is most like it. */
-function matchRows(differences: readonly Difference[]): RowChange[] {
+/** Pairs each missing row with the most similar extra row of the same table, so that the diff can show them as one changed row. */
+function pairMissingAndExtraRows(differences: readonly RowDifference[]): RowChange[] {
   return [...groupBy(differences, ({ table }) => table).values()].flatMap((rows) => {
     const extras = rows.filter(({ isExtra }) => isExtra);
     const changes = rows
       .filter(({ isExtra }) => !isExtra)
       .map((expected): RowChange => {
         const [best] = extras
-          .slice(0, MAX_PAIRED_ROWS)
+          .slice(0, MAX_ROW_MATCH_CANDIDATES)
           .map((row) => ({ row, expected, columns: findUnequalColumns(row, expected) }))
           .sort((a, b) => a.columns.length - b.columns.length);
         if (best) extras.splice(extras.indexOf(best.row), 1);
@@ -141,14 +141,14 @@ function matchRows(differences: readonly Difference[]): RowChange[] {
 }
 
 /** Names the differing tables and columns, in the syntax of the scenario's `ignore` option. */
-export function listChangedFields(differences: readonly Difference[]): string[] {
-  const names = matchRows(differences).flatMap(({ row: { table, source }, columns }) =>
+export function listChangedFields(differences: readonly RowDifference[]): string[] {
+  const names = pairMissingAndExtraRows(differences).flatMap(({ row: { table, source }, columns }) =>
     source === "rows" && columns.length > 0 ? columns.map((column) => `${table}.${column}`) : table,
   );
-  return [...new Set(names)].slice(0, MAX_COLUMNS);
+  return [...new Set(names)].slice(0, MAX_DIFF_COLUMNS);
 }
 
-const findUnequalColumns = (row: Difference, other: Difference): string[] =>
+const findUnequalColumns = (row: RowDifference, other: RowDifference): string[] =>
   Object.keys(row.cells).filter((column) => row.cells[column] !== other.cells[column]);
 
 /** Summarises the changes. External calls come first, because they cannot be undone. */
@@ -156,10 +156,10 @@ function summariseChanges(changes: readonly RowChange[]): string {
   const rank = ({ row, expected }: RowChange) => (row.source === "calls" ? 0 : expected ? 2 : row.isRepeat ? 1 : 3);
   const sorted = changes.toSorted((a, b) => rank(a) - rank(b));
   const tables = [...groupBy(sorted, ({ row }) => row.table).values()];
-  // Name all tables with duplicates: the first two alphabetically might be mere audit logs.
+  // If duplicate rows are the only damage, name every affected table. The usual summary names just two, which might both be audit logs.
   const doubled = tables.filter(([first]) => rank(first!) === 1).map(([first]) => first!.row.table);
   if (doubled.length > 1 && doubled.length === tables.length)
-    return `stored the same row twice in ${new Intl.ListFormat("en-GB").format(doubled.slice(0, MAX_LINES))}`;
+    return `stored the same row twice in ${new Intl.ListFormat("en-GB").format(doubled.slice(0, MAX_DIFF_LINES))}`;
   return tables.slice(0, 2).map(describeChanges).join(", and ");
 }
 
@@ -180,21 +180,27 @@ function describeChanges(changes: readonly RowChange[]): string {
   return `left ${count(alike, "row")} too ${isExtra ? "many" : "few"} in ${table}`;
 }
 
-export function describeDifferences(differences: readonly Difference[]): string[] {
-  const lines = matchRows(differences).flatMap(({ row, expected, columns }) => {
+export function describeDifferences(differences: readonly RowDifference[]): string[] {
+  const lines = pairMissingAndExtraRows(differences).flatMap(({ row, expected, columns }) => {
     const telling = Object.keys(row.cells).filter(
       (column) => !/^(\*|null|""|0|false)$|\(…\)$/.test(row.cells[column]!),
     );
     // Show a few unchanged columns too, so that the reader can identify the row.
-    const labels = telling.filter((column) => !columns.includes(column)).slice(0, MAX_CONTEXT_COLUMNS);
+    const labels = telling.filter((column) => !columns.includes(column)).slice(0, MAX_UNCHANGED_COLUMNS_SHOWN);
     const all = Object.keys(row.cells);
-    const shown = expected ? [...labels, ...columns] : all.length <= MAX_COLUMNS ? all : telling.slice(0, MAX_COLUMNS);
+    const shown = expected
+      ? [...labels, ...columns]
+      : all.length <= MAX_DIFF_COLUMNS
+        ? all
+        : telling.slice(0, MAX_DIFF_COLUMNS);
     return [...(expected ? [expected] : []), row].map(({ table, cells, text, isExtra }) => {
       const kept = Object.entries(cells).filter(([column]) => shown.includes(column));
-      return cut(`${isExtra ? "+" : "-"} ${table}: ${joinCells(Object.fromEntries(kept)) || text}`, 240);
+      return cut(`${isExtra ? "+" : "-"} ${table}: ${formatRowCells(Object.fromEntries(kept)) || text}`, 240);
     });
   });
-  return lines.length > MAX_LINES ? [...lines.slice(0, MAX_LINES), `and ${lines.length - MAX_LINES} more`] : lines;
+  return lines.length > MAX_DIFF_LINES
+    ? [...lines.slice(0, MAX_DIFF_LINES), `and ${lines.length - MAX_DIFF_LINES} more`]
+    : lines;
 }
 
 /** Suggests `ignore` entries where a difference may be harmless (a log table, an attempt counter). Only the user can decide that. */
@@ -203,9 +209,9 @@ function suggestNextSteps(trial: Trial, changes: readonly RowChange[], { compari
   if (!first) return [];
   const { table, host } = first.row;
   const advice: string[] = [];
-  // If the closest baseline sent no request, extra rows come from a half-finished action, not from a repeated one.
+  // Decide whether extra rows mean that the request ran twice. If the diff is against a run with no request, they come from a half-finished request instead.
   const isRepeated = trial.actions.length === 1 && nearest.order.actions.length > 0;
-  if (isRetried(trial) && comparisons.some(({ data }) => data.every(isRepeatedCall)))
+  if (isRetried(trial) && comparisons.some(({ data }) => data.every(isDuplicateExternalCall)))
     advice.push(
       "Send the same Idempotency-Key with each retry. If duplicate calls to the external service are acceptable, add --guarantee at-least-once.",
     );

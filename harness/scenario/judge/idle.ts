@@ -1,9 +1,9 @@
 // Learns what a service does while idle, such as writing heartbeats, so that it is not attributed to the action under test.
 import type { Outcome, Row, Tables } from "../outcome.ts";
-import { isObject, listValues } from "./noise.ts";
+import { collectValuesByField, isObject } from "./noise.ts";
 
 export interface IdleActivity {
-  /** External calls, identified by URL and body field names, because a poll and a real write may share a URL. */
+  /** The external calls that the idle service makes. Each is identified by URL and body field names, because a poll and a real write may share a URL. */
   calls: string[];
   /** The tables that gain rows while the service is idle. */
   tables: string[];
@@ -11,7 +11,7 @@ export interface IdleActivity {
   fields: string[];
 }
 
-const nameCall = (address: string, { body, subject }: Row): string =>
+const toCallSignature = (address: string, { body, subject }: Row): string =>
   `${address}${subject ? ` "${subject}"` : ""}${isObject(body) ? ` {${Object.keys(body).sort().join(", ")}}` : ""}`;
 
 /** Returns the changes that occurred in both halves of a run without requests, and are therefore periodic. */
@@ -26,12 +26,13 @@ export function learnIdleActivity(outcome: Outcome): IdleActivity {
 function findChanges(earlier: Outcome, later: Outcome): IdleActivity {
   const count = ({ tables }: Outcome, name: string) =>
     (tables[name]?.rows.length ?? 0) - (tables[name]?.before?.length ?? 0);
-  const [was, is] = [listValues(earlier, later), listValues(later, earlier)];
+  const [was, is] = [collectValuesByField(earlier, later), collectValuesByField(later, earlier)];
   const hasChanged = (field: string) => String(was.get(field)?.toSorted()) !== String(is.get(field)!.toSorted());
   const changes: IdleActivity = { calls: [], tables: [], fields: [] };
   for (const [name, { source, rows }] of Object.entries(later.tables)) {
     const growth = count(later, name) - count(earlier, name);
-    if (source === "calls") changes.calls.push(...rows.slice(count(earlier, name)).map((row) => nameCall(name, row)));
+    if (source === "calls")
+      changes.calls.push(...rows.slice(count(earlier, name)).map((row) => toCallSignature(name, row)));
     if (source === "rows" && growth > 0) changes.tables.push(name);
     if (source === "rows" && growth === 0)
       changes.fields.push(...[...is.keys()].filter((field) => field.startsWith(`${name}.`) && hasChanged(field)));
@@ -44,7 +45,7 @@ export function dropIdleCalls(outcome: Outcome, { calls }: IdleActivity): Outcom
   for (const [name, table] of Object.entries(outcome.tables)) {
     if (table.source !== "calls") tables[name] = table;
     else {
-      const rows = table.rows.filter((row) => !calls.includes(nameCall(name, row)));
+      const rows = table.rows.filter((row) => !calls.includes(toCallSignature(name, row)));
       if (rows.length > 0) tables[name] = { ...table, rows };
     }
   }

@@ -1,4 +1,4 @@
-// Learns which fields are ids, times and tokens, from baselines that should be equal.
+// Detects the fields that hold generated ids, timestamps and tokens, by comparing repeated runs of the same requests.
 import type { Outcome, Row, Tables } from "../outcome.ts";
 
 /** The fields that differ in every run, as `table.column` or `table.column.field`. Only whether they are null is compared. */
@@ -7,10 +7,10 @@ export type VolatileFields = ReadonlySet<string>;
 /** Tolerance for timestamps that were rounded to whole seconds, and may thus fall just outside the run. */
 export const TIME_TOLERANCE_MS = 2_000;
 
-export const toResponseField = (action: string): string => `answer of ${action}`;
+export const toResponseFieldName = (action: string): string => `answer of ${action}`;
 export const isObject = (value: unknown): value is Row => typeof value === "object" && value !== null;
 
-/** @param groups sets of runs that sent the same requests, but with different random numbers and clocks */
+/** Finds the fields that differ in every run, such as ids and timestamps. Each group holds repeated runs of the same requests. */
 export function findVolatileFields(groups: readonly (readonly Outcome[])[]): VolatileFields {
   const noise = new Set<string>();
   for (const [first, ...others] of groups) {
@@ -24,7 +24,7 @@ export function findVolatileFields(groups: readonly (readonly Outcome[])[]): Vol
 }
 
 function findUnequalFields(first: Outcome, second: Outcome): string[] {
-  const [own, other] = [listValues(first, second), listValues(second, first)];
+  const [own, other] = [collectValuesByField(first, second), collectValuesByField(second, first)];
   const join = (values: unknown[]) => String(values.map((value) => JSON.stringify(value)).sort());
   return [...new Set([...own.keys(), ...other.keys()])].flatMap((field) => {
     if (own.has(field) && other.has(field)) return join(own.get(field)!) === join(other.get(field)!) ? [] : [field];
@@ -34,24 +34,24 @@ function findUnequalFields(first: Outcome, second: Outcome): string[] {
   });
 }
 
-/** Fields that hold a timestamp from during the run. Comparing baselines would miss these if both ran within the same second. */
+/** Finds the fields that hold a timestamp from during the run. Diffing two runs would miss these if both ran within the same second. */
 export function findTimeFields(outcome: Outcome): string[] {
   const { fromMs, untilMs } = outcome.clock;
   const isReading = (value: unknown) => {
-    const ms = readTimeMs(value);
+    const ms = parseTimestampMs(value);
     return ms !== undefined && ms >= fromMs - TIME_TOLERANCE_MS && ms <= untilMs + TIME_TOLERANCE_MS;
   };
-  return [...listValues(outcome)].filter(([, values]) => values.some(isReading)).map(([field]) => field);
+  return [...collectValuesByField(outcome)].filter(([, values]) => values.some(isReading)).map(([field]) => field);
 }
 
-/** The rows of `own` to compare with `other`. Outcomes list only changed rows, so the original version of each row that `other` changed is added. */
+/** Lists one run's rows of a table, to diff against another run. Runs store only changed rows, so the originals of the rows that `other` changed are added. */
 export const listComparedRows = (name: string, own: Tables, other: Tables): Row[] => [
   ...(own[name]?.rows ?? []),
   ...(other[name]?.before ?? []),
 ];
 
 /** Collects all values of each field in a run's rows and responses. The items of an array count as values of one field. */
-export function listValues({ tables, answers }: Outcome, other?: Outcome): Map<string, unknown[]> {
+export function collectValuesByField({ tables, answers }: Outcome, other?: Outcome): Map<string, unknown[]> {
   const values = new Map<string, unknown[]>();
   const visit = (value: unknown, field: string): void => {
     if (Array.isArray(value)) for (const item of value) visit(item, field);
@@ -61,7 +61,7 @@ export function listValues({ tables, answers }: Outcome, other?: Outcome): Map<s
   };
   for (const name of Object.keys({ ...tables, ...other?.tables }))
     visit(listComparedRows(name, tables, other?.tables ?? {}), name);
-  for (const { action, body, location } of answers) visit({ body, location }, toResponseField(action));
+  for (const { action, body, location } of answers) visit({ body, location }, toResponseFieldName(action));
   return values;
 }
 
@@ -70,7 +70,7 @@ const ISO_TIME = /^\d{4}-\d\d-\d\d(?<time>[T ]\d\d:\d\d[\d:.]*(?<zone>Z|[+-]\d\d
 const UNIX_TIME_RANGE = { least: 1e9, most: 4e9 };
 
 /** Reads a date, a time, or a Unix time in s or ms. A time without a zone is taken as UTC. */
-export function readTimeMs(value: unknown): number | undefined {
+export function parseTimestampMs(value: unknown): number | undefined {
   if (typeof value === "number") {
     const seconds = [value, value / 1_000].find((one) => one >= UNIX_TIME_RANGE.least && one <= UNIX_TIME_RANGE.most);
     return seconds && seconds * 1_000;
@@ -80,15 +80,15 @@ export function readTimeMs(value: unknown): number | undefined {
 }
 
 /** Shorter strings are not expected to be unique, because they could repeat by chance. */
-const MIN_UNIQUE_TEXT_LENGTH = 8;
+const MIN_TOKEN_LENGTH = 8;
 
-/** The fields with generated strings, such as tokens, that contain a duplicate value in this run but in no baseline. */
+/** Finds the fields in which a generated string, such as a token, occurs twice in the tested run but never does in sequential runs. */
 export function findDuplicateTokens(seen: Outcome, baselines: readonly Outcome[], noise: VolatileFields): string[] {
   const listRepeated = (outcome: Outcome) =>
-    [...listValues({ ...outcome, answers: [] })].flatMap(([field, values]) => {
+    [...collectValuesByField({ ...outcome, answers: [] })].flatMap(([field, values]) => {
       const texts = values.filter(
         (value) =>
-          typeof value === "string" && value.length >= MIN_UNIQUE_TEXT_LENGTH && readTimeMs(value) === undefined,
+          typeof value === "string" && value.length >= MIN_TOKEN_LENGTH && parseTimestampMs(value) === undefined,
       );
       return noise.has(field) && new Set(texts).size < texts.length ? field : [];
     });

@@ -1,44 +1,45 @@
-// Lists the sequential orders whose result is acceptable for a concurrent or retried run.
+// A concurrent or retried run is correct if some sequential run of its requests gives the same result. This module lists those sequential runs.
 import { type Answer, hasErrorInBody, isAccepted, isServerError, isSuccess, type Outcome } from "../outcome.ts";
 import type { Mode } from "../trial.ts";
-import { describeValue } from "./compare.ts";
-import { findVolatileFields, toResponseField } from "./noise.ts";
+import { formatMaskedValue } from "./compare.ts";
+import { findVolatileFields, toResponseFieldName } from "./noise.ts";
 
-/** A sequence of actions with their expected responses. If `answers` is absent, only the effects are compared. */
+/** One order in which to run the requests sequentially, and the responses they should get. Without `answers`, only stored data and external calls are compared. */
 export interface ActionOrder {
   mode: Extract<Mode, "serial" | "serial-after-recovery" | "back-to-back">;
   actions: readonly string[];
   answers?: readonly Answer[];
 }
 
-/** Lists the sequential orders whose result two concurrent requests may have. @param mayBeUnsent whether a response allows its request to have had no effect */
+/** Lists the sequential runs that two concurrent requests may be equivalent to. A request may be omitted if `mayBeUnsent` accepts its response, such as a 409. */
 export function listSequentialOrders(pair: readonly Answer[], mayBeUnsent: (answer: Answer) => boolean): ActionOrder[] {
   const sets = [pair, pair.toReversed()];
   for (const [first, second] of sets.slice()) if (mayBeUnsent(first!)) sets.push([second!]);
   if (pair.every(mayBeUnsent)) sets.push([]);
-  return sets.map((answers) => makeOrder("serial", answers));
+  return sets.map((answers) => createSequentialOrder("serial", answers));
 }
 
 /** Statuses other than 409 that services use to report an optimistic-locking conflict. */
-const CONFLICT_STATUSES = [412, 422];
+const OPTIMISTIC_LOCK_HTTP_STATUSES = [412, 422];
 
 /** Whether a request was told to retry, or was rejected while the concurrent one succeeded. */
 export const isConflictResponse = (answer: Answer, pair: readonly Answer[]): boolean =>
-  answer.isBusy || ((CONFLICT_STATUSES.includes(answer.status) || hasErrorInBody(answer)) && pair.some(isAccepted));
+  answer.isBusy ||
+  ((OPTIMISTIC_LOCK_HTTP_STATUSES.includes(answer.status) || hasErrorInBody(answer)) && pair.some(isAccepted));
 
-/** Lists the orders in which a rejected request immediately follows the other one. The first request's unfinished background work may explain the rejection. */
+/** Lists sequential runs that send a rejected request right after the other's response, since the other's unfinished background work may explain the rejection. */
 export const listBackToBackOrders = (pair: readonly Answer[]): ActionOrder[] =>
   [pair, pair.toReversed()]
     .filter(([, second]) => !isSuccess(second!) && !isServerError(second!))
-    .map((answers) => makeOrder("back-to-back", answers));
+    .map((answers) => createSequentialOrder("back-to-back", answers));
 
-const makeOrder = (mode: ActionOrder["mode"], answers: readonly Answer[]): ActionOrder => ({
+const createSequentialOrder = (mode: ActionOrder["mode"], answers: readonly Answer[]): ActionOrder => ({
   mode,
   actions: answers.map(({ action }) => action),
   answers,
 });
 
-/** Lists how often a retried request may have taken effect: once for each success, and optionally for each other attempt. A timeout and a success allow one or two. */
+/** Lists the sequential runs that a retried request may be equivalent to. Each success took effect and each failure may have, so a timeout and a success allow 1 or 2 calls. */
 export function listRetryBaselines(tries: readonly Answer[], successes: number): ActionOrder[] {
   const actions = tries.map(({ action }) => action);
   return Array.from({ length: tries.length - successes + 1 }, (_, more) => ({
@@ -55,8 +56,8 @@ export function listRetryBaselines(tries: readonly Answer[], successes: number):
 export function countSuccesses(tries: readonly Answer[], twice: readonly Outcome[]): number {
   const masks = { noise: findVolatileFields([twice]), ignored: [] };
   const describe = ({ action, status, body, location }: Answer) =>
-    `${status} ${describeValue({ body, location }, toResponseField(action), masks).replace(/-?\d[\d.]*/g, "0")}`;
-  // The first attempt must match the baseline's first response. A retry may also match its second.
+    `${status} ${formatMaskedValue({ body, location }, toResponseFieldName(action), masks).replace(/-?\d[\d.]*/g, "0")}`;
+  // An attempt succeeded if its response matches a fault-free first call. A retry may also match a fault-free second call.
   const isUsual = (answer: Answer, index: number) =>
     twice.some(({ answers }) => answers.slice(0, index + 1).some((usual) => describe(usual) === describe(answer)));
   return tries.filter((answer, index) => isSuccess(answer) && isUsual(answer, index)).length;

@@ -1,40 +1,44 @@
-// Compares timestamps by their offset from the end of the run. Masking them would hide an expiry date that was extended twice.
+// Compares future timestamps, such as expiry dates, by their distance from the end of the run. Ignoring them would hide an expiry that was extended twice.
 import type { Outcome } from "../outcome.ts";
-import { type Difference, type FieldMasks, isIgnored, joinCells, subtract } from "./compare.ts";
-import { listValues, readTimeMs, TIME_TOLERANCE_MS } from "./noise.ts";
+import { type FieldMasks, formatRowCells, isTableIgnored, type RowDifference, subtract } from "./compare.ts";
+import { collectValuesByField, parseTimestampMs, TIME_TOLERANCE_MS } from "./noise.ts";
 
-/** If a timestamp varies between baselines (month lengths, jitter), the run under test may deviate by this multiple of that variation. */
-const JITTER_FACTOR = 4;
-/** A timestamp that varies between baselines may also deviate by this fraction of its offset, since a few samples can underestimate the variation. */
-const JITTER_FRACTION = 0.25;
+/** If a future timestamp already varies between sequential runs, because of jitter or month lengths, the tested run may deviate by this multiple of that spread. */
+const JITTER_TOLERANCE_FACTOR = 4;
+/** A jittered future timestamp may also be off by this fraction of its distance from now, because a few sample runs can underestimate the jitter. */
+const JITTER_TOLERANCE_FRACTION = 0.25;
 
 interface TimeOffsetPair {
   ownMs: number;
   otherMs: number;
 }
 
-/** @param peers all baseline runs of the same order as `baseline` */
+/** Finds future timestamps, such as expiry dates, that differ from the sequential run `baseline` by more than its reruns (`peers`) do. */
 export function findTimeDifferences(
   seen: Outcome,
   baseline: Outcome,
   peers: readonly Outcome[],
   masks: FieldMasks,
-): Difference[] {
+): RowDifference[] {
   const gaps = compareTimeFields(seen, baseline, masks);
   if (gaps.size === 0) return [];
   const amongPeers = peers.map((peer) => compareTimeFields(peer, baseline, masks));
   return [...gaps].flatMap(([field, gap]) => {
     const spreadMs = Math.max(0, ...amongPeers.map((found) => deltaMs(found.get(field))));
-    if (spreadMs > 0 && deltaMs(gap) <= Math.max(JITTER_FACTOR * spreadMs, JITTER_FRACTION * gap.otherMs)) return [];
+    if (
+      spreadMs > 0 &&
+      deltaMs(gap) <= Math.max(JITTER_TOLERANCE_FACTOR * spreadMs, JITTER_TOLERANCE_FRACTION * gap.otherMs)
+    )
+      return [];
     const owner = Object.entries({ ...seen.tables, ...baseline.tables }).find(([name]) => field.startsWith(`${name}.`));
-    if (!owner || isIgnored(...owner, masks) || masks.ignored.some((entry) => `${field}.`.startsWith(`${entry}.`)))
+    if (!owner || isTableIgnored(...owner, masks) || masks.ignored.some((entry) => `${field}.`.startsWith(`${entry}.`)))
       return [];
     const [table, { source, host, generated = [] }] = owner;
     const column = field.slice(table.length + 1);
     if (generated.includes(column)) return [];
-    return [gap.otherMs, gap.ownMs].map((ms, index): Difference => {
+    return [gap.otherMs, gap.ownMs].map((ms, index): RowDifference => {
       const cells = { [column]: ms === 0 ? "(past)" : `(now + ${formatDuration(ms)})` };
-      return { table, source, host, cells, text: joinCells(cells), isExtra: index === 1 };
+      return { table, source, host, cells, text: formatRowCells(cells), isExtra: index === 1 };
     });
   });
 }
@@ -43,11 +47,11 @@ const deltaMs = (gap: TimeOffsetPair | undefined): number => (gap ? Math.abs(gap
 
 /** For each timestamp field, finds the largest difference between two runs that their durations do not explain. */
 function compareTimeFields(own: Outcome, other: Outcome, { noise }: FieldMasks): Map<string, TimeOffsetPair> {
-  const [ownValues, otherValues] = [listValues(own, other), listValues(other, own)];
+  const [ownValues, otherValues] = [collectValuesByField(own, other), collectValuesByField(other, own)];
   const slackMs = TIME_TOLERANCE_MS + Math.max(...[own, other].map(({ clock }) => clock.untilMs - clock.fromMs));
   const gaps = new Map<string, TimeOffsetPair>();
   for (const field of noise) {
-    const [ownTimes, otherTimes] = [readTimes(ownValues.get(field)), readTimes(otherValues.get(field))];
+    const [ownTimes, otherTimes] = [parseTimestamps(ownValues.get(field)), parseTimestamps(otherValues.get(field))];
     if (ownTimes.length !== otherTimes.length) continue;
     const otherDistances = listFutureOffsetsMs(subtract(otherTimes, ownTimes), other);
     for (const [index, ownMs] of listFutureOffsetsMs(subtract(ownTimes, otherTimes), own).entries()) {
@@ -59,8 +63,10 @@ function compareTimeFields(own: Outcome, other: Outcome, { noise }: FieldMasks):
 }
 
 /** Parses values as timestamps. Returns none unless all parse, because a random number can look like a Unix time. */
-function readTimes(values: readonly unknown[] = []): { text: string; ms: number }[] {
-  const times = values.filter(Boolean).map((value) => ({ text: String(value), ms: readTimeMs(value) ?? Number.NaN }));
+function parseTimestamps(values: readonly unknown[] = []): { text: string; ms: number }[] {
+  const times = values
+    .filter(Boolean)
+    .map((value) => ({ text: String(value), ms: parseTimestampMs(value) ?? Number.NaN }));
   return times.some(({ ms }) => Number.isNaN(ms)) ? [] : times;
 }
 

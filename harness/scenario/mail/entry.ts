@@ -1,4 +1,4 @@
-// The stub for a mail server. This is a file of its own in the build, so that only a scenario with such a stub loads its libraries.
+// The stub SMTP server. This file is a separate bundle entry, so that the mail libraries load only if a scenario stubs a mail server.
 import type { Socket } from "node:net";
 import PostalMime, { decodeWords } from "postal-mime";
 import { SMTPServer, type SMTPServerOptions } from "smtp-server";
@@ -10,7 +10,7 @@ import type { Mailbox } from "../play/stubs.ts";
 /** The maximum timer delay, so that the SMTP stub never closes an idle connection. */
 const IDLE_TIMEOUT_MS = 2 ** 31 - 1;
 
-/** Skips smtp-server's fixed 100 ms greeting delay. A waiting service would look idle, and the delay would shift the timing of stored counterexamples. */
+/** An SMTP connection without smtp-server's 100 ms greeting delay, during which the tested service would look idle. The delay would also break stored replays. */
 class NoDelayConnection extends SMTPConnection {
   /** Leaves AUTH out of the reply to EHLO. A login is still accepted. */
   hidesAuth = false;
@@ -61,7 +61,7 @@ const makeOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox): SMT
   disableReverseLookup: true,
   socketTimeout: IDLE_TIMEOUT_MS,
   lenientAddressParsing: true,
-  // Disable pipelining. It changes the number of packets, which would shift the events of stored counterexamples.
+  // Disable SMTP pipelining. Stored failing runs were recorded without it, and would not replay with a different number of packets.
   hidePIPELINING: true,
   hideSTARTTLS: !offersStartTls,
   authMethods: ["PLAIN", "LOGIN", "XOAUTH2"],

@@ -7,7 +7,7 @@ export type Send = (path: string, init: RequestInit) => Promise<Response>;
 /** All cookies are stored under this one HTTPS origin, regardless of their Domain attribute. */
 const COOKIE_ORIGIN = "https://localhost";
 
-/** A client's cookie jar. It is restored together with the data before each schedule. */
+/** An HTTP client's cookies. The jar is replaceable, so that it can be reset together with the database before each test run. */
 export interface Cookies {
   jar: CookieJar;
 }

@@ -21,7 +21,7 @@ const UNCACHED_STATUSES = [400, 401, 409, 429, 502, 503, 504];
 
 export const isReadOnly = ({ method }: ReceivedCall): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
 
-export const nameEndpoint = ({ method, url }: ReceivedCall): string =>
+export const formatMethodAndRoute = ({ method, url }: ReceivedCall): string =>
   `${method} ${new URL(url).host}${withoutIds(new URL(url).pathname)}`;
 
 export function findIdempotencyKey(call: ReceivedCall, stub: StubOptions): IdempotencyKey | undefined {
@@ -31,7 +31,7 @@ export function findIdempotencyKey(call: ReceivedCall, stub: StubOptions): Idemp
   if (typeof value === "object") throw new TypeError("idempotencyKey() must return a string, and cannot be async");
   const followsStripe = !stub.idempotencyKey && "idempotency-key" in call.headers;
   return {
-    id: `${followsStripe ? new URL(call.url).host : nameEndpoint(call)} ${value}`,
+    id: `${followsStripe ? new URL(call.url).host : formatMethodAndRoute(call)} ${value}`,
     rejectsChangedParameters: stub.rejectsChangedParameters ?? (followsStripe || stub.idempotencyKey !== undefined),
     replays: (status) => (followsStripe ? !UNCACHED_STATUSES.includes(status) : status < 400),
   };

@@ -1,18 +1,18 @@
-// Runs one trial in real or virtual time, and records its outcome without judging it.
+// Sends the requests of one test case to the service, and records the responses and resulting data. The code in `judge/` checks them.
 import { type Answer, isAccepted, isServerError, type Outcome } from "../outcome.ts";
 import { isRedelivered, isRetried, type Trial } from "../trial.ts";
-import type { Player } from "./player.ts";
+import type { ScenarioExecutor } from "./player.ts";
 import type { JobDelivery, PlayHints, TimedAction } from "./testbed.ts";
 
 /** How long the client waits before each retry. */
 const RETRY_AFTER_MS = [1_000, 10_000];
 
-export async function playTrial(player: Player, trial: Trial, hints: PlayHints): Promise<Outcome> {
+export async function playTrial(player: ScenarioExecutor, trial: Trial, hints: PlayHints): Promise<Outcome> {
   const { testbed, stubs } = player;
   const { mode, actions } = trial;
   stubs.begin(trial);
   if (mode === "idle") return await observeIdleService(player);
-  if (mode === "profiling") return await playProfilingRun(player, actions[0]!);
+  if (mode === "profiling") return await measureActionAlone(player, actions[0]!);
   const contenders = actions.map(
     (action): TimedAction => ({
       answerMs: 0,
@@ -22,30 +22,34 @@ export async function playTrial(player: Player, trial: Trial, hints: PlayHints):
     }),
   );
   const backgroundMs = Math.max(0, ...contenders.map((contender) => contender.backgroundMs));
-  if (isRedelivered(trial) || mode === "overtaken") return await playJobTrial(player, trial, contenders[0]!);
+  if (isRedelivered(trial) || mode === "overtaken") return await runJobDeliveryTest(player, trial, contenders[0]!);
   let answers: Answer[] = [];
   if (isRetried(trial))
     await testbed.withFaults(async () => {
-      answers = await tryUntilAnswered(player, actions[0]!);
+      answers = await sendWithRetries(player, actions[0]!);
       await stubs.callBackAfter(() => testbed.awaitRecovery(backgroundMs));
     });
   else {
-    answers = await playActions(player, trial, contenders);
+    answers = await runActions(player, trial, contenders);
     await stubs.callBackAfter(() =>
       mode === "serial-after-recovery" ? testbed.awaitRecovery(backgroundMs) : testbed.waitBeforeReading(backgroundMs),
     );
   }
   const outcome = await player.readOutcome(answers);
-  return { ...outcome, hasStubFault: stubs.hasFault, probe: await sendProbe(player, hints) };
+  return { ...outcome, hasStubFault: stubs.hasFault, probe: await sendFollowUpRequest(player, hints) };
 }
 
-async function playActions({ testbed, stubs }: Player, { mode }: Trial, contenders: TimedAction[]): Promise<Answer[]> {
+async function runActions(
+  { testbed, stubs }: ScenarioExecutor,
+  { mode }: Trial,
+  contenders: TimedAction[],
+): Promise<Answer[]> {
   if (mode === "together") return await Promise.all(contenders.map(({ start }) => start()));
   if (mode === "interleaved") return await testbed.interleave(contenders[0]!, contenders[1]!);
   const answers: Answer[] = [];
   const serial = mode === "twice" ? [...contenders, ...contenders] : contenders;
   for (const action of serial) {
-    // In a sequential baseline, a job must not start until the request that enqueued it has finished.
+    // To keep the run sequential, hold back a request's background job until the request has finished.
     answers.push(await (action.job && mode !== "back-to-back" ? testbed.jobs!.deliver(action) : action.start()));
     if (answers.length < serial.length && mode !== "back-to-back")
       await stubs.callBackAfter(() => testbed.waitForBackgroundWork(action.backgroundMs));
@@ -53,10 +57,10 @@ async function playActions({ testbed, stubs }: Player, { mode }: Trial, contende
   return answers;
 }
 
-async function playJobTrial(player: Player, { mode }: Trial, action: TimedAction): Promise<Outcome> {
+async function runJobDeliveryTest(player: ScenarioExecutor, { mode }: Trial, action: TimedAction): Promise<Outcome> {
   const { testbed, stubs } = player;
   const jobs = action.job && testbed.jobs;
-  // When a counterexample is replayed, the current code may no longer enqueue a job.
+  // Just send the request if it enqueues no job. That happens when a stored failure is replayed after the user's code has changed.
   if (!jobs) return await player.readOutcome([await action.start()]);
   const { answer, redelivery } =
     mode === "overtaken"
@@ -68,7 +72,7 @@ async function playJobTrial(player: Player, { mode }: Trial, action: TimedAction
   return { ...(await player.readOutcome([answer])), redelivery };
 }
 
-async function tryUntilAnswered(player: Player, action: string): Promise<Answer[]> {
+async function sendWithRetries(player: ScenarioExecutor, action: string): Promise<Answer[]> {
   const { testbed, stubs } = player;
   const tries = [await player.act(action)];
   for (const pauseMs of RETRY_AFTER_MS) {
@@ -81,7 +85,10 @@ async function tryUntilAnswered(player: Player, action: string): Promise<Answer[
 }
 
 /** Calls the action once more to detect a lock that a fault has leaked, which no table would show. */
-async function sendProbe(player: Player, { probe: action, waitsForLockExpiry }: PlayHints): Promise<Outcome["probe"]> {
+async function sendFollowUpRequest(
+  player: ScenarioExecutor,
+  { probe: action, waitsForLockExpiry }: PlayHints,
+): Promise<Outcome["probe"]> {
   if (action === undefined) return undefined;
   let last = { answer: await player.act(action), waitedMs: 0 };
   if (!waitsForLockExpiry || isAccepted(last.answer)) return last;
@@ -92,7 +99,7 @@ async function sendProbe(player: Player, { probe: action, waitsForLockExpiry }: 
   return last;
 }
 
-async function playProfilingRun(player: Player, action: string): Promise<Outcome> {
+async function measureActionAlone(player: ScenarioExecutor, action: string): Promise<Outcome> {
   const { testbed, stubs } = player;
   const sentMs = testbed.nowMs();
   const start = () => player.act(action);
@@ -110,7 +117,7 @@ async function playProfilingRun(player: Player, action: string): Promise<Outcome
   return { ...outcome, profiling: { sentMs, answeredMs, hasCallback: stubs.hasCallback, ...(job && { job }) } };
 }
 
-async function observeIdleService(player: Player): Promise<Outcome> {
+async function observeIdleService(player: ScenarioExecutor): Promise<Outcome> {
   const { testbed, refusals } = player;
   const atStart = await player.readEffects();
   await testbed.withFaults(() => testbed.observe("idle"));

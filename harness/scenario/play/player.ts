@@ -12,14 +12,14 @@ import { RESPONSE_TIMEOUT_MS, type Testbed } from "./testbed.ts";
 const RETRY_LATER_STATUSES = [409, 423, 429];
 
 /** Runs a scenario's setup and actions against the user's service, and reads the resulting data. */
-export class Player {
+export class ScenarioExecutor {
   /** Descriptions of the setup requests that got an error response. */
   readonly refusals: string[] = [];
   readonly stubs: Stubs;
   readonly testbed: Testbed;
   private readonly scenario: Scenario;
   private readonly cwd: string;
-  /** The errors of requests that got no answer. Any other error of an action is a mistake in the scenario. */
+  /** The errors of requests that got no response. Any other error that an action throws is a bug in the user's scenario file. */
   private readonly networkErrors = new WeakSet<object>();
   private readonly routes = new WeakMap<Response, string>();
   private readonly setupCookies: Cookies[] = [];

@@ -6,17 +6,17 @@ import type { Trial } from "../trial.ts";
 import { createClient } from "./client.ts";
 import {
   findIdempotencyKey,
+  formatMethodAndRoute,
   haveSameParameters,
   type IdempotencyKey,
   isReadOnly,
-  nameEndpoint,
   rejectReusedKey,
 } from "./idempotency-keys.ts";
 import { RESPONSE_TIMEOUT_MS, type Testbed } from "./testbed.ts";
 
-type Callback = Parameters<StandInTools["callBack"]>;
+type WebhookArguments = Parameters<StandInTools["callBack"]>;
 
-/** A call with an idempotency key. Only an executed call counts as an effect. */
+/** A call to a stub that carried an idempotency key. Duplicates and rejected calls are recorded, but do not count as side effects. */
 interface IdempotentCall {
   call: ReceivedCall;
   keyId: string;
@@ -24,7 +24,7 @@ interface IdempotentCall {
   response: Promise<Response>;
 }
 
-/** The interface between the SMTP stub and the scenario. */
+/** The callbacks and settings through which the stub SMTP server hands received emails to the running test. */
 export interface Mailbox {
   /** Whether the stub advertises STARTTLS. If it does, many clients upgrade automatically, and those that distrust the run's certificate then send no mail. */
   offersStartTls: boolean;
@@ -34,9 +34,9 @@ export interface Mailbox {
 }
 
 /** The delays after which a stub resends a callback (webhook) until it gets a 2xx status, as real providers do. */
-const CALLBACK_RETRY_DELAYS_MS = [2_000, 10_000, 60_000];
+const WEBHOOK_RETRY_DELAYS_MS = [2_000, 10_000, 60_000];
 /** The maximum length of a chain in which each stub callback (webhook) makes the service trigger another. */
-const MAX_CALLBACK_ROUNDS = 10;
+const MAX_WEBHOOK_CHAIN_LENGTH = 10;
 
 export const suggestStub = (host: string, speaksHttp: boolean): string =>
   speaksHttp
@@ -48,7 +48,7 @@ export class Stubs {
   /** The calls that the stubs have processed. */
   readonly received: ReceivedCall[] = [];
   readonly services: NonNullable<Scenario["services"]>;
-  /** True if the trial's error, early callback or repeated callback has happened. */
+  /** True once a stub has injected this run's fault: an error response, or a webhook that is sent early or twice. */
   hasFault = false;
   hasCallback = false;
   /** Idempotency keys are ignored while the user's tests run, because independent tests reuse keys, and each request is replayed later. */
@@ -58,7 +58,7 @@ export class Stubs {
   private readonly mailHosts = new WeakMap<ReceivedCall, string>();
   private trial: Trial | undefined;
   private setupCallCount: number | undefined;
-  /** Stub callbacks that are deferred until the service has answered the request that caused them. */
+  /** The webhooks that stubs will send once the service has answered the request that caused them. */
   private waiting: (() => Promise<void>)[] = [];
 
   constructor({ services = {} }: Scenario, testbed: Testbed) {
@@ -77,14 +77,14 @@ export class Stubs {
     this.waiting = [];
   }
 
-  /** @param host a key of `services` */
+  /** Answers a request that the service sent to the stubbed external `host`, and records the call. */
   async answer(host: string, request: Request): Promise<Response> {
     if (this.shouldInjectFailure(host)) return Response.json({ error: "Service Unavailable" }, { status: 503 });
     const { url, method, headers } = request;
     const call = { url, method, headers: Object.fromEntries(headers), body: await request.clone().text() };
     const service = this.services[host] as StandIn | StubOptions;
     const stub = typeof service === "function" ? { answer: service } : service;
-    const callbacks: Callback[] = [];
+    const callbacks: WebhookArguments[] = [];
     const execute = async () =>
       await stub.answer(request, { callBack: (...callback) => void callbacks.push(callback) });
     const key = this.isRecordingTests ? undefined : findIdempotencyKey(call, stub);
@@ -94,7 +94,7 @@ export class Stubs {
     return response;
   }
 
-  /** Executes the first call with a key. Later calls wait for it, and then get its response or are rejected. */
+  /** Executes only the first call with a given idempotency key. Later calls wait for that call, and then get its response or are rejected. */
   private async executeOnce(
     call: ReceivedCall,
     key: IdempotencyKey,
@@ -123,7 +123,9 @@ export class Stubs {
   /** The endpoints that have rejected a reused idempotency key. */
   listReusedKeys(): string[] {
     return [
-      ...new Set(this.received.filter((call) => this.keyedCalls.get(call)?.state === "rejected").map(nameEndpoint)),
+      ...new Set(
+        this.received.filter((call) => this.keyedCalls.get(call)?.state === "rejected").map(formatMethodAndRoute),
+      ),
     ];
   }
 
@@ -148,7 +150,7 @@ export class Stubs {
     return true;
   }
 
-  private async planCallback([path, init]: Callback): Promise<void> {
+  private async planCallback([path, init]: WebhookArguments): Promise<void> {
     const { testbed } = this;
     const mode = this.trial?.mode;
     const send = () =>
@@ -157,7 +159,7 @@ export class Stubs {
         .catch(() => false);
     const deliver = async (firstTry = send()) => {
       if (await firstTry) return;
-      for (const ms of CALLBACK_RETRY_DELAYS_MS) {
+      for (const ms of WEBHOOK_RETRY_DELAYS_MS) {
         await testbed.backOff(ms);
         if (await send()) return;
       }
@@ -171,7 +173,7 @@ export class Stubs {
     } else this.waiting.push(...(mode === "double-callback" ? [deliver, deliver] : [deliver]));
   }
 
-  /** Sends the stubs' deferred callbacks to the service. */
+  /** Sends the webhooks that the stubs have queued to the service. */
   async callBack(): Promise<void> {
     const waiting = this.waiting.splice(0);
     if (this.trial?.mode === "double-callback") await Promise.all(waiting.map((deliver) => deliver()));
@@ -181,13 +183,13 @@ export class Stubs {
   /** Waits for background work, sends the stub callbacks (webhooks) that it triggered, and repeats until none are left. */
   async callBackAfter(wait: () => Promise<void>): Promise<void> {
     await wait();
-    for (let round = 0; this.waiting.length > 0 && round < MAX_CALLBACK_ROUNDS; round++) {
+    for (let round = 0; this.waiting.length > 0 && round < MAX_WEBHOOK_CHAIN_LENGTH; round++) {
       await this.callBack();
       await wait();
     }
   }
 
-  /** Lists the external calls since the setup that count as effects, grouped by endpoint. */
+  /** Lists the service's calls to stubs, grouped by endpoint. Reads, telemetry, setup calls and calls deduplicated by an idempotency key are omitted. */
   listCalls(): Tables {
     const tables: Tables = {};
     for (const [index, call] of this.received.entries()) {
@@ -197,7 +199,7 @@ export class Stubs {
       const keyed = this.keyedCalls.get(call);
       if (changesNothing || index < this.setupCallCount! || (keyed && keyed.state !== "executed")) continue;
       const isMail = method === "MAIL";
-      const name = isMail ? "mail" : nameEndpoint(call);
+      const name = isMail ? "mail" : formatMethodAndRoute(call);
       const row = isMail
         ? { to: pathname, subject: headers.subject ?? "", body }
         : { path: pathname + search, body: parseBody(body, headers["content-type"]) };

@@ -7,24 +7,24 @@ export interface ActionTiming {
   answerMs: number;
   /** The time from the action's response to its last write. */
   backgroundMs: number;
-  /** The polling commands that pick up this action's background work, for example from an outbox table. */
+  /** The polling queries through which the service picks up this action's background work, for example from an outbox table. */
   polls?: readonly string[];
   /** The job that the action enqueues, if any. */
   job?: DequeuedJob | undefined;
 }
 
-/** Profiling results and settings for one run. They are serializable, because the run may happen in another process. */
+/** Settings for one test run, mostly measured in earlier runs. They must be serializable, because the run may happen in another process. */
 export interface PlayHints {
   timings: Readonly<Record<string, ActionTiming>>;
-  /** The kinds of commands that the service sends while idle. */
+  /** The database commands that the service sends even without requests, such as polls and heartbeats, with their values stripped. */
   idleKinds: readonly string[];
   /** The action to call once more after the run, to check that it still works. */
   probe?: string | undefined;
-  /** Shortens the time for which a profiling run waits for background work. Applies to real processes only. */
+  /** Overrides how long to wait for background work after a response while measuring an action. Ignored in virtual time. */
   backgroundWindowMs?: number | undefined;
-  /** The Redis keys whose values are compared with the baseline. Ignored in virtual time. */
+  /** Patterns for the Redis keys whose final values are compared with those of a sequential run. Ignored in virtual time. */
   comparedKeys?: readonly string[] | undefined;
-  /** If true, a rejected follow-up call is retried until any leaked locks have had time to expire. */
+  /** If true and the endpoint rejects a request after the fault, the request is retried until any leaked lock has had time to expire. */
   waitsForLockExpiry?: boolean | undefined;
 }
 
@@ -34,30 +34,30 @@ export const NO_HINTS: PlayHints = { timings: {}, idleKinds: [] };
 export const RECOVERY_MS = 78_000;
 export const RESPONSE_TIMEOUT_MS = 60_000;
 
-/** A running service whose commands can be paused: in virtual time, or on real processes. It injects the faults of its schedule itself. */
+/** The test environment around the user's running service, simulated or real. It sends requests, pauses database commands, injects faults and reads the data. */
 export interface Testbed {
   /** Sends a request to the service's processes in round-robin order. */
   send: Send;
-  /** The current time, on the clock that timestamps commands. */
+  /** The time since the run began, on the same clock as the timestamps of recorded database commands. */
   nowMs(): number;
   /** When the service started, ms since the Unix epoch. */
   readonly startedAtMs: number;
   /** Runs `work` with command recording and fault injection enabled. */
   withFaults(work: () => Promise<void>): Promise<void>;
   readonly faultWasInjected: boolean;
-  /** Starts `second` when a command of `first` is paused. If none is, `second` runs afterwards. */
+  /** Forces a race: starts request `first`, and starts `second` while one of first's database commands is paused. Without a pause, `second` runs afterwards. */
   interleave(first: TimedAction, second: TimedAction): Promise<Answer[]>;
   /** Resolves when the request has finished or appears to be blocked, for example on a lock. */
   waitForRival(request: Promise<unknown>): Promise<unknown>;
-  /** Waits until the previous action's background work has finished, so that a baseline is truly sequential. */
+  /** Waits until the previous request's background work has finished, so that the next request does not race with that work. */
   waitForBackgroundWork(backgroundMs: number): Promise<void>;
-  /** Waits for background work before the tables are read. Virtual time waits longer, to catch work that no baseline had. */
+  /** Waits for background work before the final data is read. Simulated runs wait longer, to catch unexpected work that only a race triggers. */
   waitBeforeReading(backgroundMs: number): Promise<void>;
   /** Waits while the service recovers from a fault. */
   awaitRecovery(backgroundMs: number): Promise<void>;
   /** Waits as a client does before it retries. */
   backOff(ms: number): Promise<void>;
-  /** Lets the service keep running, to record what it does while idle or after a response. */
+  /** Waits while the service's commands are recorded, to learn what it does without requests (`idle`) or after a response (`background`). */
   observe(subject: "idle" | "background"): Promise<void>;
   /** Advances time in growing steps so that locks can expire. Yields the total time after each step. */
   waitForLockExpiry(): AsyncIterable<number>;
@@ -75,7 +75,7 @@ export interface JobDelivery {
   deliver(action: TimedAction): Promise<Answer>;
   /** Delivers the job to one worker, and then to another: while the first is paused at a command, or after it has finished. */
   redeliver(action: TimedAction, mode: Mode): Promise<{ answer: Answer; redelivery: Redelivery | undefined }>;
-  /** Pauses the action at one of its commands, and lets a worker run its job meanwhile. */
+  /** Races a request with its own job: pauses the request at a database command, and lets a worker run the job that it has already enqueued. */
   overtake(action: TimedAction): Promise<Answer>;
 }
 

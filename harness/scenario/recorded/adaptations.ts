@@ -1,4 +1,4 @@
-// If a run of the tests shows that they do not fit the started service, Holdfast adapts to them and runs them again.
+// Workarounds for user tests that fail against the service that Holdfast starts. After a failed run, one workaround is enabled and the tests run again.
 import { formatDuration } from "../judge/times.ts";
 import type { TestFacts } from "./diagnosis.ts";
 
@@ -6,13 +6,13 @@ import type { TestFacts } from "./diagnosis.ts";
 const SLOW_RESTART_MS = 1_000;
 
 export class TestRunWorkarounds {
-  /** Prepended to the path of each request. */
+  /** A prefix such as `/api` to add to each request path, for tests that omit the prefix under which the real service mounts its routes. */
   pathPrefix: string | undefined;
-  /** Whether the tests get the service's port in PORT. By default they do not, because they may listen on PORT and send to its default value. */
+  /** Whether to set PORT to the service's port for the user's tests. Off by default, as tests may start a server on PORT but send requests to a hard-coded default. */
   sharesPort = false;
-  /** Whether the service changes databases by moving its connections instead of restarting. */
+  /** Whether to switch the service to the tests' database by rerouting its open connections. The default is a restart, which can make a test time out. */
   movesSessions = false;
-  /** One sentence for each adaptation, for the report. */
+  /** One sentence for each workaround that is enabled, for the report. */
   readonly assumptions: string[] = [];
 
   /** Changes one setting so that the user's failing tests may work in another run. Resolves with an explanation, or undefined if no setting would help. */

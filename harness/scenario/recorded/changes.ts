@@ -1,10 +1,10 @@
 // Summarises which tables, columns and rows a recorded request changed.
 import { groupBy } from "../../core/collections.ts";
-import { readTimeMs } from "../judge/noise.ts";
+import { parseTimestampMs } from "../judge/noise.ts";
 import type { Row, Tables } from "../outcome.ts";
 
 export interface RequestChanges {
-  /** `table` if its row count changed, otherwise `table.column` for each changed column. Past timestamps are ignored. */
+  /** The changed data: a table name if rows were added or removed, otherwise `table.column`. A change between two past timestamps is ignored. */
   fields: string[];
   /** The updated and deleted rows, as table name and primary key. */
   rows: string[];
@@ -13,7 +13,8 @@ export interface RequestChanges {
 export function summariseChanges(changes: Tables, nowMs: number): RequestChanges {
   const footprint: RequestChanges = { fields: [], rows: [] };
   for (const [table, { rows, before = [], key }] of Object.entries(changes)) {
-    const describe = (value: unknown) => ((readTimeMs(value) ?? Number.NaN) <= nowMs ? "past" : JSON.stringify(value));
+    const describe = (value: unknown) =>
+      (parseTimestampMs(value) ?? Number.NaN) <= nowMs ? "past" : JSON.stringify(value);
     const listValues = (side: Row[], column: string) => String(side.map((row) => describe(row[column])).sort());
     const columns = Object.keys(rows[0] ?? {}).filter(
       (column) => listValues(rows, column) !== listValues(before, column),

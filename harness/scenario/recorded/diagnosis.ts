@@ -29,11 +29,11 @@ export class TestStatements {
 export interface TestFacts {
   notes: ForwardingLog;
   statements: TestStatements;
-  /** The test databases that the service was switched to. */
+  /** The names of the databases that the user's tests created, and to which Holdfast therefore connected the service. */
   followed: readonly string[];
   /** How many of the service's statements were cancelled because they were blocked by a test's open transaction. */
   deadlocks: number;
-  /** The status of each request that may write. */
+  /** The HTTP statuses that the tests' write requests received, meaning all except GET, HEAD and OPTIONS. */
   statuses: ReadonlySet<number>;
   requests: number;
   hasFailed: boolean;
@@ -109,7 +109,7 @@ export const describeAssumptions = ({ notes: { forwarded, mock }, followed, dead
     : []),
 ];
 
-/** The summaries of Jest, Vitest and pytest, of Mocha, and of `node --test`. Where a runner also counts files, the tests come last. */
+/** Matches the failure count in the summary of Jest, Vitest, pytest, Mocha and `node --test`. Use the last match, because an earlier one may count files. */
 const FAILED_COUNT_PATTERN = /\b(\d+) fail(?:ed|ing)\b|^(?:#|ℹ) fail (\d+)$/;
 
 /** Reads the number of failed tests from a test runner's summary line. Returns undefined for other lines. */

@@ -1,10 +1,10 @@
-// The frameworks whose in-process test clients the preload hooks into. A new release of one can break its hook.
+// The web frameworks whose in-process test clients Holdfast patches, to forward their requests. A framework release can break the patch.
 import { isInstalled } from "../../core/installed.ts";
 
 const FORWARDING_SNIPPET =
   'req.pipe(process.getBuiltinModule("http").request(process.env.BASE_URL + req.url, { method: req.method, headers: req.headers }, (r) => r.pipe(res.writeHead(r.statusCode, r.headers))))';
 
-/** For each package, the line of test setup that does the hook's work through the framework's public API. */
+/** For each framework, a line that users can add to their test setup to forward requests to the service, if Holdfast's automatic patch fails. */
 export const TEST_SETUP_SNIPPETS = {
   hono: "app.request = (path, init) => fetch(process.env.BASE_URL + path, init);",
   fastify: `app.addHook("onRequest", ({ raw: req }, { raw: res }) => void ${FORWARDING_SNIPPET});`,

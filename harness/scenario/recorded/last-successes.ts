@@ -3,16 +3,16 @@
 import { hasErrorInBody } from "../outcome.ts";
 import { type HttpExchange, isFailed, isRead, type RecordedRequest } from "./distinct.ts";
 
-/** How many successes that preceded a rejection are kept per route. One is too few, because a rejection may be due to bad input and not a used-up resource. */
-export const MAX_PER_ROUTE = 5;
-/** Limits memory use: the latest successful request is kept for each URL. */
+/** The last successful request before a rejection may have used up a resource, so it is tested for races. Several are kept, as some rejections are just bad input. */
+export const MAX_KEPT_REQUESTS_PER_ROUTE = 5;
+/** The maximum number of URLs whose latest successful request is kept in memory. Beyond that, the oldest is evicted. */
 export const MAX_TRACKED_URLS = 1_000;
 export const MAX_BODY_BYTES = 50_000;
 
 const mayWrite = ({ writes, wroteElsewhere, mayHideWrites }: HttpExchange): boolean =>
   writes.length > 0 || wroteElsewhere || mayHideWrites;
 
-/** Whether a request ran a SELECT of the last success but wrote nothing. HTML forms reject input this way, with status 200 or 302. */
+/** Detects a rejection that has status 200 or 302, as with HTML forms: the request ran the same SELECT as the last successful one, but wrote nothing. */
 const readsButSkipsWrite = (exchange: HttpExchange, last: HttpExchange | undefined): boolean =>
   !mayWrite(exchange) &&
   exchange.statements.some((kind) => kind.startsWith("SELECT") && last?.statements.includes(kind));
@@ -29,11 +29,11 @@ export class LastSuccesses {
     const last = this.byAddress.get(address);
     const isRefusal =
       isFailed(exchange) || hasErrorInBody({ status, body: answer }) || readsButSkipsWrite(exchange, last);
-    // Ignore read-only calls to the same URL, as in JSON-RPC.
+    // A successful POST that wrote nothing, such as a JSON-RPC query, must not replace the last successful write that is remembered for this URL.
     if (!isRefusal && !mayWrite(exchange)) return;
     this.byAddress.delete(address);
     if (isRefusal) {
-      if (last && this.beforeRefusals.filter(({ route }) => route === last.route).length < MAX_PER_ROUTE)
+      if (last && this.beforeRefusals.filter(({ route }) => route === last.route).length < MAX_KEPT_REQUESTS_PER_ROUTE)
         this.beforeRefusals.push(last);
     } else if (body && body.length <= MAX_BODY_BYTES) {
       this.byAddress.set(address, exchange);
@@ -41,7 +41,7 @@ export class LastSuccesses {
     }
   }
 
-  /** The successful requests that preceded a rejection and are not in `distinct`. Each is assumed to change the same fields as its route's first request. */
+  /** Lists the last successes before a rejection that deduplication dropped from `distinct`. Each is assumed to change the same fields as its route's first request. */
   listAdditional(distinct: readonly RecordedRequest[]): RecordedRequest[] {
     const listed: RecordedRequest[] = [];
     for (const exchange of this.beforeRefusals) {

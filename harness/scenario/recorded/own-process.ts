@@ -12,17 +12,22 @@ const logEntrySchema = z.object({ kind: z.enum(["forwarded", "mock", "refused"])
 
 export type ForwardingLog = Record<ForwardingLogEntry["kind"], string[]>;
 
-export interface Forwarding {
-  /** The environment of the tests, with the preloaded files. */
+export interface RequestForwarding {
+  /** The environment variables for the user's test command, including those that preload Holdfast's request-forwarding hooks. */
   env: Environment;
-  /** Reads what the preloaded files have logged so far. */
+  /** Reads the log in which the hooks inside the test processes record which requests they forwarded. */
   readNotes(): ForwardingLog;
 }
 
-export function prepareForwarding(env: Environment, baseUrl: string, cwd: string, supervisor: Supervisor): Forwarding {
+export function prepareForwarding(
+  env: Environment,
+  baseUrl: string,
+  cwd: string,
+  supervisor: Supervisor,
+): RequestForwarding {
   const folder = makeOwnedFolder(supervisor);
   const notesFile = join(folder, "notes.ndjson");
-  // The tests may run as a different OS user.
+  // Make the folder world-readable, because the user's tests may run as a different OS user.
   chmodSync(folder, 0o755);
   writeFileSync(join(folder, "sitecustomize.py"), SITE_CUSTOMIZE);
   writeFileSync(notesFile, "");

@@ -1,7 +1,7 @@
 // Tests often build the application without the path prefix that its entry point adds. This finds that prefix by experiment.
 import type { HttpExchange } from "./distinct.ts";
 
-const MAX_CANDIDATES = 300;
+const MAX_PREFIX_CANDIDATES = 300;
 const UNKNOWN_PATH = "/holdfast-no-such-route";
 
 /**
@@ -19,7 +19,7 @@ export async function findPathPrefix(
     return status !== 404 && status !== 0 && status !== (await send({ ...request, url: prefix + UNKNOWN_PATH }));
   }
   let best: { prefix: string; known: number } | undefined;
-  for (const prefix of candidates.slice(0, MAX_CANDIDATES)) {
+  for (const prefix of candidates.slice(0, MAX_PREFIX_CANDIDATES)) {
     let known = 0;
     for (const request of notFound) if (await isKnown(request, prefix)) known += 1;
     if (known > (best?.known ?? 0)) best = { prefix, known };

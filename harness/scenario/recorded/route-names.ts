@@ -6,14 +6,14 @@ export const LOOKS_LIKE_ID = /^\d+$|\d.*\d.*\d|^[^-_]{21,}$|^.{41,}$|[@%]/;
 export class RouteNames {
   private readonly fixedWords: ReadonlySet<string>;
   private readonly storedNames: readonly string[];
-  /** Paths whose last segment is known to be a parameter. Longer paths reuse this, even if their own queries do not contain the value. */
+  /** URL paths known to end in a route parameter. Once `/users/ann` is here, `/users/ann/posts` is also recognized as `/users/{}/posts`. */
   private readonly valuePaths = new Set<string>();
-  /** Names routes without `fixedWords`, as releases before 0.6.0 did. */
+  /** Computes route names as releases before 0.6.0 did, without hints from the source code, so that names in users' stored files still match. */
   private readonly legacy: RouteNames | undefined;
 
   /**
-   * @param fixedWords segments that are never parameters
-   * @param storedNames the request names in known findings or a counterexample. Their routes keep their names
+   * @param fixedWords URL path segments that are never route parameters
+   * @param storedNames request names from the user's stored files, which must keep matching
    */
   constructor(fixedWords: ReadonlySet<string> = new Set(), storedNames: readonly string[] = []) {
     this.fixedWords = fixedWords;

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { listFolder } from "../../core/env-files.ts";
 
 export interface SourcePaths {
-  /** Path segments that the source spells out, and that are therefore not parameters. */
+  /** URL path segments that appear literally in the application's source code, and are therefore not route parameters. */
   fixedWords: Set<string>;
   /** Paths under which the application may be mounted, the likeliest first. */
   prefixes: string[];

@@ -6,7 +6,7 @@ import { type LoginResolver, Logins } from "../../postgres/logins.ts";
 import { changeSql, Framer } from "../../postgres/protocol.ts";
 import type { Deployment, TestConnectionHandler } from "../warm/deployment.ts";
 
-/** How many databases are preserved when the tests drop them, at about 8 MB each. Requests that used later ones are not tested. */
+/** Databases that the user's tests drop are kept for replaying requests, up to this many (about 8 MB each). Requests that used later ones are not tested. */
 const MAX_PRESERVED_DATABASES = 100;
 
 /** If the service waits this long for a lock of a test's idle transaction, the two are assumed to be deadlocked. */
@@ -20,8 +20,8 @@ const COPIES_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s[^;\0]*\bTEMP
 const DROP_STATEMENT = /\bDROP\s+(TABLE|SCHEMA|DATABASE|OWNED|COLUMN|TYPE|INDEX|CONSTRAINT|EXTENSION|VIEW|SEQUENCE)\b/i;
 const CHANGES_DATA = /\b(INSERT|UPDATE|DELETE|TRUNCATE|CREATE\s+TABLE)\b/i;
 
-/** Replaces DROP DATABASE for the main database, which cannot be dropped because the tests' admin connection is mapped to it. */
-const EMPTY_DATABASE = `do $$ declare name text; begin
+/** SQL that runs in place of the tests' DROP DATABASE on the main database. A real drop would fail, because their admin connection is routed to that database. */
+const DROP_ALL_SCHEMAS_SQL = `do $$ declare name text; begin
   for name in select nspname from pg_namespace where ${IN_USER_SCHEMA} loop execute format('drop schema %I cascade', name); end loop;
   create schema public;
 end $$`;
@@ -32,12 +32,12 @@ function findSqlName(pattern: RegExp, sql: string): string | undefined {
   return quoted ?? plain?.toLowerCase();
 }
 
-function protectMainDatabase(sql: string): string {
-  if (findSqlName(DROPS_DATABASE, sql) === MAIN_DATABASE) return EMPTY_DATABASE;
+function rewriteMainDatabaseDdl(sql: string): string {
+  if (findSqlName(DROPS_DATABASE, sql) === MAIN_DATABASE) return DROP_ALL_SCHEMAS_SQL;
   return findSqlName(MAKES_DATABASE, sql) === MAIN_DATABASE ? NO_OP_SQL : sql;
 }
 
-export interface TestsDatabaseHooks {
+export interface TestDatabaseHooks {
   /** Returns a listener for the SQL statements of a new connection from the tests. */
   followConnection(): (sql: string) => void;
   /** Runs a step once the database changes of all requests so far have been read. */
@@ -53,20 +53,20 @@ interface Connection {
 }
 
 export class TestsDatabase {
-  /** The names of the databases to which the service has moved, by their OID. */
+  /** The databases that the user's tests created and that Holdfast has connected the service to, as OID to name. */
   readonly followed = new Map<number, string>();
   /** How many of the service's statements were cancelled because they were blocked by a test's open transaction. */
   deadlocks = 0;
   private readonly deployment: Deployment;
-  private readonly hooks: TestsDatabaseHooks;
-  /** Resolves the tests' logins separately, because they may use another name for the main database than the service does. */
+  private readonly hooks: TestDatabaseHooks;
+  /** Maps the tests' PostgreSQL logins to databases. The service has a separate mapping, because the two may use different names for the main database. */
   private readonly logins = new Logins();
   /** The database in which the tests have last changed anything. */
   private lastUsed = MAIN_DATABASE;
   /** True if the tests have written since the last check of which database the service should use. */
   private isDue = false;
 
-  constructor(deployment: Deployment, hooks: TestsDatabaseHooks) {
+  constructor(deployment: Deployment, hooks: TestDatabaseHooks) {
     this.deployment = deployment;
     this.hooks = hooks;
   }
@@ -98,7 +98,7 @@ export class TestsDatabase {
     const read = (sql: string) => {
       onStatement(sql);
       text += `${sql};`;
-      return protectMainDatabase(sql);
+      return rewriteMainDatabaseDdl(sql);
     };
     const bytes = Buffer.concat(messages.map((message) => changeSql(message, read)));
     // Delay the tests' own writes until the last request's changes have been read, so that clean-up is not attributed to that request.
@@ -131,7 +131,7 @@ export class TestsDatabase {
     return await work.finally(() => clearInterval(timer));
   }
 
-  /** Moves the service to the database of the tests. Call it before each request. */
+  /** Connects the service to the database that the user's tests last wrote to, so that it sees their fixtures. Call this before each request. */
   async follow(): Promise<void> {
     if (!this.isDue) return;
     this.isDue = false;

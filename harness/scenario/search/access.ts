@@ -1,4 +1,4 @@
-// Says which tables, keys and hosts a command reads and writes. Two actions with nothing in common cannot race.
+// Determines which tables, Redis keys and external hosts a command reads and writes. Two requests that share none cannot race.
 import { exists, hasFlag } from "@ioredis/commands";
 import { withoutIds } from "../../core/words.ts";
 import { parseSql } from "../../postgres/parser.ts";
@@ -26,11 +26,11 @@ const ANALYSABLE_STATEMENTS = new Set([
 ]);
 const SIDE_EFFECT_FUNCTION = /^(setval|pg_notify)$/;
 /** The one name under which all advisory locks are tracked, because their keys are known only at run time. */
-const ADVISORY_LOCKS = "lock:advisory";
+const ADVISORY_LOCK_RESOURCE_ID = "lock:advisory";
 
 export function readAccess({ at, sql, words }: SeenCommand, catalog: Catalog): DataAccess {
-  if (sql !== undefined) return readSqlAccess(sql, catalog);
-  if (words) return readRedisAccess(words);
+  if (sql !== undefined) return analyzeSqlAccess(sql, catalog);
+  if (words) return analyzeRedisAccess(words);
   const [method = "", host] = at.command.split(/[ /]/);
   return makeAccess([`host:${host}`], !/^(GET|HEAD|OPTIONS)$/.test(method));
 }
@@ -41,7 +41,7 @@ const makeAccess = (subjects: string[], isWrite: boolean): DataAccess => ({
   isWrite,
 });
 
-function readRedisAccess([word = "", ...args]: readonly string[]): DataAccess {
+function analyzeRedisAccess([word = "", ...args]: readonly string[]): DataAccess {
   const name = word.toLowerCase();
   if (name === "exec") return makeAccess([], true);
   // Assume that scripts, PUBLISH and unknown commands can affect any key.
@@ -56,7 +56,7 @@ export const toKeyId = (key: string): string => ANY_KEY + withoutIds(key);
 /** The Redis keys that one command reads and a later command writes. Another request can change them in between. */
 export function listReadThenWrittenKeys(commands: readonly SeenCommand[]): string[] {
   const [read, rewritten] = [new Set<string>(), new Set<string>()];
-  for (const { reads, isWrite } of commands.flatMap(({ words }) => (words ? readRedisAccess(words) : [])))
+  for (const { reads, isWrite } of commands.flatMap(({ words }) => (words ? analyzeRedisAccess(words) : [])))
     for (const key of reads.filter((subject) => subject !== ANY_KEY)) {
       if (!isWrite) read.add(key);
       else if (read.has(key)) rewritten.add(key);
@@ -67,7 +67,7 @@ export function listReadThenWrittenKeys(commands: readonly SeenCommand[]): strin
 /** Returns the id under which accesses to a table are tracked, such as `table:orders`. The schema is dropped, because statements may omit it. */
 export const toTableId = (name: string): string => ANY_TABLE + name.split(".").at(-1);
 
-function readSqlAccess(sql: string, { tables, opaque }: Catalog): DataAccess {
+function analyzeSqlAccess(sql: string, { tables, opaque }: Catalog): DataAccess {
   const statements = parseSql(sql).map(({ node }) => node);
   const access: DataAccess = { reads: [], writes: [], isWrite: false };
   let isOpaque = !statements.every((node) => ANALYSABLE_STATEMENTS.has(Object.keys(node)[0]!));
@@ -79,7 +79,7 @@ function readSqlAccess(sql: string, { tables, opaque }: Catalog): DataAccess {
       if (name === "funcname") {
         const called = inner.at(-1).String.sval;
         isOpaque ||= opaque.includes(called) || SIDE_EFFECT_FUNCTION.test(called);
-        if (called.includes("advisory")) access.writes.push(ADVISORY_LOCKS);
+        if (called.includes("advisory")) access.writes.push(ADVISORY_LOCK_RESOURCE_ID);
       }
       if (WRITE_STATEMENTS.has(name)) {
         const { relname } = inner.relation;
@@ -96,14 +96,16 @@ function readSqlAccess(sql: string, { tables, opaque }: Catalog): DataAccess {
   return { ...access, isWrite: access.isWrite || access.writes.length > 0 };
 }
 
-const matchesId = (subject: string, by: string): boolean =>
+const matchesResourceId = (subject: string, by: string): boolean =>
   subject === by || ((by === ANY_TABLE || by === ANY_KEY) && subject.startsWith(by));
 
 export const overlap = (subjects: readonly string[], others: readonly string[]): boolean =>
-  subjects.some((subject) => others.some((other) => matchesId(subject, other) || matchesId(other, subject)));
+  subjects.some((subject) =>
+    others.some((other) => matchesResourceId(subject, other) || matchesResourceId(other, subject)),
+  );
 
 /** Whether either command writes data that the other reads or writes. */
-export const conflict = (first: DataAccess, second: DataAccess): boolean =>
+export const hasReadWriteConflict = (first: DataAccess, second: DataAccess): boolean =>
   overlap(first.writes, [...second.reads, ...second.writes]) || overlap(second.writes, first.reads);
 
 export const joinAccesses = (accesses: readonly DataAccess[]): DataAccess => ({
@@ -114,7 +116,7 @@ export const joinAccesses = (accesses: readonly DataAccess[]): DataAccess => ({
 
 export const LOCKING_READ = /\bFOR\s+(NO\s+KEY\s+UPDATE|UPDATE|(KEY\s+)?SHARE)\b/i;
 
-/** The tables and keys that a command locks, guessed from its text. A wrong guess only adds a schedule. */
+/** Guesses from a command's text which tables and keys it locks. The result only selects interleavings to try, so a wrong guess just costs an extra run. */
 export const listLockedData = ({ reads, writes, sql = "" }: DataAccess & Pick<SeenCommand, "sql">): string[] =>
   LOCKING_READ.test(sql) ? [...reads, ...writes] : writes;
 
@@ -124,13 +126,13 @@ export const writesRows = ({ writes }: DataAccess): boolean => overlap(writes, [
 export const writesUnignoredData = ({ writes }: DataAccess, ignoredTables: readonly string[]): boolean =>
   writes.some((subject) => !ignoredTables.some((table) => toTableId(table) === subject));
 
-/** Finds the last write to data that is compared, or the COMMIT of that write. */
-export function findLastEffect<Write extends DataAccess & Pick<SeenCommand, "isInTransaction">>(
+/** Finds the command that completes a request's work: its last write outside the ignored tables, or the COMMIT of that write. */
+export function findLastWriteOrCommit<Write extends DataAccess & Pick<SeenCommand, "isInTransaction">>(
   commands: readonly Write[],
   ignoredTables: readonly string[],
 ): Write | undefined {
   const isEffect = (command: Write) => writesUnignoredData(command, ignoredTables);
-  // A write to another server, such as the release of a lock, may come between a transaction's last write and its commit.
+  // Search for the COMMIT from the transaction's last write. It need not be the next command, because a Redis write such as an unlock may come between.
   const lastInTransaction = commands.findLastIndex((command) => command.isInTransaction && isEffect(command));
   const commit =
     lastInTransaction < 0 ? undefined : commands.slice(lastInTransaction).find(({ writes }) => writes.length === 0);

@@ -4,11 +4,11 @@ import type { Profiler } from "./profiler.ts";
 /** Actions are checked for background work in batches. A larger batch saves waiting now, but lengthens later checks. */
 const ACTIONS_PER_BATCH = 12;
 /** Added to a measured wait, because timers fire late on a busy machine. */
-const MARGIN_MS = 20;
+const LATE_TIMER_MARGIN_MS = 20;
 
-/** Runs a batch of actions, and waits for background work only after the last. If none appears, each action's own wait is cut to the batch's duration. */
+/** Runs actions back to back, and waits for background work only after the last. If none appears, later checks of each action wait only as long as the batch took. */
 export async function shortenBackgroundWaits(profilers: readonly Profiler[], isOver: () => boolean): Promise<void> {
-  // Skip services that poll: the reset between two actions would delete pending work before the poll sees it.
+  // Do not batch the actions of a service that polls for work: the database reset between two actions would delete pending work before a poll finds it.
   const all = profilers
     .filter(({ outline, idle }) => outline.sharesStart && idle.kinds.length === 0)
     .flatMap((profiler) => profiler.outline.actions.map((action) => ({ profiler, action })));
@@ -25,7 +25,7 @@ export async function shortenBackgroundWaits(profilers: readonly Profiler[], isO
       if (!outcome || outcome.answers[0]!.status === 0) return await profiler.runner.warm!.restart();
       const { answeredMs } = outcome.profiling!;
       if (isLast && commands.every(({ atMs = 0 }) => atMs <= answeredMs))
-        backgroundWindowMs = sinceMs + answeredMs + MARGIN_MS;
+        backgroundWindowMs = sinceMs + answeredMs + LATE_TIMER_MARGIN_MS;
     }
     for (const { profiler, action } of some) profiler.shortWindowsMs.set(action, backgroundWindowMs);
   }

@@ -1,4 +1,4 @@
-// Tracks which planned schedules really ran. A property passes only if this record shows that it was tested.
+// Tracks which planned races and faults were really injected, so that a check cannot pass without having been exercised.
 
 import { createHash } from "node:crypto";
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
@@ -17,7 +17,7 @@ import type { SearchTask } from "./schedules.ts";
 export const nameActions = ({ trial }: SearchTask): string =>
   qualifyName(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
 
-/** Assigns tasks to shards by action name, because commands can differ between machines. An empty shard repeats the first pair, so that it has a verdict. */
+/** Selects this machine's part of a `--shard` run by hashing action names, which are the same everywhere. An empty shard repeats the first actions, to have a verdict. */
 export function selectShardTasks(tasks: SearchTask[], shard: Shard | undefined): SearchTask[] {
   if (!shard) return tasks;
   const name = (task: SearchTask) =>
@@ -28,7 +28,7 @@ export function selectShardTasks(tasks: SearchTask[], shard: Shard | undefined):
   return own.length > 0 ? own : tasks.filter((task) => name(task) === name(tasks[0]!));
 }
 
-const HIDDEN_STATE_MESSAGE =
+const NONDETERMINISTIC_SERVICE_MESSAGE =
   "The service either behaves randomly, or keeps state that Holdfast cannot reset, for example in memory or on disk.";
 
 const JOB_WITHOUT_EFFECT_MESSAGE =
@@ -42,11 +42,11 @@ export class Coverage {
   private readonly succeeded = new Set<string>();
   /** For each job that could not be delivered twice, the reason. */
   readonly untestedJobs = new Map<string, string>();
-  /** The schedules whose pause or fault was not injected, because the service never sent the targeted command. */
+  /** The test runs whose planned pause or fault was not injected, because the service never sent the targeted command. */
   readonly missed = new Set<SearchTask>();
 
   plan(tasks: readonly SearchTask[]): void {
-    // Stub errors and lease expiry are optional for coverage, because the action may call no stub and hold no lease.
+    // Select the runs that a pass requires. External errors and lock expiry are optional, because an action may call no external service and hold no lock.
     const isNeeded = ({ phase, trial, faults }: SearchTask) =>
       phase !== "further" &&
       trial.mode !== "refused" &&
@@ -63,7 +63,7 @@ export class Coverage {
     const needsStub = trial.mode === "refused" || trial.mode.endsWith("-callback");
     const cameAgain = !isRedelivered(trial) || ["ended", "waited", "locked"].includes(outcome?.redelivery ?? "");
     const wasInjected = needsStub ? outcome?.hasStubFault === true : struck.length === faults.length && cameAgain;
-    // Count a schedule as missed only if not even its first pause was injected. A lock may correctly keep the other request from reaching a second one.
+    // A run with two planned pauses is a coverage gap only if neither happened. A correct lock may keep the other request from reaching the second pause.
     if (!wasInjected && struck.length === 0 && this.planned.includes(task)) this.missed.add(task);
     if (wasInjected && outcome) this.tried.add(task);
     return this.tried.has(task);
@@ -79,14 +79,18 @@ export class Coverage {
     const advice = profiler.outline.recorded
       ? ""
       : " Disable that state for this run, or add irrelevant tables and columns to ignore.";
-    this.leaveOut(profiler, action, `On the same data, it ${drift.message}. ${HIDDEN_STATE_MESSAGE}${advice}`);
+    this.leaveOut(
+      profiler,
+      action,
+      `On the same data, it ${drift.message}. ${NONDETERMINISTIC_SERVICE_MESSAGE}${advice}`,
+    );
   }
 
   findReason(profiler: Profiler, actions: readonly string[] = profiler.outline.actions): string | undefined {
     return actions.map((action) => this.reasons.get(profiler)?.get(action)).find(Boolean);
   }
 
-  /** Marks actions as untestable if their profiles show no effect or an unstable status. */
+  /** Marks actions as not tested if running them alone changed no data, or gave a different status than in the user's tests. */
   checkProfiles(profiler: Profiler): void {
     const { profiles, outline, idle } = profiler;
     const all = [...profiles.values()];
@@ -95,7 +99,7 @@ export class Coverage {
       ...all.flatMap(({ answer }) => (isSuccess(answer) ? [] : describeFailure(answer))),
     ];
     const next = problems.join(" ") || "If the service keeps its state in Redis, read it with observe.";
-    // A constant 404 is allowed: `observe` may check for something that must never exist.
+    // Look for a request in the scenario's `observe` function that always fails. A 404 is allowed, as it may check that something does not exist.
     const failed = listFailedReadStatuses(profiler).find((status) => status !== 404);
     if (failed !== undefined)
       this.leaveOut(
@@ -117,7 +121,7 @@ export class Coverage {
     }
   }
 
-  /** Marks actions that never succeeded as untested, because they match every baseline trivially. Call this after all pairs have run. */
+  /** Marks actions that never succeeded as not tested, since a request that always fails passes trivially. Call this after all races have run. */
   checkAnswers(profiler: Profiler): void {
     for (const [action, { answer, hasEffect }] of profiler.profiles) {
       const works = isSuccess(answer) || (hasEffect && !isServerError(answer));
@@ -126,7 +130,7 @@ export class Coverage {
     }
   }
 
-  /** For each pair or action, whether at least half of its attempted pauses or faults were injected. Unpaused runs count only if no pause is possible. */
+  /** Tells for each action or pair whether it counts as tested: at least half of its attempted pauses or faults were injected. Unpaused runs count only if no pause exists. */
   listTried(property: string, isWanted: (task: SearchTask) => boolean = () => true): Record<string, boolean> {
     const own = this.planned.filter(
       (task) =>

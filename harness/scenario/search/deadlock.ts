@@ -9,7 +9,7 @@ export function describeDeadlock(entries: readonly RecordedEntry[]): string | un
   const aborted = entries[abortedAt];
   if (!aborted) return undefined;
   // Identify the other deadlocked statement by its long wait. It may not be pending any more, because its reply can arrive just before the error.
-  const waits = listWaits(entries.slice(0, abortedAt), aborted.atMs);
+  const waits = listStatementWaits(entries.slice(0, abortedAt), aborted.atMs);
   const own = waits.findLast(({ command }) => command.text === aborted.text && command.process === aborted.process);
   const overlapMs = ({ command, endMs }: StatementWait) => endMs - Math.max(command.atMs, own?.command.atMs ?? 0);
   const [other] = waits
@@ -25,7 +25,7 @@ interface StatementWait {
 }
 
 /** Pairs each statement with the time of its reply, or with `nowMs` if it has none yet. */
-function listWaits(entries: readonly RecordedEntry[], nowMs: number): StatementWait[] {
+function listStatementWaits(entries: readonly RecordedEntry[], nowMs: number): StatementWait[] {
   const waits: StatementWait[] = [];
   const unanswered: StatementWait[] = [];
   for (const entry of entries.filter(({ text }) => MAY_WAIT_FOR_LOCK.test(text))) {

@@ -1,4 +1,4 @@
-// The faults that a scenario search injects. The table of `harness app` modes is built from this list too.
+// The faults that can be injected while testing a scenario. `harness app` also validates its options against this list.
 import type { CommandFaultName, FaultVariant } from "../../contracts/command-fault.ts";
 import { SHORT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE } from "../trial.ts";

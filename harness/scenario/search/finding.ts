@@ -1,4 +1,4 @@
-// Turns a failed comparison into a violation with a key, a message and the statements that caused it.
+// Turns the diff between a tested run and a sequential run into a reportable violation, with a message and the statements that caused it.
 
 import { basename } from "node:path";
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
@@ -22,7 +22,7 @@ export function findTestedProperty({ actions, mode }: Trial): string {
   return actions.length === 2 || mode === "early-callback" || mode === "overtaken" ? SERIALIZABLE : ATOMIC;
 }
 
-const EARLY_JOB_ADVICE =
+const ENQUEUE_AFTER_COMMIT_ADVICE =
   "The request adds the job before its own data is stored. Add the job after the commit, or make the job retry.";
 
 export function findViolation(profiler: Profiler, judged: JudgedRun): Violation | undefined {
@@ -33,7 +33,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     source === "reads" ? [] : source === "rows" ? toTableId(table) : `host:${host}`,
   );
   const profiles = trial.actions.map((action) => profiler.profiles.get(action)!);
-  // Consider only tables with real changes. A shared statement, such as updating a last-used time, would merge unrelated findings.
+  // Blame only statements on tables whose data really changed. A statement that all requests share, such as a last-seen update, would merge unrelated bugs.
   const changed = [...harmed, ...profiles.flatMap(({ changedTables }) => changedTables)];
   const sent = profiles.flatMap(({ commands, steps }) => (isRedelivered(trial) ? steps : commands));
   const writes = sent
@@ -41,7 +41,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
     .filter((command) => command.sql === undefined || overlap(command.writes, changed));
   const harmful = writes.filter((command) => overlap(command.writes, harmed));
   const causing = harmful.length > 0 ? harmful : writes;
-  // Include the reads, because two different races may write through the same helper.
+  // Count the reads among the statements that identify the bug, because two different races may write through the same helper function.
   const written = causing.flatMap((command) => command.writes);
   const reads = sent.filter((command) => !command.isWrite && !command.isAfterWork && overlap(command.reads, written));
   const causes = [...causing, ...reads].map(({ kind }) => kind);
@@ -54,7 +54,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   const pattern = trial.actions.length === 2 ? describeRacePattern(run.timeline?.entries ?? []) : undefined;
   const ofJob = isRedelivered(trial)
     ? explainDuplicateJob(profiler, judged, ruling)
-    : trial.mode === "overtaken" && EARLY_JOB_ADVICE;
+    : trial.mode === "overtaken" && ENQUEUE_AFTER_COMMIT_ADVICE;
   const job = nameJob(trial.actions[0]!, profiler.outline);
   const additions = Object.fromEntries([...profiler.profiles].map(([action, profile]) => [action, profile.additions]));
   return blankSecretsIn({
@@ -82,7 +82,7 @@ export const isSameBug = (earlier: Violation, later: Violation): boolean =>
   (earlier.rank ?? 0) <= (later.rank ?? 0) &&
   (earlier.causes ?? []).every((cause) => later.causes?.includes(cause));
 
-/** Whether two findings accessed the written tables from disjoint source lines. False if the lines are unknown. */
+/** Whether two failures with the same SQL come from entirely different source lines, and so are separate bugs. False if the lines are unknown. */
 export function comeFromDifferentLines(one: Confirmed, other: Confirmed): boolean {
   const listLines = ({ violation, timeline }: Confirmed) =>
     skipHelperFrames(timeline.entries)

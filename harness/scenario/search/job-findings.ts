@@ -9,7 +9,7 @@ import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 
 /** Suggests how to make a job idempotent, depending on what it did twice and on whether it uses PostgreSQL. */
-function adviseFix({ nearest }: RunVerdict, steps: readonly SeenCommand[]): string {
+function suggestIdempotencyFix({ nearest }: RunVerdict, steps: readonly SeenCommand[]): string {
   const claim = steps.some(({ sql }) => sql !== undefined)
     ? "one statement, such as UPDATE … WHERE NOT done or an INSERT with a unique key"
     : "SET NX";
@@ -23,7 +23,7 @@ export function explainDuplicateJob(profiler: Profiler, { schedule, run }: Judge
   const [pause] = schedule.faults;
   const { steps } = profiler.profiles.get(actions[0]!)!;
   const lock = findLock(steps);
-  const fix = adviseFix(ruling, steps);
+  const fix = suggestIdempotencyFix(ruling, steps);
   if (mode === "redelivered-and-killed")
     return "The second worker skipped the job but acknowledged it. Make the worker fail or retry later, unless the work is really complete.";
   if (!pause) {
@@ -47,7 +47,7 @@ export function explainDuplicateJob(profiler: Profiler, { schedule, run }: Judge
 export interface ToleratedFailure {
   /** When the failure occurs, as a clause such as "if the job's lease expires". */
   condition: string;
-  /** How to make this failure fail the run. Empty if the user has explicitly allowed it. */
+  /** A hint that names the option which turns this tolerated failure into an error. Empty if the user has explicitly allowed the failure. */
   advice: string;
 }
 
@@ -55,7 +55,7 @@ export interface ToleratedFailure {
 export const canBeRedelivered = (profiler: Profiler, action: string, named: readonly string[]): boolean =>
   named.includes("redeliver") || profiler.profiles.get(action)?.timing.job?.library !== undefined;
 
-/** Returns why a redelivery failure is tolerated, or undefined if it fails the run. @param named the faults of `--only-faults` */
+/** Explains why a failure caused by delivering a job twice is tolerated. Returns undefined if it must fail the run. `named` lists the `--only-faults` values. */
 export function findToleratedFailure(
   profiler: Profiler,
   { trial, faults }: Schedule,

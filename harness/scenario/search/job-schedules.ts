@@ -1,4 +1,4 @@
-// Lists the schedules for an enqueued job: it is delivered twice, or it runs before the request that enqueued it has finished.
+// Generates the test cases for a background job: it is delivered twice, or it runs before the request that enqueued it has finished.
 import type { CommandFault } from "../../contracts/command-fault.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { LONG_PAUSE, PAUSE } from "../trial.ts";
@@ -6,20 +6,23 @@ import { ANY_KEY, overlap, readAccess, toKeyId, toTableId } from "./access.ts";
 import { listQueueTables } from "./job.ts";
 import type { Command, Profiler } from "./profiler.ts";
 import type { Run } from "./runner.ts";
-import { canPauseBeforeCommit, makeTask, mayTakeLease, type SearchTask, sampleByKind } from "./schedules.ts";
+import { canPauseBeforeCommit, makeTask, mayTakeLease, type SearchTask, sampleRepeatedCommands } from "./schedules.ts";
 
 const pauseAt = ({ at }: Command, how: Partial<CommandFault> = {}): CommandFault[] => [
   { name: PAUSE, at, ms: 0, ...how },
 ];
 
-/** Lists the redelivery schedules. Redelivery after completion comes first, because it gives the simplest counterexample. */
+/** Lists the ways to deliver a job twice. Redelivery after the job has finished comes first, because that failure is the easiest to understand. */
 export function listRedeliveries(profiler: Profiler, action: string): SearchTask[] {
   const { steps } = profiler.profiles.get(action)!;
   const leaseAt = steps.findIndex(mayTakeLease);
-  // Pause before each of the job's commands except the first, where a pause would just run the two deliveries sequentially.
-  const before = sampleByKind(steps.slice(1)).map((step) => pauseAt(step));
-  const inside = sampleByKind(steps.filter(canPauseBeforeCommit)).map((step) => pauseAt(step, { isInside: true }));
-  const underLease = leaseAt < 0 ? [] : sampleByKind(steps.slice(leaseAt + 1).filter(({ isWrite }) => isWrite));
+  // Plan to pause the first worker before each of the job's commands while a second worker runs the job. Skip the first command, where nothing would overlap.
+  const before = sampleRepeatedCommands(steps.slice(1)).map((step) => pauseAt(step));
+  const inside = sampleRepeatedCommands(steps.filter(canPauseBeforeCommit)).map((step) =>
+    pauseAt(step, { isInside: true }),
+  );
+  const underLease =
+    leaseAt < 0 ? [] : sampleRepeatedCommands(steps.slice(leaseAt + 1).filter(({ isWrite }) => isWrite));
   return [
     makeTask(profiler, "pairs", "redelivered-afterwards", [action]),
     ...[...before, ...inside].map((faults) => makeTask(profiler, "pairs", "redelivered", [action], faults)),
@@ -40,7 +43,7 @@ export function listJobRequestRaces(profiler: Profiler, action: string): SearchT
     .slice(addedAt + 1)
     .filter((command) => command.isWrite && !(command.words && command.isInTransaction));
   // Try the last write first, because a job that runs before the COMMIT is the most common bug.
-  return sampleByKind(later.filter(({ at }) => !at.command.startsWith("EXEC ")))
+  return sampleRepeatedCommands(later.filter(({ at }) => !at.command.startsWith("EXEC ")))
     .toReversed()
     .map((command) => makeTask(profiler, "itself", "overtaken", [action], pauseAt(command)));
 }
@@ -59,7 +62,7 @@ export function mayHaveAskedForRetry(profiler: Profiler, action: string, sent: r
   );
 }
 
-/** If the second worker skipped the job while the first was paused, adds a schedule that then kills the first worker. */
+/** If a second worker skipped a duplicate job while the first was paused, returns a test case that then kills the first, to see whether the job is lost. */
 export function listFollowUpKills(task: SearchTask, { outcome, commands }: Run): SearchTask[] {
   const { profiler, trial, faults } = task;
   const [pause] = faults;

@@ -14,7 +14,7 @@ function isQueueKey(key: string, { keys }: DequeuedJob): boolean {
   return hasRole("owns", key) || keys.some((own) => withoutIds(own) === withoutIds(key));
 }
 
-/** True for a command to Redis that names a key of the queue, or no key at all. */
+/** Whether a Redis command belongs to the queue library instead of the job's own code: it uses one of the queue's keys, or no key. */
 export function isQueueCommand(command: RedisCommand, job: DequeuedJob): boolean {
   if (!command.words) return false;
   const keys = listKeys(command);
@@ -31,7 +31,7 @@ export function listQueueTables({ tables }: DequeuedJob, catalog: Catalog): stri
   return [...new Set([...tables, ...others])];
 }
 
-/** The commands of the workers that belong to the job itself. */
+/** Filters the workers' database commands down to those of the job's own code, dropping the queue library's bookkeeping. */
 export function listJobCommands<Command extends SeenCommand & DataAccess>(
   commands: readonly Command[],
   job: DequeuedJob,
@@ -55,7 +55,7 @@ export function listJobCommands<Command extends SeenCommand & DataAccess>(
 
 export interface JobLock {
   name: string;
-  /** The indexes of the steps that acquire and release the lock. If it is never released, `releasedAt` is the number of steps. */
+  /** The positions in the job's command list at which the lock is acquired and released. `releasedAt` is the list's length if there is no release. */
   takenAt: number;
   releasedAt: number;
 }

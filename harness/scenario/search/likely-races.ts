@@ -18,7 +18,7 @@ export function listUnguardedWrites<Command extends SeenCommand>(commands: reado
     if (command.sql !== undefined)
       holdsRowLock = command.isInTransaction === true && (holdsRowLock || LOCKING_READ.test(command.sql));
     const isLocked = holdsRowLock || (lock !== undefined && index >= lock.takenAt && index <= lock.releasedAt);
-    // Deleting a key that was read is cache invalidation.
+    // A Redis DEL after a read is usually cache invalidation, so it does not count as a read-modify-write.
     const isInvalidation = /^(del|unlink)$/i.test(command.words?.[0] ?? "");
     if (overlap(writes, unguardedReads) && !isInvalidation) found.push(command);
     if (!isWrite && !isLocked && !command.isSerializable) unguardedReads.push(...reads);
@@ -26,7 +26,7 @@ export function listUnguardedWrites<Command extends SeenCommand>(commands: reado
   return found;
 }
 
-/** Sorts scenarios: likely races first, and single requests before pairs. Routes then take turns by cost, so that a slow one does not delay the others. */
+/** Sorts scenarios so that likely races come first, and single requests before pairs. Within a rank, routes alternate, so that a slow one does not delay the others. */
 export function sortByLikelihood(outlines: readonly ScenarioOutline[]): ScenarioOutline[] {
   const workByRoute = new Map<string, number>();
   const ranked = outlines.map((outline) => {

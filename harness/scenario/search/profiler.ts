@@ -1,13 +1,13 @@
-// What the search learns of one scenario from runs without faults: what the service does while idle, what each action sends, and the baselines.
+// Measures a scenario without faults: what the service does while idle, which commands each action sends, and the results of sequential runs.
 
 import { isTelemetry } from "../../core/host-names.ts";
 import { remembered } from "../../core/remembered.ts";
 import { cut } from "../../core/secrets.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
-import { type Difference, findDifferences } from "../judge/compare.ts";
+import { findDifferences, type RowDifference } from "../judge/compare.ts";
 import { findNondeterminism, findUnstableTables } from "../judge/drift.ts";
 import { dropIdleCalls, type IdleActivity, learnIdleActivity } from "../judge/idle.ts";
-import type { JudgeRules, RunVerdict } from "../judge/judge.ts";
+import type { ComparisonRules, RunVerdict } from "../judge/judge.ts";
 import { findVolatileFields } from "../judge/noise.ts";
 import type { ActionOrder } from "../judge/orders.ts";
 import { findTimeDifferences, formatDuration } from "../judge/times.ts";
@@ -16,7 +16,7 @@ import { type ActionTiming, NO_HINTS, type PlayHints } from "../play/testbed.ts"
 import type { Mode, ScenarioOutline, Schedule } from "../trial.ts";
 import {
   type DataAccess,
-  findLastEffect,
+  findLastWriteOrCommit,
   joinAccesses,
   overlap,
   readAccess,
@@ -27,11 +27,11 @@ import { listJobCommands, listQueueTables } from "./job.ts";
 import type { PlayOptions, Run, ScenarioRunner } from "./runner.ts";
 
 export interface Command extends SeenCommand, DataAccess {
-  /** Whether the command was sent after the action's response and last write, like an unrelated poll. */
+  /** True if the command came after the action's response and its last write, so that it is probably an unrelated poll. */
   isAfterWork: boolean;
 }
 
-/** What an action does when it runs alone. */
+/** The response, timing, database commands and data changes of one action, measured by running it alone. */
 export interface ActionProfile {
   answer: Answer;
   timing: ActionTiming;
@@ -44,9 +44,9 @@ export interface ActionProfile {
   changedTables: string[];
   /** About how many rows the action inserts, updates or deletes. */
   changedRowCount: number;
-  /** One table name per row that the action inserts. */
+  /** The tables into which the action inserts. A table is listed once for each inserted row. */
   additions: string[];
-  /** The results of the scenario's `observe` function without the action, and after it. */
+  /** The values that the user's `observe` function read back from the service: first without running the action, then after running it. */
   reads: Row[];
   hasEffect: boolean;
   hasCallback: boolean;
@@ -70,7 +70,9 @@ export class BaselineFailedError extends Error {
   }
 }
 
-async function requireOutcome(play: (options?: PlayOptions) => Promise<Run>): Promise<Run & { outcome: Outcome }> {
+async function runOrThrowIfIncomplete(
+  play: (options?: PlayOptions) => Promise<Run>,
+): Promise<Run & { outcome: Outcome }> {
   const run = await play();
   if (!run.outcome) throw new BaselineFailedError(run, () => play({ isForReport: true }));
   return { ...run, outcome: run.outcome };
@@ -82,15 +84,15 @@ export class FlakyRunError extends Error {}
 /** Thrown if the data that an action uses could not be restored. The message is ready to show to the user. */
 export class RestoreFailedError extends FlakyRunError {}
 
-/** An action got no response even when run alone. It is skipped, because every further run would wait for the full timeout. */
+/** Thrown if an action gets no response even when run alone. The action is then skipped, because every further run would wait for the full timeout. */
 export class NoResponseError extends Error {}
 
-/** An action whose background work seems to last longer than this is profiled again, because an unrelated, infrequent poll looks the same. */
-const REPROFILE_THRESHOLD_MS = 100;
+/** If an action still seems to write this long after its response, it is measured a second time, because the write may have come from an unrelated timer. */
+const REMEASURE_BACKGROUND_WORK_ABOVE_MS = 100;
 
 export async function profileIdleService(runner: ScenarioRunner, scenario: string): Promise<IdleServiceBehaviour> {
   const schedule: Schedule = { trial: { scenario, mode: "idle", actions: [] }, faults: [] };
-  const run = await requireOutcome((options) => runner.play(schedule, NO_HINTS, options));
+  const run = await runOrThrowIfIncomplete((options) => runner.play(schedule, NO_HINTS, options));
   const { halfMs, refusals, catalog } = run.outcome.idle!;
   const listKinds = (isLate: boolean) =>
     new Set(run.commands.filter(({ atMs = 0 }) => atMs > halfMs === isLate).map(({ kind }) => kind));
@@ -100,7 +102,7 @@ export async function profileIdleService(runner: ScenarioRunner, scenario: strin
 }
 
 /** Counts the changed rows. An updated row appears as two differences: one missing row and one extra row. */
-function countChangedRows(changes: readonly Difference[]): number {
+function countChangedRows(changes: readonly RowDifference[]): number {
   const rows = changes.filter(({ source }) => source === "rows");
   const extra = rows.filter(({ isExtra }) => isExtra).length;
   return Math.max(extra, rows.length - extra);
@@ -111,11 +113,11 @@ export class Profiler {
   readonly outline: ScenarioOutline;
   readonly idle: IdleServiceBehaviour;
   readonly profiles = new Map<string, ActionProfile>();
-  /** The kinds of commands of the idle service, and the rarer ones that workers send without a job. */
+  /** The commands that the service sends without any request or job, such as polls and heartbeats, with their values stripped. */
   readonly backgroundKinds: Set<string>;
-  /** The names of all tables, stub endpoints and `observe` results seen in any run. */
+  /** The names of all tables, external endpoints and `observe` results seen so far, used to warn about `ignore` entries that match nothing. */
   readonly seenNames = new Set<string>();
-  /** Shortened waits for background work, for actions that are known to have none after that time. */
+  /** For each action, a shorter time to wait for background work, if an earlier run has shown that none comes later. */
   readonly shortWindowsMs = new Map<string, number | undefined>();
   private readonly timings: Record<string, ActionTiming> = {};
   private readonly baselines = new Map<string, Outcome[]>();
@@ -132,12 +134,12 @@ export class Profiler {
     this.backgroundKinds = new Set(idle.kinds);
   }
 
-  get rules(): Pick<JudgeRules, "ignored" | "noise"> {
+  get rules(): Pick<ComparisonRules, "ignored" | "noise"> {
     const { tables, fields } = this.idle.activity;
     return { ignored: [...this.outline.ignore, ...tables, ...this.timerTables], noise: fields };
   }
 
-  /** Tables that vary between identical runs although no action writes them. They are attributed to timers too slow for the idle run to see. */
+  /** The tables that vary between identical runs although no action writes them. They are assumed to be written by infrequent timers, and are not compared. */
   get timerTables(): string[] {
     return [...this.driftingTables].filter((table) => !this.isWritten(table));
   }
@@ -150,7 +152,7 @@ export class Profiler {
     return this.writes.includes(toTableId(table));
   }
 
-  /** True if the run differs from its baseline only in tables that no action writes. */
+  /** Whether only tables that no action writes have unexpected data, which points to a background timer instead of a race. */
   isCausedByTimer({ nearest: { data, statuses } }: RunVerdict): boolean {
     return (
       statuses.length === 0 &&
@@ -159,7 +161,7 @@ export class Profiler {
     );
   }
 
-  /** The tables of the action's job queue. They record each delivery, so redelivery runs do not compare them. */
+  /** Lists the tables of the queue that holds the action's job. A queue logs each delivery, so its tables are ignored when a job is delivered twice on purpose. */
   listQueueTables(action: string): string[] {
     const { job } = this.timings[action] ?? {};
     return job ? listQueueTables(job, this.idle.catalog) : [];
@@ -171,7 +173,8 @@ export class Profiler {
 
   private checkForDrift(runs: readonly Outcome[]): string | undefined {
     if (!this.runner.warm || !findNondeterminism(runs, this.rules)) return undefined;
-    // Attribute a table to a timer only if a statement wrote it directly. Otherwise one of the action's triggers might be the writer.
+    // Blame a varying table on a background timer only if some SQL statement wrote it by name. Otherwise a database trigger that the action fired
+    // may be the writer.
     const commands = runs.flatMap((run) => this.commandsOf.get(run)!);
     const { writes } = joinAccesses(commands.map((command) => readAccess(command, this.idle.catalog)));
     for (const table of findUnstableTables(runs, this.rules))
@@ -209,7 +212,7 @@ export class Profiler {
       );
   }
 
-  /** @throws BaselineFailedError */
+  /** Runs the actions without injecting faults. @throws BaselineFailedError if the run ends early, for example by a crash */
   private async playWithoutFaults(
     mode: Mode,
     actions: readonly string[],
@@ -217,19 +220,22 @@ export class Profiler {
     hints?: Partial<PlayHints>,
   ) {
     const trial = { scenario: this.outline.name, mode, actions };
-    const run = await requireOutcome((options) => this.play({ trial, faults: [], variant }, hints, options));
+    const run = await runOrThrowIfIncomplete((options) => this.play({ trial, faults: [], variant }, hints, options));
     if (this.runner.warm) this.commandsOf.set(run.outcome, run.commands);
     return run;
   }
 
-  /** @throws BaselineFailedError, FlakyRunError, NoResponseError */
+  /**
+   * Runs an action alone to record its commands, timing and data changes. Throws if the service crashes, does not respond, or behaves nondeterministically.
+   * @throws BaselineFailedError, FlakyRunError, NoResponseError
+   */
   async profileAction(action: string): Promise<ActionProfile> {
     const { warm } = this.runner;
     this.wasRateLimited = false;
     const attempt = this.measureAction(action);
     await attempt.catch(() => {});
     if (!warm || !this.outline.recorded || !this.wasRateLimited) return await attempt;
-    // The schedules of other routes may have exhausted a rate limiter in the service's memory.
+    // The request got a 429. Tests of other routes may have exhausted an in-memory rate limiter, so restart the service and measure again.
     this.profiles.delete(action);
     await warm.restart();
     return await this.measureAction(action);
@@ -238,20 +244,20 @@ export class Profiler {
   private async measureAction(action: string): Promise<ActionProfile> {
     const { warm } = this.runner;
     let profiled = await this.runProfilingTrial(action);
-    // Background work appeared within the shortened wait. More may follow, so profile again with the full wait.
+    // If the service sent a command after its response although we waited only briefly, more may follow. Measure again with the full wait.
     const isLate = ({ atMs = 0 }: Command) => atMs > profiled.outcome.profiling!.answeredMs;
     if (this.shortWindowsMs.get(action) !== undefined && profiled.commands.some(isLate)) {
       this.shortWindowsMs.delete(action);
       profiled = await this.runProfilingTrial(action);
     }
     if (warm && profiled.outcome.answers[0]!.status === 0) {
-      // Restart, because the hanging request could hold a lock or write during a later schedule.
+      // Restart the service, because the hanging request could hold a lock or write during a later test run.
       await warm.restart();
       throw new NoResponseError(
         `Even when sent alone, the request got no response within ${formatDuration(profiled.timing.answerMs)}.`,
       );
     }
-    if (warm && !this.outline.isJob && profiled.timing.backgroundMs > REPROFILE_THRESHOLD_MS) {
+    if (warm && !this.outline.isJob && profiled.timing.backgroundMs > REMEASURE_BACKGROUND_WORK_ABOVE_MS) {
       const again = await this.runProfilingTrial(action, profiled.commands);
       if (again.timing.backgroundMs < profiled.timing.backgroundMs / 2) profiled = again;
     }
@@ -271,7 +277,7 @@ export class Profiler {
     // Also count every table that changed as written, because cascades and triggers write tables that no statement names.
     const writes = changes.filter(({ source }) => source === "rows").map(({ table }) => toTableId(table));
     this.writes.push(...writes);
-    // Keep only commands that recur. The first call also fills caches and opens connections, which later runs do not.
+    // Keep only the commands that the action sends every time. Its first call also fills caches and opens connections, which later calls do not.
     const places = alone.map((run) => new Set(this.commandsOf.get(run)?.map(toCommandKey)));
     const comesAgain = (command: Command) => places.every((sent) => sent.has(toCommandKey(command)));
     const commands = warm ? profiled.commands.filter(comesAgain) : profiled.commands;
@@ -314,7 +320,7 @@ export class Profiler {
     return [...new Set(polls.map(({ kind }) => kind))];
   }
 
-  /** Runs an action alone and times it. @param earlier the commands of a previous profiling run; late writes absent from it are attributed to timers */
+  /** Runs an action alone and times it. Writes that a previous run (`earlier`) did not send are attributed to background timers. */
   private async runProfilingTrial(action: string, earlier?: readonly Command[]) {
     const {
       outcome,
@@ -331,7 +337,7 @@ export class Profiler {
       ({ isWrite, kind }) =>
         isWrite && !this.backgroundKinds.has(kind) && (earlier?.some((other) => other.kind === kind) ?? true),
     );
-    const lastWrite = this.runner.warm ? findLastEffect(writes, this.ignoredTables) : writes.at(-1);
+    const lastWrite = this.runner.warm ? findLastWriteOrCommit(writes, this.ignoredTables) : writes.at(-1);
     const endMs = Math.max(answeredMs, lastWrite?.atMs ?? 0, job?.lastEffectMs ?? 0);
     return {
       outcome,
@@ -343,7 +349,7 @@ export class Profiler {
   }
 
   /**
-   * Returns at least `count` cached runs of a sequential order. "one more" forces a new run.
+   * Returns at least `count` results of running the actions sequentially, cached where possible. "one more" forces a new run.
    * @param probe an action to call once more at the end of each run
    * @throws BaselineFailedError, FlakyRunError
    */
@@ -356,7 +362,7 @@ export class Profiler {
     if (known.length >= wanted) return known;
     while (known.length < wanted)
       known.push((await this.playWithoutFaults(mode, actions, known.length, { probe })).outcome);
-    if (known.length > MAX_BASELINES) known.splice(1, 1);
+    if (known.length > MAX_CACHED_SEQUENTIAL_RUNS) known.splice(1, 1);
     const drift = this.checkForDrift(known);
     if (!drift) return known;
     this.baselines.delete(key);
@@ -364,6 +370,6 @@ export class Profiler {
   }
 }
 
-const MAX_BASELINES = 4;
+const MAX_CACHED_SEQUENTIAL_RUNS = 4;
 
 const toCommandKey = ({ kind, at }: SeenCommand): string => `${kind} ${at.nth}`;

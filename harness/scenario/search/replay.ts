@@ -1,4 +1,4 @@
-// Plays one stored schedule. A counterexample stores no baseline, so a replay compares with today's code.
+// Replays a stored failure. The file holds no expected results, so they are recomputed by running the current code sequentially.
 
 import { loadSqlParser } from "../../postgres/parser.ts";
 import type { Observed } from "../../search/observed.ts";
@@ -21,7 +21,7 @@ import type { Run, ScenarioRunner } from "./runner.ts";
 
 export interface ReplayResult {
   run: Run;
-  /** Judges another run of the same schedule, such as one on real processes. */
+  /** Checks another run of the same test case, such as one on real processes, against the same expected results. */
   judgeOther(observed: Observed): Promise<Observed>;
 }
 
@@ -57,7 +57,7 @@ export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedu
 function attachVerdict(profiler: Profiler, judged: JudgedRun): Run {
   const { run, schedule, ruling } = judged;
   const violation = findViolation(profiler, judged);
-  // Check coverage too: a service that now rejects every request would match its baselines and pass.
+  // Verify that the requests still do something. A service that now rejects all of them would behave the same concurrently and sequentially, and pass.
   const coverage = new Coverage();
   coverage.checkProfiles(profiler);
   const property = findTestedProperty(schedule.trial);

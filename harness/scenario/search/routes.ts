@@ -1,4 +1,4 @@
-// The table of routes of `harness app --tests`.
+// Builds the report table that shows a result for each HTTP route that `harness app --tests` recorded.
 
 import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { blankSecrets } from "../../core/secrets.ts";
@@ -11,17 +11,17 @@ import type { Findings } from "./findings.ts";
 import type { Profiler } from "./profiler.ts";
 import type { SearchTask } from "./schedules.ts";
 
-/** Whether the action queries a server but never writes. An action without any command is excluded, since it may change in-memory state. */
+/** Whether the action queries a database but never writes. False if it sends no query at all, since it may then change in-memory state. */
 export const onlyReads = ({ profiles, ignoredTables }: Profiler): boolean =>
   [...profiles.values()].some(
     ({ commands, access }) => commands.length > 0 && !writesUnignoredData(access, ignoredTables),
   );
 
-/** True for a request that has changed nothing, whatever its method. */
+/** Whether a recorded request changed no data, both in the user's tests and when replayed. Its HTTP method is irrelevant. */
 export const changesNothing = ({ outline, profiles }: Profiler): boolean =>
   outline.recorded?.hasWritten === false && ![...profiles.values()].some(({ hasEffect }) => hasEffect);
 
-/** @param errors the statuses of routes where a concurrent request got 5xx but the data stayed correct */
+/** Builds the report's row for each route. `errors` holds the statuses of routes where a race caused a 5xx response but left correct data. */
 export function listRoutes(
   profilers: readonly Profiler[],
   coverage: Coverage,
@@ -54,7 +54,7 @@ export function listRoutes(
     if (left.length > 0 && tried[profiler.outline.name])
       return { route, grade: "held", detail: `No race found. Not yet tested: ${count(left.length, "fault")}.` };
     if (tried[profiler.outline.name]) return { route, grade: "held" };
-    // A route that is missing from `tried` belongs to another shard, and gets no row.
+    // Report the route as untested, unless it is absent from `tried`, which means that another machine of a sharded run tests it.
     return profiler.outline.name in tried
       ? { route, grade: "left out", detail: "The request could not be paused at its commands, so no race was tested." }
       : undefined;

@@ -1,13 +1,13 @@
-// Lists the schedules of a scenario, with those most likely to find a bug first.
+// Generates a scenario's schedules: test cases that name the requests to send and where to pause them or inject a fault. Likely bugs come first.
 import type { CommandFault, CommandFaultName } from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import { canStrike, inTurns, type SeenCommand, SHORT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../trial.ts";
-import { conflict, listLockedData, overlap, readAccess, writesRows } from "./access.ts";
+import { hasReadWriteConflict, listLockedData, overlap, readAccess, writesRows } from "./access.ts";
 import { FAULTS } from "./faults.ts";
 import type { ActionProfile, Command, Profiler } from "./profiler.ts";
 
-/** The phases of a search, in order. All but "further" form the first pass, which must complete for the run to pass. */
+/** The order of testing: each request races with itself, then with others, then faults, then kills. A pass requires those; "further" holds optional, unlikely cases. */
 export const SEARCH_PHASES = ["itself", "pairs", "faults", "kills", "further"] as const;
 export type SearchPhase = (typeof SEARCH_PHASES)[number];
 
@@ -17,11 +17,11 @@ export interface SearchTask extends Schedule {
 }
 
 /** How long one request is paused so that another can overtake it: enough for a quick request, but far below usual timeouts. */
-const PAUSE_MS = 200;
+const DEFAULT_REQUEST_PAUSE_MS = 200;
 /** The longest pause of a request. A longer one would trigger timeouts in the service or its client, instead of only reordering commands. */
-const MAX_PAUSE_MS = 1_000;
-/** Of the commands that a loop or poll repeats, only the first few and the last are used as pause points. */
-const MAX_COMMANDS_PER_KIND = 4;
+const MAX_REQUEST_PAUSE_MS = 1_000;
+/** If a loop repeats a database command, pauses and faults are injected at only this many of the repetitions: the first few and the last. */
+const MAX_SAMPLES_OF_REPEATED_COMMAND = 4;
 
 /** All unordered pairs of actions to race, normally including each action with itself. */
 export function listActionPairs({ actions, isPairOnly }: Profiler["outline"]): [string, string][] {
@@ -39,7 +39,7 @@ export function listTasks(profiler: Profiler, allowed: readonly CommandFaultName
   ];
 }
 
-/** Sorts by phase, then round-robin, so that every pair gets its first schedule before any gets its second. */
+/** Sorts test cases by search phase, and round-robin within a phase, so that every pair of actions is tested once before any is tested twice. */
 export const sortTasks = (tasks: readonly SearchTask[]): SearchTask[] =>
   SEARCH_PHASES.flatMap((phase) =>
     inTurns(
@@ -68,7 +68,7 @@ function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly
     actions.map((name) => profiler.profiles.get(name)) as [ActionProfile, ActionProfile];
   const [one, other] = findProfiles(pair);
   const together = makeTask(profiler, phase, "together", pair);
-  if (!conflict(one.access, other.access) && !isItself) return [together];
+  if (!hasReadWriteConflict(one.access, other.access) && !isItself) return [together];
   const [writes, inside, rest]: [SearchTask[], SearchTask[], SearchTask[]] = [[], [], []];
   for (const actions of isItself ? [pair] : [pair, pair.toReversed()]) {
     const [first, rival] = findProfiles(actions);
@@ -76,23 +76,25 @@ function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly
       makeTask(profiler, when, "interleaved", actions, [{ name: PAUSE, at, ms: choosePauseMs(first, rival), ...how }]);
     const own = first.commands.filter(({ isAfterWork }) => !isAfterWork);
     const leaseAt = profiler.runner.warm && allowed.includes(LONG_PAUSE) ? own.findIndex(mayTakeLease) : -1;
-    for (const command of sampleByKind(own)) {
-      // Pausing at data that the other request does not touch rarely finds anything new, so such pauses are deferred until after the first pass.
-      const isAside = profiler.outline.isPairOnly && command.writes.length > 0 && !conflict(command, rival.access);
+    for (const command of sampleRepeatedCommands(own)) {
+      // Pausing at a write whose data the other request never touches rarely finds a bug, so such test cases are optional and run last.
+      const isAside =
+        profiler.outline.isPairOnly && command.writes.length > 0 && !hasReadWriteConflict(command, rival.access);
       if (command.isWrite) writes.push(pause(command.at, isAside ? "further" : phase));
       else rest.push(pause(command.at, overlap(command.reads, rival.access.writes) ? phase : "further"));
       if (command.isWrite && leaseAt >= 0 && own.indexOf(command) > leaseAt)
         rest.push(pause(command.at, "faults", { name: LONG_PAUSE }));
       for (const afterRows of listRowCountsToPauseAt(command, first, rival))
         inside.push(pause(command.at, phase, { afterRows }));
-      // Only autocommit statements need a pause before their commit. A transaction is already paused at its COMMIT.
+      // Only autocommit statements need an extra pause just before they commit. An explicit transaction already gets a pause at its COMMIT statement.
       if (!canPauseBeforeCommit(command)) continue;
       const task = pause(command.at, isAside ? "further" : phase, { isInside: true });
       inside.push(task);
       if (profiler.runner.warm) inside.push(...listCommitRaces(task, own.slice(0, own.indexOf(command) + 1), rival));
     }
   }
-  // On real processes, the schedule without pauses is repeated many times, so it goes last and is skipped if a pause finds the race.
+  // Simply sending both requests concurrently must be repeated many times on real processes, so it goes last and is skipped if a forced
+  // interleaving finds the race.
   return profiler.runner.warm ? [...writes, ...inside, ...rest, together] : [...writes, together, ...inside, ...rest];
 }
 
@@ -100,7 +102,7 @@ function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly
 function listRowCountsToPauseAt(command: Command, own: ActionProfile, rival: ActionProfile): number[] {
   const { writes, rowCount } = command;
   if (!writesRows(command) || !overlap(writes, rival.commands.flatMap(listLockedData))) return [];
-  // A command tag omits the rows that functions, triggers and WITH clauses write, so the action's total is used as an estimate.
+  // Estimate how many rows the statement writes. PostgreSQL's row count omits functions, triggers and WITH clauses, so fall back to the whole request's total.
   const rows = writes.length === 1 && rowCount !== undefined ? rowCount : Math.max(rowCount ?? 0, own.changedRowCount);
   const candidates = own === rival ? [1] : [1, 2, Math.ceil(rows / 2), rows - 1];
   return [...new Set(candidates)].filter((afterRows) => afterRows > 0 && afterRows < rows);
@@ -120,7 +122,7 @@ function listCommitRaces(task: SearchTask, sent: readonly Command[], rival: Acti
   const locking = rival.commands.filter(
     (command) => !command.isAfterWork && overlap(listLockedData(command), paused.writes),
   );
-  return sampleByKind(locking.slice(1).filter(canPauseBeforeCommit)).map(({ at, kind }) => {
+  return sampleRepeatedCommands(locking.slice(1).filter(canPauseBeforeCommit)).map(({ at, kind }) => {
     const nth = at.nth + sent.filter((command) => command.kind === kind).length;
     return { ...task, faults: [before, { ...before, at: { ...at, nth }, isInside: true }] };
   });
@@ -131,10 +133,10 @@ export const mayTakeLease = ({ words: [name = "", ...args] = [] }: Pick<SeenComm
 
 /** The pause length in virtual time: long enough for the other request to finish, but short enough that two pauses do not outlast a TTL. */
 function choosePauseMs(first: ActionProfile, { timing, shortestTtlMs }: ActionProfile): number {
-  const neededMs = Math.max(PAUSE_MS, Math.ceil(timing.answerMs + timing.backgroundMs) + SHORT_MS);
+  const neededMs = Math.max(DEFAULT_REQUEST_PAUSE_MS, Math.ceil(timing.answerMs + timing.backgroundMs) + SHORT_MS);
   return Math.max(
     SHORT_MS,
-    Math.min(neededMs, MAX_PAUSE_MS, Math.floor(Math.min(first.shortestTtlMs, shortestTtlMs) / 4)),
+    Math.min(neededMs, MAX_REQUEST_PAUSE_MS, Math.floor(Math.min(first.shortestTtlMs, shortestTtlMs) / 4)),
   );
 }
 
@@ -143,7 +145,7 @@ function listFaultTasks(profiler: Profiler, action: string, allowed: readonly Co
   const { commands, hasCallback } = profiler.profiles.get(action)!;
   const play = (phase: SearchPhase, mode: Mode, faults?: CommandFault[]) =>
     makeTask(profiler, phase, mode, [action], faults);
-  const targets = sampleByKind(
+  const targets = sampleRepeatedCommands(
     runner.warm ? commands.filter(({ isWrite, isAfterWork }) => isWrite && !isAfterWork) : commands,
   );
   const variants = FAULTS.filter(
@@ -156,7 +158,7 @@ function listFaultTasks(profiler: Profiler, action: string, allowed: readonly Co
       .filter(({ isInTransaction }) => !(isRealKill && isInTransaction))
       .map(({ at }) => play(isRealKill ? "kills" : "faults", "retried", [{ ...variant, at }]));
   });
-  // Stub errors are enabled together with the `reset` fault, because in both cases the call has no effect.
+  // Test 503 responses from external hosts whenever connection resets are enabled, because both are failures in which the call has no effect.
   const refused = play("faults", "refused");
   const hosts = allowed.includes("reset") ? outline.hosts : [];
   return [
@@ -167,7 +169,7 @@ function listFaultTasks(profiler: Profiler, action: string, allowed: readonly Co
   ];
 }
 
-/** Derives two-pause schedules: the second request is also paused, at one of the commands that it reached during the first pause. */
+/** Extends a race that pauses the first request: each new test case also pauses the second request, at a command that it sent during that pause. */
 export function listTwoPauseSchedules(task: SearchTask, commands: readonly SeenCommand[]): SearchTask[] {
   const { profiler, trial, faults, phase } = task;
   const [first] = faults;
@@ -177,9 +179,9 @@ export function listTwoPauseSchedules(task: SearchTask, commands: readonly SeenC
   const { access } = profiler.profiles.get(trial.actions[0]!)!;
   const matters = (command: SeenCommand) => {
     const own = readAccess(command, profiler.idle.catalog);
-    return own.isWrite || conflict(own, access);
+    return own.isWrite || hasReadWriteConflict(own, access);
   };
-  return sampleByKind(commands.filter(({ at }) => profiler.runner.warm || at.process !== first.at.process))
+  return sampleRepeatedCommands(commands.filter(({ at }) => profiler.runner.warm || at.process !== first.at.process))
     .filter(matters)
     .map(({ at }) => ({ ...task, phase: "further", faults: [first, { ...first, at, ms: 2 * first.ms! }] }));
 }
@@ -189,8 +191,8 @@ function isSentTo(server: "redis" | "outside" | undefined, { traits = [] }: Comm
   return server === "redis" ? traits.includes("redis") : traits.length === 0;
 }
 
-export function sampleByKind<Sent extends SeenCommand>(commands: readonly Sent[]): Sent[] {
+export function sampleRepeatedCommands<Sent extends SeenCommand>(commands: readonly Sent[]): Sent[] {
   const kinds = [...groupBy(commands, ({ kind }) => kind).values()];
-  const kept = new Set(kinds.flatMap((same) => [...same.slice(0, MAX_COMMANDS_PER_KIND - 1), same.at(-1)]));
+  const kept = new Set(kinds.flatMap((same) => [...same.slice(0, MAX_SAMPLES_OF_REPEATED_COMMAND - 1), same.at(-1)]));
   return commands.filter((command) => kept.has(command));
 }

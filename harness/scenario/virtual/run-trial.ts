@@ -1,4 +1,4 @@
-// One schedule of a scenario, as a simulation. It starts the service, runs the setup, plays the trial, and leaves the outcome for the search.
+// Runs one test case in a simulation: starts the service, runs the scenario's setup, sends the requests, and stores the outcome for the caller to check.
 import { type AddressInfo, createServer } from "node:net";
 import { dirname } from "node:path";
 import type { Sim } from "../../contracts/simulation.ts";
@@ -6,25 +6,25 @@ import { beginJournal, LARGE_TABLE_ROWS } from "../../postgres/journal.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import { type AppPlace, loadBuiltFile } from "../../simulation/scene/app-driver.ts";
 import { Loader } from "../../simulation/scene/loader.ts";
-import { listOutlines, loadScenarios } from "../load.ts";
+import { loadScenarios, summarizeScenarios } from "../load.ts";
 import { playTrial } from "../play/play.ts";
-import { Player } from "../play/player.ts";
+import { ScenarioExecutor } from "../play/player.ts";
 import { type Stubs, suggestStub } from "../play/stubs.ts";
 import { NO_HINTS } from "../play/testbed.ts";
 import { parseTrial } from "../trial.ts";
-import type { VirtualHints } from "./runner.ts";
+import type { SimulatedRunSettings } from "./runner.ts";
 import { VirtualTestbed } from "./testbed.ts";
 
 export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
   const { scene, host, file } = place;
   const cwd = dirname(file);
   const scenarios = await loadScenarios(plan.scenario!, cwd, (path) => new Loader(host).start(path));
-  const outlines = listOutlines(scenarios);
+  const outlines = summarizeScenarios(scenarios);
   scene.scenarios = { outlines, guarantee: plan.guarantee, recoverWithinMs: plan.recoverWithinMs };
   const trial = parseTrial(scene.order.schedule.trial, outlines);
-  const hints = (scene.order.hints ?? NO_HINTS) as VirtualHints;
+  const hints = (scene.order.hints ?? NO_HINTS) as SimulatedRunSettings;
   const testbed = new VirtualTestbed(sim, scene, plan, hints);
-  const player = new Player(scenarios.get(trial.scenario)!, testbed, cwd);
+  const player = new ScenarioExecutor(scenarios.get(trial.scenario)!, testbed, cwd);
   connectStubs(player.stubs, sim, place);
   if (hints.beginsJournal) await testbed.withDatabase((client) => client.query(beginJournal(LARGE_TABLE_ROWS)));
   await testbed.start(place);

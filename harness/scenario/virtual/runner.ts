@@ -11,9 +11,9 @@ import { type PlayHints, RECOVERY_MS } from "../play/testbed.ts";
 import type { PlayOptions, Run, ScenarioRunner, SearchSubject } from "../search/runner.ts";
 import { type Schedule, serializeTrial } from "../trial.ts";
 
-export interface VirtualHints extends PlayHints {
+export interface SimulatedRunSettings extends PlayHints {
   variant?: number | undefined;
-  /** Whether the run must install the change journal itself, because the PostgreSQL of `replay --real` starts without it. */
+  /** Whether this run must install the triggers that log row changes. `replay --real` needs that, because its PostgreSQL starts without them. */
   beginsJournal?: boolean | undefined;
 }
 
@@ -26,19 +26,19 @@ export interface VirtualRunnerOptions {
   budget?: EventBudget | undefined;
   /** Settings passed to every simulated run. */
   order?: Omit<RunOrder, "schedule">;
-  /** Plays a run for the report. By default it uses a fresh process. */
+  /** Reruns a failing test case to record its timeline for the report. By default, a new process is used. */
   show?(order: RunOrder): Promise<VirtualRun>;
 }
 
-/** The wall clock times at which the baseline runs start. They differ in every part of a date, and none is near midnight. */
+/** The simulated start times of repeated sequential runs. They differ in every date field, to reveal stored timestamps, and no run crosses midnight. */
 const BASELINE_START_TIMES_MS = ["2026-01-01T00:00:00Z", "2026-02-03T04:05:06.789Z", "2026-03-11T13:27:41.321Z"].map(
   Date.parse,
 );
 /** Extra simulation processes start only after this much search time, because each must load the service and start a PostgreSQL. */
-const MORE_CORES_AFTER_MS = 4_000;
+const PARALLELIZE_AFTER_MS = 4_000;
 
 export class VirtualRunner implements ScenarioRunner {
-  /** How many schedules may be in progress. It is independent of the core count, so that every machine plays the same schedules. */
+  /** The number of test cases in flight. This is independent of the core count, so that every machine runs the same test cases. */
   readonly concurrency = 8;
   readonly subject: SearchSubject;
   readonly leftOut: readonly string[];
@@ -67,7 +67,7 @@ export class VirtualRunner implements ScenarioRunner {
     const order: RunOrder = {
       ...this.options.order,
       schedule: { ...stored, budget },
-      hints: { ...hints, variant } satisfies VirtualHints,
+      hints: { ...hints, variant } satisfies SimulatedRunSettings,
       keeps: ["idle", "profiling", "interleaved"].includes(trial.mode) ? "commands" : undefined,
     };
     const run = await (isForReport ? show(order) : this.runInPool(order));
@@ -86,7 +86,7 @@ export class VirtualRunner implements ScenarioRunner {
   private async runInPool(order: RunOrder): Promise<VirtualRun> {
     const { pool, options } = this;
     const hasFreeCore = pool.length < (options.cores ?? availableParallelism());
-    if (hasFreeCore && this.spentMs >= MORE_CORES_AFTER_MS && pool.every(({ waiting }) => waiting > 0))
+    if (hasFreeCore && this.spentMs >= PARALLELIZE_AFTER_MS && pool.every(({ waiting }) => waiting > 0))
       pool.push({ process: options.start(), waiting: 0 });
     const member = pool.reduce((least, other) => (other.waiting < least.waiting ? other : least));
     member.waiting += 1;

@@ -11,7 +11,7 @@ import type { VirtualRun } from "../../simulation/virtual/runner.ts";
 import { type ReplayResult, replayScenario } from "../search/replay.ts";
 import type { SearchSubject } from "../search/runner.ts";
 import { ScenarioSearch } from "../search/search.ts";
-import { type VirtualHints, VirtualRunner } from "./runner.ts";
+import { type SimulatedRunSettings, VirtualRunner } from "./runner.ts";
 
 export const searchInVirtualTime: NonNullable<SimulationSearchOptions["searchScenarios"]> = async (begun, options) => {
   const { seed, cores } = options;
@@ -23,12 +23,12 @@ export const searchInVirtualTime: NonNullable<SimulationSearchOptions["searchSce
 
 export interface VirtualReplay extends Pick<ReplayResult, "judgeOther"> {
   run: VirtualRun;
-  /** The hints for playing this schedule again, in virtual time (`hints`) or on real processes (`realHints`). */
+  /** The measured timings and settings needed to repeat this run, in virtual time (`hints`) or on real processes (`realHints`). */
   hints?: unknown;
   realHints?: unknown;
 }
 
-/** @param first an initial run of the schedule, which provides the scenario outlines */
+/** Replays a stored failure in a simulation, and passes the result to `use`. `first` is an earlier run, which supplies the list of scenarios. */
 export async function replayInVirtualTime<Result>(
   simulation: SimulationRef,
   schedule: FaultSchedule,
@@ -37,9 +37,9 @@ export async function replayInVirtualTime<Result>(
   use: (replay: VirtualReplay) => Promise<Result>,
 ): Promise<Result> {
   const process = startSimulationProcess(simulation, owner);
-  let hints: VirtualHints | undefined;
+  let hints: SimulatedRunSettings | undefined;
   const show = (order: RunOrder) => {
-    hints = order.hints as VirtualHints;
+    hints = order.hints as SimulatedRunSettings;
     return process.run({ ...makeReplayOrder(schedule), schedule: order.schedule, hints });
   };
   try {

@@ -16,20 +16,20 @@ import { type Answer, type Catalog, NO_CATALOG, type Tables } from "../outcome.t
 import type { Send } from "../play/client.ts";
 import { type PlayHints, RECOVERY_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
 
-/** Holdfast's own queries use this host name, which keeps them out of the timeline. */
-const ADMIN_HOST = "holdfast-rows";
+/** The fake host name for Holdfast's own PostgreSQL queries in a simulation, which keeps them out of the report's timeline. */
+const POSTGRES_ADMIN_HOST = "holdfast-rows";
 /** The service counts as idle after this long without a command. That exceeds the usual polling interval of queue workers. */
-const IDLE_AFTER_MS = 6_000;
+const ASSUME_IDLE_AFTER_MS = 6_000;
 /** Added to measured waits, because simulated network delays vary between runs. */
-const MARGIN_MS = 50;
-/** The duration of each half of the run without requests. It exceeds a trial's, so any timer that can fire in a trial is seen in both halves. */
-const IDLE_WINDOW_MS = 130_000;
+const NETWORK_JITTER_MARGIN_MS = 50;
+/** The idle service is observed for two periods of this length. Each is longer than a test run, so any periodic timer that can affect a test shows up in both. */
+const IDLE_OBSERVATION_MS = 130_000;
 /** A request without a response after this long is assumed to be waiting for a lock. */
 const ASSUME_BLOCKED_AFTER_MS = 1_000;
 /** How long to wait for a leaked lock to expire: an hour, or more than a day if the service sends few commands meanwhile. */
 const LOCK_EXPIRY_WAITS = { firstMs: 60_000, leastMs: 3_600_000, maxMs: 90_000_000, mostCommands: 10_000 };
 
-/** The user's service in a simulation. It lives for one schedule. */
+/** Runs the user's service in a simulation with virtual time. Each test case gets a new instance. */
 export class VirtualTestbed implements Testbed {
   readonly startedAtMs = Date.now();
   private readonly sim: Sim;
@@ -65,9 +65,9 @@ export class VirtualTestbed implements Testbed {
     );
   }
 
-  readonly awaitSetup = (): Promise<void> => this.sim.sleep(IDLE_AFTER_MS);
+  readonly awaitSetup = (): Promise<void> => this.sim.sleep(ASSUME_IDLE_AFTER_MS);
 
-  /** @param variant varies the generated ids and the process that gets the first request, between repeats of a trial */
+  /** Prepares for a test case. `variant` is its repeat number, which changes the generated ids and the process that gets the first request. */
   async beginTrial(variant: number): Promise<void> {
     if (variant > 0) await this.withDatabase((client) => advanceSequences(client, 7 * variant));
     this.turn = variant;
@@ -99,7 +99,7 @@ export class VirtualTestbed implements Testbed {
     if (afterRows) await this.withDatabase((client) => client.query(prepareRowPause(afterRows)));
     await sim.run(async () => {
       let endMs = Number.POSITIVE_INFINITY;
-      answers.push(first.start().finally(() => (endMs = sim.nowMs + first.backgroundMs + MARGIN_MS)));
+      answers.push(first.start().finally(() => (endMs = sim.nowMs + first.backgroundMs + NETWORK_JITTER_MARGIN_MS)));
       answers[0]!.catch(() => {});
       while (!this.faultWasInjected && sim.nowMs < endMs) await sim.sleep(5);
       // If the pause is just before a statement's commit, give the statement time to reach PostgreSQL first.
@@ -115,7 +115,7 @@ export class VirtualTestbed implements Testbed {
     return await Promise.all(answers);
   }
 
-  /** Pauses the delayed statement inside PostgreSQL. If it no longer writes enough rows, the pause does not count as injected. */
+  /** Blocks a multi-row statement inside PostgreSQL, partway through its rows. If it writes too few rows to block, the pause is not counted as injected. */
   private async pauseBetweenRows(ms: number, onPaused: () => void): Promise<void> {
     await this.withDatabase(async (client) => {
       await beginRowPause(client);
@@ -131,17 +131,19 @@ export class VirtualTestbed implements Testbed {
     await Promise.race([request, this.sim.sleep(ASSUME_BLOCKED_AFTER_MS)]);
   }
 
-  /** Waits as briefly as possible, so that short TTLs survive between two actions. Work that a timer picks up gets the full recovery time. */
+  /** Waits for a request's background work: briefly by default, so that short TTLs survive until the next request, but much longer if a timer picks up the work. */
   waitForBackgroundWork(backgroundMs: number): Promise<void> {
-    const mayAwaitTimer = backgroundMs > MARGIN_MS && (this.hints.idleKinds.length > 0 || backgroundMs > IDLE_AFTER_MS);
-    return this.sim.sleep(mayAwaitTimer ? this.recoveryMs : 2 * backgroundMs + MARGIN_MS);
+    const mayAwaitTimer =
+      backgroundMs > NETWORK_JITTER_MARGIN_MS &&
+      (this.hints.idleKinds.length > 0 || backgroundMs > ASSUME_IDLE_AFTER_MS);
+    return this.sim.sleep(mayAwaitTimer ? this.recoveryMs : 2 * backgroundMs + NETWORK_JITTER_MARGIN_MS);
   }
 
   async waitBeforeReading(backgroundMs: number): Promise<void> {
     await this.waitForBackgroundWork(backgroundMs);
     const before = this.countCommands();
-    await this.sim.sleep(IDLE_AFTER_MS);
-    if (this.countCommands() > before) await this.sim.sleep(IDLE_AFTER_MS);
+    await this.sim.sleep(ASSUME_IDLE_AFTER_MS);
+    if (this.countCommands() > before) await this.sim.sleep(ASSUME_IDLE_AFTER_MS);
   }
 
   awaitRecovery(backgroundMs: number): Promise<void> {
@@ -157,11 +159,11 @@ export class VirtualTestbed implements Testbed {
   }
 
   observe(subject: "idle" | "background"): Promise<void> {
-    return this.sim.sleep(Math.max(this.recoveryMs, subject === "idle" ? IDLE_WINDOW_MS : 0));
+    return this.sim.sleep(Math.max(this.recoveryMs, subject === "idle" ? IDLE_OBSERVATION_MS : 0));
   }
 
   async *waitForLockExpiry(): AsyncIterable<number> {
-    // Skip the wait in a replay on real processes, where it would take hours.
+    // Do not wait for locks to expire when this simulation drives real processes (`replay --real`), because that would take hours.
     if (this.scene.steering) return;
     const { firstMs, leastMs, maxMs, mostCommands } = LOCK_EXPIRY_WAITS;
     for (let waitedMs = 0; waitedMs < (this.countCommands() < mostCommands ? maxMs : leastMs); ) {
@@ -197,8 +199,8 @@ export class VirtualTestbed implements Testbed {
     const { stage, switchboard } = this.scene;
     const { postgres } = stage;
     if (!postgres) return undefined;
-    switchboard.services.set(ADMIN_HOST, (wire) => postgres.accept(wire, TEST, 0));
-    const client = new pg.Client({ host: ADMIN_HOST, ssl: false }).on("error", () => {});
+    switchboard.services.set(POSTGRES_ADMIN_HOST, (wire) => postgres.accept(wire, TEST, 0));
+    const client = new pg.Client({ host: POSTGRES_ADMIN_HOST, ssl: false }).on("error", () => {});
     await client.connect();
     return await work(client).finally(() => client.end());
   }

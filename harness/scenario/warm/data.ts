@@ -19,17 +19,17 @@ export interface Checkpoint {
   databases: ReadonlyMap<number, string>;
   /** The OID of the test database that the service was using, if not the main one. */
   served: number | undefined;
-  /** The keys that a reset leaves alone, such as the heartbeats of workers. */
+  /** The Redis keys that restoring this checkpoint must not touch, such as worker heartbeats. */
   spared?: readonly string[];
 }
 
 export interface UnrestoredData {
   tables: string[];
-  /** Databases that were dropped, which also destroyed their change journals. */
+  /** The databases that could not be restored, because dropping them also destroyed their log of row changes. */
   databases: string[];
 }
 
-/** Lists the user's databases. Those that Holdfast saved from the tests' DROP DATABASE are skipped unless requested by OID, because they would slow down every reset. */
+/** Lists the user's databases. Those kept after the tests dropped them are skipped, except for OID $1, because they would slow down every data reset. */
 const LIST_DATABASES = `select oid, datname from pg_database where datallowconn and not datistemplate and datname <> '${OWN_DATABASE}'
   and (datname !~ '^${KEPT_PREFIX}' or oid = $1)`;
 
@@ -37,8 +37,8 @@ const CANCEL_STUCK_STATEMENTS = `select pg_cancel_backend(pid) from pg_stat_acti
   where wait_event_type = 'Lock' and state_change < now() - $1::interval and exists (select from pg_stat_activity holder
     where holder.pid = any(pg_blocking_pids(waiter.pid)) and holder.state = 'idle in transaction' and holder.state_change < now() - $1::interval)`;
 
-/** Added to a lease's TTL so that it cannot expire during a pause. */
-const TTL_EXTENSION_MS = 3_600_000;
+/** Added to a Redis lock's TTL, so that the lock cannot expire while Holdfast pauses its holder. */
+const LOCK_TTL_EXTENSION_MS = 3_600_000;
 
 export class Databases {
   /** The test database that currently replaces the main one for the service, if any. */
@@ -88,13 +88,13 @@ export class Databases {
     return tables.map(({ name }) => name);
   }
 
-  /** Routes the service's next logins to this database, or back to the main one. */
+  /** Routes the service's new PostgreSQL connections to the database with this OID, or to the main database if it is undefined. */
   async serve(oid: number | undefined): Promise<void> {
     const name = oid === undefined ? undefined : (await this.listDatabases(oid)).get(oid);
     this.served = name === undefined ? undefined : { oid: oid!, name };
   }
 
-  /** Renames a database, so that its checkpoints outlive the tests that are about to drop it. An empty one takes its name. */
+  /** Saves a database that the user's tests are about to drop, so that requests can be replayed on it: renames it, and creates an empty one for them to drop. */
   async preserveBeforeDrop(oid: number, name: string): Promise<void> {
     const { address, connection } = this.server!;
     const [database, keptName] = [this.databases.get(oid), `${KEPT_PREFIX}${oid}`];
@@ -152,7 +152,7 @@ export class Databases {
     return Boolean((await this.server?.connection.query(query))?.rowCount);
   }
 
-  /** Cancels each statement that has waited this long for a transaction in which nothing has happened since. Resolves with their number. */
+  /** Cancels the statements that have been blocked for `afterMs` by an idle transaction. Resolves with the number cancelled. */
   async cancelStuckStatements(afterMs: number): Promise<number> {
     return (await this.server?.connection.query(CANCEL_STUCK_STATEMENTS, [`${afterMs} ms`]))?.rowCount ?? 0;
   }
@@ -179,7 +179,7 @@ export class Databases {
   /** Keeps the chosen new keys from expiring. Resolves with a function that restores their TTLs. */
   async freeze(checkpoint: Checkpoint, isChosen: (key: string) => boolean): Promise<() => Promise<void>> {
     const leases = await this.listLeases(checkpoint, isChosen);
-    await this.setTtls(leases, ({ ttlMs }) => ttlMs + TTL_EXTENSION_MS);
+    await this.setTtls(leases, ({ ttlMs }) => ttlMs + LOCK_TTL_EXTENSION_MS);
     return () => this.setTtls(leases, ({ ttlMs }) => ttlMs);
   }
 

@@ -7,23 +7,23 @@ import type { Answer, DequeuedJob, Redelivery } from "../outcome.ts";
 import type { ActionTiming, JobDelivery, Testbed, TimedAction } from "../play/testbed.ts";
 import { isQueueCommand } from "../search/job.ts";
 import { LONG_PAUSE, type Mode } from "../trial.ts";
-import { JobCompletion } from "./job-completion.ts";
+import { JobCompletionDetector } from "./job-completion.ts";
 import { QueuedJob, takeSnapshot } from "./queued-job.ts";
 import type { TestbedParts } from "./testbed-parts.ts";
 import type { Pause, ProxiedCommand } from "./traffic.ts";
 
-/** The base timeout for a worker to take a job. Three times the delay of its first delivery is added. */
+/** How long to wait for a worker to dequeue a job. For slow pollers, three times the previously measured delay is added. */
 const DEQUEUE_TIMEOUT_MS = 15_000;
 /** A request that is idle this long while the workers are paused is assumed to be waiting for its job's result. */
-const BLOCKED_ON_WORKER_MS = 3_000;
+const ASSUME_WAITING_FOR_WORKER_AFTER_MS = 3_000;
 /** How long to wait for a worker to retry after it failed to acquire a lock. */
 const LOCK_RETRY_WAIT_MS = 1_200;
-/** The maximum number of lock retries by a worker that a schedule waits for. */
+/** When a second worker keeps retrying a job's lock, the test waits for at most this many retries. */
 const MAX_LOCK_RETRIES = 40;
 const POLL_INTERVAL_MS = 5;
 
-/** The testbed methods that job delivery uses. */
-interface DeliveryTestbed extends Pick<Testbed, "withFaults" | "waitForBackgroundWork" | "observe"> {
+/** The parts of the test environment that are needed to deliver a job twice: pausing commands, waiting, and controlling lock expiry. */
+interface JobDeliveryDependencies extends Pick<Testbed, "withFaults" | "waitForBackgroundWork" | "observe"> {
   duringPause: ProxiedCommand[] | undefined;
   waitForRival(request: Promise<unknown>, timing: ActionTiming): Promise<"finished" | "blocked">;
   nextPause(): Promise<void>;
@@ -31,36 +31,36 @@ interface DeliveryTestbed extends Pick<Testbed, "withFaults" | "waitForBackgroun
   freezeLeases(): Promise<() => Promise<void>>;
 }
 
-/** The job that `--start` or `--bullmq` added, which each schedule enqueues again. */
+/** A copy of the job that the user's producer (`--start` or `--bullmq`) enqueued. Each test run puts this copy back into the queue. */
 export interface RecordedJob {
   job: QueuedJob;
   facts: DequeuedJob;
-  /** The kind of the job's last command, excluding the queue library's own commands. */
+  /** The last database command of the job's own code, with its values stripped. The queue library's commands do not count. */
   lastStep: string | undefined;
-  /** The kind of command that a worker sends last for this job. Set only if the job sleeps for long, so that detecting its end by idleness would be slow. */
+  /** The command that signals the job's end, such as its acknowledgement. Set only for jobs with long sleeps, where waiting for an idle worker would be slow. */
   ending: string | undefined;
 }
 
 export class Deliveries implements JobDelivery {
-  /** The job of `--start` or `--bullmq`. Undefined if HTTP actions enqueue the jobs. */
+  /** The job that the user's producer (`--start` or `--bullmq`) enqueued. Undefined if the tested HTTP requests enqueue the jobs. */
   recordedJob: RecordedJob | undefined;
-  readonly completion: JobCompletion;
+  readonly completion: JobCompletionDetector;
   private readonly parts: TestbedParts;
-  private readonly testbed: DeliveryTestbed;
-  /** When a worker last took a job's first delivery, in ms since the schedule began. */
+  private readonly testbed: JobDeliveryDependencies;
+  /** When the first worker dequeued the job, in ms since the test run began. */
   private takenMs = 0;
-  /** How many end-of-job commands must be seen before all deliveries count as finished. */
+  /** The number of job acknowledgements (or other final commands) to wait for: one for each worker that is running the job and is not paused. */
   private expectedFinalCommands = 0;
-  /** The lock commands that the worker is known not to retry when the lock is taken. */
+  /** The lock commands that the worker has been seen not to retry after a failure, so that later runs need not wait for a retry. */
   private readonly refusalsWithoutRetry = new Set<string>();
 
-  constructor(parts: TestbedParts, testbed: DeliveryTestbed) {
+  constructor(parts: TestbedParts, testbed: JobDeliveryDependencies) {
     this.parts = parts;
     this.testbed = testbed;
-    this.completion = new JobCompletion(parts);
+    this.completion = new JobCompletionDetector(parts);
   }
 
-  /** Whether every unpaused delivery has sent the command that marks the job's end. */
+  /** Whether every worker that is running the job, except a paused one, has sent the job's final command. */
   get haveEnded(): boolean {
     return this.recordedJob?.ending !== undefined && this.countFinalCommands() >= this.expectedFinalCommands;
   }
@@ -74,8 +74,12 @@ export class Deliveries implements JobDelivery {
     const { traffic, data } = this.parts;
     traffic.gate.close(this.parts.processes.listWorkerNames("any"));
     await traffic.withdrawReads(() => data.unblockClients());
-    // Let in-flight polls finish, since they could still see the job. A poll that is blocked on a lock cannot, so do not wait for it.
-    for (let ms = 0; traffic.hasPendingCommand() && ms < BLOCKED_ON_WORKER_MS && !(await data.hasLockWaiter()); ms += 1)
+    // Wait for the workers' in-flight queue polls, which could otherwise dequeue the job too early. Stop waiting if a poll is blocked on a lock.
+    for (
+      let ms = 0;
+      traffic.hasPendingCommand() && ms < ASSUME_WAITING_FOR_WORKER_AFTER_MS && !(await data.hasLockWaiter());
+      ms += 1
+    )
       await this.sleep(1);
   }
 
@@ -90,10 +94,10 @@ export class Deliveries implements JobDelivery {
     };
   }
 
-  /** Runs an action while the workers are paused. If it blocks on them, they are released and `added` is absent. */
+  /** Sends a request while the workers are paused, to capture its job as `added`. If the request waits for a worker, they are resumed and nothing is captured. */
   private async enqueue(
     start: () => Promise<Answer>,
-    answerMs = BLOCKED_ON_WORKER_MS / 2,
+    answerMs = ASSUME_WAITING_FOR_WORKER_AFTER_MS / 2,
   ): Promise<{ answer: Answer; added?: QueuedJob }> {
     if (this.recordedJob) {
       this.expectedFinalCommands = 1;
@@ -109,13 +113,13 @@ export class Deliveries implements JobDelivery {
     return { answer: await answering };
   }
 
-  /** Releases the chosen workers' commands one at a time until the job is dequeued. Resolves with the keys or tables that it left, or with none on timeout. */
+  /** Lets the chosen workers run one command at a time until one dequeues the job. Resolves with the queue's keys or tables, or with an empty list on timeout. */
   async offer(job: QueuedJob, delivery: "first" | "second", withinMs: number): Promise<string[]> {
     const { traffic } = this.parts;
     const workers = this.parts.processes.listWorkerNames(delivery);
     const findTaken = await job.trackRemoval();
     for (const endMs = performance.now() + withinMs; performance.now() < endMs; ) {
-      // Pick the next command before checking the queue. A waiting command implies that the previous one has completed.
+      // Get the worker's next paused command before checking whether the job is gone. If one exists, the previous command has completed, so the check is current.
       const passNext = traffic.gate.findNext(workers);
       const sources = await findTaken();
       if (sources.length > 0) {
@@ -134,7 +138,7 @@ export class Deliveries implements JobDelivery {
     return [];
   }
 
-  /** Lets a worker take a job whose queue is known from profiling. Resolves with false if no job was enqueued, or no worker took it. */
+  /** Lets a worker dequeue the job from the queue that an earlier run identified. Resolves with false if no job was enqueued, or no worker took it. */
   private async offerKnown(
     added: QueuedJob | undefined,
     { sources, waitedMs }: DequeuedJob,
@@ -168,7 +172,7 @@ export class Deliveries implements JobDelivery {
     };
   }
 
-  /** Waits for an expected step of the job. On a busy machine, a worker can look idle in mid-job. */
+  /** Waits until the worker has sent an expected command. Waiting for idleness is not enough, because on a busy machine a worker can look idle in mid-job. */
   private async awaitStep(hasCome: () => boolean): Promise<void> {
     const { processes, backgroundWindowMs } = this.parts;
     for (
@@ -210,7 +214,7 @@ export class Deliveries implements JobDelivery {
     answerMs,
     job: facts,
   }: TimedAction): Promise<{ answer: Answer; job?: QueuedJob | undefined }> {
-    const { answer, added } = await this.enqueue(start, answerMs + BLOCKED_ON_WORKER_MS / 2);
+    const { answer, added } = await this.enqueue(start, answerMs + ASSUME_WAITING_FOR_WORKER_AFTER_MS / 2);
     const isTaken = await this.offerKnown(added, facts!, "first");
     this.takenMs = this.parts.traffic.nowMs();
     await this.freeWorkers();
@@ -251,7 +255,7 @@ export class Deliveries implements JobDelivery {
       pause?.release();
       return "needless";
     }
-    // Freeze TTLs: this pause is meant to reorder commands, not to let a lease expire.
+    // Keep the first worker's locks from expiring while it is paused, because this test is about command order and not lock expiry.
     const thaw = await testbed.freezeLeases();
     await this.holdWorkers();
     const sentBefore = commands.length;
@@ -270,7 +274,7 @@ export class Deliveries implements JobDelivery {
     const secondRun = this.freeWorkers()
       .then(() => this.awaitStep(hasBegun))
       .then(() => testbed.waitForBackgroundWork(action.backgroundMs));
-    // Allow for the idle wait that detects the job's end, so that it is not mistaken for blocking on a lock.
+    // Extend the second worker's timeout by the idle period that detects a job's end. Otherwise that period would look like waiting for a lock.
     const timing = { answerMs: action.backgroundMs + LOCK_RETRY_WAIT_MS, backgroundMs: action.backgroundMs };
     const hasEnded = (await testbed.waitForRival(secondRun, timing)) === "finished" && !(await this.retriesLock());
     testbed.duringPause = commands.slice(sentBefore);

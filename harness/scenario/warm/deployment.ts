@@ -1,4 +1,4 @@
-// One running instance of the service, with its private Redis and PostgreSQL, relays and stubs.
+// Starts one instance of the user's service, with a private Redis and PostgreSQL, proxies in front of them, and stubs for external hosts.
 
 import { randomUUID } from "node:crypto";
 import { setMaxListeners } from "node:events";
@@ -23,19 +23,19 @@ import type { Environment } from "../../program/shell.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { type RedisServer, startRedisServer } from "../../redis/server.ts";
 import { type Scenario, toScenarioError } from "../load.ts";
-import { Player } from "../play/player.ts";
+import { ScenarioExecutor } from "../play/player.ts";
 import { Databases } from "./data.ts";
-import { JobEffects } from "./job-effects.ts";
+import { JobSideEffectLog } from "./job-effects.ts";
 import { SourceLineFinder } from "./places.ts";
-import { LOOPBACK, Ports, relay } from "./ports.ts";
+import { LOOPBACK, relay, TcpListenerGroup } from "./ports.ts";
 import { type PreloadSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
 import { Processes, type ProcessOptions, type ServiceProcess } from "./processes.ts";
 import { StubRouter } from "./stub-router.ts";
 import { RealTimeTestbed } from "./testbed.ts";
 import { TrafficProxy } from "./traffic.ts";
 
-/** The run's private PostgreSQL, and the guard that blocks connections to the user's own servers. */
-export interface PrivateServers {
+/** The isolation for one run: a throwaway PostgreSQL, and a guard that stops the service from connecting to the user's real databases. */
+export interface IsolatedEnvironment {
   plan: AppPlan;
   environment: Environment;
   database: Database | undefined;
@@ -51,41 +51,41 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
   listen: number | undefined;
   backgroundWindowMs: number;
   redisEnv?: Record<string, string> | undefined;
-  openSurroundings(): Promise<PrivateServers>;
+  openSurroundings(): Promise<IsolatedEnvironment>;
   onUnstubbedHost(host: string): void;
 }
 
-/** Handles a connection from the user's tests to PostgreSQL. `connect` routes it on to the server. */
+/** Intercepts a PostgreSQL connection that the user's tests open. The handler calls `connect` to open the upstream connection to the server. */
 export type TestConnectionHandler = (connect: (logins: LoginResolver) => Wire) => Wire;
 
-const USUAL_REDIS_PORT = 6_379;
+const DEFAULT_REDIS_PORT = 6_379;
 
 export class Deployment {
   readonly traffic = new TrafficProxy();
   readonly places = new SourceLineFinder();
-  readonly ports = new Ports();
-  readonly effects = new JobEffects();
+  readonly ports = new TcpListenerGroup();
+  readonly effects = new JobSideEffectLog();
   readonly processes: Processes;
   readonly data: Databases;
   readonly testbed: RealTimeTestbed;
-  readonly player: Player;
-  /** The other scenarios that share these processes, by name. */
-  readonly playersByScenario = new Map<string, Player>();
-  /** The databases to which the service has logged in by their own names. */
+  readonly player: ScenarioExecutor;
+  /** The clients and setup state of the other scenarios that reuse this instance of the service, by scenario name. */
+  readonly playersByScenario = new Map<string, ScenarioExecutor>();
+  /** The PostgreSQL databases that the service itself connects to. These are never mistaken for a test database that replaces the main one. */
   readonly namedDatabases = new Set<string>();
-  /** Aborts when the deployment ends or cannot go on. */
+  /** Aborts when this instance of the service is shut down or has a fatal error. */
   readonly signal: AbortSignal;
   readonly options: DeploymentOptions;
   private readonly id = randomUUID();
   private readonly owners = new ConnectionOwners(this.id);
   private readonly stop = new AbortController();
-  private readonly surroundings: PrivateServers;
+  private readonly surroundings: IsolatedEnvironment;
   private readonly redis: RedisServer;
   private readonly outside: StubRouter;
   private readonly logins = new Logins();
   private acceptFromTests: TestConnectionHandler = (connect) => connect(this.logins);
 
-  /** Starts the servers, but not yet the service. */
+  /** Starts Redis and PostgreSQL. The user's service starts later, in `startService`. */
   static async open(options: DeploymentOptions, scenario: Scenario): Promise<Deployment> {
     const { redis, supervisor } = options;
     const server = await startRedisServer({
@@ -107,13 +107,13 @@ export class Deployment {
     options: DeploymentOptions,
     scenario: Scenario,
     redis: RedisServer,
-    surroundings: PrivateServers,
+    surroundings: IsolatedEnvironment,
   ) {
     const { plan, cwd, backgroundWindowMs, supervisor, onUnstubbedHost } = options;
     const { traffic, ports, stop, effects } = this;
     const { signal } = stop;
     const fail = (error: unknown) => {
-      // If the connection guard caused the failure, report its more specific error.
+      // The service may have failed because Holdfast blocked a connection to one of the user's real servers. If so, report that instead.
       surroundings.guard.check();
       stop.abort(error);
     };
@@ -142,7 +142,7 @@ export class Deployment {
       backgroundWindowMs,
       recoverWithinMs: plan.recoverWithinMs,
     });
-    this.player = new Player(scenario, this.testbed, cwd);
+    this.player = new ScenarioExecutor(scenario, this.testbed, cwd);
     const folder = makeOwnedFolder(supervisor);
     chmodSync(folder, 0o755);
     const commands = listRoles(plan).map(({ command }) => command.join(" "));
@@ -153,9 +153,9 @@ export class Deployment {
     });
   }
 
-  /** @param variables extra environment variables for every process */
+  /** Starts the proxies, the stubs and the service's processes. Every process gets the extra environment `variables`. */
   async startService(variables: Environment = {}): Promise<void> {
-    const { listen = isInPrivateNetwork() ? USUAL_REDIS_PORT : 0 } = this.options;
+    const { listen = isInPrivateNetwork() ? DEFAULT_REDIS_PORT : 0 } = this.options;
     const { members } = this.processes;
     const findMember = (from = 0, to = 0) => {
       const source = this.owners.findSource({ from, to });
@@ -199,8 +199,7 @@ export class Deployment {
     this.acceptFromTests = accept;
     const own = { ...(await this.openServers(undefined)), PORT: String(await freePort()), ...variables };
     const { env } = makeEnvironment(plan, 0, own, environment);
-    // Restore the tests' original PORT, because they may send requests to its default. A port was needed above only to fill `{http}` in the
-    // application's settings.
+    // Give the tests their original PORT, since they may rely on its default. The free port was needed only to expand the `{http}` placeholder in other variables.
     return "PORT" in plan.env ? env : { ...env, PORT: environment.PORT };
   }
 

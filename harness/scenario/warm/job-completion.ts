@@ -1,4 +1,4 @@
-// Finds out when a job has ended, and which commands of the workers belong to their timers.
+// Detects when a worker has finished a job, telling the job's commands apart from periodic ones such as heartbeats.
 import { setTimeout as sleep } from "node:timers/promises";
 import { hasRole } from "../../program/queues.ts";
 import type { DequeuedJob } from "../outcome.ts";
@@ -7,15 +7,15 @@ import type { QueuedJob } from "./queued-job.ts";
 import type { TestbedParts } from "./testbed-parts.ts";
 import type { ProxiedCommand } from "./traffic.ts";
 
-/** Limits the wait for a job that never becomes idle, as a multiple of the idle threshold. */
-const MAX_IDLE_PERIODS = 40;
-/** A command that follows a longer idle gap may have been triggered by a timer. */
-const MIN_TIMER_GAP_MS = 300;
-/** The maximum idle time to wait for a job that still appears to be running. */
-const MAX_IDLE_WHILE_BUSY_MS = 40_000;
+/** A job counts as finished after a period without commands. If that never happens, the wait ends after this many such periods. */
+const JOB_TIMEOUT_IN_IDLE_PERIODS = 40;
+/** A worker's command that comes after more than this much idle time may be from a periodic timer, and not from the job. */
+const MIN_BACKGROUND_TIMER_INTERVAL_MS = 300;
+/** How long to keep waiting for a worker that sends no commands, while its queue still shows the job as running. */
+const MAX_SILENCE_OF_RUNNING_JOB_MS = 40_000;
 const POLL_INTERVAL_MS = 10;
 
-export class JobCompletion {
+export class JobCompletionDetector {
   private readonly parts: TestbedParts;
 
   constructor(parts: TestbedParts) {
@@ -30,19 +30,19 @@ export class JobCompletion {
     const { traffic, processes, effects, backgroundWindowMs } = this.parts;
     const { commands } = traffic.log;
     const workers = this.parts.processes.listWorkerNames("any");
-    const endMs = traffic.nowMs() + MAX_IDLE_PERIODS * Math.max(idleMs, backgroundWindowMs);
+    const endMs = traffic.nowMs() + JOB_TIMEOUT_IN_IDLE_PERIODS * Math.max(idleMs, backgroundWindowMs);
     let [idleForMs, longestMs, seen, effectMs] = [0, 0, commands.length, effects.lastMs];
     const goesOn = async () =>
       idleForMs < idleMs ||
       traffic.hasOpenTransaction(workers) ||
-      (idleForMs < MAX_IDLE_WHILE_BUSY_MS && (await seemsBusy()));
+      (idleForMs < MAX_SILENCE_OF_RUNNING_JOB_MS && (await seemsBusy()));
     while ((await goesOn()) && traffic.nowMs() < endMs) {
-      const wasBusy = idleForMs <= MIN_TIMER_GAP_MS || (await seemsBusy());
+      const wasBusy = idleForMs <= MIN_BACKGROUND_TIMER_INTERVAL_MS || (await seemsBusy());
       const polledAtMs = traffic.nowMs();
       await sleep(POLL_INTERVAL_MS, undefined, { signal: this.parts.signal });
       if (await processes.isIdle()) idleForMs += traffic.nowMs() - polledAtMs;
       const fresh = commands.slice(seen);
-      if (idleForMs > MIN_TIMER_GAP_MS) this.learnTimers(fresh, commands.slice(0, seen), job, wasBusy);
+      if (idleForMs > MIN_BACKGROUND_TIMER_INTERVAL_MS) this.learnTimers(fresh, commands.slice(0, seen), job, wasBusy);
       if (effects.lastMs > effectMs || fresh.some(({ kind }) => !traffic.isBackgroundKind(kind)))
         [longestMs, idleForMs] = [Math.max(longestMs, idleForMs), 0];
       [seen, effectMs] = [seen + fresh.length, effects.lastMs];
@@ -68,7 +68,7 @@ export class JobCompletion {
     return async () => !hasAsked() || (await this.parts.data.listKeyNames()).some((key) => hasRole("running", key));
   }
 
-  /** Classifies commands that followed an idle gap as timer traffic: queue commands that cannot be the job's acknowledgement, and commands that several workers send. */
+  /** Marks commands that followed an idle period as periodic background traffic, if several workers send them, or they are queue commands other than the job's ack. */
   private learnTimers(
     fresh: readonly ProxiedCommand[],
     earlier: readonly ProxiedCommand[],

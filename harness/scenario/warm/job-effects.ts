@@ -1,19 +1,19 @@
-// The effects of `--effect`, `--effect-file` and `--effect-http`, as a table that the judge can compare.
+// Collects a job's side effects (`--effect`, `--effect-file`, `--effect-http`) in the same format as table rows, so that both are compared in the same way.
 import { type EffectObserver, type SeenEffect, watchEffects } from "../../program/effects.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { Tables } from "../outcome.ts";
 import type { ServiceProcess } from "./processes.ts";
 import type { TrafficProxy } from "./traffic.ts";
 
-const EFFECTS_TABLE_NAME = "its effect";
+const SIDE_EFFECTS_REPORT_LABEL = "its effect";
 
-export class JobEffects {
-  /** The time of the latest effect, relative to the start of the schedule. */
+export class JobSideEffectLog {
+  /** When the job's latest side effect was observed, in ms since the test run began. */
   lastMs = 0;
   private seen: { identity: string; key?: string | undefined }[] = [];
   private watch: EffectObserver | undefined;
 
-  /** Starts collecting effects. `--effect-sql` needs nothing here, because all rows are compared anyway. */
+  /** Starts observing the job's side effects. `--effect-sql` needs no observer, because all table rows are compared anyway. */
   async start({ effects, workers }: AppPlan, members: readonly ServiceProcess[], traffic: TrafficProxy): Promise<void> {
     if (effects === undefined || effects.in === "sql") return;
     this.watch = await watchEffects(effects, {
@@ -44,7 +44,7 @@ export class JobEffects {
   async readTables(): Promise<Tables> {
     await this.watch?.caughtUp();
     const rows = this.seen.map(({ identity }) => ({ job: identity }));
-    return rows.length > 0 ? { [EFFECTS_TABLE_NAME]: { source: "calls", rows } } : {};
+    return rows.length > 0 ? { [SIDE_EFFECTS_REPORT_LABEL]: { source: "calls", rows } } : {};
   }
 
   async forget(): Promise<void> {

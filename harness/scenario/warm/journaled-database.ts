@@ -13,13 +13,13 @@ import {
   RESTORE_CHECKPOINT,
 } from "../../postgres/checkpoints.ts";
 import { beginRowPause, endRowPause, prepareRowPause } from "../../postgres/row-pause.ts";
-import { type ListedTable, listTables, readCatalog, readChangedRows } from "../database.ts";
+import { listTables, readCatalog, readChangedRows, type TableSchema } from "../database.ts";
 import type { Catalog, Table, Tables } from "../outcome.ts";
 
 /** Terminates sessions with uncommitted writes, whose locks would block a restore. */
 const TERMINATE_WRITERS_SQL = `select pg_terminate_backend(pid) from pg_stat_activity
   where backend_xid is not null and pid <> pg_backend_pid() and backend_type = 'client backend'`;
-const LOCK_ERRORS = ["55P03", "40P01"];
+const LOCK_ERROR_CODES = ["55P03", "40P01"];
 const MAX_RESTORE_TRIES = 5;
 /** Idle connections close after this time, because DROP DATABASE and CREATE DATABASE … TEMPLATE wait only 5 s for other sessions. */
 const IDLE_DISCONNECT_MS = 3_000;
@@ -36,10 +36,10 @@ export interface JournalRow {
   n: number;
 }
 
-const LIST_JOURNAL = `select t as table, replace(coalesce(pg_partition_root(to_regclass(t)), to_regclass(t))::text, '"', '') as name,
+const LIST_ROW_CHANGES_SQL = `select t as table, replace(coalesce(pg_partition_root(to_regclass(t)), to_regclass(t))::text, '"', '') as name,
   row_text as text, row_json as json, sum(sign)::int as n from ${JOURNAL_PREFIX}journal group by t, row_text, row_json having sum(sign) <> 0`;
 
-const WRITE_ROWS = `select set_config('session_replication_role', 'replica', true), set_config('lock_timeout', '200ms', true),
+const APPLY_ROW_CHANGES_SQL = `select set_config('session_replication_role', 'replica', true), set_config('lock_timeout', '200ms', true),
   ${JOURNAL_PREFIX}apply_changes($1::regclass, $2::text[], $3::text[], array(select -greatest(n, 0) from unnest($4::bigint[]) n)),
   ${JOURNAL_PREFIX}apply_changes($1::regclass, $2::text[], $3::text[], $4::bigint[])`;
 
@@ -51,7 +51,7 @@ export class JournaledDatabase {
   /** Prepended to table names in reports. Empty for the service's main database. */
   prefix = "";
   private connection: pg.Pool;
-  private tables: ListedTable[] = [];
+  private tables: TableSchema[] = [];
   private readonly digests = new Map<number, Digest | null>();
   private readonly raised = new Set<number>();
   /** Tables whose restore failed. They stay invalid, because each restore builds on the previous one. */
@@ -104,10 +104,10 @@ export class JournaledDatabase {
 
   /** The rows that were inserted or deleted since the checkpoint, in the form that `writeRows` accepts. */
   async listJournal(): Promise<JournalRow[]> {
-    return (await this.connection.query<JournalRow>({ name: "journal", text: LIST_JOURNAL })).rows;
+    return (await this.connection.query<JournalRow>({ name: "journal", text: LIST_ROW_CHANGES_SQL })).rows;
   }
 
-  /** Returns a function that tells whether anybody has since changed, deleted or locked one of these rows of a table. */
+  /** Returns a function that checks whether any of these rows has been updated, deleted or locked since this call. All rows must be from one table. */
   async watchRows(rows: readonly JournalRow[]): Promise<() => Promise<boolean>> {
     const { table } = rows[0]!;
     // Read each row's xmax, which PostgreSQL changes when the row is locked, updated or deleted.
@@ -125,14 +125,14 @@ export class JournaledDatabase {
   }
 
   /**
-   * Makes these changes to the rows of one table, without its triggers. A row to be added replaces one with its primary key.
-   * Resolves with false if another transaction has locked such a row.
+   * Inserts and deletes rows of one table without firing its triggers. An inserted row replaces any row with the same primary key. Resolves with
+   * false if another transaction has locked one of the rows.
    */
   async writeRows(rows: readonly JournalRow[]): Promise<boolean> {
     const values = [rows[0]!.table, ...(["text", "json", "n"] as const).map((name) => rows.map((row) => row[name]))];
-    return await this.connection.query(WRITE_ROWS, values).then(
+    return await this.connection.query(APPLY_ROW_CHANGES_SQL, values).then(
       () => true,
-      (error: unknown) => !LOCK_ERRORS.includes(Object(error).code) && Promise.reject(error),
+      (error: unknown) => !LOCK_ERROR_CODES.includes(Object(error).code) && Promise.reject(error),
     );
   }
 
@@ -175,7 +175,7 @@ export class JournaledDatabase {
       try {
         return await this.connection.query(query);
       } catch (error) {
-        if (tries >= MAX_RESTORE_TRIES || !LOCK_ERRORS.includes(Object(error).code)) throw error;
+        if (tries >= MAX_RESTORE_TRIES || !LOCK_ERROR_CODES.includes(Object(error).code)) throw error;
         await this.connection.query(TERMINATE_WRITERS_SQL);
       }
     }

@@ -10,7 +10,7 @@ import type { ProxiedCommand } from "./traffic.ts";
 
 /** How long to wait for a process to report source lines. On timeout, the report just lacks them. */
 const REPLY_TIMEOUT_MS = 20_000;
-/** A tag of sqlcommenter with a file and a line, as Rails writes it for `source_location`. */
+/** Matches the file and line in a sqlcommenter SQL comment, such as the `source_location` tag that Rails writes. */
 const SOURCE_LOCATION_TAG = /\b(?:file|source_location)='([^']+)'/;
 
 export class SourceLineFinder {
@@ -32,7 +32,7 @@ export class SourceLineFinder {
     await this.ask("begin");
   }
 
-  /** Attaches source lines to commands. Those of a killed process borrow the lines of the same kind of command in another process. */
+  /** Attaches to each command the source line that sent it. A killed process cannot report its lines, so those of the same command in another process are used. */
   async finish(commands: readonly ProxiedCommand[], cwd: string): Promise<void> {
     const all = await this.ask("finish");
     const unused = new Set(all);

@@ -6,7 +6,7 @@ import { type Accept, pipe, wireOf } from "../../core/wire.ts";
 export const LOOPBACK = "127.0.0.1";
 
 /** The TCP listeners for one running instance of the service. They close together, with their connections. */
-export class Ports {
+export class TcpListenerGroup {
   private readonly listeners: net.Server[] = [];
   private readonly sockets = new Set<net.Socket>();
 
@@ -23,7 +23,7 @@ export class Ports {
     return (listener.address() as net.AddressInfo).port;
   }
 
-  /** Connects to a server. If a fault breaks the client side, this side closes gracefully, so that the last command's completion is still seen. */
+  /** Opens the proxy's upstream connection. If a fault breaks the client's connection, the upstream one closes gracefully, so that the last reply is still seen. */
   dial(port: number, host = LOOPBACK): Accept {
     return (client) => {
       const socket = this.track(net.connect({ port, host, noDelay: true }));

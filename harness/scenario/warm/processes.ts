@@ -16,9 +16,9 @@ import type { ProgramOptions } from "../../program/program.ts";
 import { findLastError, quotable, quotedLines } from "../../program/shell.ts";
 import { startWorkers, type Workers } from "../../program/workers.ts";
 import { formatDuration } from "../judge/times.ts";
-import type { Sender, TrafficProxy } from "./traffic.ts";
+import type { SendingProcess, TrafficProxy } from "./traffic.ts";
 
-export interface ServiceProcess extends Sender {
+export interface ServiceProcess extends SendingProcess {
   worker: number;
   port: number;
   /** The address on which the process listens. Undefined for workers without an HTTP server. */
@@ -47,22 +47,22 @@ export interface ProcessOptions {
 
 type LaunchOptions = Pick<ProgramOptions, "command" | "env">;
 
-/** The service's start command fails the second time, for example because it also seeds the database. */
+/** Thrown if the service's start command fails the second time, for example because it also seeds the database. */
 export class CannotRestart extends UsageError {}
 
-const START_WITHIN_MS = 60_000;
+const STARTUP_TIMEOUT_MS = 60_000;
 /** How long a process must be idle to count as started. One that does not listen on a port needs longer. */
-const STARTUP_IDLE_MS = { listening: 100, silent: 1_500 };
+const IDLE_TIME_UNTIL_READY_MS = { listening: 100, silent: 1_500 };
 /** The maximum wait for idleness, because a service that polls in a tight loop never becomes idle. */
 const IDLE_TIMEOUT_MS = 3_000;
-/** More output than this within one schedule is treated as an endless loop. */
+/** A service that prints more than this during one test run is assumed to be in an endless loop. */
 const MAX_OUTPUT_CHARACTERS = 50e6;
 
 export class Processes {
   readonly members: ServiceProcess[];
-  /** The unexpected exits during the current schedule. */
+  /** Descriptions of the unexpected process exits during the current test run. */
   crashes: string[] = [];
-  /** Set if a worker has exited with a timeout during this schedule, after Holdfast had paused it. That is not a bug of the worker. */
+  /** An explanation, set if a worker exited with a timeout error because Holdfast had paused it. Such an exit is not reported as a crash. */
   pauseTimeout: string | undefined;
   /** The processor time that the slowest process took to start. */
   startCpuMs = 0;
@@ -92,12 +92,12 @@ export class Processes {
     return this.members.filter(({ host }) => host !== undefined);
   }
 
-  /** The processes that only do jobs. */
+  /** The service's processes that consume jobs and do not serve the tested HTTP requests. */
   get workers(): ServiceProcess[] {
     return this.members.filter(({ host }) => host === undefined || !this.options.plan.http);
   }
 
-  /** The names of the workers that may get a first or a second delivery. If a role has only one process, it gets both. */
+  /** When a job is delivered twice, names the workers for one delivery: each role's first process gets the first, and its last process the second. */
   listWorkerNames(delivery: "first" | "second" | "any"): string[] {
     const roles = [...groupBy(this.workers, ({ group }) => group).values()];
     const ranges = { first: [0, 1], second: [-1], any: [] };
@@ -163,7 +163,7 @@ export class Processes {
 
   private async awaitUp(member: ServiceProcess): Promise<void> {
     const { plan, signal, traffic } = this.options;
-    const limitMs = plan.startWithinMs ?? START_WITHIN_MS * measureSlowdown();
+    const limitMs = plan.startWithinMs ?? STARTUP_TIMEOUT_MS * measureSlowdown();
     const endMs = performance.now() + limitMs;
     const mayBeSilent = () =>
       !plan.http || (this.servers.length > 0 && this.servers.every(({ group }) => group !== member.group));
@@ -185,11 +185,15 @@ export class Processes {
         );
       hasBeenIdle = mayBeSilent();
       const asksForJobs = () => !plan.http && traffic.isBlocked(member.name);
-      for (let ms = 0; hasBeenIdle && ms < STARTUP_IDLE_MS.silent && !asksForJobs(); ms += STARTUP_IDLE_MS.listening)
-        await this.waitUntilIdleFor(STARTUP_IDLE_MS.listening, endMs);
+      for (
+        let ms = 0;
+        hasBeenIdle && ms < IDLE_TIME_UNTIL_READY_MS.silent && !asksForJobs();
+        ms += IDLE_TIME_UNTIL_READY_MS.listening
+      )
+        await this.waitUntilIdleFor(IDLE_TIME_UNTIL_READY_MS.listening, endMs);
     }
     // Wait until the process is idle, because many servers listen before they have loaded their code or run their migrations.
-    await this.waitUntilIdleFor(STARTUP_IDLE_MS.listening, endMs);
+    await this.waitUntilIdleFor(IDLE_TIME_UNTIL_READY_MS.listening, endMs);
     Object.assign(member, { isUp: true, ends: 0, pids: this.listPids([member]) });
   }
 
@@ -201,20 +205,20 @@ export class Processes {
     } while (!(await this.isIdle()) && performance.now() < endMs);
   }
 
-  /** @throws CannotRestart */
+  /** Kills all of the service's processes, and waits until they have restarted. @throws RestartFailedError */
   async restartAll(): Promise<void> {
     for (const member of this.members) member.kill();
     await this.awaitAllUp();
   }
 
-  /** Waits for the processes that have ended to start again. @throws CannotRestart */
+  /** Waits until every process that has exited is running again. @throws RestartFailedError */
   async awaitAllUp(): Promise<void> {
     // Check the pids too: a server's exit is reported only after its wrapper (such as npm) exits, which may be too late.
     const down = this.members.filter(({ isUp, pids }) => !isUp || !pids!.every((pid) => identify(pid)));
     await Promise.all(down.map((member) => this.awaitUp(member)));
   }
 
-  /** Begins a schedule. @param turn which process gets its first request */
+  /** Resets the crash and output tracking for a new test run. `turn` is the index of the process that gets the first request. */
   beginSchedule(turn = 0): void {
     this.crashes = [];
     this.pauseTimeout = undefined;
@@ -242,7 +246,7 @@ export class Processes {
   /** Whether no database command is pending and no thread of the service is runnable. Unlike a period of silence, this is reliable on a busy machine. */
   async isIdle(): Promise<boolean> {
     const { traffic } = this.options;
-    // Do the cheap check first. Scanning /proc blocks the event loop, and so delays the relay.
+    // Check for pending database commands first, because scanning /proc blocks the event loop, and so delays the database proxy.
     if (traffic.hasPendingCommand()) return false;
     // Include the pids from start-up: an exiting process leaves the process tree while its threads still hold its port.
     const known = this.members.flatMap(({ pids = [], runner }) => [...pids, ...[runner?.pidOf(1) ?? []].flat()]);

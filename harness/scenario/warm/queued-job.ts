@@ -21,7 +21,7 @@ export interface Snapshot {
   rows: ReadonlySet<string>;
 }
 
-/** A Lua script that returns each key's size. Reading does not shrink a stream, so each caught-up consumer group subtracts one. */
+/** A Lua script that returns each key's size, to detect a dequeue. Reading does not shrink a stream, so each caught-up consumer group subtracts one. */
 const KEY_SIZE_LUA = `local lengths = { list = "LLEN", set = "SCARD", zset = "ZCARD", hash = "HLEN", stream = "XLEN", string = "EXISTS" }
 local function field(pairs, name) for at = 1, #pairs, 2 do if pairs[at] == name then return pairs[at + 1] end end end
 local sizes = {}
@@ -43,7 +43,7 @@ return sizes`;
 const toRowKey = ({ table, text }: JournalRow): string => `${table} ${text}`;
 
 /** Returns a key's first segment, such as `bull:` for `bull:mail:wait`, or undefined if it has no separator. */
-const findPrefix = (key: string): string | undefined => /^[^:.]+[:.]/.exec(key)?.[0];
+const findKeyPrefix = (key: string): string | undefined => /^[^:.]+[:.]/.exec(key)?.[0];
 
 export async function takeSnapshot(data: Databases): Promise<Snapshot> {
   const [keys, journals] = await Promise.all([
@@ -95,9 +95,9 @@ export class QueuedJob {
     return [...this.keys, ...this.tables].map(({ name }) => name);
   }
 
-  /** Keeps only the job's own data, assumed to be `sources` and the keys with the same prefix. @param sources the keys or tables that a worker dequeued it from */
+  /** Drops the captured data that is not part of the job. Keeps the queue's keys or tables (`sources`), and the Redis keys with the same prefix. */
   narrowTo(sources: readonly string[]): QueuedJob {
-    const prefixes = sources.flatMap((source) => findPrefix(source) ?? []);
+    const prefixes = sources.flatMap((source) => findKeyPrefix(source) ?? []);
     const keys = this.keys.filter(
       ({ name }) => sources.includes(name) || prefixes.some((prefix) => name.startsWith(prefix)),
     );
@@ -109,7 +109,7 @@ export class QueuedJob {
     );
   }
 
-  /** Returns a function that lists the job's keys that have shrunk and its tables that were touched. Keys with a TTL are ignored, since they expire anyway. */
+  /** Returns a function that detects a dequeue, by listing the job's Redis keys that shrank and tables that were touched. Expiring keys are ignored. */
   async trackRemoval(): Promise<() => Promise<string[]>> {
     const lasting = this.keys.filter(({ ttlMs }) => ttlMs < 0);
     const measure = async () =>
@@ -123,7 +123,7 @@ export class QueuedJob {
     };
   }
 
-  /** Puts the job into its queue, as it was when it was new. Resolves with false if a transaction has locked its row. */
+  /** Enqueues the job again by restoring its original keys and rows. Resolves with false if a transaction has locked the job's row. */
   async put(): Promise<boolean> {
     const isWritten = await this.write(
       (key) => key,
@@ -134,7 +134,7 @@ export class QueuedJob {
     return isWritten;
   }
 
-  /** Takes a job that nobody has touched out of its queue. */
+  /** Undoes the enqueueing of the job. Call this only before any worker has dequeued it. */
   async remove(): Promise<void> {
     await this.write(
       ({ before }) => before,

@@ -1,23 +1,23 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { importTypeScript } from "../../core/load-module.ts";
-import { listOutlines, loadScenarios, type Scenario } from "../load.ts";
-import { Player } from "../play/player.ts";
+import { loadScenarios, type Scenario, summarizeScenarios } from "../load.ts";
+import { ScenarioExecutor } from "../play/player.ts";
 import type { ActionSource } from "./runner.ts";
 
-const BACKGROUND_WINDOW_MS = 2_000;
+const BACKGROUND_WORK_WAIT_MS = 2_000;
 /** The wait for the setup's background work. It exceeds a second, so that the setup's timestamps differ from those of the actions. */
 const WAIT_AFTER_SETUP_MS = 1_100;
 
-/** The actions of a scenario file. Each setup that sends a request gets its own deployment. @throws UsageError */
+/** Loads a scenario file for a run on real processes. A scenario whose setup sends requests gets its own instance of the service. @throws UsageError */
 export async function openScenarioFile(written: string, cwd: string): Promise<ActionSource> {
   const scenarios = await loadScenarios(written, cwd, importTypeScript);
-  const outlines = listOutlines(scenarios);
+  const outlines = summarizeScenarios(scenarios);
   for (const outline of outlines.length > 1 ? outlines : [])
-    outline.sharesStart = await canShareDeployment(scenarios.get(outline.name)!);
+    outline.sharesStart = await canShareServiceInstance(scenarios.get(outline.name)!);
   const sharing = outlines.filter(({ sharesStart }) => sharesStart).map(({ name }) => name);
   const first = outlines[0]!.name;
   return {
-    backgroundWindowMs: BACKGROUND_WINDOW_MS,
+    backgroundWindowMs: BACKGROUND_WORK_WAIT_MS,
     outlines,
     load: async (scenario = first) => scenarios.get(scenario)!,
     async setUp(deployment, scenario = first) {
@@ -36,7 +36,7 @@ export async function openScenarioFile(written: string, cwd: string): Promise<Ac
       });
       const names = sharing.includes(scenario) ? sharing : [scenario];
       for (const name of names.filter((other) => other !== scenario)) {
-        const guest = new Player(scenarios.get(name)!, deployment.testbed, cwd);
+        const guest = new ScenarioExecutor(scenarios.get(name)!, deployment.testbed, cwd);
         await guest.setUp();
         deployment.playersByScenario.set(name, guest);
       }
@@ -47,7 +47,7 @@ export async function openScenarioFile(written: string, cwd: string): Promise<Ac
 }
 
 /** Dry-runs the setup. A scenario can share processes with others if it sends no request there and has no stubs. */
-async function canShareDeployment({ setup, services = {} }: Scenario): Promise<boolean> {
+async function canShareServiceInstance({ setup, services = {} }: Scenario): Promise<boolean> {
   if (Object.keys(services).length > 0) return false;
   let onRequest = () => {};
   const hasSent = new Promise<false>((resolve) => (onRequest = () => resolve(false)));

@@ -1,4 +1,4 @@
-// Routes the external calls of real processes to the stubs: by the proxy variables, and in Node by the preloaded file.
+// Routes the service's outgoing HTTP and SMTP calls to stubs, through HTTP_PROXY and similar variables, and in Node through a preloaded hook.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { Socket } from "node:net";
@@ -9,14 +9,14 @@ import { pipe, wireOf } from "../../core/wire.ts";
 import type { Environment } from "../../program/shell.ts";
 import { answerWith } from "../../search/stub-listener.ts";
 import type { Stubs } from "../play/stubs.ts";
-import { LOOPBACK, type Ports, relay } from "./ports.ts";
-import type { Redirect } from "./preload/settings.ts";
-import type { Sender, TrafficProxy } from "./traffic.ts";
+import { LOOPBACK, relay, type TcpListenerGroup } from "./ports.ts";
+import type { HostRedirect } from "./preload/settings.ts";
+import type { SendingProcess, TrafficProxy } from "./traffic.ts";
 
 export interface StubRouterOptions {
   stubs: Stubs;
   traffic: TrafficProxy;
-  ports: Ports;
+  ports: TcpListenerGroup;
   /** A world-readable folder for certificate files. */
   folder: string;
   /** Whether the SMTP stub must hide AUTH. Nodemailer refuses to send with empty credentials if the server offers AUTH. Other clients refuse to log in if it does not. */
@@ -27,7 +27,7 @@ export interface StubRouterOptions {
   fail(error: unknown): void;
 }
 
-const TLS_HANDSHAKE = 0x16;
+const TLS_HANDSHAKE_FIRST_BYTE = 0x16;
 /** The environment variables from which OpenSSL, Go, Python's requests, curl, AWS clients and Node read CA certificates. */
 const CERTIFICATE_VARIABLES = [
   "SSL_CERT_FILE",
@@ -54,7 +54,7 @@ export class StubRouter {
   }
 
   /** Starts the stubs' servers. @param findSender identifies the process that connected to a shared port */
-  async start(findSender: (socket: Socket) => Sender): Promise<void> {
+  async start(findSender: (socket: Socket) => SendingProcess): Promise<void> {
     const { ports } = this.options;
     for (const place of this.stubAddresses) {
       this.stubPorts.set(place, await ports.listen(await this.makeServer(place)));
@@ -75,9 +75,12 @@ export class StubRouter {
   }
 
   /** Opens the proxy and redirect ports through which one process reaches the stubs. */
-  async open(sender: Sender, inherited: Environment): Promise<{ variables: Environment; redirects: Redirect[] }> {
+  async open(
+    sender: SendingProcess,
+    inherited: Environment,
+  ): Promise<{ variables: Environment; redirects: HostRedirect[] }> {
     const { stubs, ports, folder } = this.options;
-    const redirects: Redirect[] = [];
+    const redirects: HostRedirect[] = [];
     if (this.stubAddresses.length === 0) return { variables: {}, redirects };
     for (const place of this.stubAddresses.filter((other) => !LOCAL.test(readHost(other)))) {
       const plainPort = await ports.listen((socket) => this.accept(socket, sender, place));
@@ -102,13 +105,13 @@ export class StubRouter {
   }
 
   /** Routes a connection to its stub. @param place the stub's address, or undefined if the client names it in an HTTP proxy request */
-  private accept(socket: Socket, sender: Sender, place?: string): void {
+  private accept(socket: Socket, sender: SendingProcess, place?: string): void {
     const { stubs, traffic, ports, onUnstubbedHost } = this.options;
     const link = (to: string) => traffic.intercept(sender, ports.dial(this.stubPorts.get(to)!), { host: readHost(to) });
     // Relay SMTP immediately, because its client sends nothing until the server has greeted it.
     if (place !== undefined && stubs.isMailHost(place)) return void relay(socket, link(place));
     socket.once("data", (first: Buffer) => {
-      if (first[0] === TLS_HANDSHAKE) {
+      if (first[0] === TLS_HANDSHAKE_FIRST_BYTE) {
         socket.pause().unshift(first);
         return this.accept(this.decrypt(socket), sender, place);
       }
@@ -126,13 +129,13 @@ export class StubRouter {
       }
       const wire = link(wanted)(wireOf(socket));
       pipe(socket, wire);
-      wire.receive(place === undefined ? toOriginForm(first) : first);
+      wire.receive(place === undefined ? rewriteProxyRequestToPath(first) : first);
     });
   }
 }
 
 /** Rewrites an HTTP proxy request's absolute URL to a path. Adds `Connection: close`, because the client's next request may be for another host. */
-const toOriginForm = (bytes: Buffer): Buffer =>
+const rewriteProxyRequestToPath = (bytes: Buffer): Buffer =>
   Buffer.from(
     bytes.toString("latin1").replace(/^(\S+) https?:\/\/[^/ ]*\/?(.*\r\n)/, "$1 /$2Connection: close\r\n"),
     "latin1",

@@ -1,5 +1,5 @@
 import type { Databases } from "./data.ts";
-import type { JobEffects } from "./job-effects.ts";
+import type { JobSideEffectLog } from "./job-effects.ts";
 import type { Processes } from "./processes.ts";
 import type { TrafficProxy } from "./traffic.ts";
 
@@ -7,9 +7,9 @@ export interface TestbedParts {
   processes: Processes;
   traffic: TrafficProxy;
   data: Databases;
-  effects: JobEffects;
+  effects: JobSideEffectLog;
   signal: AbortSignal;
-  /** How long an action is observed for background work. */
+  /** How long to keep recording after a response, to catch background work that the request started, such as a late write. */
   backgroundWindowMs: number;
   recoverWithinMs: number | undefined;
 }

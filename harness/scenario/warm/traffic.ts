@@ -12,7 +12,7 @@ import { LONG_PAUSE, PAUSE } from "../trial.ts";
 import { WorkerGate } from "./worker-gate.ts";
 
 /** A service process that sends commands. `group` is its role name. */
-export interface Sender {
+export interface SendingProcess {
   name: string;
   group: string;
   kill(): void;
@@ -20,9 +20,9 @@ export interface Sender {
 
 export interface ProxiedCommand extends SeenCommand {
   sender: string;
-  /** The command's kind without the role prefix, such as `UPDATE accounts #3fa2`. */
+  /** The command with its values stripped, such as `UPDATE accounts #3fa2` (the suffix is a hash). Unlike `kind`, it has no prefix for the sending role. */
   plainKind: string;
-  /** The timeline entries that show this command. */
+  /** The lines of the report's timeline that show this command, kept so that its source line can be added later. */
   entries: RecordedEntry[];
   listValues(): readonly (string | null)[];
 }
@@ -31,12 +31,12 @@ export interface Pause {
   fault: CommandFault;
   sender: string;
   release(): void;
-  /** Kills the process. The paused command never arrives. */
+  /** Kills the process that sent the paused command, so that the command never reaches the server. */
   kill(): void;
 }
 
-interface Connection {
-  sender: Sender;
+interface ProxiedConnection {
+  sender: SendingProcess;
   link: Link;
   /** True while the connection is waiting for the server's reply. */
   isWaiting: boolean;
@@ -45,7 +45,7 @@ interface Connection {
   isPaused: boolean;
   isInTransaction: boolean;
   isSerializable?: boolean;
-  /** Admits the command that is queued behind a blocking read, or the blocking read that is queued behind other commands. */
+  /** Retries forwarding a command that the proxy held back, because it must not be pipelined with a blocking Redis read. Called on each reply. */
   admitQueued?: (() => void) | undefined;
   isIdle?: boolean;
   /** True once the sender was killed. Its remaining bytes are not forwarded to the server. */
@@ -56,10 +56,10 @@ interface Connection {
   lane?: string | undefined;
 }
 
-/** Commands beyond this number in one run are not recorded, and so are never paused. */
-const MAX_COMMANDS = 20_000;
+/** The proxy records at most this many database commands per test run. Later commands are not candidates for pauses or faults. */
+const MAX_RECORDED_COMMANDS = 20_000;
 /** A request whose command fails this many times in a row is assumed to be polling for a lock. */
-const MIN_FAILED_LOCK_ATTEMPTS = 3;
+const FAILURES_TO_DETECT_LOCK_POLLING = 3;
 const SERIALIZABLE = /\bISOLATION\s+LEVEL\s+SERIALIZABLE\b/i;
 const WRITES_ROWS = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
 const LOCK_BUSY_REPLY = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
@@ -81,7 +81,7 @@ function isChunkedBodyUnfinished(bytes: Buffer, wasOpen: boolean): boolean {
   return isChunked && !/(^|\r\n)0\r\n\r\n$/.test(text);
 }
 
-/** The commands, faults and pauses recorded during one schedule. */
+/** The database commands that the proxy saw during one test run, and the faults and pauses that it injected. */
 export class TrafficLog {
   readonly startMs = performance.now();
   readonly commands: ProxiedCommand[] = [];
@@ -103,25 +103,25 @@ export class TrafficProxy {
   packetCount = 0;
   /** The number of commands so far, excluding those that the service also sends while idle. */
   workCount = 0;
-  /** The timeline column for new commands, which separates two requests within one process. If undefined, each connection keeps its column. */
+  /** The label, such as "request 2", under which the report's timeline shows new commands when one process handles both requests. Undefined keeps existing labels. */
   lane: string | undefined;
-  /** The polling commands that have not run since the last write, and may still pick up work. */
+  /** The service's polling queries that have not run since the last database write. Until they have, background work may still be pending. */
   duePolls = new Set<string>();
   onPause = (): void => {};
   readonly gate = new WorkerGate();
-  /** The kinds of commands that workers send without a job, such as heartbeats and polls that are too rare for the idle run. */
+  /** The commands that workers send without a job, with their values stripped. This catches heartbeats and polls too rare to be seen in a short idle period. */
   readonly routineKinds = new Set<string>();
   /** True until the service gets its first request or job. Until then, every command counts as background traffic. */
   isStarting = true;
   /** Set while blocking Redis reads are being cancelled. Collects the functions that resend them. */
   private withdrawn: (() => void)[] | undefined;
-  /** Each process's latest reply, excluding background traffic. */
+  /** The latest database reply that each process received, excluding background traffic. Used to detect a failed attempt to acquire a lock. */
   private readonly lastReplyOf = new Map<string, RecordedEntry>();
   faults: readonly CommandFault[] = [];
   private lastReplies: RecordedEntry[] = [];
   private idleKinds: readonly string[] = [];
   private polls: readonly string[] = [];
-  private readonly connections = new Set<Connection>();
+  private readonly connections = new Set<ProxiedConnection>();
   private readonly commandOf = new WeakMap<object, ProxiedCommand>();
 
   begin(faults: readonly CommandFault[], idleKinds: readonly string[], polls: readonly string[] = []): void {
@@ -138,7 +138,7 @@ export class TrafficProxy {
     for (const connection of this.connections) connection.lane = undefined;
   }
 
-  /** Cancels the schedule's remaining faults. */
+  /** Cancels the faults that were planned for this test run but have not been injected yet. */
   endFaults(): void {
     this.faults = [];
   }
@@ -166,7 +166,7 @@ export class TrafficProxy {
     );
   }
 
-  /** Whether Holdfast has delayed a command of this process during the current schedule. */
+  /** Whether Holdfast has delayed any database command of this process during the current test run. */
   wasPaused(sender: string): boolean {
     return this.gate.delayed.has(sender);
   }
@@ -213,12 +213,12 @@ export class TrafficProxy {
 
   addTimelineEntry(process: string, kind: RecordedEntry["kind"], text: string): RecordedEntry {
     const entry = { atMs: this.nowMs(), process, kind, text };
-    if (this.log.entries.length < 2 * MAX_COMMANDS) this.log.entries.push(entry);
+    if (this.log.entries.length < 2 * MAX_RECORDED_COMMANDS) this.log.entries.push(entry);
     return entry;
   }
 
   /** Wraps a process's connections to a server, so that their commands can be recorded and paused. */
-  intercept(sender: Sender, server: Accept, ends: Omit<LinkEnds, "actor">): Accept {
+  intercept(sender: SendingProcess, server: Accept, ends: Omit<LinkEnds, "actor">): Accept {
     return (client) => {
       const connection = {
         sender,
@@ -226,7 +226,7 @@ export class TrafficProxy {
         isBlocking: false,
         isPaused: false,
         isInTransaction: false,
-      } as Connection;
+      } as ProxiedConnection;
       const watcher: LinkWatcher = {
         admit: (_link, kind, pass) => this.admit(connection, kind, pass),
         sending: (_link, kind) => this.onCommand(connection, kind),
@@ -249,14 +249,14 @@ export class TrafficProxy {
   }
 
   /** Forwards a command, but never pipelines it with a blocking read. A command that is queued behind such a read inside Redis could no longer be paused. */
-  private admit(connection: Connection, kind: string, pass: () => void): void {
+  private admit(connection: ProxiedConnection, kind: string, pass: () => void): void {
     const { link, sender, isBlocking } = connection;
     const mustWait = link.isToRedis && link.awaitsReply && (isBlocking || BLOCKING.test(`${kind} `));
     connection.admitQueued = mustWait ? () => this.admit(connection, kind, pass) : undefined;
     if (!mustWait) this.gate.admit({ sender: sender.name, connection, pass });
   }
 
-  private interceptPackets(connection: Connection, accept: Accept): Accept {
+  private interceptPackets(connection: ProxiedConnection, accept: Accept): Accept {
     const pass = (isWaiting: boolean) => {
       this.packetCount += 1;
       connection.isWaiting = isWaiting;
@@ -302,7 +302,7 @@ export class TrafficProxy {
     };
   }
 
-  private onCommand(connection: Connection, plainKind: string): CommandFault | undefined {
+  private onCommand(connection: ProxiedConnection, plainKind: string): CommandFault | undefined {
     const { sender, link } = connection;
     const { log } = this;
     const { words, batch } = link.request!;
@@ -342,14 +342,14 @@ export class TrafficProxy {
       entries: [],
       listValues: () => words ?? (batch?.bind ? readBoundValues(batch.bind) : []),
     };
-    if (log.commands.length < MAX_COMMANDS) log.commands.push(sent);
+    if (log.commands.length < MAX_RECORDED_COMMANDS) log.commands.push(sent);
     this.commandOf.set(link.request!, sent);
     const due = this.faults[log.struck.length];
     if (due?.at.process !== at.process || due.at.command !== command || due.at.nth !== at.nth) return undefined;
     return this.inject({ ...due }, connection, sent);
   }
 
-  private inject(fault: CommandFault, connection: Connection, sent: ProxiedCommand): CommandFault {
+  private inject(fault: CommandFault, connection: ProxiedConnection, sent: ProxiedCommand): CommandFault {
     const { link, sender, lane = sender.name } = connection;
     const { log } = this;
     const entry = this.addTimelineEntry(lane, "fault", `${fault.at.command}: ${effectOf(fault)}`);
@@ -379,14 +379,14 @@ export class TrafficProxy {
     return fault;
   }
 
-  private record(connection: Connection, kind: RecordedEntry["kind"], text: string): RecordedEntry {
+  private record(connection: ProxiedConnection, kind: RecordedEntry["kind"], text: string): RecordedEntry {
     const { link, sender, isIdle, lane = sender.name } = connection;
     const entry = this.addTimelineEntry(lane, kind, text);
     if (kind === "command") {
       this.log.requests.addCommand(link, entry);
       this.commandOf.get(link.request!)?.entries.push(entry);
     } else if (!isIdle) {
-      this.lastReplies = [...this.lastReplies.slice(1 - MIN_FAILED_LOCK_ATTEMPTS), entry];
+      this.lastReplies = [...this.lastReplies.slice(1 - FAILURES_TO_DETECT_LOCK_POLLING), entry];
       if (!connection.isBlocking) this.lastReplyOf.set(sender.name, entry);
     }
     return entry;
@@ -396,6 +396,6 @@ export class TrafficProxy {
   isPolling(sinceMs: number): boolean {
     const refusals = this.lastReplies.filter(({ atMs, reply = "" }) => atMs >= sinceMs && LOCK_BUSY_REPLY.test(reply));
     const tries = refusals.map(({ text }) => stripLockToken(text));
-    return tries.length === MIN_FAILED_LOCK_ATTEMPTS && new Set(tries).size === 1;
+    return tries.length === FAILURES_TO_DETECT_LOCK_POLLING && new Set(tries).size === 1;
   }
 }

@@ -7,7 +7,7 @@ interface PausedCommand {
 }
 
 export class WorkerGate {
-  /** The processes that have had a command held since this set was last cleared. */
+  /** The processes whose commands Holdfast has delayed in this test run, so that a resulting timeout is not blamed on them. */
   readonly delayed = new Set<string>();
   onHold: (() => void) | undefined;
   private closed = new Set<string>();
@@ -21,7 +21,7 @@ export class WorkerGate {
     this.onHold?.();
   }
 
-  /** Resets `delayed` to the processes whose commands are still held. */
+  /** Forgets which processes were delayed in the previous test run, except those whose commands are still paused. */
   resetDelayed(): void {
     this.delayed.clear();
     for (const { sender } of this.held) this.delayed.add(sender);

@@ -13,12 +13,12 @@ import { createCounter, type JobEffect, listChangedData, type Snapshot } from ".
 import type { CrashTestbed } from "./testbed.ts";
 
 export interface CrashState {
-  /** The commands that led to this state. */
+  /** A label for the worker's last database commands before this crash point, for the report. */
   command: string;
   /** The keys and tables that changed since the previous state. */
   changed: string[];
   snapshot: Snapshot;
-  /** The job's external effects, such as HTTP calls, at the start and at the end of this state. A crash cannot undo them. */
+  /** The job's side effects so far, such as HTTP calls: before the command that produced this snapshot, and (`effectsAfter`) before the next write. */
   effectsBefore: JobEffect[];
   effectsAfter: JobEffect[];
 }
@@ -29,9 +29,9 @@ export interface JobRecording {
   queued: Snapshot;
   finished: Snapshot;
   states: CrashState[];
-  /** The commands that repeated too often to save the state after each of them. */
+  /** The commands that the job repeated so often that a crash was tested after only some of the repetitions. */
   sampledCommands: string[];
-  /** The longest time for which the workers were idle between two steps. */
+  /** The longest gap between two of the job's commands or side effects, used to tell a finished job from one that is sleeping. */
   longestIdleMs: number;
   library: ReturnType<typeof findLibrary>;
 }
@@ -40,12 +40,12 @@ const EFFECT_TIMEOUT_MS = 30_000;
 /** How long a step waits for its reply. The wait is limited, because a statement may be blocked on a lock that only a later step releases. */
 const REPLY_TIMEOUT_MS = 2_000;
 /** How long to wait for a worker's output, which can reach Holdfast later than a command that was sent after it. */
-const OUTPUT_DELAY_MS = 10;
+const MAX_STDOUT_LAG_MS = 10;
 const MAX_CRASH_STATES = 40;
-/** How many crash states are saved for a repeated change: one from a loop in the job, or from a heartbeat or poll that idle workers send too. */
-const MAX_STATES_PER_CHANGE = { job: 6, background: 1 };
+/** If the same write repeats, a crash is tested after only this many repetitions: more for a loop in the job than for a heartbeat or poll. */
+const MAX_SNAPSHOTS_PER_REPEATED_WRITE = { job: 6, background: 1 };
 
-/** @throws UntestableJob */
+/** Runs one job command by command, and snapshots the data after each write. @throws UntestableJob if the job cannot be run that way */
 export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   const { deployment } = testbed;
   const { plan, backgroundWindowMs } = deployment.options;
@@ -79,11 +79,11 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
 }
 
 interface JobStep {
-  /** The effects that happened before the commands were sent. */
+  /** The side effects that the job had produced before it sent this step's commands. */
   effects: JobEffect[];
   /** The commands that the worker sent in this step, if any. */
   command?: string;
-  /** Whether the workers send these commands without a job, too. */
+  /** Whether idle workers send the same commands too, as with heartbeats and polls. */
   isBackground?: boolean;
 }
 
@@ -96,11 +96,11 @@ function createCommandStepper({ traffic, processes, effects, data }: Deployment)
   let blockingReads = listCommands(0)
     .filter((text) => BLOCKING.test(text))
     .slice(-1);
-  // Read the effects as soon as a command is paused, because the job may continue meanwhile, as it does during Celery's early acknowledgement.
+  // Read the job's side effects as soon as a command is paused, because the job may continue without the reply, as with Celery's early acknowledgement.
   let effectsAtArrival = effects.list();
   traffic.gate.onHold = () => {
     effectsAtArrival = processes
-      .waitUntilIdle(OUTPUT_DELAY_MS)
+      .waitUntilIdle(MAX_STDOUT_LAG_MS)
       .catch(() => {})
       .then(() => nextTurn())
       .then(() => nextTurn())
@@ -134,7 +134,7 @@ function describeCommands(texts: readonly string[]): string {
 }
 
 /** Names a step for the report. Scripts and complex statements are named by the keys and tables that they changed, because their text says little. */
-function nameStep(command: string | undefined, changed: readonly string[]): string {
+function formatStepLabel(command: string | undefined, changed: readonly string[]): string {
   const verb = command ? /\b(EVAL|COMMIT|WITH|SELECT)\b/i.exec(command)?.[0] : "a command";
   if (verb === undefined) return command!;
   return `${verb} (${changed
@@ -147,7 +147,7 @@ class StateRecorder {
   readonly states: CrashState[] = [];
   readonly sampledCommands = new Set<string>();
   latest: Snapshot;
-  /** The latest crash state. It is omitted from `states` if it only repeats an earlier change. */
+  /** The most recent point at which a crash could be tested. It is not added to `states` if it only repeats an earlier write. */
   private current: CrashState;
   private readonly countChange = createCounter();
 
@@ -169,21 +169,21 @@ class StateRecorder {
     if (!this.states.includes(this.current)) this.states.push(this.current);
   }
 
-  /** Returns true if the step has led to a state that must be tested. */
+  /** Records the data after one step of the job. Returns true if the step changed it in a new way, so that a crash at this point must be tested. */
   noteData({ command, effects, isBackground }: JobStep, snapshot: Snapshot): boolean {
     const changed = listChangedData(this.latest, snapshot);
     const growth = `${snapshot.items.size - this.latest.items.size} ${snapshot.effects.length}`;
     this.latest = snapshot;
     if (changed.length === 0) return false;
     this.current = {
-      command: nameStep(command, changed),
+      command: formatStepLabel(command, changed),
       changed,
       snapshot,
       effectsBefore: effects,
       effectsAfter: effects,
     };
     const repeats = this.countChange(`${keyPattern(this.current.command)} ${changed.map(keyPattern)} ${growth}`);
-    const isSaved = repeats <= MAX_STATES_PER_CHANGE[isBackground ? "background" : "job"];
+    const isSaved = repeats <= MAX_SNAPSHOTS_PER_REPEATED_WRITE[isBackground ? "background" : "job"];
     if (isSaved) this.states.push(this.current);
     else if (!isBackground) this.sampledCommands.add(this.current.command);
     return isSaved;

@@ -1,4 +1,4 @@
-// `worker-kill` at every step of one job: record the job, recover from each state, and confirm the failures.
+// Tests a worker crash after every command of one job: records the job, checks recovery from each snapshot, and confirms the failures.
 import type { AppPlan } from "../../../program/plan.ts";
 import { type CrashStep, type CrashSteps, isCrashFailure } from "../../../results/app-schema.ts";
 import { isLostByLibrary, listCrashLeftovers, listJobLocations } from "./judge.ts";
@@ -6,7 +6,7 @@ import { type CrashState, type JobRecording, recordJob } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
-/** @throws UntestableJob if the job cannot be stepped */
+/** Tests a worker crash after each command of one job. @throws UntestableJob if the job cannot be run one command at a time */
 export async function killAtEachStep(
   testbed: CrashTestbed,
   ignored: readonly string[],
@@ -49,7 +49,7 @@ export async function killAtEachStep(
     const isLost = results.map(([first]) => first?.outcome === "lost");
     const isGap = isLost[index] && isLostByLibrary(recording, index, isLost);
     return results[index]!.map((step) => {
-      if (OUTCOMES_BY_GUARANTEE[plan.guarantee ?? "exactly-once"].includes(step.outcome))
+      if (ALLOWED_FAILURES_BY_GUARANTEE[plan.guarantee ?? "exactly-once"].includes(step.outcome))
         return { ...step, excuse: "guarantee" };
       return isGap ? { ...step, excuse: "library" } : step;
     });
@@ -73,13 +73,13 @@ export async function killAtEachStep(
   };
 }
 
-const OUTCOMES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
+const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
   "exactly-once": [],
   "at-least-once": ["repeated"],
   "at-most-once": ["lost", "half-done"],
 };
 
-/** Builds a crash state's report rows: a crash after its command, and after each following effect. These leave the same data, so they share one recovery. */
+/** Builds the report rows for one snapshot: a crash after its write, and after each following side effect. All leave the same data, so they share one recovery. */
 function describeSteps(
   recording: JobRecording,
   { judge, plan: { guarantee } }: CrashRecovery,

@@ -1,17 +1,17 @@
-// Each Node process of the user's tests loads this first. It routes the requests to an application within that process to the started service.
+// Preloaded into each Node process of the user's tests. Forwards requests for an in-process app to the service that Holdfast started.
 
-import { forwardInjections } from "./fastify.ts";
+import { forwardFastifyInjections } from "./fastify.ts";
 import { forwardHapiInjections } from "./hapi.ts";
 import { forwardHonoRequests } from "./hono.ts";
-import { forwardServers } from "./servers.ts";
+import { forwardInProcessServerRequests } from "./servers.ts";
 import { type ForwardSettings, SETTINGS_VARIABLE } from "./settings.ts";
-import { avoidProxyPort } from "./shared-port.ts";
+import { preventListeningOnProxyPort } from "./shared-port.ts";
 
 const settings: ForwardSettings | null = JSON.parse(process.env[SETTINGS_VARIABLE] ?? "null");
 if (settings) {
-  avoidProxyPort(settings);
-  forwardServers(settings);
-  forwardInjections(settings);
+  preventListeningOnProxyPort(settings);
+  forwardInProcessServerRequests(settings);
+  forwardFastifyInjections(settings);
   forwardHapiInjections(settings);
   forwardHonoRequests(settings);
 }

@@ -4,14 +4,14 @@ import { IncomingMessage, type ServerResponse } from "node:http";
 import { forward, logForwarding } from "./forward.ts";
 import type { ForwardSettings } from "./settings.ts";
 
-type Hook = (
+type FastifyRequestHook = (
   request: { raw: IncomingMessage },
   reply: { raw: ServerResponse; hijack(): void },
   done: () => void,
 ) => void;
 
-export function forwardInjections(settings: ForwardSettings): void {
-  const onRequest: Hook = (request, reply, done) => {
+export function forwardFastifyInjections(settings: ForwardSettings): void {
+  const onRequest: FastifyRequestHook = (request, reply, done) => {
     // Real socket requests are handled by `servers.ts`. Only injected ones are forwarded here.
     if (!(request.raw instanceof IncomingMessage)) {
       logForwarding(settings, "forwarded", "Fastify's inject");
@@ -21,7 +21,7 @@ export function forwardInjections(settings: ForwardSettings): void {
     done();
   };
   subscribe("fastify.initialization", (message) => {
-    const { fastify } = message as { fastify: { addHook(name: "onRequest", hook: Hook): void } };
+    const { fastify } = message as { fastify: { addHook(name: "onRequest", hook: FastifyRequestHook): void } };
     fastify.addHook("onRequest", onRequest);
   });
 }

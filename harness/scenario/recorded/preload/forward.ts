@@ -6,7 +6,7 @@ import type { ForwardingLogEntry, ForwardSettings } from "./settings.ts";
 const { request: sendRequest } = http;
 const loggedLines = new Set<string>();
 
-/** Sends a request on to the started service, and answers it with the service's answer. */
+/** Proxies a test's request to the service that Holdfast started, and pipes the response back. */
 export function forward({ baseUrl }: ForwardSettings, request: IncomingMessage, response: ServerResponse): void {
   const { method, url: path, headers } = request;
   const onward = sendRequest(baseUrl, { method, path, headers, agent: false }, (answer) => {

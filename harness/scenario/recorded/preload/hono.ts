@@ -13,7 +13,7 @@ const isHonoApp = (value: object): value is HonoApp =>
 export function forwardHonoRequests(settings: ForwardSettings): void {
   if (![settings.cwd, process.cwd()].flatMap(listInstalledFrameworks).includes("hono")) return;
   const wrapNewApps = (realm: ObjectConstructor) => {
-    realm.assign = spyOnResult(realm.assign, (target) => isHonoApp(target) && wrapApp(target, settings));
+    realm.assign = spyOnResult(realm.assign, (target) => isHonoApp(target) && forwardAppRequests(target, settings));
   };
   wrapNewApps(Object);
   // Jest runs each test file in a new context, which has its own `Object`.
@@ -34,12 +34,12 @@ function spyOnResult<Original extends (...args: never[]) => unknown>(
   });
 }
 
-/** `request` builds a Request and synchronously passes it to `app.fetch`. Only that call is forwarded, because a mock server may use `fetch` too. */
-function wrapApp(app: HonoApp, settings: ForwardSettings): void {
+/** Makes Hono's `app.request` send to the real service. `app.fetch` is replaced only for the duration of that call, because a mock server may use it too. */
+function forwardAppRequests(app: HonoApp, settings: ForwardSettings): void {
   const { request } = app;
   app.request = (...args) => {
     const { fetch } = app;
-    app.fetch = (built) => send(built, settings);
+    app.fetch = (built) => sendToService(built, settings);
     try {
       return request(...args);
     } finally {
@@ -48,7 +48,7 @@ function wrapApp(app: HonoApp, settings: ForwardSettings): void {
   };
 }
 
-async function send(request: Request, settings: ForwardSettings): Promise<Response> {
+async function sendToService(request: Request, settings: ForwardSettings): Promise<Response> {
   logForwarding(settings, "forwarded", "Hono's app.request");
   const { pathname, search } = new URL(request.url);
   const { method, headers } = request;

@@ -1,4 +1,4 @@
-// Tells the application's server from a mock, by the files in which it was made.
+// Decides whether an HTTP server in a test process is the application or a mock, from the source files that created it.
 import { EventEmitter } from "node:events";
 import http from "node:http";
 import { createRequire } from "node:module";
@@ -8,7 +8,7 @@ import { takeStack } from "../../../traffic/places/caller.ts";
 
 export interface ServerClassification {
   isApplication: boolean;
-  /** The test library or source file on which the classification is based. */
+  /** The test library or source file that created the server, which is the evidence for treating it as the application or as a mock. */
   source: string;
 }
 
@@ -67,7 +67,7 @@ export class ServerClassifier {
 const HOLDFAST_FOLDER = fileURLToPath(new URL("../../../../", import.meta.url));
 const HANDLER_GLOBAL_NAME = "__holdfastHandler";
 
-/** The file in which a function is written. Only the inspector knows that. Undefined if this Node has none, or the function is native. */
+/** Finds the file that defines a function, using the V8 inspector. Returns undefined for a native function, or if Node was built without the inspector. */
 function locateFunction(handler: unknown): string | undefined {
   if (!process.features.inspector) return undefined;
   const { Session }: typeof import("node:inspector") = createRequire(import.meta.url)("node:inspector");

@@ -7,7 +7,7 @@ import { forward, logForwarding } from "./forward.ts";
 import { ServerClassifier } from "./origins.ts";
 import type { ForwardSettings } from "./settings.ts";
 
-export function forwardServers(settings: ForwardSettings): void {
+export function forwardInProcessServerRequests(settings: ForwardSettings): void {
   const origins = new ServerClassifier(settings.cwd);
   const clients = trackClientSockets(settings);
   const { emit } = http.Server.prototype;

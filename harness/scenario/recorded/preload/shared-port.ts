@@ -3,7 +3,7 @@
 import net from "node:net";
 import type { ForwardSettings } from "./settings.ts";
 
-export function avoidProxyPort({ baseUrl }: ForwardSettings): void {
+export function preventListeningOnProxyPort({ baseUrl }: ForwardSettings): void {
   const isProxyPort = (value: unknown) => typeof value !== "object" && String(value) === new URL(baseUrl).port;
   const { listen } = net.Server.prototype;
   net.Server.prototype.listen = function (this: net.Server, ...args: unknown[]) {

@@ -1,4 +1,4 @@
-// Each Node process of the service loads this first. It routes external calls to the stubs, and finds the source line of each command.
+// Preloaded into each Node process of the tested service, to route external calls to stubs and to record the source line of each database command.
 import { recordSourceLines } from "./note-places.ts";
 import { redirectHosts } from "./redirect-hosts.ts";
 import { type PreloadSettings, SETTINGS_VARIABLE } from "./settings.ts";

@@ -1,4 +1,4 @@
-// Finds the line of code behind each command of a real Node process, in the way that a simulation does.
+// Runs inside the tested Node process, and hooks socket writes to find the source line that sent each database command or HTTP request.
 import net from "node:net";
 import { createInterface } from "node:readline";
 import type { Wire } from "../../../core/wire.ts";
@@ -9,7 +9,7 @@ import type { CommandSourceLine } from "./settings.ts";
 
 const NO_OP_CONNECTION: Wire = { receive() {}, finished() {}, lost() {} };
 
-type Chunk = { chunk: Buffer | string; encoding: BufferEncoding };
+type SocketWriteChunk = { chunk: Buffer | string; encoding: BufferEncoding };
 
 export function recordSourceLines(port: number): void {
   const time = { eventsRun: 0, current: { name: "service" } };
@@ -48,7 +48,7 @@ export function recordSourceLines(port: number): void {
         ? { host: httpHost }
         : isResp(first) && {};
     if (!ends) return undefined;
-    // Connect to Holdfast on first use only, so that wrappers such as npm never register.
+    // Open the control connection to Holdfast only when this process first uses a database or HTTP, so that wrapper processes such as npm never connect.
     if (!control) {
       control = net.connect(port, "127.0.0.1").unref();
       createInterface({ input: control })
@@ -64,7 +64,7 @@ export function recordSourceLines(port: number): void {
     const [isList, data, encoding] = args;
     // Skip writes on a socket that is still connecting, because Node repeats them once it has connected.
     if (!this.connecting && (!links.has(this) || links.get(this))) {
-      const chunks: Chunk[] = isList ? data : [{ chunk: data, encoding }];
+      const chunks: SocketWriteChunk[] = isList ? data : [{ chunk: data, encoding }];
       const packet = Buffer.concat(
         chunks.map(({ chunk, encoding: own }) => (typeof chunk === "string" ? Buffer.from(chunk, own) : chunk)),
       );

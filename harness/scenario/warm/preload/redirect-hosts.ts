@@ -4,11 +4,11 @@ import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
 import { TLSSocket } from "node:tls";
 import { interceptConnect } from "../../../core/own-servers/intercept-connect.ts";
-import type { Redirect } from "./settings.ts";
+import type { HostRedirect } from "./settings.ts";
 
-type Callback = (error: null, ...results: unknown[]) => void;
+type DnsCallback = (error: null, ...results: unknown[]) => void;
 
-export function redirectHosts(redirects: readonly Redirect[]): void {
+export function redirectHosts(redirects: readonly HostRedirect[]): void {
   // Give each stubbed host its own loopback address, so that it is still recognised if a client such as nodemailer resolves the name itself.
   const hosts = redirects.map(({ place }) => place.split(":", 1)[0]!);
   const addresses = new Map(hosts.map((host, index) => [host, `127.77.${index >> 7}.${1 + (index & 127)}`]));
@@ -16,7 +16,7 @@ export function redirectHosts(redirects: readonly Redirect[]): void {
     const apply = (original: () => unknown, self: unknown, args: unknown[]) => {
       const address = addresses.get(String(args[0]));
       if (!address) return Reflect.apply(original, self, args);
-      process.nextTick(args.at(-1) as Callback, null, ...results(address, args[1]));
+      process.nextTick(args.at(-1) as DnsCallback, null, ...results(address, args[1]));
     };
     Reflect.set(owner, name, new Proxy(Reflect.get(owner, name), { apply }));
   };

@@ -2,7 +2,7 @@
 
 export const SETTINGS_VARIABLE = "HOLDFAST_WARM";
 
-export interface Redirect {
+export interface HostRedirect {
   /** The stubbed address, as `HOST` or `HOST:PORT`. */
   place: string;
   plainPort: number;
@@ -10,8 +10,8 @@ export interface Redirect {
 }
 
 export interface PreloadSettings {
-  redirects: Redirect[];
-  /** If set, the process connects to this port, and answers each `begin` or `finish` line with a JSON line of `CommandSourceLine[]`. */
+  redirects: HostRedirect[];
+  /** Holdfast's control port for collecting source lines. The process answers each `begin` or `finish` line on it with a JSON array of `CommandSourceLine`. */
   placesPort?: number | undefined;
 }
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { judgeGuarantee } from "../../../../harness/app/judge/guarantee.ts";
-import { findLongTickInterval } from "../../../../harness/app/real/ticks.ts";
-import { matchEffectsToTicks } from "../../../../harness/app/record/tick-ledger.ts";
+import { findLongCronIntervalMs } from "../../../../harness/app/real/ticks.ts";
+import { matchEffectsToCronRuns } from "../../../../harness/app/record/tick-ledger.ts";
 import { findNextTick, formatTime, listClockChanges, parseTimetable } from "../../../../harness/program/timetable.ts";
 
 function listTicks(written, from, count) {
@@ -39,7 +39,8 @@ describe("a timetable", () => {
   });
 
   test("a real run waits only for short periods", () => {
-    const check = (written) => findLongTickInterval({ work: { from: "program", due: parseTimetable(written, "UTC") } });
+    const check = (written) =>
+      findLongCronIntervalMs({ work: { from: "program", due: parseTimetable(written, "UTC") } });
     expect(check("10s")).toBeUndefined();
     expect(check("11s")).toBe(11_000);
     expect(check("0-30 * * * * *")).toBe(30_000);
@@ -57,7 +58,7 @@ function readUnits(effects, downtimes = []) {
     })),
     ...Object.entries(effects).map(([atNs, job]) => ({ op: "effect", atNs: Number(atNs), job, worker: 1, detail: {} })),
   ];
-  return matchEffectsToTicks({ workers: 2, command: [] }, events, 1, downtimes);
+  return matchEffectsToCronRuns({ workers: 2, command: [] }, events, 1, downtimes);
 }
 
 describe("the ledger of ticks", () => {

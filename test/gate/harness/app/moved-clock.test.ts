@@ -6,7 +6,7 @@ import { findTickClaims } from "../../../../harness/app/infer/tick-profile.ts";
 import { isMissing, judgeGuarantee } from "../../../../harness/app/judge/guarantee.ts";
 import { chooseClockStartMs } from "../../../../harness/app/real/ticks.ts";
 import { readCommands } from "../../../../harness/app/record/redis-commands.ts";
-import { matchEffectsToTicks } from "../../../../harness/app/record/tick-ledger.ts";
+import { matchEffectsToCronRuns } from "../../../../harness/app/record/tick-ledger.ts";
 import { explainFixedClock } from "../../../../harness/program/fixed-clock.ts";
 import { MovedClock } from "../../../../harness/program/moved-clock.ts";
 import { parseTimetable } from "../../../../harness/program/timetable.ts";
@@ -64,7 +64,7 @@ function readUnits(effectsNs, firstCounts = true) {
     mark("clock-moved", 150, { byMs: 1 }),
     ...effectsNs.map((atNs) => ({ op: "effect", atNs, job: "x", worker: 1, detail: { text: `sent at ${atNs}` } })),
   ];
-  return matchEffectsToTicks({ workers: 1, command: [] }, events, 0, []);
+  return matchEffectsToCronRuns({ workers: 1, command: [] }, events, 0, []);
 }
 
 test.each([

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { countConsecutiveTicks, listSameTimeTicks } from "../../../../harness/app/virtual/calendar.ts";
+import { countConsecutiveCronRuns, listCronRunsAtSameClockTime } from "../../../../harness/app/virtual/calendar.ts";
 import { findNextTick, parseTimetable } from "../../../../harness/program/timetable.ts";
 
 test.each([
@@ -12,6 +12,8 @@ test.each([
 ])("%s plays %i ticks in a row, and then those after %j hours", (due, ticks, hours) => {
   const timetable = parseTimetable(due, "UTC");
   const firstMs = findNextTick(timetable, Date.UTC(2026, 0, 1));
-  expect(countConsecutiveTicks(timetable, firstMs)).toBe(ticks);
-  expect(listSameTimeTicks(timetable, firstMs).map((atMs) => Math.floor((atMs - firstMs) / 3_600_000))).toEqual(hours);
+  expect(countConsecutiveCronRuns(timetable, firstMs)).toBe(ticks);
+  expect(
+    listCronRunsAtSameClockTime(timetable, firstMs).map((atMs) => Math.floor((atMs - firstMs) / 3_600_000)),
+  ).toEqual(hours);
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { createLockReader } from "../../../../harness/app/infer/lock-traffic.ts";
+import { createLockOperationDetector } from "../../../../harness/app/infer/lock-traffic.ts";
 import { sha1 } from "../../../../harness/app/infer/script-names.ts";
 import { CALM, judgeStories, mark, trialOf } from "./judge-stories.ts";
 
@@ -9,7 +9,7 @@ describe("a command after the lease", () => {
 
   /** Each line is `ms worker connection command`. */
   function readSteps(lines: string[]) {
-    const read = createLockReader();
+    const read = createLockOperationDetector();
     return lines.flatMap((line) => {
       const [ms, worker, client = "", ...words] = line.split(" ");
       return read({ serverMs: Number(ms), db: 0, worker: Number(worker), client, words });

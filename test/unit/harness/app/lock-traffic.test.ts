@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { createLockReader, type SeenCommand } from "../../../../harness/app/infer/lock-traffic.ts";
+import { createLockOperationDetector, type SeenCommand } from "../../../../harness/app/infer/lock-traffic.ts";
 
 type SentRequest = [atMs: number, worker: number, words: string, inScript?: "script"];
 
 /** The steps of a conversation, as `worker step key`. */
 function stepsOf(sent: readonly SentRequest[]): string[] {
-  const read = createLockReader();
+  const read = createLockOperationDetector();
   return sent.flatMap(([serverMs, worker, words, inScript]) => {
     const command: SeenCommand = {
       serverMs,
@@ -63,7 +63,7 @@ test("a cache that is written with an expiry is no lock, nor is a value without 
 });
 
 test("whoever deletes the lock of another is told apart from its holder", () => {
-  const read = createLockReader();
+  const read = createLockOperationDetector();
   const send = (worker: number, words: string) =>
     read({ serverMs: 0, db: 0, worker, client: `w${worker}`, words: words.split(" ") });
   send(1, "SET lock a NX PX 500");
@@ -72,7 +72,7 @@ test("whoever deletes the lock of another is told apart from its holder", () => 
 });
 
 test("a script that reads the lock before it deletes it knows whose lock it is", () => {
-  const read = createLockReader();
+  const read = createLockOperationDetector();
   const send = (inScript: boolean, words: string) =>
     read({ serverMs: 0, db: 0, worker: 1, client: inScript ? "lua" : "w1", words: words.split(" ") });
   send(false, "SET lock a NX PX 500");
@@ -128,7 +128,7 @@ test.each([
   [["WATCH lock", "GET lock"], false],
   [["WATCH lock", "UNWATCH", "MULTI"], false],
 ])("after %j, DEL is checked: %s", (before, checked) => {
-  const read = createLockReader();
+  const read = createLockOperationDetector();
   const send = (words: string) => read({ serverMs: 0, db: 0, worker: 1, client: "w1", words: words.split(" ") });
   for (const words of ["SET lock a NX PX 500", ...before]) send(words);
   expect(send("DEL lock")).toMatchObject([{ step: "released", checked }]);

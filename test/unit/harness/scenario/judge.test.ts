@@ -4,7 +4,7 @@ import { findNondeterminism } from "../../../../harness/scenario/judge/drift.ts"
 import { explainViolation } from "../../../../harness/scenario/judge/harm.ts";
 import { dropIdleCalls, learnIdleActivity } from "../../../../harness/scenario/judge/idle.ts";
 import { compareBodies, isViolation, judge } from "../../../../harness/scenario/judge/judge.ts";
-import { findDuplicateTokens, findVolatileFields, readTimeMs } from "../../../../harness/scenario/judge/noise.ts";
+import { findDuplicateTokens, findVolatileFields, parseTimestampMs } from "../../../../harness/scenario/judge/noise.ts";
 import {
   countSuccesses,
   isConflictResponse,
@@ -108,7 +108,7 @@ test.each([
   [5e12, undefined],
   ["on 2026-01-01", undefined],
   ["2026-01-01 or so", undefined],
-])("%j is the time %j", (value, ms) => expect(readTimeMs(value)).toBe(ms));
+])("%j is the time %j", (value, ms) => expect(parseTimestampMs(value)).toBe(ms));
 
 const expiring = (inMs, shiftMs = 0) => ({
   ...outcome({

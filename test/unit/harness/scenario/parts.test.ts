@@ -11,11 +11,11 @@ import {
 } from "../../../../harness/scenario/recorded/distinct.ts";
 import {
   LastSuccesses,
-  MAX_PER_ROUTE,
+  MAX_KEPT_REQUESTS_PER_ROUTE,
   MAX_TRACKED_URLS,
 } from "../../../../harness/scenario/recorded/last-successes.ts";
 import { RouteNames } from "../../../../harness/scenario/recorded/route-names.ts";
-import { conflict, findLastEffect, readAccess } from "../../../../harness/scenario/search/access.ts";
+import { findLastWriteOrCommit, hasReadWriteConflict, readAccess } from "../../../../harness/scenario/search/access.ts";
 import { TrafficProxy } from "../../../../harness/scenario/warm/traffic.ts";
 
 beforeAll(loadSqlParser);
@@ -62,7 +62,7 @@ test.each([
   const [one, other] = [first, second].map((sent) =>
     readAccess(Array.isArray(sent) ? { words: sent } : { sql: sent }, catalog),
   );
-  expect([conflict(one, other), conflict(other, one)]).toEqual([mayRace, mayRace]);
+  expect([hasReadWriteConflict(one, other), hasReadWriteConflict(other, one)]).toEqual([mayRace, mayRace]);
 });
 
 test("a route has no ids and no values, and GraphQL has one for each operation", () => {
@@ -106,7 +106,7 @@ test.each([
   [[201, 409], []],
   [[201, 201], []],
   [
-    Array(10 * MAX_PER_ROUTE)
+    Array(10 * MAX_KEPT_REQUESTS_PER_ROUTE)
       .fill([201, 201, 400])
       .flat(),
     [1, 4, 7, 10, 13],
@@ -205,7 +205,7 @@ test("background work ends with the commit of its last write that is compared", 
     isWrite: true,
     isInTransaction,
   });
-  const findEnd = (...commands) => commands.indexOf(findLastEffect(commands, ["log"]));
+  const findEnd = (...commands) => commands.indexOf(findLastWriteOrCommit(commands, ["log"]));
   const commit = () => write(undefined, false);
   expect(findEnd(write("orders"), write("log"), commit(), write("log"), commit(), commit())).toBe(2);
   expect(findEnd(write("orders", false), commit())).toBe(0);
