@@ -4,7 +4,7 @@ import type { RegistryEntry } from "../harness/contracts/module-ref.ts";
 
 const jobs = {
   webhook: {
-    summary: "Works, then calls a webhook once",
+    summary: "Simulates work, then calls a webhook once",
     async perform({ durationMs, signal, work, witness }) {
       await work(durationMs, { signal });
       await witness.record("webhook");
@@ -12,7 +12,7 @@ const jobs = {
   },
 
   email: {
-    summary: "Works, then sends a welcome e-mail",
+    summary: "Simulates work, then sends a welcome e-mail",
     async perform({ durationMs, signal, work, witness }) {
       await work(durationMs, { signal });
       await witness.record("welcome e-mail");
@@ -31,7 +31,7 @@ const jobs = {
 
   /** A job like this needs no lock. */
   upsert: {
-    summary: "Works, then writes a row idempotently: running the job twice gives the same row",
+    summary: "Simulates work, then writes a row idempotently: running the job twice gives the same row",
     idempotent: true,
     async perform({ job, durationMs, signal, work, witness }) {
       await work(durationMs, { signal });

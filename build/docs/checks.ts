@@ -19,11 +19,11 @@ export function checksPage(): string {
     ]),
     "## Replicas",
     "The checks for [replicas](replicas.md) are called _oracles_. They run in this order, and the first one that fails names " +
-      "the finding. Each oracle's property is in parentheses. Sampled oracles run in only some schedules, unless you pass `--oracles all`.",
+      "the finding. Sampled oracles run in only some schedules, unless you pass `--oracles all`.",
     definitions(
       ORACLES.map(({ name, summary, tier }) => [
         name,
-        `${summary} (${propertyOfOracle(name)}${tier === "deep" ? "; sampled" : ""})`,
+        `${summary} (property: ${propertyOfOracle(name)}${tier === "deep" ? "; sampled" : ""})`,
       ]),
     ),
   ]);

@@ -225,7 +225,7 @@ class Collector<Answer> {
     const workers = await this.queue.getWorkersCount().catch(() => undefined);
     if (workers === 0) {
       this.options.tell(
-        `No agent takes shards from ${this.options.queue} yet. Start agents of the same Holdfast version: harness agent --redis URL`,
+        `No agent has taken any work from ${this.options.queue} yet. Start agents of the same Holdfast version: harness agent --redis URL`,
       );
     }
   }

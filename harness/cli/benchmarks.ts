@@ -99,7 +99,8 @@ export class BenchServers {
   }
 
   get #started(): Run<"bench"> {
-    if (!this.#run) throw new Error("Benchmarks that are only listed have no servers.");
+    if (!this.#run)
+      throw new Error("This benchmark needs a server, but no server is started when benchmarks are only listed.");
     return this.#run;
   }
 

@@ -36,7 +36,7 @@ export interface SearchFault {
 }
 
 const KEEPS_KEYS =
-  "Redis keeps its keys and loses its script cache. In a fault plan, the same name deletes all keys by default.";
+  "Redis keeps its keys and loses its script cache. In a manual fault plan, the fault of this name deletes all keys by default.";
 const ONLY_IN_SEARCH = "Not available in fault plans. A simulation injects this fault only if `faults` lists it.";
 
 /** A name here is a short form: `written` says what it means in the fault language. The order decides what a seed draws. */
@@ -60,7 +60,7 @@ const table = {
     command: "unanswered",
     effect: () => "the command was executed, but the connection broke before the reply",
     written: { name: "reset-after-apply" },
-    differs: "In a fault plan, the same name leaves the connection open but unresponsive.",
+    differs: "In a manual fault plan, the fault of this name leaves the connection open but unresponsive.",
   },
   reset: {
     // As in a real run, every request reaches the receiver. The jobs of --bullmq get one attempt, so a lost request would always lose a job.
@@ -95,7 +95,7 @@ const table = {
     losesWrite: true,
     effect: () => "Redis answered, and failed over to a replica that lacked this command",
     written: { parameters: ["lag=1ms"] },
-    differs: `The search needs no replica, loses the writes from the command to its reply, and refuses connections for ${DOWN_MS} ms.`,
+    differs: `In a virtual-time search, this failover needs no replica: Redis loses the writes made between the targeted command and its reply, and refuses connections for ${DOWN_MS} ms.`,
   },
   "worker-clock": {
     varies: "direction",
@@ -128,14 +128,15 @@ const table = {
     command: "lost",
     effect: () => "its connections broke before the command arrived, and the next ones were reset in their handshake",
     written: { parameters: [`for=${DOWN_MS}ms`] },
-    differs: "The search resets one new connection for each that it broke, however late the client reconnects.",
+    differs: "In a virtual-time search, each broken connection's first reconnect is reset, however late it comes.",
   },
   "replica-lag": {
     varies: "length",
     needs: "replicated",
     effect: ({ length }) => `the replicas fell behind for ${length}`,
     written: { name: "partition", parameters: ["target=node:2-node:1"], ms: "for" },
-    differs: "The search delays every replica of the server that gets the command.",
+    differs:
+      "In a virtual-time search, this fault delays every replica of the server that receives the targeted command.",
   },
   "postgres-restart": {
     refusesConnections: true,
@@ -180,7 +181,7 @@ const table = {
     effect: () => "Redis failed over behind its address: open connections got UNBLOCKED or READONLY, and were closed",
     written: { name: "managed-failover", parameters: ["old=closed"] },
     differs:
-      "The search closes the old connections that are left when the faults are healed. A simulation must name it in `faults`.",
+      "Connections that remain on the old primary are closed when the fault ends. A simulation injects this fault only if `faults` lists it.",
   },
   "managed-failover": {
     isOptional: true,

@@ -128,7 +128,7 @@ export const convergeOptions = {
     group: campaign,
     type: duration(),
     whenAbsent: `${formatDurationMs(convergeDefaults.timeMs)}, and longer on a busy machine, unless --schedules is given`,
-    summary: "How long each data type runs",
+    summary: "Time to spend on testing each data type",
   }),
   threads: option({
     group: campaign,
@@ -170,7 +170,7 @@ export const convergeOptions = {
     group: campaign,
     type: text("FILE"),
     examples: ["test/my-crdt.converge.test.ts"],
-    summary: "Write the first counterexample of each oracle and field as a test for vitest, jest or node:test",
+    summary: "Write the first counterexample for each failed check and field as a test for vitest, jest or node:test",
   }),
 
   ...agentOptions,
@@ -191,6 +191,6 @@ export const convergeOptions = {
   symmetry: flag({
     group: search,
     default: "true",
-    summary: "Also run schedules that differ only in the names of the regions",
+    summary: "Also run schedules that are identical except that regions swap roles",
   }),
 } as const;

@@ -188,7 +188,10 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
       return { name, arm, state: "violated", message: sentence(message), findings };
     }
     const message =
-      whyNotTested(name) ?? (passed > 0 ? undefined : "Every schedule ended at a failure. Fix that first.");
+      whyNotTested(name) ??
+      (passed > 0
+        ? undefined
+        : "Every schedule stopped at another failure before this check could run. Fix that failure first.");
     if (message !== undefined) return { name, arm, state: "not tested", message };
     // The schedules in which a new replica would most likely differ have ended before it joined.
     if (name === LATE_JOINER && violations.some((each) => each.name === "convergence"))

@@ -153,7 +153,7 @@ function notesOf(search: ExhaustiveOptions, reports: readonly ExhaustiveReport[]
     `${search.alphabet} alphabet: ${ALPHABETS[search.alphabet]}: ${reports[0]?.rootEvents ?? 0} events at the root`,
     `${orders} branches were skipped: they only reorder independent events`,
     search.symmetry
-      ? `${names} branches were skipped: they only rename regions, so behaviour that depends on the order of ids is not covered`
+      ? `${names} branches were skipped: they only swap the regions' roles, so behaviour that depends on the order of ids is not covered`
       : "regions were not renamed: the order of ids is covered",
     "schedules stop at their first failure; longer schedules, other keys and values are not covered",
   ];

@@ -70,7 +70,7 @@ function whyNotTested(run: CrdtRun, property: string): string | undefined {
 }
 
 const SWITCHED_OFF = {
-  copies: "opening a saved state on a second device (--copies)",
+  copies: "starting a new replica from a copy of another one's saved data (--copies)",
   overlap: "overlapping calls (--overlap)",
 } as const;
 
@@ -85,7 +85,7 @@ function listAssumptions({ crdt: { name, evidence = {} } }: CrdtRun): Assumption
   const assumptions: Assumption[] = [];
   const refusals = evidence["exceptions taken for a drift guard"];
   if (typeof refusals === "number") {
-    const message = `${name} threw an error about time while the clocks differed (${count(refusals)} times). Holdfast assumed that this is a clock drift guard, and did not count it as a crash.`;
+    const message = `${name} threw an error about time while the clocks differed (${count(refusals)} times). Holdfast assumed that the error deliberately rejects excessive clock drift, and did not count it as a crash.`;
     assumptions.push({ name: "drift guard", message, override: "maxClockSkewMs" });
   }
   const changes = evidence["changes taken for the work of a sync"];

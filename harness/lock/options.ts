@@ -157,7 +157,8 @@ export const lockOptions = {
     type: text("CALL"),
     whenAbsent: "the module is an adapter",
     examples: ["'withLock(name, ttlMs, work)'", "'token = acquire(name, ttlSeconds); release(name, token)'"],
-    summary: "How to call the exports of your lock, with name, ttlMs, ttlSeconds, work and token",
+    summary:
+      "How to call your lock, as a call expression that can use the placeholders name, ttlMs, ttlSeconds, work and token",
   }),
   renews: flag({
     group: lock,
@@ -384,7 +385,7 @@ const rules: readonly Rule[] = [
   ({ sweep, faults, preset, trace }) => {
     const hasFaults = faults.length > 0 && faults.join() !== "none";
     const other = hasFaults ? "--faults" : preset ? "--preset" : trace === "on" ? "--trace on" : undefined;
-    return sweep && other && `--sweep measures cost, without faults and without a trace: remove ${other}.`;
+    return sweep && other && `--sweep measures only performance, without faults or command tracing: remove ${other}.`;
   },
   (values) => {
     const other = values.sweep ? "--sweep" : values.rate === "max" ? "--rate max" : undefined;
@@ -467,7 +468,7 @@ const rules: readonly Rule[] = [
       : undefined,
   ({ rate, trace }) =>
     rate === "max" && trace === "on"
-      ? "--rate max measures cost, and a trace of every command would distort it: remove --trace on, or give a rate."
+      ? "--rate max measures performance, which tracing every command would distort. Remove `--trace on`, or use a fixed rate."
       : undefined,
   (values, given) => {
     const key = hasHotKeys(values) ? undefined : (["hold", "retryAfter"] as const).find(given);
@@ -488,7 +489,7 @@ const rules: readonly Rule[] = [
       : undefined,
   ({ queueOn, topology }) =>
     queueOn === "lock" && (topology === "redlock" || topology === "cluster")
-      ? `--queue-on lock is for one server; with --topology ${topology} the queue has a server of its own: remove --queue-on.`
+      ? `--queue-on lock requires a single Redis server; with --topology ${topology} the queue has a server of its own: remove --queue-on.`
       : undefined,
   ({ remoteWorkers, topology }) =>
     remoteWorkers > 0 && topology === "cluster"

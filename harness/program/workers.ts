@@ -209,7 +209,7 @@ function refusal(
       ? "A worker must keep running: if it daemonizes, start it in the foreground."
       : lines.some((line) => /EADDRINUSE|address already in use/i.test(line))
         ? "Each worker must listen at its own PORT. For a program with a fixed port, add --workers 1 --env PORT=THAT_PORT."
-        : "Start it by hand to see whether it works without the harness.";
+        : "Start the program manually to see whether it works without Holdfast.";
   return new UsageError(
     `${name} ${how} after ${(livedMs / 1000).toFixed(1)} s, before it had done any work. ${advice}${quotedLines(lines)}`,
     { code: "PROGRAM_ENDED" },

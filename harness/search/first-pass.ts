@@ -7,7 +7,7 @@ export const FIRST_PASS = "each fault at each kind of command";
 type Kinds = Pick<Covered, "kinds" | "kindsCovered">;
 
 export const describeMissed = ({ kinds, kindsCovered }: Kinds): string =>
-  `${kinds - kindsCovered} of ${kinds} kinds of commands did not get each fault`;
+  `${kinds - kindsCovered} of ${kinds} kinds of commands were not tested with every fault`;
 
 /** The entry of `leftOut` for a first pass that needs more than the given number of schedules. */
 export const describeTooFew = (schedules: number, covered: Kinds): string =>
@@ -20,7 +20,7 @@ export const describeTooFew = (schedules: number, covered: Kinds): string =>
 export function describeNeededTime(left: number, spent: { schedules: number; cpuMs: number }): string {
   const neededMs = (spent.cpuMs / Math.max(1, spent.schedules)) * (spent.schedules + left);
   const seconds = Math.max(1, Math.ceil((TIME_MARGIN * neededMs) / 1000));
-  return `The first pass needs ${count(left, "more schedule")}: give the search --time ${seconds}s.`;
+  return `Trying each fault once needs ${count(left, "more schedule")}: give the search --time ${seconds}s.`;
 }
 
 /** The schedules that are left may be slower than those that ran. */

@@ -48,7 +48,7 @@ export class Instance {
     this.#options = options;
     this.log = new CommandLog((found) => {
       if (options.clusterWarning)
-        warn("cluster", `${crossSlotWarning(found)} testRedis({ clusterWarning: false }) hides this.`);
+        warn("cluster", `${crossSlotWarning(found)} testRedis({ clusterWarning: false }) hides this warning.`);
     });
     const events = { watchedCommand: (id: string) => this.#watches.get(id)?.(), connected() {}, replied() {} };
     this.#proxy = new ProxyCore(options.seed, events, () => {}, timing);

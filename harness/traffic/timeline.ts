@@ -113,7 +113,7 @@ export class Timeline {
     const [from, count] = [MAX_ENTRIES / 2, MAX_ENTRIES / 4];
     const { atMs, process } = this.entries[from]!;
     this.leftOut += this.leftOut === 0 ? count : count - 1;
-    const text = `${this.leftOut.toLocaleString("en")} entries of all processes are left out`;
+    const text = `${this.leftOut.toLocaleString("en")} entries from all processes are omitted`;
     this.entries.splice(from, count, { atMs, process, kind: "life", text });
     this.hashes.splice(from, count, text);
   }

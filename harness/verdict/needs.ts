@@ -3,7 +3,7 @@ export type Needs = Readonly<Record<string, string>>;
 
 export const NEVER_GRANTED = "The lock was never granted.";
 const NOTHING_CHANGED =
-  "No operation changed a value. Check that view() or value() shows what the operations do. An adapter gets the name of its own operation in `field`.";
+  "No operation changed a value. Check that view() or value() reflects the operations. For a custom operation, an adapter receives the operation's name in `field`.";
 
 /**
  * What must have happened for each property to hold. A property needs all of its units.
@@ -36,13 +36,13 @@ export const NEEDS = {
   "simulation: check": { evaluations: "Its check never ran." },
   "simulation: situation": {
     occurrences:
-      "No schedule reached this situation. Give the search more --time, or change the simulation to trigger it.",
+      "No schedule made this sim.sometimes condition true. Give the search more --time, or change the simulation to trigger it.",
   },
 
   // Services.
   "app: guarantee": { jobs: "No job had an effect." },
   "app: recovery": { probes: "No new job ran after a fault. Give the jobs new names each time that they are added." },
-  "app: crash steps": { "crash points": "No step of a job was tested." },
+  "app: crash steps": { "crash points": "No worker crash was tested between the commands of a job." },
   "app: check": { checks: "The command of --check never ran." },
   "app: answers": { requests: "No request reached APP_URL." },
   "app: ownership": { locks: "No worker took a lock." },
@@ -71,7 +71,7 @@ export const NEEDS = {
   "replicas: late joiner": { "late joiners": NOTHING_CHANGED },
   "replicas: own writes": {
     "synced changes of an only writer":
-      "No replica changed its view as the only writer. If an action shows only after a sync or a timer, set syncChangesView.",
+      "No action changed a replica's view while it was the only writer. If an action becomes visible only after a sync or a timer, set syncChangesView.",
   },
   "replicas: calm run": {
     "calm runs": "No schedule could be compared with a sequential baseline. Run more schedules.",
@@ -82,7 +82,8 @@ export const NEEDS = {
   },
   "replicas: check at rest": { "checks at rest": NOTHING_CHANGED },
   "replicas: each action": {
-    actions: "An action never ran to completion. Give it something to pick from, or run more schedules.",
+    actions:
+      "An action never ran to completion. Make sure that its pick() calls get non-empty lists, or run more schedules.",
   },
   "replicas: order": { "placed items": "No item was inserted. Run more schedules." },
   "replicas: undo": { undos: "Nothing was undone. Run more schedules." },

@@ -56,7 +56,9 @@ function lacks(side: string, own: ExploreResult, other: ExploreResult): string[]
       !inherent && foundAfter > schedules && !own.defects.some((one) => one.tag === tag),
   );
   return [
-    ...(faults.length === 0 ? [] : [`Not compared: the ${side} has no margin for ${enumerate(faults)}.`]),
+    ...(faults.length === 0
+      ? []
+      : [`Not compared: the ${side} did not measure the tolerance for ${enumerate(faults)}.`]),
     ...late.map(
       ({ tag, foundAfter }) =>
         `The ${side} may also have "${tag}". It ran ${plural(schedules, "schedule")}, and the other side needed ${formatNumber(foundAfter)} to find it.`,

@@ -50,7 +50,12 @@ export function compareDocument(result: CompareResult): ReportDocument {
         lead: "A new correctness failure always fails the comparison.",
         blocks: [{ causes: causesOf(findings) }, ...findingsOf(base), ...findingsOf(head)],
       },
-      { id: "metrics", title: "Metrics", lead: "Rounds are compared, not single requests.", blocks: metrics(result) },
+      {
+        id: "metrics",
+        title: "Metrics",
+        lead: "The statistics compare whole rounds of load, not individual requests.",
+        blocks: metrics(result),
+      },
       ...bothSweeps(result),
       {
         id: "spectra",
@@ -155,7 +160,7 @@ function metrics(result: CompareResult): Block[] {
         : "Not paired: exact rank-sum test. The machine may be the cause, so a slowdown fails only if it is very large, or with --gate-unpaired.",
     ...(simulated
       ? [
-          "Virtual time: with too few pairs for this test, the interval decides. With fewer than six pairs, the range decides.",
+          "Virtual time: if there are too few pairs of rounds for a significance test, the verdict uses the confidence interval. Below six pairs, it uses the minimum and maximum.",
         ]
       : []),
     ...(judged > 0 && !simulated && !all.some(({ judgedBy }) => judgedBy === "reference")

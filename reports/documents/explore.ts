@@ -32,7 +32,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
         id: "suspicions",
         title: "Warnings",
         notInTerminal: true,
-        lead: "This looks wrong, but did no harm in any schedule.",
+        lead: "This behaviour looks wrong, but did no harm in any schedule.",
         blocks: [
           {
             list: suspicions.map(({ steps, message, replay }) =>
@@ -44,7 +44,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       {
         id: "margins",
         title: "Margins",
-        lead: `One fault at a time, at its worst moment in a ${isRenewed ? "job that outlasts the lease" : "short job"}.`,
+        lead: `Each fault was injected alone, at the most harmful moment in a ${isRenewed ? "job that outlasts the lease" : "short job"}.`,
         blocks: [{ list: margins.map(({ told }) => told) }],
       },
       {

@@ -80,7 +80,7 @@ export function showFindings(findings: readonly SimulationCounterexample[], isAp
     const isInTable = !beginsWithHarm && findFirst((one) => one.property) === index;
     const sameSchedule = findFirst(nameSchedule);
     function showTimeline(): Block[] {
-      if (sameSchedule < index) return [{ list: [`It has the schedule of finding ${sameSchedule + 1}.`] }];
+      if (sameSchedule < index) return [{ list: [`The schedule is the same as for finding ${sameSchedule + 1}.`] }];
       const blocks = counterexampleBlocks(finding, isApp);
       return beginsWithHarm && index >= MOST_OPEN_TIMELINES ? [{ details: "Its statements", blocks }] : blocks;
     }
@@ -145,10 +145,10 @@ function describeSteps(
   if (property === IDEMPOTENT)
     return ["Fault: the queue delivered the job a second time.", ...steps.map((step) => `Order: ${step}`)];
   if (trial?.[1] === "overtaken")
-    return ["This needs no fault, only a fast worker.", ...steps.map((step) => `Order: ${step}`)];
+    return ["This failure needs no fault, only a fast worker.", ...steps.map((step) => `Order: ${step}`)];
   // The steps of a race only pause commands, so that two requests come in a certain order.
   if (property === SERIALIZABLE && faults.every(({ name }) => name === "delay-request"))
-    return ["This needs no fault, only two concurrent requests.", ...steps.map((step) => `Order: ${step}`)];
+    return ["This failure needs no fault, only two concurrent requests.", ...steps.map((step) => `Order: ${step}`)];
   return steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
 }
 
@@ -170,7 +170,7 @@ function foundSentences(
     foundAfter &&
       `Found by schedule ${formatNumber(foundAfter)}${shards ? " of a shard" : ""}, and confirmed ${isWarm ? "by repeating it" : "in a fresh process"}.`,
     needsExactTiming
-      ? "It needs exact timing, so a replay with --real may miss it."
+      ? "This failure needs exact timing, so a replay with --real may miss it."
       : property !== NO_BUSY_LOOP && !isWarm && "Add --real to replay it on real servers.",
     test && `The run's folder has a regression test, ${test}.`,
   ]

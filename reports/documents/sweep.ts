@@ -106,7 +106,7 @@ function describeRedelivery({ config }: LockResult, { points }: Sweep): string[]
   const isRedelivered = ({ jobs }: SweepPoint) => jobs.offered > 0 && jobs.skipped > jobs.dropped;
   if (!points.some(isRedelivered)) return [];
   return [
-    `A job whose key is taken waits until the queue delivers it again, after ${visible(String(config.visibility))} (--visibility). The times and the backlog include this wait. With --rate max, workers wait as the lock does.`,
+    `A job whose key is taken waits until the queue delivers it again, after ${visible(String(config.visibility))} (--visibility). The times and the backlog include this wait. With --rate max, workers use the lock's own retry logic instead.`,
   ];
 }
 

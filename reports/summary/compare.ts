@@ -129,7 +129,7 @@ export function compareSetting(result: CompareResult): string {
   const how =
     paired || simulated
       ? `${plural(rounds.base, "pair")} of rounds ${simulated ? "in virtual time" : "interleaved on one machine"}`
-      : `${rounds.base} and ${plural(rounds.head, "round")}, run at different times`;
+      : `separate runs with ${rounds.base} and ${plural(rounds.head, "measured round")}`;
   const again =
     confirmed === null ? "" : confirmed ? ", confirmed by a second batch" : ", not confirmed by a second batch";
   return `${base} → ${head}, ${how}${again}.`;
@@ -343,7 +343,7 @@ export function effectText({ metric, effect, lo, hi, isRange }: ComparedMetric):
   if (effect === null) return nothing;
   if (lo === null || hi === null) return `${formatChange(effect)} (no interval: too few rounds)`;
   // A count stands among intervals, and needs none.
-  if (isRange && metric === "commands") return `${formatChange(effect)} (counted)`;
+  if (isRange && metric === "commands") return `${formatChange(effect)} (exact count)`;
   const [from, to] = [formatChange(lo), formatChange(hi)];
   const unit = / (%|times)$/.exec(to)?.[0] ?? "";
   return `${formatChange(effect)} (${unit !== "" && from.endsWith(unit) ? from.slice(0, -unit.length) : from} to ${to})`;

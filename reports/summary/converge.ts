@@ -266,7 +266,8 @@ export function convergeSetting(result: ConvergeResult): string {
   const regions = [...new Set(result.crdts.map(({ regions }) => regions))].join(" or ");
   // Without --regions, the number of regions varies between random schedules.
   const most = result.config.regions === undefined && result.mode === "fuzz" ? "up to " : "";
-  return `${visible(result.mode, 40)}, ${plural(result.crdts.length, "data type")}, ${most}${regions} regions, ${whoRan(result)}, seed ${result.seed} (${formatDuration(result.durationMs)})`;
+  const search = result.mode === "fuzz" ? "Random schedules" : visible(result.mode, 40);
+  return `${search}, ${plural(result.crdts.length, "data type")}, ${most}${regions} regions, ${whoRan(result)}, seed ${result.seed} (${formatDuration(result.durationMs)})`;
 }
 
 /** The number of threads, or of shards and agents if the run was distributed. */
@@ -344,7 +345,9 @@ export function exhaustiveSentences(result: ConvergeResult): string[] {
     return [
       covered,
       ...(symmetry
-        ? ["Renamed regions count as equal, which ignores the order of their ids; --no-symmetry turns that off."]
+        ? [
+            "Schedules that only swap the regions' roles were run once, so bugs that depend on the order of ids may be missed. --no-symmetry runs them all.",
+          ]
         : []),
       ...notes.map((note) => visible(note, 300)),
     ];

@@ -23,7 +23,7 @@ function explainThroughput({ arm, slices, sliceMs, machine }: FullLoad): string[
   const saturation = findSaturation(machine);
   const limit = saturation
     ? `The ${saturation.what === "machine" ? "machine" : "workers"} limited it: ${saturation.why}.`
-    : "Jobs spent their time waiting, so a higher --concurrency may raise it.";
+    : "Jobs spent their time waiting, so a higher --concurrency may raise throughput.";
   return [
     `Peak throughput of ${visible(arm, 60)}: empty jobs without faults, in ${plural(slices.withLock.length, "pair")} of ${formatNumber(sliceMs)} ms slices with and without the lock. ${limit}`,
   ];

@@ -289,7 +289,8 @@ export const article = {
   with: { hours: 72, jobs: 5_184_000, acquireP50Ms: 0.6, acquireP99Ms: 2.1, throughputPerMin: 1180 },
   /** None seen in 5,184,000 jobs: 1 - 0.05^(1/N). */
   upper95: 5.8e-7,
-  remark: "It also says “140 duplicates a day”, but at its own rate, 11.7% of 1,200 jobs a minute, it is 140 a minute.",
+  remark:
+    "The article also says “140 duplicates a day”, but at its own rate, 11.7% of 1,200 jobs a minute, it is 140 a minute.",
 };
 
 /** The settings of that experiment, with each way in which a result may spell them. The job times are the default. */
@@ -311,7 +312,7 @@ export function repeatsTheArticle({ plan, topology, config }: LockResult): boole
 
 const articleSentence = `The published figures are from an article on Redis locks in production, whose experiment this run repeats (${article.setting}).`;
 
-const articleReach = `It reports no duplicates in 72 hours (${formatNumber(article.with.jobs)} jobs), which bounds the duplicate rate at ${article.upper95.toExponential(1)}, if jobs were independent.`;
+const articleReach = `The article reports no duplicates in 72 hours (${formatNumber(article.with.jobs)} jobs), which bounds the duplicate rate at ${article.upper95.toExponential(1)}, if jobs were independent.`;
 
 /** Load generator and comparison: what a reader must know before quoting a figure. */
 export function footnotes(result: LockResult): string[] {

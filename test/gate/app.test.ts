@@ -49,7 +49,7 @@ test
   });
 
 test.for([
-  [{ check: "true", http: true }, "--http needs requests"],
+  [{ check: "true", http: true }, "--http needs traffic"],
   [{ request: "orders" }, "--request orders: write a method and a path"],
   [{ never: ["a|"] }, "--never a|: it matches every line"],
   [{ never: ["a"], answerWithin: "2s" }, "--answer-within measures the requests to APP_URL"],
@@ -61,8 +61,8 @@ test.for([
   [{ never: ["a"], bullmq: "q", jobOptions: "3" }, "--job-options 3: write an object"],
   [{ schedules: 3 }, "--schedules belongs to a run in virtual time"],
   // A real run has --bail, too, so it comes to the next mistake.
-  [{ bail: true }, "Or say what else must hold"],
-  [{}, "Or say what else must hold"],
+  [{ bail: true }, "Or specify another check"],
+  [{}, "Or specify another check"],
 ] as const)("%j is refused", async ([options, message], { expect }) => {
   await expect(runFromCode({ ...options, command: worker, cwd: home })).rejects.toThrow(message);
 });

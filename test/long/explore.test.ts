@@ -158,7 +158,7 @@ test("only a defect of a search can be compared with a real run", async () => {
   writeFileSync(join(cwd, "plan.json"), "{}");
   const { exitCode, stderr } = await startHarness(["replay", "./plan.json", "--real"], cwd);
   expect(exitCode).toBe(64);
-  expect(stderr).toContain("in the folder of its run");
+  expect(stderr).toContain("a defect file written by harness explore");
   expect((await startHarness(["replay", "./plan.json", "--real", "--virtual"], cwd)).stderr).toContain("exclusive");
 });
 

@@ -90,8 +90,12 @@ async function untilOwnKeysAreGone(): Promise<void> {
 }
 
 test.each([
-  ["sends no password", "login=none", /NOAUTH.*Its client sends no password\. Pass on `username` and `password`/],
-  ["sends a wrong one", "login=wrong", /WRONGPASS.*Its client sends different credentials/],
+  [
+    "sends no password",
+    "login=none",
+    /NOAUTH.*The lock's Redis client sends no password\. Give it the node's `username` and `password`/,
+  ],
+  ["sends a wrong one", "login=wrong", /WRONGPASS.*The lock's Redis client sends different credentials/],
 ])("a lock whose client %s is told so before the load, exit 64", async (_, mistake, said) => {
   const lock = `${resolve("test/fixtures/locks/connects-wrongly.ts")}(${mistake})`;
   const cwd = folderForTest();

@@ -44,7 +44,7 @@ describe("an existing Toxiproxy server as the network of a run", () => {
     ["article", /cannot do latency: its jitter is uniform/],
     ["error-reply(command=SET, error=READONLY)", /cannot do error-reply: it knows no commands/],
     ["partition(a=client:1, b=node:1)", /Toxiproxy/],
-    ["redis-pause(on=command(SET), for=100ms)", /cannot tell when redis-pause is to start/],
+    ["redis-pause(on=command(SET), for=100ms)", /cannot trigger redis-pause/],
   ])("%s is refused, 64", async (faults, reason) => {
     const args = ["lock", "--toxiproxy", server.url, "--faults", faults];
     const { exitCode, stderr } = await startHarness(args, folderForTest());

@@ -139,7 +139,7 @@ test("a sweep has a table for each lock, keeps one step, and cannot pass by that
   expect(stdout).toContain("✓ mutual exclusion");
   const checked = await startHarness(["check"], cwd);
   expect(checked.exitCode).toBe(2);
-  expect(checked.stdout).toContain("Only one step of the sweep is stored");
+  expect(checked.stdout).toContain("A sweep stores the history of only one load level");
 });
 
 test("a sweep at a given rate says that a job waits for the queue when its key is taken", async () => {

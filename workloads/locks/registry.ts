@@ -105,13 +105,14 @@ export const brokenLocks: readonly LockRegistryEntry[] = broken.map((entry) => (
 export const lockRegistry: readonly LockRegistryEntry[] = [
   {
     name: "none",
-    summary: "The baseline: no lock, but the worker checks whether its delivery is still the latest",
+    summary: "The baseline: no lock, but the worker checks that the job has not been redelivered to another worker",
     module: "locks/controls#none",
     family: "control",
   },
   {
     name: "none-literal",
-    summary: "The second baseline: no lock, and the worker does not check whether its delivery is still the latest",
+    summary:
+      "The second baseline: no lock, and the worker does not check whether the job has been redelivered to another worker",
     module: "locks/controls#none",
     family: "control",
   },

@@ -53,7 +53,7 @@ function applyDefaults(options: AppOptions, { defaults }: Mode): AppOptions {
 
 function refuseMissingServers({ values }: AppOptions, mode: Mode): void {
   if (values.network === "private" && values.redis)
-    throw impossible("A run with --network private cannot reach the server of --redis. Leave one of them out.");
+    throw impossible("A run with --network private cannot reach the server of --redis. Remove one of them.");
   if (values.effectSql === undefined || values.postgres !== undefined) return;
   const other = refusesOption(mode, "effectCommand")
     ? ""

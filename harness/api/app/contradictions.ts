@@ -42,15 +42,15 @@ export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mod
     [values.due !== undefined && !effects, `--due counts the effects of each tick. ${advise(EFFECT_OPTIONS, "due")}`],
     [
       values.redis && values.topology !== "single",
-      "--topology starts servers, and --redis uses yours. Leave one of them out.",
+      "--topology starts servers, and --redis uses yours. Remove one of them.",
     ],
     [
       values.faults.length > 0 && values.skipFaults.length > 0,
-      "--skip-faults leaves out default faults, and --faults replaces them. Leave one of them out.",
+      "--skip-faults removes some default faults, and --faults replaces them. Remove one of them.",
     ],
     [
       values.onlyFaults.length > 0 && values.faults.length + values.skipFaults.length > 0,
-      "--only-faults chooses among the default faults. Leave it out, or leave out --faults and --skip-faults.",
+      "--only-faults chooses among the default faults. Remove it, or remove --faults and --skip-faults.",
     ],
     [
       values.answerWithin !== undefined && !http,
@@ -66,7 +66,7 @@ export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mod
     ],
     [
       values.http && values.request === undefined && values.start === undefined,
-      `--http needs requests: those of the run, or those that your command sends to $APP_URL. ${advise(["request", "start"], "http")}`,
+      `--http needs traffic, sent either by Holdfast or by your --start command to $APP_URL. ${advise(["request", "start"], "http")}`,
     ],
     [
       !effects && mode.work === "jobs" && plan.redelivery !== "alone" && values.guarantee !== "exactly-once",
@@ -74,14 +74,14 @@ export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mod
     ],
     [
       mode.work === "jobs" && values.scenario !== undefined && plan.redelivery === undefined && !plan.killsAtEachStep,
-      "With jobs, --scenario applies only to redeliver and the step-by-step worker-kill, and this run has neither. Leave out --scenario.",
+      "With jobs, --scenario applies only to redeliver and the step-by-step worker-kill, and this run has neither. Remove --scenario.",
     ],
     [
       mode.work === "jobs" &&
         values.backgroundWithin !== undefined &&
         plan.redelivery === undefined &&
         !plan.killsAtEachStep,
-      "With jobs, --background-within applies only to redeliver and the step-by-step worker-kill, and this run has neither. Leave out --background-within.",
+      "With jobs, --background-within applies only to redeliver and the step-by-step worker-kill, and this run has neither. Remove --background-within.",
     ],
   ];
   for (const [isBroken, message] of rules) if (isBroken) throw impossible(message);
@@ -94,16 +94,19 @@ function requireProperty(values: AppValues, plan: AppPlan, mode: Mode): void {
   if (plan.redelivery === "alone") return;
   const misplaced = command.find((word) => /^--(effect|check|never|request)/.test(word));
   if (misplaced)
-    throw new UsageError(`${misplaced} stands after \`--\`, where the command of your program is. Put it before.`, {
-      code: "NO_EFFECT",
-    });
+    throw new UsageError(
+      `${misplaced} comes after \`--\`, so it would be passed to your program. Move it before \`--\`.`,
+      {
+        code: "NO_EFFECT",
+      },
+    );
   const isWorkHidden = mode.needs.includes("visibleWork") && !("jobs" in work);
   const others = listAddable(isWorkHidden ? ["request"] : ["check", "never", "request"], values, mode);
   const sentences = [
     "Say which line of the program's output shows that a job was done: --effect 'sent invoice (\\S+)'.",
-    `If a file, a database or an HTTP request shows it, use ${joinWithOr(listAddable(EFFECT_OPTIONS.slice(1), values, mode))}.`,
+    `If a file, a database or an HTTP request shows that a job was done, use ${joinWithOr(listAddable(EFFECT_OPTIONS.slice(1), values, mode))}.`,
     ...(plan.redelivery ? ["To test only whether a job is idempotent, add --only-faults redeliver."] : []),
-    ...(others.length > 0 ? [`Or say what else must hold, with ${joinWithOr(others)}.`] : []),
+    ...(others.length > 0 ? [`Or specify another check with ${joinWithOr(others)}.`] : []),
   ];
   throw new UsageError(sentences.join(" "), { code: "NO_EFFECT" });
 }
@@ -127,5 +130,7 @@ export function refuseMissingReceiver(plan: AppPlan, mode: Mode): void {
   const advice = refusesOption(mode, "effectHttp")
     ? `Write an address in place of ${EFFECTS_PLACEHOLDER}, and give the scenario file a stub for it.`
     : `${remedy}, or write an address in place of ${EFFECTS_PLACEHOLDER}.`;
-  throw impossible(`${place} has ${EFFECTS_PLACEHOLDER}, but this run has no address that receives effects. ${advice}`);
+  throw impossible(
+    `${place} has ${EFFECTS_PLACEHOLDER}, but this run has no HTTP endpoint that records effects. ${advice}`,
+  );
 }

@@ -27,7 +27,7 @@ export function findSteppingObstacle(values: AppValues, fault: DefaultFaultName)
   // A command that adds all jobs may have none left for the trials.
   const isBatch = start !== undefined && !start.includes("{id}");
   return isBatch && !onlyFaults.includes(fault)
-    ? "--start has no {id}, so this runs only if you name the fault in --only-faults"
+    ? "--start has no {id}, so this fault is tested only if you list it in --only-faults"
     : undefined;
 }
 

@@ -208,7 +208,7 @@ function noPair(
     label,
     startedAt: meta.startedAt,
     status: "interrupted",
-    statusReason: "No pair of rounds is complete.",
+    statusReason: "The run ended before base and head had each completed a round.",
     seed: Number(meta.config.seed),
     argv: [kind, ...args],
     replay: meta.replay,

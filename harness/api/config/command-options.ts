@@ -96,7 +96,7 @@ export const benchOptions = {
     group,
     type: whole({ max: 1_000 }),
     default: "10",
-    summary: "How many rounds run. Each benchmark runs once in each round",
+    summary: "Number of times that each benchmark is repeated",
   }),
   redisBin: lockOptions.redisBin,
 } as const;
@@ -117,7 +117,8 @@ export const exploreOptions = {
     group: "Search",
     type: duration(),
     default: "10s",
-    summary: "CPU time for the search, summed over all cores. For a lock, the targeted schedules always run in full",
+    summary:
+      "CPU time for the search, summed over all cores. For a lock, a fixed set of schedules always runs, even if that takes longer",
   }),
   schedules: option({
     group: "Search",
@@ -185,7 +186,7 @@ export const matrixOptions = {
     group: course,
     type: whole({ max: 256 }),
     whenAbsent: "4 for each core",
-    summary: "How many cells run at the same time",
+    summary: "Number of matrix cells (one lock in one failure case) to run in parallel",
   }),
   shard: option({
     group: course,
@@ -202,6 +203,6 @@ export const matrixOptions = {
   failOn: listOption({
     group: course,
     type: oneOf("broke", "hung", "unknown"),
-    summary: "Exit with code 1 if a cell has this verdict. Locks that are broken on purpose do not count",
+    summary: "Exit with code 1 if a matrix cell has this verdict. Locks that are broken on purpose do not count",
   }),
 } as const;

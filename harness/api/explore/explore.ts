@@ -90,7 +90,7 @@ export async function makeExploreRequest(
   // The faults of a schedule wait for certain commands. Without `defect`, a lock that sends other commands would pass untried.
   if (!defect !== !schedule)
     throw impossible(
-      "The options schedule and defect must be used together. `harness explore` writes a test that has both.",
+      "The options `schedule` and `defect` must be used together. `harness explore` writes a test that has both.",
     );
   if (schedule) planOf(schedule, subject);
   if (origins.faults?.kind === "flag" || origins.faults?.kind === "code")
@@ -322,7 +322,7 @@ interface TestedDefect {
 export const makeDefectTest = ({ title, schedule, defect, ...options }: TestedDefect): RegressionTest => ({
   title,
   comment: [
-    "This replays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may send other commands now.",
+    "This replays one schedule. If the lock passes it, a short search looks for the same defect, because the lock may have changed its commands since the schedule was recorded.",
   ],
   timeoutMs: 120_000,
   ...callExplore(options, { schedule: writtenSchedule(schedule), defect }),

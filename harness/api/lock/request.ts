@@ -297,7 +297,7 @@ function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers 
     throw impossible(`${path} is in another language, and runs only on this machine. Remove --remote-workers.`);
   if (proxied && redis.some(({ tls, tlsSkipsVerification }) => tls && !tlsSkipsVerification))
     throw impossible(
-      `The client of ${path} would check the certificate of --redis against the address of the fault proxy. Use --faults none, or a server without TLS.`,
+      `The client of ${path} would check the certificate of --redis against the fault proxy's address, and reject it. Use --faults none, or a server without TLS.`,
     );
 }
 
@@ -434,7 +434,7 @@ function refuseOnToxiproxy(
     const { name } = fault;
     if (awaitsCommand(fault)) {
       throw impossible(
-        `A Toxiproxy server cannot tell when ${name} is to start, because it does not read commands. Remove --toxiproxy, or use another event.`,
+        `A Toxiproxy server cannot trigger ${name}, because it does not parse Redis commands. Remove --toxiproxy, or use another trigger.`,
       );
     }
     if (faultNamed(name)?.group === "network") {

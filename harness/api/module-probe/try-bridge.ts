@@ -24,7 +24,7 @@ export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: 
   // The connections of another language cannot be redirected. So a lock with an address of its own must not even start.
   if (language && !/REDIS_(URL|PORT)/.test(readTextFile(path)))
     return refuse(
-      `${path} does not mention REDIS_URL. ${USE_THE_ADDRESS}. If another file reads it, say so in a comment`,
+      `${path} does not mention REDIS_URL. ${USE_THE_ADDRESS}. If another file reads it, mention REDIS_URL in a comment to skip this check`,
     );
 
   let onConnection = (): void => {};

@@ -31,7 +31,10 @@ export function aboutDefect(result: LockResult, { tag }: FoundDefect): LockResul
   return {
     ...result,
     findings: result.findings.toSorted((a, b) => Number(tagOf(b) === tag) - Number(tagOf(a) === tag)),
-    statusReason: result.statusReason.replace(NO_CONTROL, "A replay runs only one schedule, so it cannot pass."),
+    statusReason: result.statusReason.replace(
+      NO_CONTROL,
+      "A replay runs only one schedule, so it cannot show that the lock is correct.",
+    ),
   };
 }
 

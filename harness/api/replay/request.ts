@@ -78,7 +78,7 @@ export async function makeReplay(
   const { kind, path } = findStored(named, cwd);
   if (values.real && kind !== "simulation" && !defectOf(path)) {
     throw impossible(
-      `--real needs a defect of harness explore in the folder of its run, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. Without --real, a plan runs on real processes, too.`,
+      `--real needs a defect file written by harness explore, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. Without --real, a plan runs on real processes, too.`,
     );
   }
   const debugging =
@@ -194,7 +194,9 @@ async function lockPlanReplay(
       const remarks: string[] = [];
       if (defect && recorded.result.status !== "interrupted") remarks.push(outcomeOf(defect, recorded.result, plan));
       if (defect?.inherent)
-        remarks.push("No lock with a TTL can prevent this, so `harness explore` does not count it as a defect.");
+        remarks.push(
+          "No lock with a TTL can prevent this failure, so `harness explore` does not count it as a defect.",
+        );
       return { ...recorded, remarks };
     },
   };

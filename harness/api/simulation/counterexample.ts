@@ -93,7 +93,9 @@ export const makeSimulationTest = (
   counterexample: KnownCounterexample,
 ): RegressionTest => ({
   title: counterexample.property,
-  comment: ["This runs one schedule. If it passes, a search follows, because the code may send other commands now."],
+  comment: [
+    "This runs one schedule. If it passes, a search follows, because the code may have changed its commands since the schedule was recorded.",
+  ],
   timeoutMs: 600_000,
   ...callExplore({ simulation: storeSimulation(simulation) }, { counterexample }),
 });

@@ -30,7 +30,7 @@ export async function prepareSimulations(
   const isOne = given.length === 1 && !texts.some((text) => namesSeveral(text, context.cwd));
   if ((counterexample !== undefined || texts.length < given.length) && (!isOne || agents))
     throw impossible(
-      "A counterexample or an app belongs to one simulation on this machine: name only that one, without agents.",
+      "The options `counterexample` and `app` apply to a single local simulation. Pass only one simulation, and no agents.",
     );
   const request = isOne
     ? await makeSimulationRequest(given[0]!, options, context, counterexample)

@@ -55,7 +55,7 @@ export function recordSimulationRun(
     const startedMs = performance.now();
     const advice =
       request.warmCommand &&
-      `Try it without --virtual. Real processes run any code, and start only once: ${request.warmCommand}`;
+      `Try it without --virtual. Real processes can run any code, and are not reloaded for each schedule: ${request.warmCommand}`;
     let [violations, hasAdvised] = [0, false];
     let shownMs = startedMs;
     const live = warm && new LiveFindings(io);

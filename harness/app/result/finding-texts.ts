@@ -78,17 +78,17 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "lock deleted": { ...STOLEN_LOCK_TEXTS, title: "A worker deleted another worker's lock" },
   "added twice": {
     title: "A job was added to the queue twice",
-    why: "For the queue, these are two jobs, and it gives both to workers.",
+    why: "The queue treats the two copies as separate jobs, and delivers both.",
     fix: "Give each job an id that the queue uses to reject duplicates, such as jobId in BullMQ. Or make the job idempotent.",
   },
   "new key": {
     title: "The same effect had two Idempotency-Keys",
-    why: "The receiver recognises a repetition only by its key.",
+    why: "An external API can recognise a retry only by its idempotency key.",
     fix: "Derive the key from business data, such as the order number. It must be the same on every retry, even if the job was added to the queue a second time. So it must not be random, contain a time, or be the id that the queue gives the job.",
   },
   "shared key": {
     title: "Different jobs share one Idempotency-Key",
-    why: "A receiver carries out the first request with a key. It answers each later one with the stored result, or refuses it.",
+    why: "An external API executes only the first request with a given idempotency key. Later requests get the stored result or an error.",
     fix: "Derive the key from business data, such as the order number. Look for a field that is misspelt or missing.",
   },
   "locked for ever": {
@@ -172,7 +172,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "late answer": { title: "Requests waited too long", why: "They took longer than --answer-within allows." },
   "worker crashed": {
     title: "A worker crashed",
-    why: "Its process exited with an error, and Holdfast restarted it.",
+    why: "The worker process exited with an error, and Holdfast restarted it.",
   },
   // This finding class occurs only in results from earlier versions.
   "producer failed": {

@@ -7,7 +7,7 @@ import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "app",
-  note: "Without --virtual, the program really does its jobs, so use test accounts. The run replaces addresses of Redis, and with --postgres of PostgreSQL, in the environment and in .env files. A Node process that uses another address is stopped. For other languages, add --network private, which --tests and --scenario use by default.",
+  note: "Without --virtual, the program really does its jobs, so use test accounts. The run replaces Redis addresses (and, with --postgres, PostgreSQL addresses) in the environment and in .env files. A Node process that uses another address is stopped. For other languages, add --network private, which --tests and --scenario use by default.",
   modes: MODES.map((mode) => [mode.name, `${mode.summary} (${describeChoice(mode)})`]),
   positionals: [
     {

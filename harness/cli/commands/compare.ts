@@ -12,7 +12,7 @@ export const command = defineCommand({
       summary:
         "A run's folder, a result.json, a report.html, or latest. With --run: a configuration file, options in quotes, or a build",
     },
-    { name: "HEAD", summary: "The same for the new side. Default: the latest run" },
+    { name: "HEAD", summary: "The changed version, in the same form as the base. Default: the latest run" },
   ],
   options: compareTable,
   examples: [

@@ -65,7 +65,7 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "worker",
-    summary: "Joins a lock run of another machine, and runs some of its workers here",
+    summary: "Joins a lock test that was started on another machine, and runs some of its workers here",
     group: "Run",
     load: () => loaded(import("./worker.ts")),
   },

@@ -30,7 +30,10 @@ export const command = defineCommand({
     const request = await makeLockRequest(options, context);
     if (options.values.dryRun) {
       io.stdout(request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry)}\n`);
-      if (request.parts) io.stderr(`This is the first of ${request.parts.count} parts. The others have other seeds.\n`);
+      if (request.parts)
+        io.stderr(
+          `This long run is split into ${request.parts.count} parts with different seeds. This is the first.\n`,
+        );
       if (request.sweep) io.stderr("This is the first step of the sweep.\n");
       return 0;
     }

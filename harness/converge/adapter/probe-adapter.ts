@@ -90,7 +90,7 @@ export function probeWarnings({ unsupported, undefinedFields = [] }: Probed): st
   });
   const shown = undefinedFields.map(
     (field) =>
-      `${field} shows undefined while it has no value, so the two count as equal. Declare \`default: undefined\`.`,
+      `${field} returns undefined until it is first written, so an unwritten field cannot be told from a written undefined. Declare \`default: undefined\`.`,
   );
   return [...warnings, ...shown];
 }

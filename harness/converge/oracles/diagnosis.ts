@@ -28,7 +28,7 @@ type Rule = (failure: ConvergeFailure, needed: readonly ConvergeStep[]) => Likel
 const SEEN: Readonly<Record<string, LikelyCause>> = {
   [NOT_REPEATABLE]: {
     cause: "The data type is not deterministic: the same steps gave different results.",
-    fix: "Take ids, times and random numbers from `context`, keep no state in the module, and settle each promise only when its work is done.",
+    fix: "Take ids, times and random numbers from the adapter's `context`, keep no state in the module, and settle each promise only when its work is done.",
   },
   "REJECT-MUTATED": {
     cause: "receive() changed the replica before it refused the message.",
@@ -84,13 +84,13 @@ const lostAfterClockStep: Rule = ({ oracle, steps, failedAt }, needed) => {
   return (
     steps[failedAt]?.kind === "deliver" && {
       cause: "receive() accepts the message and drops its write, but only after a wall clock has stepped.",
-      fix: 'If this is a drift guard, let receive() return "CLOCK_DRIFT", so that the message is sent again.',
+      fix: 'If the error deliberately rejects a clock that is too far ahead, make receive() return "CLOCK_DRIFT", so that the message is sent again.',
     }
   );
 };
 
 const TAKE_SAVED_STAMP =
-  "Restore the saved timestamp unchanged. A drift guard is for the timestamps of other replicas.";
+  "Restore the saved timestamp unchanged. Check clock drift only on timestamps from other replicas.";
 
 const changedByRestart: Rule = ({ oracle, steps, failedAt }, needed) => {
   const restarts = [steps[failedAt], ...needed].some((step) => step?.kind === "restart");
@@ -107,7 +107,7 @@ const undeclaredDefault: Rule = ({ fieldType, expected, actual, steps, failedAt,
   (valueAtStart.includes(actual) || steps[failedAt]?.kind === "operation") &&
   !steps.some(({ kind, text }) => kind === "operation" && text.includes(" sets ")) && {
     cause: `The field shows ${actual}, but no replica wrote that value.`,
-    fix: `If this is its default, declare \`default: ${actual}\`.`,
+    fix: `If this is the field's default value, declare \`default: ${actual}\`.`,
   };
 
 const withoutMerge: Rule = ({ steps, failedAt, region }) =>
@@ -182,7 +182,7 @@ const undeclaredGuard: Rule = ({ actual }, needed) =>
   /^(receive|apply)\(\) threw .*(drift|skew|clock|future)/i.test(actual) &&
   needed.some(({ kind }) => kind === "clock") && {
     cause: "The exception is thrown only after a wall clock has stepped.",
-    fix: "If this is a drift guard, declare `hlc` with its limit as `maxDriftMs`, or return CLOCK_DRIFT instead.",
+    fix: "If the exception deliberately rejects excessive clock drift, declare `hlc` with its limit as `maxDriftMs`, or return CLOCK_DRIFT instead.",
   };
 
 const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];
@@ -228,7 +228,7 @@ const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
 };
 
 export const LOST_UPDATE_FIX =
-  "The usual fix is a counter for an amount, or a register for each field. Two removals of the same thing look like this too, and need no fix.";
+  "Use a CRDT counter for amounts, or merge each field separately. Two concurrent removals of the same item also look like a lost update, and need no fix.";
 
 /** What to look at in a member that should have brought a change to a replica. */
 function adviseOnMember(member: string): string {
@@ -257,7 +257,7 @@ function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Like
   if (oracle === "DIVERGED" && eventsAfter <= 1) {
     return {
       cause: "The failure occurs without any conflict or fault.",
-      fix: [...syncsBy.map(adviseOnMember), "Remove replica-local data from the view."].join(" "),
+      fix: [...syncsBy.map(adviseOnMember), "Remove replica-local data from the result of view()."].join(" "),
     };
   }
   if (oracle === "CALM-RUN") {
@@ -271,6 +271,6 @@ function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Like
     cause: `No other replica has acted.${steps.some(({ kind }) => kind === "wait") ? " The failure requires time to pass." : ""}`,
     fix: hasServer
       ? "Keep local changes until the sync has confirmed them. If the server rightly refuses or removes data, declare `syncChangesView: true`."
-      : "Compare what the writer shows with what it sends, and with what comes back. An echo or an older state must not change its view.",
+      : "Compare what the writer shows with what it sends, and with what comes back. Receiving its own change or an older state must not change the writer's view.",
   };
 }

@@ -84,13 +84,14 @@ const RUNNER_ORACLES: readonly Oracle[] = [
     name: "RIGHTS",
     title: "a bounded counter allocated more than its value",
     tier: "step",
-    summary: "The decrement rights held by replicas or in transit exceed the bounded counter's value",
+    summary:
+      "The replicas' quotas for decrementing a bounded counter, including quota in transit, add up to more than its value",
   },
   {
     name: "UNIQUENESS",
     title: "a unique key was assigned twice",
     tier: "step",
-    summary: "Two claims of one key were both accepted",
+    summary: "Two replicas both accepted a registration of the same unique key",
   },
 ];
 

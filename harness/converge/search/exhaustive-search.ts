@@ -94,7 +94,7 @@ export class Search {
     const { world } = this.runner;
     if (world.hasServer) {
       throw impossible(
-        `${adapter.name} is a sync engine, and an exhaustive search assumes that all regions are alike: remove --exhaustive.`,
+        `${adapter.name} has clients and a server, but an exhaustive search requires identical replicas: remove --exhaustive.`,
       );
     }
     const pool = poolOf((number) => world.poolNumber(number), alphabet);

@@ -87,8 +87,8 @@ export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, comma
   if (unsupported) {
     const { label, kind, variable } = unsupported;
     throw refuseOwnServer(
-      `${label} names a ${SERVER_NAMES[kind]} of yours in a form that cannot be redirected to the private server, so nothing was started. ` +
-        `Leave it empty for this run: ${variable}= npx harness …`,
+      `${label} contains the address of your own ${SERVER_NAMES[kind]} in a format that cannot be redirected to the private server, so nothing was started. ` +
+        `Set the variable to an empty value for this run: ${variable}= npx harness …`,
     );
   }
   for (const line of withScripts(commands, cwd)) {

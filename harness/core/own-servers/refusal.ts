@@ -32,7 +32,7 @@ export function describeRefusal(refusal: Refusal, addresses: readonly OwnAddress
       ? "Make the program read the address from its environment: look for dotenv's `override`, or for the address in its code."
       : `Make the program read the address from ${VARIABLES[kind]}.`,
     /^localhost:(5432|6379)$/.test(endpoint) &&
-      "With `harness app --network private`, this address is the private server.",
+      "With `harness app --network private`, this address leads to the test server.",
   ]
     .filter(Boolean)
     .join(" ");

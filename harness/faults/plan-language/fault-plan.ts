@@ -528,7 +528,8 @@ const eventKey = ({ fault, trigger }: Occurrence, target: string): string =>
   `${fault.name} ${target} ${JSON.stringify(trigger)}`;
 
 function overlap({ fault, trigger, forMs = 0 }: Occurrence, token: Token, target: string) {
-  if (trigger.kind === "on") return planError(token, `${target} has ${fault.name} on this event already.`);
+  if (trigger.kind === "on")
+    return planError(token, `${target} already has the fault ${fault.name} on the same trigger.`);
   const [from, to] = [formatDurationMs(trigger.atMs), formatDurationMs(trigger.atMs + forMs)];
   const when = forMs === 0 ? `at ${from}` : `between ${from} and ${to}`;
   return planError(token, `${fault.name} overlaps another ${fault.name}: ${target} has it already ${when}.`);

@@ -12,7 +12,12 @@ export const redisReshard = redisFault({
   summary:
     "Slots move with their keys to another primary, as when a cluster is scaled. Clients get ASK, TRYAGAIN and MOVED",
   parameters: {
-    slots: { type: "integer", summary: "How many slots of each target move, at most", default: "64", min: 1 },
+    slots: {
+      type: "integer",
+      summary: "Maximum number of hash slots to move from each target node",
+      default: "64",
+      min: 1,
+    },
   },
   topologies: ["cluster"],
   lasts: false,

@@ -24,7 +24,7 @@ const emptiedParameter: FaultParameter = {
   type: "enum",
   values: ["yes", "no"],
   default: "yes",
-  summary: "Does the server lose its data?",
+  summary: "Whether the server loses its data",
 };
 
 const effectsOfKill = ({ emptied }: FaultParameters): FaultEffects =>

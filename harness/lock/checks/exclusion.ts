@@ -38,7 +38,7 @@ export const mutualExclusion: Checker = {
   classes: {
     "exclusion: broken promise": {
       title: "Two workers held the same lock at the same time",
-      why: "The lock let another worker in, although the first one could still rely on it.",
+      why: "The lock let another worker in, although the first one still had a valid lease.",
       followsFrom: [
         "ownership: deleted",
         "ownership: replaced",
@@ -80,7 +80,7 @@ export const mutualExclusion: Checker = {
     "exclusion: broken assumption": {
       title: "Two workers held the same lock, because Redis lost the key or its clock moved",
       why: "A lock in Redis relies on a server that keeps its keys and measures time correctly. A fault broke this assumption.",
-      fix: `${FENCE} Keep the counter of the tokens where such a fault cannot reach it. A longer TTL or renewal does not help.`,
+      fix: `${FENCE} Keep the token counter where such a fault cannot reach it. A longer TTL or renewal does not help.`,
     },
     // Only stored results and emitted tests still have this class.
     "linearizability: granted while held": {

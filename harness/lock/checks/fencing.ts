@@ -136,7 +136,7 @@ function outOfOrder(round: LockRound, holds: readonly Fenced[]): Case[] {
     onNode.slice(1).flatMap((one, at): Case[] => {
       const former = onNode[at]!;
       if (one.fence >= former.fence) return [];
-      const message = `At the server ${one.hold.key} went from token ${former.fence} to token ${one.fence}.`;
+      const message = `In Redis, ${one.hold.key} passed from the holder of fencing token ${former.fence} to the holder of token ${one.fence}.`;
       const notes = [former, one].map(
         ({ key, fence }): Note => [key.written.event, `the key belongs to the holder of token ${fence}`],
       );

@@ -96,8 +96,8 @@ function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplic
       );
     if (second.steps?.looks.length !== 0) return undefined;
     return proven(
-      "After acquiring the lock, the second worker did not check whether its delivery of the job was still current.",
-      "After acquiring the lock, ask the queue whether the delivery is still the latest, or record finished jobs.",
+      "After acquiring the lock, the second worker did not check whether the job had been finished or redelivered meanwhile.",
+      "After acquiring the lock, ask the queue whether this worker still owns the job, or record finished jobs.",
     );
   };
   const how = {

@@ -42,7 +42,7 @@ export const ownership: Checker = {
     },
     "ownership: unguarded": {
       title: "A worker changed its lock without checking in the same step that it was still its own",
-      why: "After its lease has ended, the same command changes the key of the next holder.",
+      why: "If the worker's lease has already expired, its unchecked command changes the next holder's key.",
       fix: "Compare the token and change the key in one step: a Lua script, or a command with IFEQ.",
       suspicion: true,
     },

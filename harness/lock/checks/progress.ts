@@ -55,7 +55,7 @@ export const progress: Checker = {
     },
     "hygiene: one key for two names": {
       title: "Two names of locks share one Redis key",
-      why: "A worker that holds one of them keeps everybody out of the other. A job that needs both waits for itself.",
+      why: "A worker that holds one of the two locks also blocks the other. A job that needs both deadlocks.",
       fix: "Use the whole name in the Redis key, or a long hash of it.",
     },
     "hygiene: forgotten script": {
@@ -66,7 +66,7 @@ export const progress: Checker = {
     },
     "hang: acquire": {
       title: "A call of acquire did not return in time",
-      why: "The key was free, or too few servers answered, and the call went on waiting.",
+      why: "The key was free, or too few servers answered, and acquire kept waiting instead of returning.",
       followsFrom: LEFTOVERS,
       hang: true,
       timed: true,
@@ -85,7 +85,7 @@ export const progress: Checker = {
     },
     "liveness: wedged worker": {
       title: "A worker took no more jobs, although jobs were waiting",
-      why: "The worker had room for more jobs, and no fault held it up for that long.",
+      why: "The worker had capacity for more jobs, and no injected fault explains the delay.",
       hang: true,
       timed: true,
     },
@@ -110,14 +110,14 @@ export const progress: Checker = {
     },
     "linearizability: failed release freed the key": {
       title: "A release answered that it had failed, but the key was free after it",
-      why: 'The answer "failed" says that the worker still has the key.',
-      fix: 'Answer "released" if Redis deleted the key. If an error or a lost reply leaves this open, answer "unknown".',
+      why: 'The release outcome "failed" means that the worker still has the key.',
+      fix: 'Return "released" if Redis deleted the key. If an error or a lost reply makes that uncertain, return "unknown".',
       suspicion: true,
     },
     "linearizability: broken assumption": {
       title: "A worker lost its lock, because Redis lost the key or its clock moved",
       why: "The key was gone before the end of its lease. Until the worker learnt of it, the job went on without a lock.",
-      fix: "Let the resource check a fencing token, and keep the counter of the tokens where such a fault cannot reach it.",
+      fix: "Let the resource check a fencing token, and keep the token counter where such a fault cannot reach it.",
       followsFrom: ["exclusion: broken assumption"],
       suspicion: true,
     },

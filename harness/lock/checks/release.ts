@@ -289,7 +289,7 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
   const diagnosis = () => {
     if (sent)
       return likely(
-        `${commandOf(sent)} deleted nothing. It has another token or key than ${commandOf(entry.written.event)}.`,
+        `${commandOf(sent)} deleted nothing. It uses a different token or key than ${commandOf(entry.written.event)}.`,
         "Release the same key with the same token as at the acquire.",
       );
     if (threw)

@@ -186,7 +186,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   const message = () => `${expired}, and the job of ${who} went on for ${duration(afterNs)} without being told.`;
   const diagnosis = () =>
     likely(
-      "The lock waits for an answer to a renewal, or counts its lease from the reply.",
+      "The lock notices its expiry too late: it either blocks on a renewal's reply, or measures the lease from the reply instead of the request.",
       "Abort the job by a timer before the lease ends. Count the lease by a monotonic clock from the moment at which the last successful renewal was sent.",
     );
   // With several servers, a majority that is counted wrongly leaves the same events. So does a renewal that sets no TTL.

@@ -38,7 +38,7 @@ export const validGrant: Checker = {
     },
     "validity: another's key": {
       title: "The lock was granted while another worker's key was in Redis",
-      why: "The acquire wrote no key of its own.",
+      why: "The acquire call reported success without writing its own key.",
     },
     "validity: dead grant": {
       title: "The lock was granted after its lease had already ended",

@@ -36,7 +36,8 @@ export interface Explored extends Searched {
 
 /** After a search that is given a time, the margins get this part of it. */
 const MARGINS_SHARE = 0.5;
-const MARGINS_MISSING = "There was not enough time to measure all safety margins. Increase --time.";
+const MARGINS_MISSING =
+  "There was not enough time to measure how much delay and clock skew the lock tolerates. Increase --time.";
 
 /**
  * Searches for defects of a lock. The schedules run in other processes, and a fresh one confirms each defect.

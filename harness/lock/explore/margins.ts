@@ -63,7 +63,7 @@ function variedOf({ renewal, holder }: MeasuredLock): Varied[] {
   const longJob: Varied = {
     fault: "long job",
     schedules: (ms) => [askedFor(ms, renewal)],
-    say: (howMuch) => `A job may last ${howMuch}: nobody renews the lock.`,
+    say: (howMuch) => `A job may last ${howMuch}, because the lock is not renewed.`,
   };
   return [
     ...(renewal === "none" ? [longJob] : []),

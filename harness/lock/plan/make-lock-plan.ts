@@ -275,7 +275,7 @@ export function planNotes(plan: LockPlan): string[] {
     );
   } else if (plan.ack === "after") {
     notes.push(
-      "With acknowledgement after the release, no worker checks whether its delivery is still the latest. Both baselines would then be the same, so none-literal is skipped.",
+      "With --ack after, workers never check whether a job has been redelivered. That check is the only difference between the two baselines, so none-literal is skipped.",
     );
   }
   const anyFault = plan.rounds.some((round) => round.faults.length > 0);

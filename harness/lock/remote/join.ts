@@ -66,7 +66,7 @@ async function connectWithin({ host, port, waitMs, signal }: JoinOptions): Promi
     socket.destroy();
     signal.throwIfAborted();
     if (performance.now() > deadline) {
-      throw new UnavailableError(`No run waits for hosts at ${host}:${port}: ${messageOf(error)}.`, {
+      throw new UnavailableError(`No lock run is waiting for remote workers at ${host}:${port}: ${messageOf(error)}.`, {
         code: "NO_RUN_TO_JOIN",
         cause: error,
       });

@@ -89,13 +89,13 @@ function sequentialReason(arm: string, count: number, plan: LockPlan): string {
   if (plan.ack === "after") {
     return (
       `${seen} The worker releases the lock before it acknowledges the job (--ack after). In between, another worker can get the lock and do the job again. ` +
-      "Acknowledge the job before the release (--ack inside), and check after acquiring the lock whether the delivery is still the latest."
+      "Acknowledge the job before the release (--ack inside), and check after acquiring the lock that the job has not been redelivered."
     );
   }
   const looks = plan.arms.find(({ name }) => name === arm)?.look ?? false;
   return looks
     ? `${seen} The lease had ended before the worker acknowledged the job. Use a longer TTL, or renew the lock.`
-    : `${seen} Another worker had the same job and waited for the lock. After acquiring the lock, check whether the delivery is still the latest, or store which jobs are done.`;
+    : `${seen} Another worker had the same job and waited for the lock. After acquiring the lock, check that the job has not been redelivered, or store which jobs are done.`;
 }
 
 /** Jobs that workers dropped because the key was held. The queue does not deliver them again, even if the holder fails. */
@@ -107,7 +107,7 @@ function droppedNotes(ofLocks: readonly RoundFacts[]): Note[] {
       topic: "skip",
       text:
         `${dropped === 1 ? "A job was" : `${dropped} jobs were`} acknowledged without being done, because the key was held (--on-skip drop). ` +
-        "This is right if the holder does the same work. If it does other work, or can die, let the queue deliver such jobs again (--on-skip leave).",
+        "Dropping is safe if the lock's holder does the same work. If it does other work, or can die, let the queue deliver such jobs again (--on-skip leave).",
     },
   ];
 }

@@ -48,9 +48,13 @@ export async function recheck(
   const { parts } = stored;
   const ofParts =
     parts && parts.done > 1
-      ? [`Only part ${parts.shown} of ${parts.done} is stored, so the others were not checked again`]
+      ? [
+          `This long run stores only the history of part ${parts.shown} of ${parts.done}, so the other parts cannot be rechecked`,
+        ]
       : [];
-  const ofSweep = stored.sweep ? ["Only one step of the sweep is stored, so the others were not checked again"] : [];
+  const ofSweep = stored.sweep
+    ? ["A sweep stores the history of only one load level, so the other levels cannot be rechecked"]
+    : [];
   const doubts = [...ofParts, ...ofSweep, ...(stored.doubts ?? [])];
   const gap = interrupted === undefined ? whatIsMissing(run) : undefined;
   // If events are missing, findings do not count, and it is not even known which properties the lock offers.

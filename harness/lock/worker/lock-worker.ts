@@ -236,11 +236,11 @@ const AS_IOREDIS_DOES = "as `new Redis(ioredisOptions(node))` does (docs/referen
 const ADVICE: readonly (readonly [RegExp, string])[] = [
   [
     /NOAUTH|HELLO must be called/,
-    `Its client sends no password. Pass on \`username\` and \`password\` of the node, ${AS_IOREDIS_DOES}.`,
+    `The lock's Redis client sends no password. Give it the node's \`username\` and \`password\`, ${AS_IOREDIS_DOES}.`,
   ],
   [
     /WRONGPASS|invalid password/i,
-    `Its client sends different credentials. Pass on \`username\` and \`password\` of the node, ${AS_IOREDIS_DOES}.`,
+    `The lock's Redis client sends different credentials. Give it the node's \`username\` and \`password\`, ${AS_IOREDIS_DOES}.`,
   ],
   [
     /NOPERM/,
@@ -248,7 +248,7 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /certificate|wrong version number|EPROTO|ERR_SSL|ERR_TLS|ECONNREFUSED|ENOTFOUND|EHOSTUNREACH|ECONNRESET|max retries per request|Connection is closed/i,
-    `Its client does not reach the server. Pass on \`host\`, \`port\` and \`tls\` of the node, ${AS_IOREDIS_DOES}.`,
+    `The lock's Redis client does not reach the server. Give it the node's \`host\`, \`port\` and \`tls\`, ${AS_IOREDIS_DOES}.`,
   ],
 ];
 

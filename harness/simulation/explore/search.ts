@@ -273,7 +273,9 @@ class Search {
       for (const other of Object.keys(residue)) told.add(other);
       const faults = timeline.faults.map(({ fault, ...where }) => describeFault(fault, nameCall(where, cwd)));
       const cause =
-        faults.length > 0 ? `The fault: ${faults.join(" ")}` : "This needs no fault, only many concurrent requests.";
+        faults.length > 0
+          ? `The fault: ${faults.join(" ")}`
+          : "This failure needs no fault, only many concurrent requests.";
       warnings.push(`Left behind: ${Object.values(residue).join(" ")} ${cause}`);
     }
     return warnings;

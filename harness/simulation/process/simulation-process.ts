@@ -138,6 +138,6 @@ const BLOCKS = `blocked the simulation for ${BLOCKED_MS / 1_000} s. Look for a s
 /** The run has no verdict: a loop that waits for the clock ends on real processes, so the lock may be correct. */
 const stuck = (what: string, place: string): HarnessError =>
   new HarnessError(
-    `The lock or the job ${what}. Virtual time stands still in such a ${place}, so there is no verdict. \`harness lock\` without --virtual can judge it.`,
+    `The lock or the job ${what}. Virtual time cannot advance during such a ${place}, so there is no verdict. \`harness lock\` without --virtual can judge it.`,
     { code: "NEVER_YIELDS", exitCode: 2 },
   );

@@ -103,7 +103,7 @@ export function filesOfStage(descriptor: number): FileCalls {
     if (name === "opendir" || (name === "cp" && Object(args[2]).filter))
       return refuseCall(
         name === "cp" ? "fs.cp with a filter" : "fs.opendirSync",
-        "It is supported only in virtual time.",
+        "This call is supported only in virtual time.",
       );
     const { onDisk, value, filled, error } = ask([name, args.map(toPlain)]);
     if (error) throw Object.assign(new Error(), error);

@@ -328,7 +328,7 @@ export class RedisModel {
 
   #goBackTo(atMs: number): void {
     if (!this.#options.remembers)
-      throw new Error("A model that is to lose its last writes needs the option `remembers`.");
+      throw new Error("To simulate the loss of recent writes, create the Redis model with the option `remembers`.");
     const kept = this.#past.findLastIndex((change) => change.atMs <= atMs) + 1;
     this.apply(
       this.#past

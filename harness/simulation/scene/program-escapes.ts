@@ -5,7 +5,7 @@ import { confineAddons } from "./addons.ts";
 /** What the programs of a simulation may call, in virtual time and with `replay --real`. */
 export const PROGRAM_ESCAPES: EscapeOptions = {
   allowed: /^(fetch|tls\.connect|https?\.(request|get)|http\.createServer)$/,
-  advice: "Leave it out of the simulation, or test the program with `harness app`, without --virtual.",
+  advice: "Remove this call from the simulation, or test the program with `harness app`, without --virtual.",
 };
 
 /** Refuses what a lock may use, but a program may not. */

@@ -21,7 +21,7 @@ const OUTPUTS: Readonly<Record<string, number>> = { "/dev/stdout": 1, "/dev/stde
 /** memfs counts its descriptors down from 2 ** 31. */
 const LEAST_MEMORY_DESCRIPTOR = 2 ** 30;
 const ADVICE =
-  "It would use the real disk, and a simulation keeps its files in memory. Leave it out of the simulation.";
+  "This call would use the real disk, and a simulation keeps its files in memory. Remove it from the simulation.";
 
 let overlay: Overlay | undefined;
 /** The paths that this schedule has changed. */

@@ -35,7 +35,7 @@ export const mentionCall = ({ place, caller }: Call, note: string, cwd: string):
     ? []
     : [
         { place, note },
-        { place: caller, note: `This calls ${relative(cwd, place)}, whose command met a fault.` },
+        { place: caller, note: `This calls ${relative(cwd, place)}, whose command was hit by a fault.` },
       ];
 
 /** The lines around each place, without secrets. */

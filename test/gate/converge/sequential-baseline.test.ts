@@ -46,14 +46,16 @@ test.each([
   expect(run.status).toBe("passed");
   expect(convergeHeadline(run)).toContain("but with a lost update");
   expect(convergeHeadline(run)).toMatch(example);
-  expect(run.limits[0].message).toContain("a counter for an amount, or a register for each field");
+  expect(run.limits[0].message).toContain("a CRDT counter for amounts, or merge each field");
   expect(uniteEvidence([run.crdt, run.crdt]).limits).toEqual(run.crdt.limits);
 });
 
 test("two erasures of one character are told that they need no fix", async () => {
   const { limits } = await search("apps/editor", {}, { ...PLAN, schedules: 400 });
   expect(limits.map(({ message }) => message)).toContainEqual(
-    expect.stringMatching(/^erase\(\) can be lost: .*Two removals of the same thing look like this too/),
+    expect.stringMatching(
+      /^erase\(\) can be lost: .*Two concurrent removals of the same item also look like a lost update/,
+    ),
   );
 });
 

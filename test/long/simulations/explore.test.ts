@@ -75,7 +75,7 @@ test.each([
     "a situation that is never reached",
     'await redis.get("a");',
     'sim.sometimes("never", () => false);',
-    /No schedule reached/,
+    /No schedule made this sim.sometimes condition true/,
   ],
   ["a run without commands", "", "", /No process sent a command/],
   [

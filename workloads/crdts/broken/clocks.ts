@@ -48,7 +48,7 @@ export const crdts = brokenCrdts(
 
     "clock-not-saved": (broken) => documentAdapter({ ...broken, replica: ClockNotSaved }),
   },
-  { "counter-overflow": { bits: "Width of the counter, 2 by default" } },
+  { "counter-overflow": { bits: "Number of bits in the logical counter, 2 by default" } },
 );
 
 /** A document that merges its fields with `choose`. Everything else is correct. */

@@ -14,7 +14,7 @@ export const clockStepsBack: Scene<Mug> = {
   setting: [
     "This continues scene 2, with the drift guard at 300,000 ms. The hybrid logical clock is the last line: the " +
       "greatest wall clock that the region has seen, its own or another's, and a counter for events in the same millisecond. " +
-      "Cairo's still shows 220000, Frankfurt's time, which came with the document.",
+      "Cairo's hybrid clock still shows 220000, Frankfurt's time, which came with the document.",
   ],
   start: playedToEnd(documents),
   steps: [
@@ -115,7 +115,12 @@ export const clockDrift: Scene<GuardedClock> = {
     ),
     at("cai", `Someone sets Cairo's guard to ${LAB_GUARD_MS} ms, as in scenes 2 to 4.`, widened),
     send("fra", "The message is sent again.", receiveGuarded, "Cairo now accepts the message, and advances its clock."),
-    at("cai", "Cairo writes something.", write, "The new timestamp is two counts above the received (220000,0,fra)."),
+    at(
+      "cai",
+      "Cairo writes something.",
+      write,
+      "The new timestamp is two logical ticks after the received (220000,0,fra).",
+    ),
     clockMoves("fra", HOUR_MS, "Frankfurt's clock jumps an hour ahead."),
     at("fra", "Frankfurt writes something.", write),
     send(

@@ -72,7 +72,7 @@ const removeTag =
 /** The message carries the whole document and the sender's clock. */
 export function receive({ state, wallMs }: At, sent: Mug): Mug {
   if (driftMs(sent.clock, wallMs) > LAB_GUARD_MS)
-    throw new RangeError("The lab's drift guard allows for its clock offsets.");
+    throw new RangeError("The lab's limit on clock drift is large enough for its clock offsets.");
   return {
     document: mergeDocuments(state.document, sent.document),
     clock: joinHlc(state.clock, sent.clock, wallMs),
@@ -132,7 +132,12 @@ export const documents: Scene<Mug> = {
   steps: [
     linkBreaks(),
     at("fra", "Frankfurt sets the price to 120.", setPrice(120)),
-    at("fra", "Frankfurt sells one mug.", changeStock(-1), "Frankfurt updates only its own entry in n."),
+    at(
+      "fra",
+      "Frankfurt sells one mug.",
+      changeStock(-1),
+      "Frankfurt updates only its own entry in n, the map of decrements.",
+    ),
     at(
       "cai",
       "A little later, Cairo sells two mugs.",

@@ -18,7 +18,7 @@ export const latency = networkFault({
   aliases: ["jitter"],
   summary: "Adds network latency: a base delay plus random jitter with a given spread or 99th percentile",
   parameters: {
-    base: { type: "duration", summary: "The delay, or its smallest value where p99 is given", default: "0ms", min: 0 },
+    base: { type: "duration", summary: "The delay. If p99 is set, this is the minimum delay", default: "0ms", min: 0 },
     ...delayParameters,
     distribution: {
       ...delayParameters.distribution,

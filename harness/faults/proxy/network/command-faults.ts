@@ -100,7 +100,7 @@ export const delayReply = lateReplyFault({
   name: "delay-reply",
   summary: "The replies to some commands arrive late; later replies on the connection wait, too",
   parameters: {
-    base: { type: "duration", summary: "The delay, or its smallest value where p99 is given", required: true, min: 0 },
+    base: { type: "duration", summary: "The delay. If p99 is set, this is the minimum delay", required: true, min: 0 },
     ...delayParameters,
   },
   longestDelayMs: (parameters) =>

@@ -18,7 +18,7 @@ export const reset = networkFault({
   parameters: {
     after: {
       type: "duration",
-      summary: "Time from the start of the fault, or of the connection",
+      summary: "Time until the reset, counted from the start of the fault, or from when a later connection opens",
       default: "0ms",
       min: 0,
     },

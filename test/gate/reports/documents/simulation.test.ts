@@ -70,7 +70,7 @@ test("each race begins with its harm and its rows, and the first three have thei
   const further = [race("second", "api.js:3"), race("third", "api.js:9"), race("fourth", "api.js:12")];
   const found = { ...result, isApp: true, counterexample: race("first", "api.js:3"), further };
   const { stdout } = terminal.onResult(found, context);
-  expect(stdout).toContain("This needs no fault, only two concurrent requests.\nOrder: api-1 was held.");
+  expect(stdout).toContain("This failure needs no fault, only two concurrent requests.\nOrder: api-1 was held.");
   for (const action of ["first", "fourth"]) expect(stdout).toContain(`${action} differs.\n\n- a: 1\n+ a: 2`);
   expect(stdout).toContain("FAILED  first differs.");
   expect(stdout.match(/GET \w+/g)).toEqual(["GET first", "GET second", "GET third"]);

@@ -30,7 +30,7 @@ test("the counts add up, and the first pass is complete if each shard has finish
 test("a kind of command at which one shard has not finished is not covered", () => {
   const merged = merge({ share: { kindsLeft: [0], commandsLeft: [0, 3] } }, { share: { kindsLeft: [0, 2] } });
   expect(merged.covered).toMatchObject({ kindsCovered: 1, commandsCovered: 3 });
-  expect(merged.leftOut).toEqual(["with 20 schedules, 2 of 3 kinds of commands did not get each fault"]);
+  expect(merged.leftOut).toEqual(["with 20 schedules, 2 of 3 kinds of commands were not tested with every fault"]);
 });
 
 test("a doubt of one shard stays, although the property held in the other", () => {

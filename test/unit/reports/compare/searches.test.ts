@@ -29,7 +29,7 @@ test.each([
 test("a margin that one side lacks is named, and does not fail", () => {
   expect(compare(search({ ...stop, "redis-pause": 900 }), search(stop))).toMatchObject({
     status: "passed",
-    warnings: ["Not compared: the head has no margin for redis-pause."],
+    warnings: ["Not compared: the head did not measure the tolerance for redis-pause."],
   });
 });
 
@@ -58,7 +58,7 @@ test("a margin at which nothing broke is a lower bound, and a search without mar
   expect(compare(open, search(stop)).correctness).toMatchObject([{ base: "2 s or more", head: "0.9 s", fails: true }]);
   expect(compare(search({}), search({ "worker-kill": 5_000 }))).toMatchObject({
     correctness: [],
-    warnings: ["Not compared: the base has no margin for worker-kill."],
+    warnings: ["Not compared: the base did not measure the tolerance for worker-kill."],
   });
 });
 

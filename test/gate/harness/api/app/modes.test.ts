@@ -76,7 +76,7 @@ const withQueue = (mode) => ({ ...makeValid(mode), ...(mode.work === "jobs" && {
 /** Each way to follow the advice of a refusal, with the option that it adds or, for `--virtual`, leaves out. */
 function listAdvised(refusal, options) {
   const lists =
-    refusal.match(/(?<=\b([Aa]dd|[Uu]se|give|replace it by|hold, with|done:) )(--[\w-]+(, | or )?)+/g) ?? [];
+    refusal.match(/(?<=\b([Aa]dd|[Uu]se|give|replace it by|check with|done:) )(--[\w-]+(, | or )?)+/g) ?? [];
   const ways = lists
     .flatMap((list) => list.match(/--[\w-]+/g))
     .map((flag) => {
@@ -98,7 +98,10 @@ function undoes(refusal, flag) {
   const names = new RegExp(`${flag}(?![\\w-])`);
   const isRival = / both /.test(refusal) && names.test(refusal);
   // A refusal that asks for a further option, or for other values, offers to leave this one out only as a second way.
-  return isRival || new RegExp(`Leave out ${names.source}|--virtual, or leave out ${names.source}`, "").test(refusal);
+  return (
+    isRival ||
+    new RegExp(`(Leave out|Remove) ${names.source}|--virtual, or leave out ${names.source}`, "").test(refusal)
+  );
 }
 
 test("there is a sample for each option", () => {

@@ -36,7 +36,7 @@ test("what is no schedule is refused with the place of the mistake", () => {
 });
 
 test("a schedule without its defect is refused, because a lock with other commands would pass it untried", async () => {
-  await expect(explore({ lock: "broken-get-then-del", schedule })).rejects.toThrow("schedule and defect");
+  await expect(explore({ lock: "broken-get-then-del", schedule })).rejects.toThrow("`schedule` and `defect`");
 });
 
 test("an emitted test skips the same faults as the search that wrote it", () => {

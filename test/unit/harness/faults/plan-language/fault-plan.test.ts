@@ -370,7 +370,7 @@ describe("bad plans are refused, pointing at the piece", () => {
     expect(messageOf("worker-kill(at=1s, target=worker:1), worker-kill(at=1s, target=worker:1)")).toContain("at 1s");
     expect(
       messageOf("worker-stop(on=grant, for=1s, target=worker:1), worker-stop(on=grant, for=2s, target=worker:1)"),
-    ).toContain("on this event already");
+    ).toContain("on the same trigger");
     // These do not: other targets, windows that only touch, other faults.
     explicit("redis-pause(at=1s, for=2s, target=node:1), redis-pause(at=1s, for=2s, target=node:2)");
     explicit("redis-pause(at=1s, for=2s), redis-pause(at=3s, for=1s)");

@@ -54,7 +54,10 @@ test("what there is no time for is left out", async () => {
 
 test("without renewal a job may last a little less than the lease", async () => {
   const [margin] = await findMargins({ ...renewing, renewal: "none" }, async ({ jobs }) => jobs[0].forMs > 1_000);
-  expect(margin).toMatchObject({ told: "A job may last up to 0.9 s: nobody renews the lock.", breaksMs: 1_050 });
+  expect(margin).toMatchObject({
+    told: "A job may last up to 0.9 s, because the lock is not renewed.",
+    breaksMs: 1_050,
+  });
 });
 
 test("a lock that breaks by itself has no margin", async () => {

@@ -98,12 +98,12 @@ test("a lock that cannot log in is refused after its first acquire, with what to
     throw new Error("NOAUTH Authentication required.");
   });
   await expect(triedWith(acquire)).rejects.toThrow(
-    /^\/my-lock\.js cannot acquire a lock, .*: NOAUTH Authentication required\. Its client sends no password\./,
+    /^\/my-lock\.js cannot acquire a lock, .*: NOAUTH Authentication required\. The lock's Redis client sends no password\./,
   );
   expect(acquire).toHaveBeenCalledTimes(1);
   const error = new Error("WRONGPASS invalid username-password pair or user is disabled.");
   await expect(triedWith(async () => ({ outcome: "failed", error }))).rejects.toThrow(
-    "Its client sends different credentials.",
+    "The lock's Redis client sends different credentials.",
   );
 });
 

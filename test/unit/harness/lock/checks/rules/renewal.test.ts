@@ -67,7 +67,10 @@ describe("a lock that gives up", () => {
 
 describe("a key that runs out", () => {
   const RAN_OUT = "ran out";
-  const [NO_RENEWAL, UNTOLD] = [has("proven: The lock sent no renewal"), has("likely: The lock waits for an answer")];
+  const [NO_RENEWAL, UNTOLD] = [
+    has("proven: The lock sent no renewal"),
+    has("likely: The lock notices its expiry too late: it either blocks on"),
+  ];
   rule(
     "counts if the job goes on for 25 ms, and 100 ms more on real servers",
     ([toMs, setting]) => said(until(toMs), setting),
