@@ -23,7 +23,7 @@ export const appOptions = {
     type: text("NAME=COMMAND"),
     split: false,
     examples: ["api=node api.js", "worker:3=celery -A tasks worker"],
-    summary: "A kind of process of the service. One process runs, or as many as NAME:N says",
+    summary: "A named process type in the service, such as web or worker. Use NAME:N to run N copies",
   }),
   startWithin: option({
     group: PROGRAM_HELP_GROUP,
@@ -44,7 +44,7 @@ export const appOptions = {
     type: text("SETUP"),
     examples: ["empty", "schema.sql", "npx prisma migrate deploy"],
     summary:
-      "Give the program a private PostgreSQL in DATABASE_URL: empty, or set up by SQL files or a command. Addresses in the environment and in .env files lead to it, too",
+      "Give the program a private PostgreSQL in DATABASE_URL: empty, or set up by SQL files or a command. PostgreSQL addresses in the environment and in .env files are redirected to it",
   }),
   network: option({
     group: PROGRAM_HELP_GROUP,
@@ -75,7 +75,7 @@ export const appOptions = {
   }),
   showOutput: flag({
     group: PROGRAM_HELP_GROUP,
-    summary: "Show the output of the workers, each line with the number of its worker",
+    summary: "Show the workers' output, with the worker number before each line",
   }),
 
   effect: option({
@@ -83,13 +83,13 @@ export const appOptions = {
     type: text("REGEX"),
     whenAbsent: "a whole line, with --effect-file, --effect-command or --effect-sql",
     examples: ["sent invoice (\\S+)"],
-    summary: "The line that shows that a job was done. The part in parentheses identifies the job",
+    summary: "Regular expression for the log line that shows that a job was done. Its capture group identifies the job",
   }),
   effectFile: option({
     group: EFFECTS_HELP_GROUP,
     type: text("FILE"),
     whenAbsent: "the output of the program",
-    summary: "The file to which the program writes these lines",
+    summary: "Log file to search for the --effect pattern",
   }),
   effectCommand: option({
     group: EFFECTS_HELP_GROUP,
@@ -108,7 +108,7 @@ export const appOptions = {
     type: text("WHERE"),
     examples: ["path", "header:X-Invoice", "body:invoice.id"],
     summary:
-      "The program shows a job by a request to EFFECTS_URL. This says which part of the request identifies the job",
+      "Count each request to EFFECTS_URL as a completed job. The value says which part of the request identifies the job",
   }),
 
   guarantee: option({
@@ -116,7 +116,7 @@ export const appOptions = {
     type: oneOf(...GUARANTEES),
     default: "exactly-once",
     summary:
-      "How often a job may have its effect after a fault. A graceful shutdown must never lose or duplicate an accepted job",
+      "Delivery guarantee: whether a fault may lose or duplicate a job. A graceful shutdown must never lose or duplicate an accepted job",
   }),
   check: option({
     variable: "HARNESS_CHECK_COMMAND",
@@ -124,14 +124,14 @@ export const appOptions = {
     type: text("COMMAND"),
     examples: ["node check-balances.js"],
     summary:
-      "Command that ends with code 0 if the data is right. It runs at the end of each trial, and finds the effects in the file EFFECTS_FILE",
+      "Command that exits with code 0 if the data is correct. It runs after each fault trial, and can read the recorded effects from the file named by EFFECTS_FILE",
   }),
   never: listOption({
     group: PROPERTIES_HELP_GROUP,
     type: text("REGEX"),
     split: false,
     examples: ["STALE"],
-    summary: "No line of the program's output may match this",
+    summary: "Fail if a line of the program's output matches this pattern",
   }),
   recoverWithin: option({
     group: PROPERTIES_HELP_GROUP,
@@ -166,9 +166,9 @@ export const appOptions = {
     group: WORK_HELP_GROUP,
     type: text("WHEN"),
     examples: ["51 0 * * *", "10m", "CRON_TZ=Europe/Berlin 30 2 * * *"],
-    summary: "The program runs a job by this cron expression or period, and each scheduled run must have one effect",
+    summary: "The program's cron expression or interval. Each scheduled run must take effect exactly once",
   }),
-  bullmq: option({ group: WORK_HELP_GROUP, type: text("QUEUE"), summary: "Add jobs to this queue of BullMQ" }),
+  bullmq: option({ group: WORK_HELP_GROUP, type: text("QUEUE"), summary: "Add jobs to this BullMQ queue" }),
   jobOptions: option({
     group: WORK_HELP_GROUP,
     type: text("JSON"),
@@ -184,7 +184,7 @@ export const appOptions = {
     group: WORK_HELP_GROUP,
     type: text("REQUEST"),
     examples: ["POST /orders/{id}"],
-    summary: "Send this request for each job, with the retries of a usual client. Implies --http",
+    summary: "Send this request for each job, and retry it as a typical HTTP client would. Implies --http",
   }),
   header: listOption({
     group: WORK_HELP_GROUP,
@@ -205,9 +205,9 @@ export const appOptions = {
     type: whole({ max: 100_000 }),
     default: "100",
     summary:
-      "How many jobs --bullmq, --request, or --start with {id} adds with --faults or --virtual. The default faults of a real run add as many as they need",
+      "Number of jobs to add with --faults or --virtual. Applies to --bullmq, --request, and --start with {id}. Other runs add as many jobs as they need",
   }),
-  rate: option({ group: WORK_HELP_GROUP, type: rate, default: "20/s", summary: "How fast these jobs are added" }),
+  rate: option({ group: WORK_HELP_GROUP, type: rate, default: "20/s", summary: "Rate at which the jobs are added" }),
 
   faults: listOption({
     group: FAULTS_HELP_GROUP,
@@ -215,7 +215,7 @@ export const appOptions = {
     split: false,
     whenAbsent: "the default faults, adapted to the program",
     examples: ["none", "worker-stop(at=1s, for=35s)"],
-    summary: "What goes wrong: faults with parameters, or a file",
+    summary: "The faults to inject: a list of faults with parameters, or a file",
   }),
   skipFaults: listOption({
     group: FAULTS_HELP_GROUP,
@@ -227,7 +227,8 @@ export const appOptions = {
     group: FAULTS_HELP_GROUP,
     type: { ...oneOf(...DEFAULT_FAULTS), argument: "FAULT" },
     examples: ["worker-kill"],
-    summary: "Run only these default faults. Rare faults that a full run tolerates then fail the run",
+    summary:
+      "Run only these default faults. A violation under a listed fault fails the run, even if a full run would only report it as not guaranteed",
   }),
   bail: flag({
     group: FAULTS_HELP_GROUP,
@@ -243,7 +244,7 @@ export const appOptions = {
     group: FAULTS_HELP_GROUP,
     type: seed,
     whenAbsent: "random",
-    summary: "Seed of everything random in the faults",
+    summary: "Random seed for the faults",
   }),
 
   topology: option({

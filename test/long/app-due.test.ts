@@ -59,7 +59,7 @@ describe("scheduled work", { timeout: 300_000 }, () => {
 
   test("a key with the present time does not survive a pause, and the finding says why", async () => {
     const { result } = await runCron("10m", 600_000, "present-time", "--only-faults", "worker-stop");
-    expect(result.counterexample.message).toMatch(/was done twice.*the time at which it was due/s);
+    expect(result.counterexample.message).toMatch(/was done twice.*from its scheduled time instead of/s);
   });
 
   test("a key with the local time misses the hour that comes twice", async () => {

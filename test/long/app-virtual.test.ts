@@ -130,7 +130,9 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     const source = readFileSync(join(cwd, "worker.mjs"), "utf8");
     writeFileSync(join(cwd, "nameless.mjs"), source.replace("sent invoice ", `sent invoice \${crypto.randomUUID()} `));
     const { result } = await app(...queue, "--only-faults", "worker-kill", "--", "node", "nameless.mjs");
-    expect(result.counterexample.message).toMatch(/^A job was accepted.*\nThe effects were only counted/);
+    expect(result.counterexample.message).toMatch(
+      /^A job was accepted.*\nThe job cannot be identified, because effects were only counted/,
+    );
   });
 
   test("counts the jobs of a batch that repeats its names", async () => {

@@ -160,5 +160,8 @@ export async function refuseObstacles(
   }
   const where = twin.isVirtual ? "in virtual time" : "on real processes";
   const why = ofTwin.map(describeObstacle).join(" ");
-  throw new UsageError(`${describeObstacle(obstacle)}\nAs it is, this cannot run ${where} either. ${why}`, { code });
+  throw new UsageError(
+    `${describeObstacle(obstacle)}\nWith these options, the test cannot run ${where} either. ${why}`,
+    { code },
+  );
 }

@@ -103,7 +103,7 @@ function readWork({ due, env, start, bullmq, request, header, data, jobOptions, 
   const [one, other] = Object.entries({ start, bullmq, request, due }).flatMap(([flag, value]) =>
     value === undefined ? [] : [flag],
   );
-  if (other !== undefined) throw impossible(`--${one} and --${other} both add jobs. Leave one of them out.`);
+  if (other !== undefined) throw impossible(`--${one} and --${other} both add jobs. Remove one of them.`);
   if (due !== undefined) return readDue(due, env);
   const perSecond = rate === "max" ? MAX_PER_SECOND : rate.perMinute / 60;
   if (request !== undefined) {
@@ -157,8 +157,7 @@ function readEffects(values: AppValues, mode: Mode): EffectSource | undefined {
   const [one, other] = Object.entries(sources).flatMap(([name, value]) =>
     value === undefined ? [] : `--effect-${name}`,
   );
-  if (other !== undefined)
-    throw impossible(`${one} and ${other} both show which jobs were done. Leave one of them out.`);
+  if (other !== undefined) throw impossible(`${one} and ${other} both show which jobs were done. Remove one of them.`);
   if (effectHttp !== undefined) {
     if (effect !== undefined)
       throw impossible("With --effect-http, HTTP requests show which jobs were done: leave out --effect.");
@@ -171,7 +170,11 @@ function readEffects(values: AppValues, mode: Mode): EffectSource | undefined {
   if (lacksName && due === undefined) {
     const advice = "put the part that identifies the job in parentheses, as in 'sent invoice (\\S+)'";
     const mayBeDue = listAddable(["due"], values, mode).length > 0;
-    throw badValue("effect", pattern, mayBeDue ? `${advice}. A scheduled job needs no name if you give --due` : advice);
+    throw badValue(
+      "effect",
+      pattern,
+      mayBeDue ? `${advice}. For a cron job, add --due, and the pattern needs no capture group` : advice,
+    );
   }
   if (effectSql !== undefined) return { in: "sql", query: effectSql, pattern };
   if (effectCommand !== undefined) return { in: "command", command: effectCommand, pattern };

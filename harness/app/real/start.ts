@@ -98,7 +98,7 @@ export async function rejectIfNeverConnected(testbed: RealTestbed): Promise<neve
   if (isInTime) throw wrongRedisError(testbed);
   throw new UsageError(
     `${programName(testbed)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs longer: --start-within. ${advice} ` +
-      `${servers.isUsualPortTaken ? "Another program listens at port 6379. If yours always uses this port, end the other one. " : ""}` +
+      `${servers.isUsualPortTaken ? "Another program listens at port 6379. If yours always uses this port, stop the other program. " : ""}` +
       `If it always uses another port: --listen PORT.${lines}`,
     { code: "NEVER_CONNECTED" },
   );

@@ -158,7 +158,7 @@ export const PAST_CLIENT_TIMEOUT_MS = 11_000;
 /** The fault in which the `--effect-http` endpoint accepts requests but never responds. It is not in the shared registry, because only that option has such an endpoint. */
 const effectEndpointHangFault = ({ effects }: Observation): FaultDefinition => ({
   name: RECEIVER_HANG,
-  summary: "The receiver of effects carries requests out, and does not answer",
+  summary: "The HTTP endpoint for effects executes requests, but does not respond",
   group: "worker",
   parameters: {},
   targets: ["worker"],

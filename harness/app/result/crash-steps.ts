@@ -37,7 +37,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
     if (first.excuse) {
       const why =
         first.excuse === "library"
-          ? `That gap is inside ${library}, not in your code.`
+          ? `The unsafe step is inside ${library}, not in your code.`
           : `--guarantee ${plan.guarantee} allows that.`;
       limits.push({ property, message: `${what} ${why}` });
     } else {
@@ -77,7 +77,7 @@ function listDetails(
   { fixedClockReason }: CrashSteps,
 ): string[] {
   const places = storedIn.slice(0, 3).join(", ");
-  const back = backAfterMs === undefined ? [] : [`A new worker ran it within ${duration(backAfterMs * 1e6)}.`];
+  const back = backAfterMs === undefined ? [] : [`A new worker ran the job within ${duration(backAfterMs * 1e6)}.`];
   if (outcome === "late") return back;
   if (outcome === "repeated") return [...back, `That repeated ${affected.join(" and ")}.`];
   if (outcome === "blocks the queue")

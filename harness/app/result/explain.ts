@@ -231,7 +231,12 @@ export function describeTolerated(harms: readonly Failure[], record: RunRecord):
   const what =
     kind === "lost" && wentOn ? `${jobs}: only stored jobs were lost, and the program recovered.` : explained.message;
   const fix = property === "recovery" || kind === "incident" ? findFix(explained.class, record.rounds) : undefined;
-  return [`With ${trial.fault}:`, what, fix, `If your Redis can do this, test it with --only-faults ${trial.fault}.`]
+  return [
+    `With ${trial.fault}:`,
+    what,
+    fix,
+    `If this can happen to your Redis, test it with --only-faults ${trial.fault}.`,
+  ]
     .filter(Boolean)
     .join(" ");
 }

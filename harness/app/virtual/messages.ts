@@ -29,13 +29,13 @@ import { describeInactivity } from "./residue.ts";
 const LOG_LINE_MAY_BE_LOST_HINT =
   "If the program writes first and prints afterwards, the job may be done, and only the line is lost. --effect-sql and --effect-http observe the real effect instead of the log.";
 const ADD_JOB_ID_HINT =
-  "The effects were only counted, so the job has no name. It gets one if each effect has the {id} or {uuid} of its job.";
+  "The job cannot be identified, because effects were only counted. Include the job's {id} or {uuid} in each effect.";
 const POOL_EXHAUSTED_HINT =
   "The failure needed several repetitions of the fault, which suggests a leak. A connection is probably not returned to its pool when this command fails.";
 const POSSIBLE_DUPLICATE_HINT =
   "A lost run and a later double run can look like one late run, unless a group in --effect captures the name of each run.";
 const CRON_FIRED_AFTER_PAUSE_ADVICE =
-  "A timer that is due during a pause fires after it. So claim each tick by a key with the time at which it was due, not the present time, and let the key outlast a pause.";
+  "A timer that is due during a pause fires after it. Build each cron tick's lock key from its scheduled time instead of the current time, and use a TTL that is longer than a pause.";
 const COLD_START_NOTE = "The workers had been stopped by SIGTERM, and started again after a quiet hour.";
 const SKIPPED_CRON_RUNS_NOTE = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
 const USE_FULL_TIMESTAMP_IN_KEY_HINT =

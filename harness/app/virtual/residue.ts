@@ -90,6 +90,6 @@ export function describeInactivity(
     if (activeMs >= sinceMs) return [];
     const isOpen = connections.some((one) => one.process === process && one.server === server);
     const connection = isOpen ? ", though it has an open connection" : "";
-    return `${process} has asked ${server} for nothing since ${duration(activeMs * 1e6)}${connection}. Its last command was ${withTitles(stripHashSuffix(last!.kind))}.`;
+    return `${process} has not polled ${server} since ${duration(activeMs * 1e6)}${connection}. Its last command was ${withTitles(stripHashSuffix(last!.kind))}.`;
   });
 }

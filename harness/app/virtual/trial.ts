@@ -105,7 +105,7 @@ async function runCronBaseline(service: Service, ticks: CronWorkload): Promise<B
     const now = service.ticker!.formatTime(service.recorder.now());
     throw usageError(
       service,
-      `Work was due at ${first!.detail.name}, and no effect came until ${now}. Check --due and the effect.`,
+      `The cron job was due at ${first!.detail.name}, but no effect was seen by ${now}. Check --due and the effect.`,
       "BAD_VALUE",
     );
   }

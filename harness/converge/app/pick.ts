@@ -4,7 +4,7 @@ import { show } from "../values.ts";
 import type { ActionStep, RecordedChoice } from "./steps.ts";
 
 /** Thrown to skip an action that asks `pick` for a random item of an empty list, such as deleting a row when there are none. */
-export const NOTHING_TO_PICK_ERROR = new Error("There is nothing to pick from, so the action is skipped");
+export const NOTHING_TO_PICK_ERROR = new Error("pick() was given an empty list, so the action is skipped");
 
 /** Most bugs need two actions on the same item. To make that likely, some actions (those with an odd seed) choose only among a list's first few items. */
 const CONTENDED_ITEM_COUNT = 3;

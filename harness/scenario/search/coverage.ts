@@ -105,7 +105,7 @@ export class Coverage {
       this.leaveOut(
         profiler,
         "observe",
-        `One of its reads always gets ${failed || "no answer"}, so what it should read was not compared.`,
+        `A request in observe always gets status ${failed || "no answer"}, so its data was not compared.`,
       );
     for (const [action, { answer }] of profiles) {
       const { status } = (!outline.isPairOnly && outline.recorded) || answer;

@@ -79,7 +79,7 @@ export const listPendingRoutes = (outlines: Iterable<ScenarioOutline>): RouteRow
 /** Explains why too few routes were tested for a pass. Returns undefined if at least three quarters were. */
 export function describeTooFewRoutes(routes: readonly RouteRow[]): string | undefined {
   const leftOut = routes.filter(({ grade }) => grade === "left out").length;
-  if (routes.length === 0) return "No request of the tests changed a row or called a stub.";
+  if (routes.length === 0) return "None of the tests' requests changed a row or called a stub.";
   if (4 * leftOut <= routes.length) return undefined;
   return `${leftOut} of ${routes.length} routes were not tested, which is more than a quarter. The table of routes says why.`;
 }

@@ -39,8 +39,8 @@ test("a process is silent if none of its connections to a server has carried any
   const used = (process, activeMs) => ({ process, server: "Redis", activeMs, last: { kind: "GET user:*" } });
   const opened = [used("a-1", 500), used("a-1", 700), used("a-2", 500), used("a-2", 9_000), used("a-3", 600)];
   expect(describeInactivity({ opened, connections: [opened[4]] }, 9_000, () => true)).toEqual([
-    "a-1 has asked Redis for nothing since 700 ms. Its last command was GET user:*.",
-    "a-3 has asked Redis for nothing since 600 ms, though it has an open connection. Its last command was GET user:*.",
+    "a-1 has not polled Redis since 700 ms. Its last command was GET user:*.",
+    "a-3 has not polled Redis since 600 ms, though it has an open connection. Its last command was GET user:*.",
   ]);
   expect(describeInactivity({ opened, connections: [] }, 9_000, (process) => process === "a-2")).toEqual([]);
 });
