@@ -87,6 +87,6 @@ export function defaultFaultsSection(): string {
     "## Default faults of `harness app`",
     "`--only-faults` and `--skip-faults` take these names.",
     table(["fault", "effect in a real run", "cause in production"], rows),
-    "`redis-kill` loses all data here and in the fault language, but keeps the data in the two searches below.",
+    "`redis-kill` loses all data in `harness app` and in manual fault plans. In the searches of `harness explore`, Redis comes back with its data.",
   ].join("\n\n");
 }

@@ -112,7 +112,7 @@ export const workerSlow = workerFault({
   aliases: ["slow"],
   summary: "The worker competes for the CPU with busy threads",
   parameters: {
-    threads: { type: "integer", summary: "How many such threads", default: "2", min: 1, max: 64 },
+    threads: { type: "integer", summary: "Number of busy threads", default: "2", min: 1, max: 64 },
   },
   needsOwnWorker: true,
   lasts: true,

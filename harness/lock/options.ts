@@ -292,7 +292,7 @@ export const lockOptions = {
   }),
   allowFaultsOnExternal: flag({
     group: trouble,
-    summary: "Allow faults on the servers of --redis that would harm other users",
+    summary: "Allow faults that would also disrupt other clients of the --redis servers",
   }),
 
   toxiproxy: option({

@@ -33,7 +33,7 @@ export const leaveOutDrawn = (metrics: readonly ComparedMetric[]): ComparedMetri
   });
 
 const LEFT_OUT: Partial<Record<RunResult["kind"], string>> = {
-  lock: "response and wait times",
+  lock: "job response and wait times, which depend on the random jobs",
   explore: "safety margins, and whether the base's defects are fixed",
   converge: "whether the base's failures are fixed",
   matrix: "whether a cell changed by chance",

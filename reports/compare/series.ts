@@ -236,7 +236,7 @@ function rateSeries(arm: ArmResult): MetricSeries[] {
   }
   return [
     ...(achieved.size > 0
-      ? [{ ...base, metric: "achieved", name: "achieved / offered", unit: "", rounds: achieved }]
+      ? [{ ...base, metric: "achieved", name: "share of jobs done", unit: "", rounds: achieved }]
       : []),
     ...(cycles.size > 0 ? [{ ...base, metric: "cycles", name: "cycles", unit: "cycles/s", rounds: cycles }] : []),
   ];

@@ -247,7 +247,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   "deletion-without-timestamp": ["documents", "A deletion needs no timestamp", "RESURRECTED"],
   "view-without-state": [
     "sets",
-    "Users see the removal at once in the live view, and the state may follow later",
+    "A removed element only needs to be hidden from users, and can stay in the replicated state for now",
     "LIVE-RELOAD",
     "RESURRECTED",
   ],

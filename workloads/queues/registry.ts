@@ -13,7 +13,8 @@ export const queueRegistry: readonly QueueRegistryEntry[] = [
   },
   {
     name: "bullmq",
-    summary: "BullMQ 6 Workers with their job locks and stalled jobs; acknowledged when the processor returns",
+    summary:
+      "BullMQ's Worker class (version 6) with its job locks and stalled jobs; acknowledged when the processor returns",
     module: "queues/bullmq#bullmq",
     needsPackage: "bullmq@6.7.0",
     ack: ["after"],

@@ -10,7 +10,7 @@ import type { ReachCondition } from "../../harness/contracts/scenario.ts";
 /** A fault of this name began while a lock was held. If the fault targets a worker, this worker must be the holder. */
 export function faultWithinHold(fault: string): ReachCondition {
   return {
-    name: `${fault} came within a hold`,
+    name: `${fault} began while a lock was held`,
     reached: (round) => withinHold(round, fault).length > 0,
   };
 }

@@ -24,7 +24,7 @@ export interface RefusedOptions {
 /** What a mode may need of the program, in the words of the docs. `obstacles.ts` checks each. */
 export const NEEDS = {
   reachableTicks:
-    "for ticks of `--due` more than 10 s apart: Linux, no `--redis`, and a program that is neither Go nor static",
+    "for ticks of `--due` more than 10 s apart: Linux, no `--redis`, and a dynamically linked program that is not written in Go",
   nodeCommands: "commands that are one Node process each",
   visibleWork: "an effect option, requests, or jobs that the run adds one by one",
 } as const;

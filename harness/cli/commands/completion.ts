@@ -30,7 +30,7 @@ export const command = defineCommand({
       command: "completion bash > ~/.local/share/bash-completion/completions/harness",
       does: "for bash; it works in every new shell",
     },
-    { command: "completion fish > ~/.config/fish/completions/harness.fish", does: "fish" },
+    { command: "completion fish > ~/.config/fish/completions/harness.fish", does: "installs completion for fish" },
   ],
   run({ positionals: [shell = ""] }, io) {
     io.stdout(`${scripts[shell]}\n`);

@@ -10,7 +10,7 @@ export const command = defineCommand({
     {
       name: "FILE",
       summary:
-        "Simulations: files, names of built-in ones, or folders and patterns with *.sim.* files. Default: test --lock",
+        "Simulations: files, names of built-in ones, or folders and patterns with *.sim.* files. Without a file, the lock given by --lock is tested",
       many: true,
     },
   ],

@@ -6,7 +6,12 @@ type DistributionName = "uniform" | "normal" | "lognormal" | "pareto";
 
 /** The random part of a delay, beside its `base`. */
 export const delayParameters = {
-  jitter: { type: "duration", summary: "Spread around the base: half-width, or standard deviation", min: 0 },
+  jitter: {
+    type: "duration",
+    summary:
+      "Random variation of the delay: the maximum deviation (uniform), standard deviation (normal), median (lognormal) or scale (pareto)",
+    min: 0,
+  },
   p99: {
     type: "duration",
     summary: "The 99th percentile of the delay",

@@ -228,7 +228,7 @@ export const redisFailover = redisFault({
   parameters: {
     lag: {
       type: "duration",
-      summary: "Time between the cut of the replication link and the death of the primary",
+      summary: "How long replication is down before the primary is killed",
       default: "500ms",
       min: 0,
     },

@@ -37,13 +37,13 @@ const PAUSE_OVERLAP_MS = 50;
 export const redisClientPause = redisFault({
   name: "redis-client-pause",
   summary:
-    "CLIENT PAUSE: the server holds back writes, or every command except for a moment every 250 ms; TTLs keep running",
+    "CLIENT PAUSE: the server holds back writes or all commands, while TTLs keep running. A pause of all commands lifts briefly every 250 ms",
   parameters: {
     mode: {
       type: "enum",
       values: ["all", "write"],
       default: "write",
-      summary: "write: GET is still answered, SET waits",
+      summary: "Which commands to pause. With write, GET is still answered but SET waits",
     },
   },
   lasts: true,

@@ -148,7 +148,7 @@ function partitionParameters(mode: "hold" | "lose"): Readonly<Record<string, Fau
       type: "endpoints",
       needs: "b",
       summary:
-        "One side of the partition, as names joined by +: client:1+client:2+node:1. Without a and b the targets are cut off",
+        "One side of the partition, as names joined by +: client:1+client:2+node:1. If a and b are omitted, the fault's targets are cut off from everything else",
     },
     b: { type: "endpoints", needs: "a", summary: "The other side" },
     way: {

@@ -111,7 +111,7 @@ export const slowClose = networkFault({
   name: "slow-close",
   summary: "Delays the closing of a connection",
   parameters: {
-    delay: { type: "duration", summary: "By how much", required: true, min: 0 },
+    delay: { type: "duration", summary: "How long the close is delayed", required: true, min: 0 },
     direction: directionParameter("both"),
     toxicity: toxicityParameter,
   },
@@ -126,7 +126,12 @@ export const limitData = networkFault({
   name: "limit-data",
   summary: "Connections are closed after a given number of bytes",
   parameters: {
-    bytes: { type: "size", summary: "Bytes that still pass", required: true, min: 0 },
+    bytes: {
+      type: "size",
+      summary: "Number of bytes to forward before the connection is closed",
+      required: true,
+      min: 0,
+    },
     direction: {
       type: "enum",
       summary: "Which bytes are counted",

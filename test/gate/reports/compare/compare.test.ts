@@ -151,7 +151,7 @@ describe("rounds of 20 requests", () => {
     expect(result).toMatchObject({ verdict: "unchanged", status: "passed" });
     const shown = reported("terminal", result, { width: 1000 }).replace(/\s+/g, " ");
     expect(shown).toContain("no regression beyond the threshold in 3 metrics.");
-    expect(shown).toContain("Tested: acquire p50, response p50 and achieved / offered.");
+    expect(shown).toContain("Tested: acquire p50, response p50 and share of jobs done.");
     expect(shown).toContain("Too few samples for acquire p90/p99 and response p90/p99 (20 per round, 500 needed)");
     expect(shown).not.toContain("every metric");
   });

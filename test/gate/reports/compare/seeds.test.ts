@@ -31,7 +31,11 @@ test("what follows from the drawn jobs is left out by name, and only if the seed
   const isJudged = ({ metrics }) => metrics.find(({ metric }) => metric === "response.p50").gated;
   expect([isJudged(same), isJudged(other)]).toEqual([true, false]);
   expect(same.leftOut).toBeUndefined();
-  expect(other.leftOut).toEqual([expect.stringMatching(/^Not tested: response and wait times \(the seeds differ\)/)]);
+  expect(other.leftOut).toEqual([
+    expect.stringMatching(
+      /^Not tested: job response and wait times, which depend on the random jobs \(the seeds differ\)/,
+    ),
+  ]);
 });
 
 test("in virtual time, a slower lock fails with another seed, unless that seed drew other faults", () => {

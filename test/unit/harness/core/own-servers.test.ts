@@ -130,7 +130,7 @@ test.each([
   ["NODE_OPTIONS=--inspect node server.js", "a command that sets NODE_OPTIONS"],
   ['NODE_OPTIONS="$NODE_OPTIONS --inspect" node server.js', undefined],
 ])("of `%s`, not guarded is: %s", (command, names) => {
-  expect(describeUnguarded({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can reach/)[1]).toBe(names);
+  expect(describeUnguarded({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can connect/)[1]).toBe(names);
 });
 
 test.each([

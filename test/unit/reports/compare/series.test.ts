@@ -47,7 +47,7 @@ test("a percentile is gated if a round has enough requests for it, and a round w
 test("throughput is the share of done jobs, or without jobs the cycles; a baseline counts if there is no lock", () => {
   const jobs = { ...template.jobs, offered: 4, executed: 3 };
   expect(lines(lock([round(1, { jobs, cyclesPerSecond: 9 })], "control"))).toEqual([
-    "a|achieved|achieved / offered||higher|true|0|1,0.75",
+    "a|achieved|share of jobs done||higher|true|0|1,0.75",
   ]);
   expect(lines(lock([round(1, { cyclesPerSecond: 9 }), round(2)]))).toEqual([
     "a|cycles|cycles|cycles/s|higher|true|0|1,9",
