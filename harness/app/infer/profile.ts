@@ -13,8 +13,8 @@ import {
 import { isScript, keyPattern } from "../../redis/commands.ts";
 import { type Command, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
 import { type SqlJobClaims, StatementProfiler } from "./claims.ts";
-import { findPreEffectWrites, listArgumentWords, type PreEffectWrite, type Write } from "./early-writes.ts";
 import { firstBatchEvents, type JobNames, learnJobNames } from "./job-names.ts";
+import { findJobWrites, type JobWrite } from "./job-writes.ts";
 import { commandsByJob, inferLocks, type LockHold, type LockStats, listLockHolds } from "./locks.ts";
 import { guessPeriodicLocks } from "./periodic-locks.ts";
 import type { TickProfile } from "./tick-profile.ts";
@@ -48,8 +48,7 @@ export interface Profile extends BaselineFacts {
   pollCommands: ReadonlySet<string>;
   /** The kind of read that usually precedes a worker's write or effect. Pausing a worker there makes it act on stale data. */
   lastRead: string | undefined;
-  /** The writes between taking a job and its effect, in order. One of them may mark the job as done too early. */
-  earlyWrites: readonly PreEffectWrite[];
+  jobWrites: readonly JobWrite[];
   /** The kinds of writes whose TTL is set by a separate EXPIRE. A crash between the two leaves a key without a TTL. */
   withoutTtl: ReadonlySet<string>;
   /** The write that most often follows a read of its key, as the `command` and `key` parameters of a fault. */
@@ -107,8 +106,7 @@ interface BaselineCommands {
   readsBeforeEffects: readonly SentRequest[];
   /** Each write that followed a read of its key by the same worker. */
   changes: readonly { read: SentRequest; write: Command }[];
-  writes: readonly Write[];
-
+  writes: readonly Request[];
   withoutTtl: ReadonlySet<string>;
   usesKeys: boolean;
 }
@@ -118,8 +116,7 @@ export function createProfiler(): Profiler {
   const latest = new Map<string, SentRequest>();
   const readsBeforeEffects: SentRequest[] = [];
   const changes: { read: SentRequest; write: Command }[] = [];
-  const writes: Write[] = [];
-
+  const writes: Request[] = [];
   const withoutTtl = new Set<string>();
   const statements = new StatementProfiler();
   return {
@@ -136,14 +133,7 @@ export function createProfiler(): Profiler {
       ];
       if (read && write && (value !== "null" || isScript(write.name)) && changes.length < MAX_RECORDED_COMMANDS)
         changes.push({ read, write });
-      if (write && value !== "null" && writes.length < MAX_RECORDED_COMMANDS)
-        writes.push({
-          worker,
-          atNs: request.atNs,
-          kind: kindOf(request),
-          keys: commands.flatMap(({ keys }) => keys),
-          words: listArgumentWords(request),
-        });
+      if (write && value !== "null" && writes.length < MAX_RECORDED_COMMANDS) writes.push(request);
       const only = (one: Request | undefined, names: RegExp) =>
         one?.commands.length === 1 && names.test(`${one.commands[0]?.name}`);
       if (before[0] && only(request, /^P?EXPIRE/) && only(before[0], /^(SETNX|H?INCR(BY)?)$/))
@@ -184,13 +174,14 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   const pollCommands = new Set(
     [...dequeueCommands.keys()].filter((kind) => !statements.has(kind) && (findsItsWork || facts.idleKinds.has(kind))),
   );
-  // Collect the job's writes, after which workers will be killed. Dequeue commands and lock operations are excluded, because separate kills cover them.
-  const writesOfJobs = notes.writes.filter(
-    ({ kind, keys }) => !dequeueCommands.has(kind) && !facts.idleKinds.has(kind) && !keys.every(isJobLock),
-  );
-  const writesOfRows = statements.writes.filter(({ kind }) => !dequeueCommands.has(kind));
-  const earlyWrites = findPreEffectWrites(events, [...writesOfJobs, ...writesOfRows], taken);
-  const claims = statements.findClaims(dequeueCommands, earlyWrites);
+  // The kill at the start of a job already covers its dequeue command, and its lock if it has only one.
+  const isLockWrite = ({ commands }: Request) =>
+    jobLocks.length === 1 && commands.every(({ keys }) => keys.every(isJobLock));
+  const jobWrites = findJobWrites(
+    [...notes.writes.filter((write) => !isLockWrite(write)), ...statements.writes],
+    effects.length,
+  ).filter(({ kind }) => !dequeueCommands.has(kind) && !facts.idleKinds.has(kind));
+  const claims = statements.findClaims(dequeueCommands, jobWrites);
   const changesOfData = notes.changes.filter(({ write }) => !isLockOfOneJob(write.keys[0] ?? ""));
   function findLastRead(reads: readonly SentRequest[]): string | undefined {
     const inJobs = reads.filter(({ hasLock }) => hasLock || jobLocks.length === 0);
@@ -214,7 +205,7 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
     jobLocks,
     dequeueCommands,
     pollCommands,
-    earlyWrites,
+    jobWrites,
     claims,
     withoutTtl: notes.withoutTtl,
     usesKeys: notes.usesKeys || claims?.isQueue === true,

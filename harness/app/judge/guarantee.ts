@@ -75,16 +75,20 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): PropertyFi
   const jobs = ledger.filter(({ effects }) => effects.length > 0).length;
   if (ledger[0]?.tick)
     return { name, harms, inconclusiveReasons, claim: "app: ticks", tested: { ticks: jobs, "later runs": jobs > 1 } };
-  const struck = trials
-    .filter(({ aimed, missed }) => aimed && !missed)
-    .reduce((sum, { faultsInJob = 1 }) => sum + faultsInJob, 0);
-  if (struck === 0 && trials.some(({ aimed, missed }) => aimed && !missed))
-    inconclusiveReasons.push(NO_JOB_HIT_MESSAGE);
+  const targeted = trials.filter(({ aimed, missed }) => aimed && !missed);
+  const struck = targeted.reduce((sum, { faultsInJob = 1 }) => sum + faultsInJob, 0);
+  // Other faults that hit a job say nothing about a crash.
+  const kills = targeted.filter(({ fault }) => fault === "worker-kill");
+  if (missedAllJobs(targeted)) inconclusiveReasons.push(describeNoJobHit("fault"));
+  else if (missedAllJobs(kills)) inconclusiveReasons.push(describeNoJobHit("kill"));
   return { name, harms, inconclusiveReasons, claim: "app: guarantee", tested: { jobs, "faults in a job": struck } };
 }
 
-const NO_JOB_HIT_MESSAGE =
-  "No fault is known to have hit a running job, because no command or statement showed when a job began. If the queue is a table, give its schema to --postgres. Otherwise time the faults yourself with --faults.";
+export const missedAllJobs = (trials: readonly Trial[]): boolean =>
+  trials.length > 0 && trials.every(({ faultsInJob }) => faultsInJob === 0);
+
+const describeNoJobHit = (fault: string): string =>
+  `No ${fault} is known to have hit a running job, because no command or statement showed when a job began. If the queue is a table, give its schema to --postgres. Otherwise time the faults yourself with --faults.`;
 
 function describeWaitingRows(units: readonly JobRecord[]): string {
   const { tables, longTimeoutMs } = units[0]!.inRow!;

@@ -3,8 +3,8 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { FaultWorker } from "../../faults/fault.ts";
 import type { HeldLock } from "../../program/record/activity.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import { matchesWrite, type PreEffectWrite } from "../infer/early-writes.ts";
 import { textAndWords } from "../infer/job-rows.ts";
+import { type JobWrite, matchesWrite } from "../infer/job-writes.ts";
 import { kindWithReply } from "../infer/profile.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
@@ -24,14 +24,12 @@ export interface TargetedFault {
    * When to inject the fault.
    * - `take`: a server has just given the worker a job or its lock. `last read`: the worker has read the data that it is about to act on.
    * - `effect`: after the job's effect, before its acknowledgement. `in the job`: while the worker is running a job.
-   * - `before the TTL`: between writing a key and setting its TTL. A write: after that write, before the job's effect.
+   * - `before the TTL`: between writing a key and setting its TTL. A write: right after that write.
    * - `any command`: for a worker that takes no jobs. If it sends no command for a while, the fault is injected anyway.
    */
-  at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | "any command" | PreEffectWrite;
+  at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | "any command" | JobWrite;
   /** Recognises the request that starts a job. By default, the baseline's profile decides. */
   isMoment?(request: Request): boolean;
-  /** If set, only a job that holds a lock with this key pattern is targeted. */
-  lock?: string;
   /** True if the fault heals as soon as other workers have done the affected worker's jobs. */
   endsWhenTakenOver?: boolean;
 }
@@ -135,7 +133,7 @@ export async function armTargetedFaults(
       .filter((hold) => hold.worker === worker && hold.incarnation === testbed.recorder.incarnationOf(worker));
 
   function fits(
-    { at, lock, isMoment }: TargetedFault,
+    { at, isMoment, workers: targets }: TargetedFault,
     held: readonly Request[],
     holds: readonly HeldLock[],
     sinceNs: number,
@@ -145,29 +143,24 @@ export async function armTargetedFaults(
       const endNs = (activity.firstWorkNs(startedNs) ?? Number.POSITIVE_INFINITY) + LONG_JOB_MS * 1e6;
       return held.some((one) => one.atNs > sinceNs && one.atNs < endNs && isMoment(one));
     }
-    if (at === "any command") return held.length > 0 || journal.now() - startedNs > MAX_IDLE_MS * 1e6;
+    const isOverdue = journal.now() - Math.max(startedNs, lastHitNs) > MAX_IDLE_MS * 1e6;
+    const receivesJobs = targets.some((worker) => observation.receivers.has(worker));
+    if (at === "any command" && !receivesJobs) return held.length > 0 || isOverdue;
+    if (at === "any command") return held.some(observation.deliversJob);
     if (held.length === 0 && profile.usesKeys) return false;
-    // Skip this job if the worker did not await the write's reply and has already produced the effect. The fault then targets the next job.
+    // Prefer a later job if the worker did not await the write's reply, and has had its effect meanwhile.
     if (typeof at === "object")
-      return held.some(
-        (one) =>
-          matchesWrite(one, at) &&
-          one.value !== "null" &&
-          (at.leadMs < 2 * POLL_MS || activity.workedNs(one.worker) < one.atNs),
-      );
+      return held.some((one) => matchesWrite(one, at) && (isOverdue || activity.workedNs(one.worker) < one.atNs));
     if (at === "before the TTL") return held.some((one) => profile.withoutTtl.has(kindWithReply(one)));
     if (profile.jobLocks.length > 0 && holds.length === 0) return false;
     if (at === "last read" && profile.lastRead !== undefined)
       return held.some((one) => kindOf(one) === profile.lastRead);
-    if (lockedJobs)
-      return holds.some((hold) => hold.sinceNs > sinceNs && (lock ?? keyPattern(hold.key)) === keyPattern(hold.key));
+    if (lockedJobs) return holds.some((hold) => hold.sinceNs > sinceNs);
+    if (receivesJobs) return held.some(observation.deliversJob);
     if (profile.dequeueCommands.size > 0) return held.some(isTake);
-    if (holdsMessage(sinceNs)) return true;
-    // If no command reveals a running job for a while, inject the fault anyway. It then tests only recovery.
-    const mayBeBlind =
-      !(profile.usesKeys || holdsStatements || profile.producerUsesRedis) ||
-      journal.now() - startedNs > MAX_IDLE_MS * 1e6;
-    return activity.workedNs() > startedNs && (held.some(belongsToJob) || mayBeBlind);
+    // If no reply shows that a worker has a job, inject the fault anyway. It may then test only recovery.
+    const isBusy = held.some((one) => one.value !== "null" && !profile.idleKinds.has(kindOf(one)));
+    return holdsMessage(sinceNs) || (activity.workedNs() > startedNs && (isBusy || isOverdue));
   }
 
   /** Whether a Pub/Sub subscriber, which never polls, has a job: the producer has published since the subscriber's replies were paused. */
@@ -178,20 +171,6 @@ export async function armTargetedFaults(
     const isEmptyPoll = request.value === "null" && (!isStatement(request) || claims?.isQueue);
     return bringsJob === undefined || isEmptyPoll ? false : !bringsJob || request.texts.length > 0;
   }
-
-  /** Whether a request shows that its worker has a job: an idle worker would not send it, or would get nothing by it. */
-  function belongsToJob(request: Request): boolean {
-    const kind = kindOf(request);
-    if (profile.dequeueCommands.has(kind)) return isTake(request);
-    if (isStatement(request)) return request.value !== "null" && claims?.kinds.has(kind) === true;
-    const isPop = request.texts.length > 0 && !onlyReads(request);
-    return isPop || (request.value !== "null" && !profile.idleKinds.has(kind));
-  }
-
-  /** Whether a request proves that its worker has a job. A mere removal does not, because it may be the job's final acknowledgement. */
-  const provesJob = (request: Request) =>
-    isTake(request) ||
-    (belongsToJob(request) && (request.texts.length > 0 || request.commands.every(({ does }) => does !== "removes")));
 
   /** Whether a job that is mentioned in these replies has had an effect since `sinceNs`. */
   const hasEffect = (held: readonly Request[], sinceNs: number) =>
@@ -232,8 +211,10 @@ export async function armTargetedFaults(
     const own = () => waiting.filter((aim) => aim.workers.includes(worker));
     let held: Request[] = [];
     let heldSinceNs = closedNs;
+    let deliveredNs = 0;
     const pass = async () => {
       heldSinceNs = await replies.close();
+      deliveredNs = held.findLast(observation.deliversJob)?.atNs ?? deliveredNs;
       held = held.filter(({ atNs }) => atNs > heldSinceNs);
       if (takesTurns && own().length > 0) await Promise.all([requests.close(), statements?.close()]);
     };
@@ -291,16 +272,14 @@ export async function armTargetedFaults(
     async function fire(aim: TrialFault): Promise<InjectedFault> {
       const fault = parseFault(testbed, aim.fault(worker));
       const isKill = fault.name === "worker-kill";
+      // A worker has a job if the reply that delivers it is paused, or if the worker has had no effect since that reply.
       let inJob =
-        aim.at === "before the TTL" ||
-        typeof aim.at === "object" ||
-        (aim.at !== "effect" && holdsMessage(heldSinceNs)) ||
-        holdsOf(worker).length > 0 ||
-        held.some((one) => provesJob(one) || aim.isMoment?.(one) || kindOf(one) === profile.lastRead);
-      if (aim.at === "effect") {
-        // Wait for the job's effect. If none is seen, the fault does not count as having hit a running job.
-        if (!(await untilEffect()) && (claims?.isQueue || (plan.effects && holdsOf(worker).length === 0)))
-          inJob = false;
+        holdsMessage(heldSinceNs) ||
+        held.some((one) => observation.deliversJob(one) || aim.isMoment?.(one)) ||
+        deliveredNs > Math.max(activity.workedNs(worker), activity.workedNs(0), lastHitNs);
+      const isAfterEffect = aim.at === "effect";
+      if (isAfterEffect) {
+        inJob = await untilEffect();
       } else if (aim.at === "in the job" && profile.jobMs > OUTPUT_DELAY_MS) {
         // Pause the worker's requests, so that it cannot take another job if a short one finishes before the signal arrives.
         if (profile.jobMs < LONG_JOB_MS) await Promise.all([requests.close(), claims?.isQueue && statements?.close()]);
@@ -317,9 +296,16 @@ export async function armTargetedFaults(
       }
       await observation.caughtUp();
       const holds = holdsOf(worker);
+      inJob ||= holds.length > 0;
       for (const { key } of holds) if (!leaders.has(keyPattern(key))) hitNs.set(key, journal.now());
       const one = inject(testbed, fault, aim.trial, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
-      testbed.recorder.mark("aimed", { fault: one.id, heldSinceNs, inJob, keys: holds.map(({ key }) => key) });
+      testbed.recorder.mark("aimed", {
+        fault: one.id,
+        heldSinceNs,
+        inJob,
+        isAfterEffect,
+        keys: holds.map(({ key }) => key),
+      });
       injected.push(one.over);
       // After SIGTERM, wait only briefly, because the worker needs its paused replies in order to shut down.
       await (fault.name === "worker-terminate" ? sleepUnlessAborted(5 * POLL_MS, testbed.signal) : one.begun);

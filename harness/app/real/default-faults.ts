@@ -1,7 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import type { TopologyName } from "../../contracts/fault.ts";
-import { groupBy } from "../../core/collections.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { impossible } from "../../core/errors.ts";
 import { quoteIfNeeded } from "../../faults/plan-language/parse.ts";
@@ -10,7 +9,6 @@ import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesH
 import { STOP_GRACE_MS } from "../../program/stops.ts";
 import { chooseSkewMs, listGapsMs } from "../../program/timetable.ts";
 import { getFaultTraits } from "../default-faults.ts";
-import { nameWrite, type PreEffectWrite } from "../infer/early-writes.ts";
 import type { Profile } from "../infer/profile.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import { createsOwnJobs } from "../trial/testbed.ts";
@@ -40,10 +38,8 @@ const OUTAGE_MS = 30_000;
 const POSTGRES_RESTART_MS = 5_000;
 const CLOCK_OFFSET_MS = 2_000;
 
-/** After how many of a job's last writes a worker is killed, by where effects are observed. Sources that report effects late need more. */
-const KILL_POINTS_BY_EFFECT_SOURCE = { requests: 1, output: 2, file: 3, sql: 3, command: 3 };
-/** The maximum number of kills for a write that a job repeats with different values. */
-const MAX_KILLS_PER_WRITE = 5;
+/** Each timed kill needs a job and a restart, so only this many of a job's writes get one. */
+const MAX_KILLED_WRITES = 8;
 
 const formatMs = (ms: number) => formatDurationMs(Math.ceil(ms));
 
@@ -82,7 +78,7 @@ export function planDefaultTrials(context: TrialContext): { rounds: PlannedTrial
     rounds: profile.ticks ? wanted.map((trial) => [trial]) : groupIntoRounds(wanted, context),
     leftOut: [
       ...(profile.ticks ? listSkippedCronFaults(profile) : []),
-      ...(!profile.ticks && isWanted("worker-kill") ? listSkippedKills(plan, profile) : []),
+      ...(!profile.ticks && isWanted("worker-kill") ? listSkippedKills(profile) : []),
       ...(skipped.length > 0 ? [`${skipped.join(", ")} (--skip-faults)`] : []),
       ...(only.length > 0 ? ["the other default faults (--only-faults)"] : []),
       ...(profile.usesOnlyPostgres ? ["the faults of Redis (no worker connected to the Redis of this run)"] : []),
@@ -176,31 +172,18 @@ function listServerTrials({ plan, profile, topology, hasPostgres }: TrialContext
   ].filter((trial) => trial !== false);
 }
 
-/** Chooses the writes after which to kill a worker, separately for Redis and PostgreSQL. */
-function chooseKillPoints(plan: AppPlan, { earlyWrites, claims }: Profile): PreEffectWrite[] {
-  return [...groupBy(earlyWrites, ({ kind }) => `${claims?.kinds.has(kind)}`).values()].flatMap((writes) =>
-    [...groupBy(writes.toReversed(), ({ kind }) => kind).values()]
-      .slice(0, KILL_POINTS_BY_EFFECT_SOURCE[plan.effects?.in ?? "requests"])
-      .flatMap((stages) => stages.slice(0, MAX_KILLS_PER_WRITE))
-      .reverse(),
-  );
-}
-
-function listSkippedKills(plan: AppPlan, profile: Profile): string[] {
-  const chosen = chooseKillPoints(plan, profile);
-  const names = profile.earlyWrites.filter((write) => !chosen.includes(write)).map(nameWrite);
-  return names.length > 0 ? [`a kill after ${names.join(", ")} (only the last writes of a job get one)`] : [];
+function listSkippedKills({ jobWrites }: Profile): string[] {
+  const names = jobWrites.slice(MAX_KILLED_WRITES).map(({ name }) => name);
+  return names.length > 0
+    ? [`a kill after ${names.join(", ")} (only ${MAX_KILLED_WRITES} writes of a job get one)`]
+    : [];
 }
 
 function listWorkerTrials({ name: role, workers }: Role, { plan, profile }: TrialContext): PlannedTrial[] {
   const { timeoutsMs, paceMs, leaseMs, lateWrite, consumerWorkers } = profile;
   // A role that takes no jobs from Redis, such as an API or a scheduler, is hit at any of its commands.
   const takesJobs = role === undefined || workers.some((worker) => consumerWorkers.includes(worker));
-  const aimed = (
-    fault: string,
-    parameters: string,
-    ...moments: Pick<TargetedFault, "at" | "lock" | "endsWhenTakenOver">[]
-  ) => ({
+  const aimed = (fault: string, parameters: string, ...moments: Pick<TargetedFault, "at" | "endsWhenTakenOver">[]) => ({
     fault,
     role,
     aimed: true,
@@ -211,15 +194,16 @@ function listWorkerTrials({ name: role, workers }: Role, { plan, profile }: Tria
       fault: (worker: number) => `${fault}(${parameters}:${worker})`,
     })),
   });
-  const locks = profile.jobLocks.filter(({ isLeaderLock }) => !isLeaderLock).slice(0, 3);
+  const hasJobLock = profile.jobLocks.some(({ isLeaderLock }) => !isLeaderLock);
+  const writes = profile.jobWrites.slice(0, MAX_KILLED_WRITES);
   const kills = aimed(
     "worker-kill",
     "target=worker",
     { at: "effect" },
-    ...chooseKillPoints(plan, profile).map((at) => ({ at })),
+    ...writes.filter((write) => write.workers.some((one) => workers.includes(one))).map((at) => ({ at })),
     // Kill a worker between writing a key and setting its TTL, unless it uses job locks: the kill at acquire already covers that gap.
-    ...(profile.withoutTtl.size > 0 && locks.length === 0 ? [{ at: "before the TTL" } as const] : []),
-    ...(locks.length > 1 ? locks.map(({ name }) => ({ at: "take" as const, lock: name })) : [{ at: "take" as const }]),
+    ...(profile.withoutTtl.size > 0 && !hasJobLock ? [{ at: "before the TTL" } as const] : []),
+    { at: "take" },
   );
   // The longest time for which a worker is paused. It allows for kills in the same round, each of which can block a shared key for one lease.
   const pauseMs =

@@ -2,7 +2,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { JOURNALS_FOLDER, journalPath } from "../../history/journal.ts";
-import { jobsOf, listWorkers } from "../../program/plan.ts";
+import { jobsOf } from "../../program/plan.ts";
 import type { AppResult } from "../../results/app-schema.ts";
 import type { FindingKey } from "../../verdict/finding-key.ts";
 import { createProfiler, type Profile } from "../infer/profile.ts";
@@ -14,6 +14,7 @@ import { describeLongRun, FAILED_RUN_TIME_LIMIT_MS, forecastMs, orderRounds } fr
 import { judgeRound } from "./judge-round.ts";
 import { chooseParallelism, type Parallelism } from "./lane-count.ts";
 import { type ServerSet, type ServerSetOptions, ServerSetPool } from "./lanes.ts";
+import { listWorkerPids } from "./machine.ts";
 import { ProducerThrottle } from "./producer-turns.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
 import { describeInterference, RoundQueue } from "./round-queue.ts";
@@ -112,7 +113,7 @@ async function playBaseline(
   let footprint!: ResourceUsage;
   const playWithFootprint: RoundSpec["play"] = async (testbed) => {
     const finishFootprint = await monitorResourceUsage({
-      listWorkerPids: () => listWorkers(plan).flatMap((worker) => testbed.workers.pidOf(worker) ?? []),
+      listPids: () => listWorkerPids(testbed),
       supervisorPid: lane.supervisor.pid,
       givenPorts: lane.freePorts,
       fixedPorts: [DEFAULT_PORT, options.listen ?? DEFAULT_PORT],

@@ -15,8 +15,8 @@ export interface ResourceUsage {
 }
 
 interface MonitorOptions {
-  /** Lists the pid of each worker's root process. */
-  listWorkerPids(): number[];
+  /** Lists the workers' processes. */
+  listPids(): number[];
   supervisorPid: number;
   givenPorts: readonly number[];
   /** Well-known ports, such as 6379, that parallel copies of the program would have to share. */
@@ -30,7 +30,7 @@ const STATELESS_FILES = /^\/(dev\/(?!shm\/)|proc\/)| \(deleted\)$|\/__pycache__\
 
 /** Starts sampling the workers' files, sockets and resource usage, and resolves with a function that stops it and returns the result. Works only on Linux. */
 export async function monitorResourceUsage(watched: MonitorOptions): Promise<() => Promise<ResourceUsage>> {
-  const listPids = () => watched.listWorkerPids().flatMap(listProcessTree);
+  const { listPids } = watched;
   const measure = async () => ({
     atMs: performance.now(),
     writtenBytes: sum(

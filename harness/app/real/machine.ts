@@ -3,6 +3,7 @@ import { waitedForProcessorMs } from "../../core/process-state.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { descendantsOf, groupOf } from "../../core/supervisor/process-identity.ts";
 import type { Journal } from "../../history/journal.ts";
+import { type AppPlan, listWorkers } from "../../program/plan.ts";
 import { type Usage, WAITS_EVERY_MS } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 import type { Workers } from "../../program/workers.ts";
@@ -22,7 +23,7 @@ export function monitorCpuStalls(
   journal: Journal,
   recorder: Recorder,
   { runId, group = 0 }: Supervisor,
-  listWorkers: () => MonitoredWorker[],
+  listMonitored: () => MonitoredWorker[],
 ): { stalledMs(): number; stop(): void } {
   let stalledMs = 0;
   let lastNs = journal.now();
@@ -44,7 +45,7 @@ export function monitorCpuStalls(
       Math.round(Math.max(0, ...pids.map((pid) => (now.get(pid) ?? 0) - (before.get(pid) ?? 0))));
     const waitedMs = findLongestMs([...now.keys()]);
     if (waitedMs > WAITS_EVERY_MS / 10) {
-      const byWorkerMs = listWorkers().map(({ pid, listServing }) =>
+      const byWorkerMs = listMonitored().map(({ pid, listServing }) =>
         findLongestMs([...(pid ? listProcessTree(pid) : []), ...listServing(polledNs)]),
       );
       recorder.mark("waited", { waitedMs, byWorkerMs });
@@ -73,6 +74,11 @@ export async function measureWorkers(testbed: {
     };
   });
 }
+
+export const listWorkerPids = ({ plan, workers }: { plan: AppPlan; workers: Pick<Workers, "pidOf"> }): number[] =>
+  listWorkers(plan)
+    .flatMap((worker) => workers.pidOf(worker) ?? [])
+    .flatMap(listProcessTree);
 
 export function listProcessTree(pid: number): number[] {
   const descendants = descendantsOf([{ pid, startTime: "" }]);

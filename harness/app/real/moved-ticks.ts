@@ -1,10 +1,9 @@
 // Tests a cron job whose ticks are too far apart to wait for. Before each tick, it stops the workers, advances the clocks, and starts new workers.
 
 import { hasRunnableThread } from "../../core/process-state.ts";
-import { descendantsOf } from "../../core/supervisor/process-identity.ts";
 import { measureSlowdown, waitUntil } from "../../program/clock.ts";
 import type { MovedClock } from "../../program/moved-clock.ts";
-import { type AppPlan, findTimetable, listWorkers } from "../../program/plan.ts";
+import { type AppPlan, findTimetable } from "../../program/plan.ts";
 import { type EffectEvent, listEffects } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 import { type Tick, Ticker } from "../../program/ticker.ts";
@@ -16,6 +15,7 @@ import { kindOf, type Request } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
 import { holdsJobLock, MISSING_JOB_WAIT_MS } from "../trial/progress.ts";
 import { msToNs, nsToMs, type Testbed } from "../trial/testbed.ts";
+import { listWorkerPids } from "./machine.ts";
 
 const MIN_STARTUP_MS = 3_000;
 const MAX_STARTUP_MS = 48_000;
@@ -135,11 +135,6 @@ export class TickRunner {
     return true;
   }
 
-  listProcesses(): number[] {
-    const pids = listWorkers(this.testbed.plan).flatMap((worker) => this.testbed.workers.pidOf(worker) ?? []);
-    return [...pids, ...descendantsOf(pids.map((pid) => ({ pid, startTime: "" }))).map(({ pid }) => pid)];
-  }
-
   private get maxWaitMs(): number {
     return (MISSING_JOB_WAIT_MS + 2 * this.tickProfile.runMs) * this.testbed.clock.slowdown();
   }
@@ -171,7 +166,7 @@ export class TickRunner {
     const { clock, recorder } = this.testbed;
     let idlePolls = 0;
     const isIdle = () => {
-      idlePolls = this.listProcesses().some(hasRunnableThread) ? 0 : idlePolls + 1;
+      idlePolls = listWorkerPids(this.testbed).some(hasRunnableThread) ? 0 : idlePolls + 1;
       return idlePolls >= POLLS_UNTIL_IDLE;
     };
     return waitUntil(clock, isIdle, nsToMs(endNs - recorder.now()));

@@ -9,6 +9,7 @@ import type { Activity, LockStep } from "../../program/record/activity.ts";
 import { listAnswers, listEffects, type WorkerDetail, type WorkerEventName } from "../../program/record/events.ts";
 import { ARM, type Recorder } from "../../program/record/recorder.ts";
 import { quotable, type Shell } from "../../program/shell.ts";
+import { StoredPayloads } from "../infer/payloads.ts";
 import { type PeriodicCommands, watchPeriodicCommands } from "../infer/periodic-commands.ts";
 import { PersistentKeys } from "../infer/persistent-keys.ts";
 import type { Profile, Profiler } from "../infer/profile.ts";
@@ -16,6 +17,7 @@ import { needsQueueKeyCheck, QueueKeyCheck } from "../infer/shared-keys.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import { readJobs } from "../record/ledger.ts";
 import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "../record/redis-commands.ts";
+import { isStatement, matchesRows } from "../record/statements.ts";
 import type { FaultTriggers } from "./fault-triggers.ts";
 import { createJobCommandLog } from "./job-trail.ts";
 import { watchLastCommands } from "./last-commands.ts";
@@ -46,6 +48,10 @@ export interface Observation {
   startAdding(): void;
   /** The kinds of commands that workers sent before any job was submitted. */
   readonly idleKinds: ReadonlySet<string>;
+  /** Whether a reply hands a job to its worker: it has a stored payload, or a row of the queue's table. */
+  deliversJob(request: Request): boolean;
+  /** The workers to which Redis has delivered a job in this round. */
+  readonly receivers: ReadonlySet<number>;
   hadEffects(): boolean;
   /** When a non-worker client, such as the producer, last wrote to Redis, or 0 if never. */
   producedNs(): number;
@@ -95,6 +101,8 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
   const trail = createJobCommandLog(observed.nameOfScript);
   const lastCommands = watchLastCommands(recorder, observed.nameOfScript);
   const persistentKeys = new PersistentKeys();
+  const payloads = new StoredPayloads();
+  const receivers = new Set<number>();
   const listeners = new Set<(request: Request) => void>([lastCommands.note]);
   const noteListening = detectStoppedPolling(recorder);
   const idleKinds = new Set<string>();
@@ -118,6 +126,12 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     if (nowNs < (recordedNs.get(kind) ?? 0) + SAMPLE_INTERVAL_NS) return;
     recordedNs.set(kind, nowNs);
     recorder.noteWorker(worker, name, detail());
+  }
+
+  function deliversJob(request: Request): boolean {
+    const isDequeue = profile?.dequeueCommands.has(kindOf(request)) === true;
+    if (isStatement(request)) return isDequeue && matchesRows(request);
+    return (isDequeue || !onlyReads(request)) && payloads.isInReply(request);
   }
 
   function noteEffect(effect: SeenEffect, worker: number): void {
@@ -157,7 +171,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
       value,
     };
     hasUsedKeys = true;
-
+    if (deliversJob(request)) receivers.add(worker);
     trail.note(request);
     profiler?.noteRequest(request, activity.currentJobState(worker) !== "none");
     for (const listener of listeners) listener(request);
@@ -210,7 +224,10 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
       recordLockOperation(journal, step, incarnation, atNs);
       if (step.step === "granted" && activity.isJobLock(step.key)) moments.notify(step.worker, "grant");
     },
-    onExecuted: (command, atNs) => persistentKeys.note(command, incarnationOf(command.worker), atNs),
+    onExecuted(command, atNs) {
+      persistentKeys.note(command, incarnationOf(command.worker), atNs);
+      if (isAdding) payloads.note(command.words);
+    },
     onCommand(words, { worker, client, atNs }) {
       // Of a worker's commands, handle only blocking reads here. The proxy reports the others with their replies, but a blocking read may never get one.
       if (worker > 0 && !/^(b|xread)/i.test(words[0] ?? "")) return;
@@ -240,6 +257,8 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     periodicCommands,
     sharedKeys,
     idleKinds,
+    deliversJob,
+    receivers,
     broken,
     readLine(worker, line) {
       effects.read(worker, line);

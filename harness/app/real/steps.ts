@@ -6,7 +6,6 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import { GIVEN_STEP, jobsOf } from "../../program/plan.ts";
 import type { Usage } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
-import { nameWrite } from "../infer/early-writes.ts";
 import type { TrialKind } from "../judge/record.ts";
 import { isQuiet, MISSING_JOB_WAIT_MS, readQueueSizes } from "../trial/progress.ts";
 import { playTrial } from "../trial/trial.ts";
@@ -258,12 +257,10 @@ export function makeFaultRound(trials: readonly PlannedTrial[]): RoundSpec {
           for (const [index, trial] of trials.entries()) {
             const own = left.filter((aim) => aim.trial === index);
             const writes = own.filter(({ at }) => typeof at === "object");
-            const [write] = writes.flatMap(({ at }) => (typeof at === "object" ? nameWrite(at) : []));
+            const [write] = writes.flatMap(({ at }) => (typeof at === "object" ? at.name : []));
             const isMissed = own.length === trial.aims?.length;
             if (!isMissed && write === undefined) continue;
-            const what = write
-              ? `could not be injected between ${write} and the effect of its job`
-              : "did not hit a running job";
+            const what = write ? `could not be injected after ${write}` : "did not hit a running job";
             testbed.recorder.mark("missed", { trial: index, why: `${what}. Give the program more jobs` });
             again.push({ ...trial, aims: isMissed ? own : writes });
           }

@@ -1,4 +1,5 @@
 // The baseline for a cron job on a fake clock. It measures how long before a tick the workers must start, and then runs two consecutive ticks.
+
 import { UsageError } from "../../core/errors.ts";
 import { duration } from "../../core/words.ts";
 import { explainFixedProcesses } from "../../program/fixed-clock.ts";
@@ -8,6 +9,7 @@ import { formatTime } from "../../program/timetable.ts";
 import { capital } from "../../results/causes.ts";
 import { findTickClaims } from "../infer/tick-profile.ts";
 import { nsToMs } from "../trial/testbed.ts";
+import { listWorkerPids } from "./machine.ts";
 import type { TickResult, TickRunner } from "./moved-ticks.ts";
 import type { RealTestbed } from "./testbed.ts";
 import { describeClockError, SHORT_PERIOD_HINT } from "./ticks.ts";
@@ -52,7 +54,7 @@ async function calibrateStartupTime(testbed: RealTestbed, ticks: TickRunner): Pr
       Math.max(FIRST_EFFECT_TIMEOUT_MS, tickProfile.leadMs, testbed.plan.recoverWithinMs ?? 0),
     );
     const isSilent = played.effects.length === 0;
-    if (isSilent) throwIfClockNotFakeable(ticks);
+    if (isSilent) throwIfClockNotFakeable(testbed);
     tickProfile.runMs = measureRunMs(played);
     // A missing or late effect may mean that the workers were still starting, or ran the job at start-up. Retry with an earlier start.
     const mayBeStarting = isSilent || tickProfile.runMs > tickProfile.leadMs / 2 || hasUnstartedWorker(testbed, played);
@@ -72,8 +74,8 @@ function hasUnstartedWorker({ plan, servers }: RealTestbed, { effects }: TickRes
 }
 
 /** Refuses a program whose clock cannot be moved. It checks the running processes, because the command may be a wrapper script. */
-function throwIfClockNotFakeable(ticks: TickRunner): void {
-  const reason = explainFixedProcesses(ticks.listProcesses());
+function throwIfClockNotFakeable(testbed: RealTestbed): void {
+  const reason = explainFixedProcesses(listWorkerPids(testbed));
   if (reason === undefined) return;
   throw new UsageError(`${describeClockError(reason)} ${capital(SHORT_PERIOD_HINT)}.`, { code: "IMPOSSIBLE" });
 }

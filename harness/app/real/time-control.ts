@@ -1,21 +1,16 @@
 import { explainFixedProcesses } from "../../program/fixed-clock.ts";
-import { listWorkers } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
 import { listKeyCopies } from "../../redis/key-copies.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import type { TimeControl } from "../trial/testbed.ts";
-import { listProcessTree } from "./machine.ts";
+import { listWorkerPids } from "./machine.ts";
 import type { RealTestbed } from "./testbed.ts";
 
 export function makeTimeControl({ plan, servers, workers, ledger }: RealTestbed): TimeControl {
   return {
     findObstacle: () =>
       servers.followsClock
-        ? explainFixedProcesses(
-            listWorkers(plan)
-              .flatMap((worker) => workers.pidOf(worker) ?? [])
-              .flatMap(listProcessTree),
-          )
+        ? explainFixedProcesses(listWorkerPids({ plan, workers }))
         : "that needs libfaketime, and a Redis of this run without Sentinel or Cluster",
     advance: (ms) => servers.clock?.advance(ms),
     async listTtlsMs() {

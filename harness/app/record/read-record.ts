@@ -178,14 +178,17 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId
 function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: readonly JobRecord[]): number {
   const hasHarm = units.some((unit) => unit.trial === id && (isRepeated(unit) || lacksEffect(unit)));
   const answers = listAnswers(round.events);
+  const findAim = (fault: AppFault) => round.marks("aimed").find(({ detail }) => detail.fault === fault.id)?.detail;
   const inJob = faults.filter((fault) => {
-    const aimed = round.marks("aimed").find(({ detail }) => detail.fault === fault.id);
     const meetsRequest = answers.some(
       (one) => reachesWorker(fault, one.worker) && sentNs(one) < fault.startNs && one.atNs > fault.startNs,
     );
-    return aimed?.detail.inJob !== false || meetsRequest;
+    return findAim(fault)?.inJob !== false || meetsRequest;
   });
-  return Math.max(inJob.length, hasHarm && faults.length > 0 ? 1 : 0);
+  // Kills after the effect cannot show a lost job, so they count only together with an earlier kill.
+  const missesLoss =
+    units.some(({ owesEffect }) => owesEffect) && inJob.every((fault) => findAim(fault)?.isAfterEffect);
+  return Math.max(missesLoss ? 0 : inJob.length, hasHarm && faults.length > 0 ? 1 : 0);
 }
 
 /** For histories before 0.6: marks the missing jobs that may still wait in a table. */

@@ -10,7 +10,7 @@ import type { AppResult, TrialRow } from "../../results/app-schema.ts";
 import { sentence, tagOf } from "../../results/causes.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
-import { countedEffects, isMissing, isRepeated } from "../judge/guarantee.ts";
+import { countedEffects, isMissing, isRepeated, missedAllJobs } from "../judge/guarantee.ts";
 import { judgeApp } from "../judge/judge.ts";
 import type { Failure } from "../judge/record.ts";
 import { type RecordedTrial, type RunRecord, readRecord } from "../record/read-record.ts";
@@ -93,6 +93,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const jobs = countJobs(record, crashes?.row);
   const missed = interrupted === undefined ? meta.faults.filter(({ error }) => error !== undefined) : [];
   const hasMovedClocks = record.rounds.some(({ marks }) => marks("tick-over").length > 0);
+  const notTested = hasMovedClocks ? [SKIPPED_TIME_NOTE] : listFaultsOutsideJobs(record);
   const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
   const untested = properties.flatMap((one) => (one.state === "not tested" ? one.message : []));
   const inconclusiveReasons = [...new Set(untested), ...(refusals ? quoteRejections(record.rounds[0]!) : [])];
@@ -106,7 +107,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     schema: "harness.result/1",
     kind: "app",
     ...envelope,
-    ...(hasMovedClocks && { leftOut: [...(meta.leftOut ?? []), SKIPPED_TIME_NOTE] }),
+    ...(notTested.length > 0 && { leftOut: [...(meta.leftOut ?? []), ...notTested] }),
     status: interrupted === undefined ? verdictOf(properties) : "interrupted",
     statusReason: interrupted === undefined ? reason : sentence(interrupted),
     seed: plan.seed,
@@ -139,6 +140,17 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
       ...findWarnings(rounds, record.trials, hasLostLock ? [] : locks),
     ],
   };
+}
+
+/** Names the faults that were aimed at a job, but that the record does not show to have hit one. */
+function listFaultsOutsideJobs({ trials, guarantee }: RunRecord): string[] {
+  const targeted = trials.filter(({ aimed, missed }) => guarantee && aimed && !missed);
+  const names = [...groupBy(targeted, ({ fault }) => `${fault}`)].flatMap(([name, same]) =>
+    missedAllJobs(same) ? name : [],
+  );
+  return names.length > 0
+    ? [`${names.join(", ")} during a job (no recorded command shows that the worker had one)`]
+    : [];
 }
 
 const joinFirstMessagePerCheck = (findings: readonly { check: string; message: string }[]): string =>

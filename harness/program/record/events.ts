@@ -69,6 +69,7 @@ const MARKS = {
     heldSinceNs: z.number().optional(),
     keys: texts,
     inJob: z.boolean().optional(),
+    isAfterEffect: z.boolean().optional(),
   }),
   /** Only in histories before 0.6. Jobs claim rows of these tables. `longTimeoutMs`: statements have named a timeout for which this round did not wait. */
   claims: z.object({

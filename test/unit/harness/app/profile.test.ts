@@ -64,8 +64,8 @@ test("the last read is that of the key which the worker then writes, whatever co
 const read = "0 XREADGROUP GROUP g a STREAMS jobs > -> jobs 1-0 id J";
 
 test.for([
-  [`${read};; 1 XACK jobs g 1-0 -> :1;; 81 does J`, [{ kind: "XACK jobs", leadMs: 80 }]],
-  [`${read};; 80 does J;; 81 XACK jobs g 1-0 -> :1`, []],
+  [`${read};; 1 XACK jobs g 1-0 -> :1;; 81 does J`, [{ kind: "XACK jobs" }]],
+  [`${read};; 80 does J;; 81 XACK jobs g 1-0 -> :1`, [{ kind: "XACK jobs" }]],
   ["0 RPOPLPUSH jobs active -> J;; 1 LREM active 1 J -> :1;; 2 GET rate -> 5;; 9 does J", [{ kind: "LREM active" }]],
   ["0 RPOPLPUSH jobs mine -> J;; 1 DEL mine -> :1;; 9 does J", [{ kind: "DEL mine" }]],
   [`${read};; 1 SET done:J 1 NX -> OK;; 2 INCR sent -> :1;; 9 does J`, [{ kind: "SET done:*" }, { kind: "INCR sent" }]],
@@ -73,14 +73,14 @@ test.for([
   ["0 RPOPLPUSH jobs active -> blob;; 1 LREM active 1 blob -> :1;; 9 does J", [{}, { kind: "LREM active" }]],
   // The kill at the take comes after this write already.
   [`${read};; 1 locks lock:J 900;; 1 SET lock:J a NX PX 900 -> OK;; 9 does J;; 10 unlocks lock:J`, []],
-])("the writes between the take and the effect are known: %s", ([job, writes]) => {
-  expect(profileOf(job).earlyWrites).toMatchObject(writes);
+])("the writes of a job are known: %s", ([job, writes]) => {
+  expect(profileOf(job).jobWrites).toMatchObject(writes);
 });
 
 test("each stage of a job gets a kill, and those beyond the cap are named", () => {
-  const states = ["open", "fetch", "parse", "render", "sign", "upload"];
+  const states = ["open", "fetch", "parse", "render", "sign", "upload", "index", "notify", "close"];
   const writes = states.map((state, index) => `${index + 1} SET state:J ${state} -> OK`);
-  const profile = profileOf([read, ...writes, "9 does J"].join(";;"));
+  const profile = profileOf([read, ...writes, "19 does J"].join(";;"));
   const { rounds, leftOut } = planDefaultTrials({
     plan: { ...plan, workers: 1 },
     profile,
@@ -89,13 +89,13 @@ test("each stage of a job gets a kill, and those beyond the cap are named", () =
     hasPostgres: false,
     only: ["worker-kill"],
   });
-  expect(rounds[0][0].aims.flatMap(({ at }) => at.stage ?? [])).toEqual(states.slice(1));
-  expect(leftOut[0]).toContain("a kill after SET state:* (stage 1) (");
+  expect(rounds[0][0].aims.flatMap(({ at }) => at.stage ?? [])).toEqual(states.slice(0, 8));
+  expect(leftOut[0]).toContain("a kill after SET state:* (stage 9) (");
 });
 
 test("writes that differ only in a time are one stage", () => {
   const job = `${read};; 1 SET seen:J 1700000001 -> OK;; 2 SET seen:J 1700000002 -> OK;; 9 does J`;
-  expect(profileOf(job).earlyWrites).toEqual([{ kind: "SET seen:*", leadMs: 7 }]);
+  expect(profileOf(job).jobWrites).toMatchObject([{ name: "SET seen:*", stage: [] }]);
 });
 
 test.each([

@@ -58,6 +58,21 @@ test.each([
   expect(trials[1].faultsInJob).toBe(Number(expected));
 });
 
+test.each([
+  [false, 0],
+  [true, 2],
+])("with a kill after the effect, and an earlier one with inJob %s, %i count", (inJob, expected) => {
+  const kill = (ms, aim) =>
+    `${ms} 0 fault worker-kill worker:1;; ${ms} 0 mark aimed ${JSON.stringify({ fault: `f${ms}`, ...aim })}`;
+  const story = [
+    planned({ fault: "worker-kill", aimed: true }),
+    "50 0 adds 7;; 90 1 does 7",
+    kill(100, { inJob: true, isAfterEffect: true }),
+    kill(200, { inJob }),
+  ];
+  expect(read([story.join(";;")]).trials[1].faultsInJob).toBe(expected);
+});
+
 test("each kill of a trial counts as a fault in a job", () => {
   const kills = "100 0 fault worker-kill worker:1;; 200 0 fault worker-kill worker:2";
   expect(read([`${planned({ fault: "worker-kill", aimed: true })};; ${kills}`]).trials[1].faultsInJob).toBe(2);
