@@ -51,7 +51,7 @@ const isReservedByOther = (socket: Socket, port: number): Promise<boolean> =>
     socket.bind({ port, address: LOOPBACK, exclusive: true }, () => resolve(false));
   });
 
-function isFree(host: string, port: number): Promise<boolean> {
+export function isFree(host: string, port: number): Promise<boolean> {
   const server = createServer();
   return new Promise((resolve) => {
     server.once("error", () => resolve(false));

@@ -1,3 +1,4 @@
+import { withoutIds } from "../core/words.ts";
 import { parseExactly } from "./exact-json.ts";
 
 export type Row = Record<string, unknown>;
@@ -124,3 +125,6 @@ export function parseBody(text: string, contentType?: string | null): unknown {
     return text;
   }
 }
+
+/** The name of the table that holds the values of all Redis keys with this key's pattern. */
+export const toKeyTableName = (key: string): string => `Redis ${withoutIds(key)}`;

@@ -1,6 +1,6 @@
 // Runs `worker-kill` at every step of one job, on servers of its own, before the timed trials.
 import { join } from "node:path";
-import { DEFAULT_PORT } from "../../app/real/servers.ts";
+import { chooseExtraPort } from "../../app/real/servers.ts";
 import { HarnessError, impossible } from "../../core/errors.ts";
 import { endForeign } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
@@ -37,7 +37,7 @@ export async function runCrashSteps(
     {
       ...{ plan, cwd, signal, redis, redisEnv },
       clock: redisEnv && surroundings.clock,
-      listen: request.listen ?? DEFAULT_PORT,
+      listen: request.listen ?? (await chooseExtraPort()),
       backgroundWindowMs: plan.backgroundWithinMs ?? JOB_END_IDLE_MS,
       supervisor: await run.supervisor(),
       outputFolder: join(run.folder.path, "output", "worker-kill"),

@@ -1,6 +1,7 @@
 import type { Redis } from "ioredis";
 import type { PlannedFault, TopologyName } from "../../contracts/fault.ts";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { isFree } from "../../core/ports.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { createFailureChannel } from "../../core/waiting.ts";
@@ -289,6 +290,10 @@ export const DEFAULT_PORT = 6_379;
 function isAtDefaultPort({ owned, direct }: RedisNodeHandle): boolean {
   return !owned && direct.port === DEFAULT_PORT && /^(localhost|127\..*|::1)$/.test(direct.host);
 }
+
+/** Port 6379, or 0 for no extra port if a server without data has taken it. A server with data must stop the run, as in `serveUsualPort`. */
+export const chooseExtraPort = async (): Promise<number> =>
+  (await isFree("127.0.0.1", DEFAULT_PORT)) || (await hasKeys(DEFAULT_PORT)) ? DEFAULT_PORT : 0;
 
 async function hasKeys(port: number): Promise<boolean> {
   const client = adminClient({ port, commandTimeout: 1_000, maxRetriesPerRequest: 0 });

@@ -1,9 +1,8 @@
 // Reads what a request has stored in Redis, as tables that the judge can compare.
 
 import type { Redis } from "ioredis";
-import { withoutIds } from "../../core/words.ts";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
-import { parseBody, type Tables } from "../outcome.ts";
+import { parseBody, type Tables, toKeyTableName } from "../outcome.ts";
 import { overlap, toKeyId } from "../search/access.ts";
 
 /**
@@ -22,7 +21,7 @@ export async function readChangedKeys(
     const [was, is] = [before.get(id), now.get(id)];
     if ((ttlMs > 0 && ttlMs < leastTtlMs) || (was && is && was.dump.equals(is.dump))) continue;
     if (!overlap([toKeyId(String(key))], subjects)) continue;
-    const name = `Redis ${withoutIds(String(key))}`;
+    const name = toKeyTableName(String(key));
     tables[name] ??= { source: "reads", rows: [] };
     tables[name].rows.push({ key: String(key), value: await readValue(redis, db, key) });
   }

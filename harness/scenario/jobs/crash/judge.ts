@@ -1,7 +1,9 @@
 // Compares the data and effects after a recovery with those of the undisturbed job. Pure functions of snapshots.
+import { JUMPS_MS } from "../../../program/clock-jumps.ts";
 import { hasRole } from "../../../program/queues.ts";
 import { type FieldMasks, findDifferences, subtract } from "../../judge/compare.ts";
 import { findVolatileFields } from "../../judge/noise.ts";
+import { type Tables, toKeyTableName } from "../../outcome.ts";
 import type { JobRecording } from "./record.ts";
 import { isSameItem, type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 
@@ -12,27 +14,50 @@ export interface EffectMismatch {
 }
 
 const DAY_MS = 86_400_000;
+/** Queues count finished jobs after their acknowledgement, so a crash may skip a count without harming the job. */
+const STATISTICS_KEY = /(^|:)(stats?|metrics)(:|$)/;
+
+/** Whether a key or table belongs to the queue. Those count attempts, so they legitimately differ after a crash. */
+function isQueueData({ empty, queued, states, library }: JobRecording, name: string): boolean {
+  const produced = listChangedData(empty, queued);
+  const claim = states.find(({ changed }) => changed.some((place) => produced.includes(place)));
+  return (produced.includes(name) && claim?.changed.includes(name)) || library?.owns(name) === true;
+}
+
+/** The Redis keys in which a finished job has left a result. Keys that expire during the recovery are locks or caches. */
+export function listResultKeys(recording: JobRecording, end: Snapshot): string[] {
+  return [...end.keys]
+    .filter(([id, { ttlMs }]) => (ttlMs < 0 || ttlMs > Math.max(...JUMPS_MS)) && !isSameItem(id, recording.queued, end))
+    .map(([, { key }]) => String(key))
+    .filter((key) => !isQueueData(recording, key) && !STATISTICS_KEY.test(key));
+}
 
 export class CrashJudge {
   private readonly recording: JobRecording;
   private readonly masks: FieldMasks;
+  private readonly comparedKeyTables: string[];
+  /** Keys that are written before the job's effect. Every attempt may rightly change them, as it does a fencing token or a retry counter. */
+  private readonly attemptKeyTables: string[];
   /** False if an effect's name changes from run to run, as a generated id does. Effects are then only counted. */
   private readonly hasStableNames: boolean;
 
   /** @param control the end of a second undisturbed run. What differs between the two runs is not compared */
   constructor(recording: JobRecording, control: Snapshot, ignored: readonly string[]) {
-    const { empty, finished, queued, library, states } = recording;
+    const { finished, queued, states } = recording;
+    // A key whose name differs between the runs may belong to a worker, and not to the job.
+    const resultKeys = listResultKeys(recording, finished).filter((key) =>
+      listResultKeys(recording, control).includes(key),
+    );
+    const earlyWrites = states.flatMap(({ changed, effectsBefore }) => (effectsBefore.length === 0 ? changed : []));
+    this.comparedKeyTables = resultKeys.map(toKeyTableName);
+    this.attemptKeyTables = earlyWrites.map(toKeyTableName);
+    const [first, second] = [this.selectData(finished), this.selectData(control)];
     const clock = { fromMs: queued.timeMs - DAY_MS, untilMs: control.timeMs + DAY_MS };
     const noise = findVolatileFields([
-      [finished, control].map(({ tables }) => ({ tables, clock, answers: [], tookMs: 0 })),
+      [first, second].map(({ tables }) => ({ tables, clock, answers: [], tookMs: 0 })),
     ]);
-    // Exclude the queue's own tables from the comparison. They count attempts, so they legitimately differ after a crash.
-    const produced = listChangedData(empty, queued);
-    const claim = states.find(({ changed }) => changed.some((place) => produced.includes(place)));
-    const queueTables = Object.keys(finished.tables).filter(
-      (name) => (produced.includes(name) && claim?.changed.includes(name)) || library?.owns(name),
-    );
-    const unstable = findDifferences(control, finished, { noise, ignored }).map(({ table }) => table);
+    const queueTables = Object.keys(finished.tables).filter((name) => isQueueData(recording, name));
+    const unstable = findDifferences(second, first, { noise, ignored }).map(({ table }) => table);
     const listNames = ({ effects }: Snapshot) => String(effects.map(({ identity }) => identity).sort());
     this.recording = recording;
     this.masks = { noise, ignored: [...ignored, ...queueTables, ...unstable] };
@@ -49,8 +74,11 @@ export class CrashJudge {
     const [seen, expected] = [describe([...earlier, ...later]), describe(finished.effects)];
     const missing = subtract(expected, seen).map(({ text }) => text);
     const repeated = subtract(seen, expected).map(({ text }) => text);
-    for (const table of this.listDifferentTables(recovered, finished).filter((name) => countRows(finished, name) > 0))
-      (this.isUnfinished(table, recovered) ? missing : repeated).push(`the write to ${table}`);
+    for (const table of this.listDifferentTables(recovered, finished)) {
+      if (countRows(this.selectData(finished), table) === 0) continue;
+      if (this.isUnfinished(table, recovered)) missing.push(`the write to ${table}`);
+      else if (!this.attemptKeyTables.includes(table)) repeated.push(`the write to ${table}`);
+    }
     return { missing: [...new Set(missing)], repeated: [...new Set(repeated)] };
   }
 
@@ -60,11 +88,21 @@ export class CrashJudge {
   }
 
   private listDifferentTables(one: Snapshot, other: Snapshot): string[] {
-    return [...new Set(findDifferences(one, other, this.masks).map(({ table }) => table))];
+    return [
+      ...new Set(findDifferences(this.selectData(one), this.selectData(other), this.masks).map(({ table }) => table)),
+    ];
+  }
+
+  /** A snapshot's rows and compared keys. Key names are dropped, because they may contain the date, which clock jumps change. */
+  private selectData(snapshot: Snapshot): { tables: Tables } {
+    const tables = { ...snapshot.tables };
+    for (const name of this.comparedKeyTables)
+      tables[name] = { source: "reads", rows: snapshot.keyTables[name]?.rows.map(({ value }) => ({ value })) ?? [] };
+    return { tables };
   }
 }
 
-const countRows = ({ tables }: Snapshot, name: string): number =>
+const countRows = ({ tables }: Pick<Snapshot, "tables">, name: string): number =>
   (tables[name]?.rows.length ?? 0) + (tables[name]?.before?.length ?? 0);
 
 /** The keys and tables from which the job could still come back. Doubtful ones are included, because that only prolongs the wait. */
@@ -83,14 +121,13 @@ export function listCrashLeftovers({ empty, finished }: JobRecording, crash: Sna
   return [...new Set(left.map(([, { place }]) => place))];
 }
 
-/** Whether a job loss is the queue library's fault: the crash falls between the library's own commands, before the job has had any effect. */
+/** Whether a job loss is the queue library's fault: the gap lasts one round trip, and the library closes it before the job has had any effect. */
 export function isLostByLibrary(
   { states, library }: Pick<JobRecording, "states" | "library">,
   index: number,
   isLost: readonly boolean[],
 ): boolean {
-  const safeIndex = isLost.indexOf(false, index);
-  const safe = states[safeIndex];
-  if (!library || !safe || safeIndex === states.length - 1 || safe.effectsBefore.length > 0) return false;
-  return states.slice(index + 1, safeIndex + 1).every(({ changed }) => changed.every(library.owns));
+  const next = states[index + 1];
+  if (!library || !next || next === states.at(-1) || isLost[index - 1] || isLost[index + 1]) return false;
+  return next.effectsBefore.length === 0 && next.changed.every(library.owns);
 }

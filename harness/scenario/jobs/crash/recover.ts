@@ -11,7 +11,7 @@ import { type AppPlan, CRASH_IDS } from "../../../program/plan.ts";
 import { keyPattern } from "../../../redis/commands.ts";
 import { addJob } from "../producer.ts";
 import { UntestableJob } from "../source.ts";
-import { CrashJudge, listCrashLeftovers, listJobLocations } from "./judge.ts";
+import { CrashJudge, listCrashLeftovers, listJobLocations, listResultKeys } from "./judge.ts";
 import type { CrashState, JobRecording } from "./record.ts";
 import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
@@ -60,7 +60,8 @@ export class CrashRecovery {
     const run = await this.runWorkers({ idleLimitMs: longestIdleMs + DEQUEUE_TIMEOUT_MS, isDone });
     this.jobMs = run.elapsedMs;
     this.idleLimitMs = 1.2 * Math.max(longestIdleMs, run.longestIdleMs) + IDLE_MARGIN_MS;
-    const { snapshot } = finished.journals.size > 0 ? await this.runWorkers({}) : run;
+    const comparesData = finished.journals.size + listResultKeys(this.recording, finished).length > 0;
+    const { snapshot } = comparesData ? await this.runWorkers({}) : run;
     if (snapshot.effects.length !== finished.effects.length)
       throw new UntestableJob(
         "The job behaved differently on restored data, so it may keep state outside Redis and PostgreSQL.",

@@ -14,6 +14,8 @@ export interface Snapshot {
   journals: ReadonlyMap<JournaledDatabase, JournalRow[]>;
   /** The changed rows, in the form that `findDifferences` compares. */
   tables: Tables;
+  /** The values of the changed Redis keys, in the same form. */
+  keyTables: Tables;
   /** The keys and rows in one form, by a unique id. `place` is the name of the key or table. */
   items: ReadonlyMap<string, { place: string; content: string }>;
   effects: JobEffect[];

@@ -1,4 +1,5 @@
 // Saves and restores the data of a deployment, and runs new workers on it at a chosen time.
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { groupBy } from "../../../core/collections.ts";
 import { type Database, listRows } from "../../../program/effect-lists.ts";
@@ -7,6 +8,7 @@ import { explainFixedProcesses } from "../../../program/fixed-clock.ts";
 import type { MovedClock } from "../../../program/moved-clock.ts";
 import { listKeyCopies } from "../../../redis/key-copies.ts";
 import { subtract } from "../../judge/compare.ts";
+import { ANY_KEY } from "../../search/access.ts";
 import type { Checkpoint } from "../../warm/data.ts";
 import type { Deployment } from "../../warm/deployment.ts";
 import { UntestableJob } from "../source.ts";
@@ -61,7 +63,8 @@ export class CrashTestbed {
       await data.inEachDatabase(async (database) => [database, await database.listJournal()] as const),
     );
     const items = indexKeysAndRows(keys, [...journals.values()].flat());
-    return { timeMs: this.nowMs(), keys, journals, items, effects, tables: await data.readChanges() };
+    const keyTables = await data.readChangedKeys(this.checkpoint, [ANY_KEY], 0);
+    return { timeMs: this.nowMs(), keys, journals, items, effects, keyTables, tables: await data.readChanges() };
   }
 
   /** The effects since the last restore. Those of `--effect-sql` are rows, so they include the restored ones. */

@@ -10,6 +10,7 @@ import {
 
 const snapshot = (places, effects = []) => ({
   timeMs: 0,
+  keys: new Map(),
   effects,
   items: new Map(Object.entries(places).map(([place, rows]) => [place, { place, content: JSON.stringify(rows) }])),
   tables: Object.fromEntries(Object.entries(places).map(([name, rows]) => [name, { source: "rows", rows }])),
@@ -18,7 +19,7 @@ const mail = { identity: "7" };
 const [empty, queued, claimed] = [{}, { jobs: [{ tries: 0 }] }, { jobs: [{ tries: 1 }] }].map((one) => snapshot(one));
 const done = (ids, effects = [mail], tries = 1) =>
   snapshot({ jobs: [{ tries, done: true }], paid: ids.map((id) => ({ id })) }, effects);
-const states = [{ snapshot: claimed, changed: ["jobs"] }];
+const states = [{ snapshot: claimed, changed: ["jobs"], effectsBefore: [] }];
 const recording = { empty, queued, finished: done([1]), states };
 
 test.each([
@@ -31,6 +32,64 @@ test.each([
   ["a new idempotency key", [{ ...mail, key: "a" }], done([3], [{ ...mail, key: "b" }]), [], ['the effect "7"']],
 ])("a recovery with %s", (_, earlier, recovered, missing, repeated) => {
   expect(new CrashJudge(recording, done([2]), []).compare(earlier, recovered)).toEqual({ missing, repeated });
+});
+
+/** Judges a job that sets one key to 1, and whose recovery leaves `value` in it. */
+function judgeKey({ key = "total", ttlMs = -1, value, effectsBefore = [mail], controlKey = key, ignored = [] }) {
+  const withKey = (name, stored, effects = [mail]) => ({
+    ...snapshot(stored ? { [name]: stored } : {}, effects),
+    tables: {},
+    keys: new Map(stored ? [[name, { key: name, ttlMs }]] : []),
+    keyTables: stored ? { [`Redis ${name}`]: { rows: [{ key: name, value: stored }] } } : {},
+  });
+  const [before, finished] = [withKey(key, undefined, []), withKey(key, 1)];
+  const steps = [
+    { snapshot: before, changed: [], effectsBefore: [] },
+    { snapshot: finished, changed: [key], effectsBefore },
+  ];
+  const job = { empty: before, queued: before, finished, states: steps, library: findLibrary([key]) };
+  const mismatch = new CrashJudge(job, withKey(controlKey, 1), ignored).compare([], withKey(key, value));
+  return Object.keys(mismatch)
+    .filter((kind) => mismatch[kind].includes(`the write to Redis ${key}`))
+    .join();
+}
+
+test.each([
+  [{ value: 1 }, ""],
+  [{}, "missing"],
+  [{ value: 2 }, "repeated"],
+  [{ effectsBefore: [] }, "missing"],
+  [{ effectsBefore: [], value: 2 }, ""],
+  [{ ttlMs: 9e6 }, ""],
+  [{ ttlMs: 9e8 }, "missing"],
+  [{ key: "queue:stats:done" }, ""],
+  [{ key: "status" }, "missing"],
+  [{ key: "bull:mail:completed" }, ""],
+  [{ controlKey: "other" }, ""],
+  [{ ignored: ["Redis total"] }, ""],
+])("a Redis key with %j is judged as '%s'", (options, expected) => {
+  expect(judgeKey(options)).toBe(expected);
+});
+
+test("a library's gap of two round trips is not excused", () => {
+  const job = {
+    states: [1, 2, 3, 4].map(() => ({ changed: ["rq:wip"], effectsBefore: [] })),
+    library: findLibrary(["rq:wip"]),
+  };
+  expect([0, 1].map((index) => isLostByLibrary(job, index, [true, true, false, false]))).toEqual([false, false]);
+  expect(isLostByLibrary(job, 1, [false, true, false, false])).toBe(true);
+});
+
+test.each([
+  ["{bull}:mail:wait", "BullMQ or Bull"],
+  ["shop:bq:mail:waiting", "Bee-Queue"],
+  ["shop:resque:queue:mail", "Resque"],
+  ["shop:stat:processed:2025-01-01", "Sidekiq"],
+  ["shop:dramatiq:default", "Dramatiq"],
+  ["pitbull:1", undefined],
+  ["shop:processes", undefined],
+])("the key %s shows the library %s", (key, name) => {
+  expect(findLibrary([key])?.name).toBe(name);
 });
 
 test("a claim is a leftover until a worker touches it", () => {
