@@ -21,6 +21,8 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
       ["TIMEOUT_S=30", "MARK_S=90", "SWEEP_MS=8000"],
       [],
     ],
+    ["a write to Redis after the acknowledgement", atLeastOnce, ["WAY=late total"], ["half-done"]],
+    ["a fencing token, and a write with the acknowledgement", ["--effect-http", "path"], ["WAY=atomic total"], []],
     ["a timeout of a day", atLeastOnce, ["TIMEOUT_S=86400"], []],
     ["an idempotency key", ["--effect-http", "path"], ["TIMEOUT_S=5"], []],
     ["a timeout within the deadline", within("15m"), [], []],
@@ -48,5 +50,14 @@ onLinux("a timed kill", { timeout: 1_800_000 }, () => {
   ])("is %s with %j", async ([status, options, message], { expect }) => {
     const { result, why } = await runApp([...work, ...options], ["node", file]);
     expect([result?.status, why]).toEqual([status, expect.stringMatching(message)]);
+  });
+});
+
+onLinux("the baseline", { timeout: 1_800_000 }, () => {
+  test("does not call a job lost that is retried after ten minutes", async ({ expect }) => {
+    const file = fixture("crash-queue.mjs");
+    const work = ["--workers", "1", "--jobs", "3", "--start", `node ${file} {id}`, "--env", "WAY=postpones"];
+    const { result, why } = await runApp([...sent, ...work, "--faults", "none"], ["node", file]);
+    expect(result, why).toMatchObject({ status: "passed", jobs: { done: 3 } });
   });
 });

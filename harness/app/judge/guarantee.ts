@@ -34,8 +34,9 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): PropertyFi
       for (const same of groupBy(wrong, (unit) => `${excuse(unit)}`).values())
         harms.push({ property: name, trial, kind, units: same, excuse: excuse(same[0]!) });
     };
-    const stored = healing?.stillStored ? undone.filter((unit) => !whyLossIsAllowed(unit, trial, guarantee)) : [];
-    if (stored.length > 0) inconclusiveReasons.push(healing!.stillStored!);
+    const { stillStored } = healing ?? trial;
+    const stored = stillStored ? undone.filter((unit) => !whyLossIsAllowed(unit, trial, guarantee)) : [];
+    if (stillStored && stored.length > 0) inconclusiveReasons.push(stillStored);
     const inRows = record.hasOwnBound
       ? []
       : undone.filter(

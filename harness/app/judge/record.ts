@@ -97,6 +97,8 @@ export interface Trial extends TrialKind {
   missed?: string | undefined;
   /** How many of the trial's faults are known to have hit a running job. */
   faultsInJob?: number | undefined;
+  /** `Recovery.stillStored` for the baseline, which has no recovery phase. */
+  stillStored?: string | undefined;
   /** Trials with overlapping faults share one recovery phase. This is the id of the trial that records it. */
   sharesWith?: number | undefined;
   healing?: Recovery | undefined;

@@ -7,6 +7,7 @@ import { quotedLines } from "../../program/shell.ts";
 import { capital } from "../../results/causes.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import { nameActor } from "../record/evidence.ts";
+import { waitForLateJobs } from "../trial/late-jobs.ts";
 import { verifyCronSchedule } from "../trial/other-timetable.ts";
 import { holdsJobLock, isQuiet, readQueueSizes, sum } from "../trial/progress.ts";
 import { hasConnected, wrongRedisError } from "./start.ts";
@@ -124,7 +125,11 @@ async function waitForAllJobs(testbed: RealTestbed): Promise<boolean> {
     Number.POSITIVE_INFINITY,
     250,
   );
-  return !isRefused();
+  if (isRefused()) return false;
+  // A job may wait for a delayed retry, even without faults.
+  if (testbed.timeControl && testbed.ledger().some(lacksEffect))
+    await waitForLateJobs(testbed, testbed.timeControl, { healedNs: startedNs });
+  return true;
 }
 
 function explainNoWork({ plan, servers, workers, observation, recorder }: RealTestbed, depth: number): UsageError {

@@ -14,6 +14,13 @@ interface JobCommandLog {
   note(request: Request): void;
   /** Returns the commands that mention these jobs, as history events. `effects` are used to learn how job names appear in Redis. */
   follow(jobs: readonly TrackedJob[], effects: readonly HistoryEvent[]): HistoryEvent[];
+  /** Returns the workers' successful writes in a period. They stand for a cron tick's commands, none of which contains its name. */
+  listWrites(
+    tick: TrackedJob,
+    fromNs: number,
+    toNs: number,
+    deliversJob: (request: Request) => boolean,
+  ): HistoryEvent[];
   /** Lists the jobs that were enqueued or dequeued, but have none of these effects. */
   undone(effects: readonly HistoryEvent[]): string[];
   /** The names of the jobs that workers fetched from tables, as the rows and as the effects spell them. */
@@ -75,6 +82,11 @@ export function createJobCommandLog(
         return about.map(({ request, deliversJob }) => toHistoryEvent(job, request, deliversJob, nameOfScript));
       });
     },
+    listWrites: (tick, fromNs, toNs, deliversJob) =>
+      noted
+        .filter((one) => one.atNs >= fromNs && one.atNs <= toNs && storesOrMovesData(one) && one.value !== "null")
+        .slice(0, MAX_COMMANDS)
+        .map((request) => toHistoryEvent(tick, request, deliversJob(request), nameOfScript)),
     undone(effects) {
       byWord ??= indexByWord(redisOnly());
       const index = byWord;

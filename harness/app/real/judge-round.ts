@@ -30,6 +30,7 @@ export interface JudgedRound {
   showsSharing: boolean;
   /** True if the round's verdict might have been different on an idle machine. */
   dependsOnLoad: boolean;
+  hasMissingWork: boolean;
   baselineEvents: readonly AppEvent[];
 }
 
@@ -55,6 +56,7 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
     // A lost job or missed deadline may be due to load, so it must recur when the round runs alone. An observed failure, such as a duplicate, need not.
     dependsOnLoad:
       violations.length > 0 ? violations.every((harm) => isLostOrLate(harm) && own.includes(harm)) : guessesLoad,
+    hasMissingWork: fresh.some(isLostOrLate),
     hasBaselineFailed,
     isBaselineInconclusive: ofBaseline.length > 0,
     violations: violations.length,

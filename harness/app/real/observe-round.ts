@@ -14,7 +14,7 @@ import { type PeriodicCommands, watchPeriodicCommands } from "../infer/periodic-
 import { PersistentKeys } from "../infer/persistent-keys.ts";
 import type { Profile, Profiler } from "../infer/profile.ts";
 import { needsQueueKeyCheck, QueueKeyCheck } from "../infer/shared-keys.ts";
-import { lacksEffect } from "../judge/guarantee.ts";
+import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import { readJobs } from "../record/ledger.ts";
 import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "../record/redis-commands.ts";
 import { isStatement, matchesRows } from "../record/statements.ts";
@@ -291,13 +291,14 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     recordJobs(wrong) {
       noteProducer();
       const seen = listEffects(recorder.events);
-      statements.finish(() => {
-        const undone = readJobs(plan, recorder.events, { names: profile?.names }).units.filter(lacksEffect);
-        return [
-          ...(profile?.claims?.isQueue ? trail.fetchedAsRows(seen) : []),
-          ...undone.flatMap(({ name }) => name ?? []),
-        ];
-      });
+      const { units } = readJobs(plan, recorder.events, { names: profile?.names });
+      statements.finish(() => [
+        ...(profile?.claims?.isQueue ? trail.fetchedAsRows(seen) : []),
+        ...units.filter(lacksEffect).flatMap(({ name }) => name ?? []),
+      ]);
+      for (const { name: job = "", offeredNs, effects } of units.filter((unit) => unit.tick && isRepeated(unit)))
+        for (const event of trail.listWrites({ round, arm: ARM, job }, offeredNs, effects.at(-1)!.atNs, deliversJob))
+          journal.record(event);
       // In the baseline, also trace some successful jobs, to learn which commands dequeue a job.
       const jobs = [
         ...new Set([...seen.slice(0, profiler ? MAX_TRACED_BASELINE_JOBS : 0).map(({ job }) => job), ...wrong]),

@@ -9,9 +9,11 @@ export interface PlannedRound {
   step: RoundSpec;
   /** The attempt number, from 1. A round is retried if its faults did not hit a running job. */
   tries: number;
+  /** A parallel round with both an observed failure and missing work, which this round repeats alone. */
+  confirms?: number;
 }
 
-export type RoundOutcome = Pick<JudgedRound, "newViolations" | "showsSharing" | "dependsOnLoad"> & {
+export type RoundOutcome = Pick<JudgedRound, "newViolations" | "showsSharing" | "dependsOnLoad" | "hasMissingWork"> & {
   again: RoundSpec | undefined;
 };
 
@@ -64,8 +66,10 @@ export class RoundQueue {
   }
 
   /** Counts the violations of a round. Returns its next try, if it needs one. */
-  private keep({ step, tries }: PlannedRound, { newViolations, again }: RoundOutcome): PlannedRound[] {
-    this.violations += newViolations;
+  private keep({ step, tries, confirms }: PlannedRound, { newViolations, again }: RoundOutcome): PlannedRound[] {
+    // The parallel round stays if this one passes, because its observed failure is a fact.
+    if (confirms === undefined) this.violations += newViolations;
+    else if (newViolations > 0) this.options.discard(confirms);
     if (this.suspects.has(step) && newViolations === 0) this.unconfirmed.push(step.name);
     if (again === undefined || tries === MAX_TRIES) return [];
     this.options.tell("Some faults did not hit a running job, and will be retried.");
@@ -127,6 +131,10 @@ export class RoundQueue {
     } else {
       for (const next of this.keep(planned, outcome))
         (next.tries < MAX_TRIES ? this.waiting : this.alone).unshift(next);
+      if (outcome.hasMissingWork && !bail) {
+        this.alone.push({ ...planned, round: ++this.lastRound, confirms: planned.round });
+        this.suspects.add(planned.step);
+      }
       if (bail && this.violations > 0 && this.disturbed === undefined) ending.abort();
     }
   }

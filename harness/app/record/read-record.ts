@@ -110,7 +110,12 @@ function readBaseline(plan: AppPlan, round: IndexedRound): RoundRecord {
     undone.length > 0
       ? `No effect was seen of ${formatJobList(undone.length, undone)}, even without faults. If each job has an effect, the program loses these: look in its output for errors. If some jobs have none, do not add them in the test.`
       : undefined;
-  return { trials: [{ ...common, id: 0, fault: null, faults: [], missed }], units, guesses: [guess, stallGuess] };
+  const stillStored = describeStoredJobs(plan, round.events);
+  return {
+    trials: [{ ...common, id: 0, fault: null, faults: [], missed, stillStored }],
+    units,
+    guesses: [guess, stallGuess],
+  };
 }
 
 function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId: number): RoundRecord {
@@ -264,8 +269,16 @@ export function readRecovery({ assume, recoverWithinMs }: AppPlan, events: reado
   });
   if (!healing) return undefined;
   const { healedNs, boundMs, longTimeoutMs } = healing.detail;
+  const stillStored = describeStoredJobs({ recoverWithinMs }, events);
+  return { healedNs, boundMs, longTimeoutMs, attempts, ...(stillStored && { stillStored }) };
+}
+
+/** Says why missing jobs may only be late. Undefined if the run has ruled that out. */
+function describeStoredJobs(
+  { recoverWithinMs }: Pick<AppPlan, "recoverWithinMs">,
+  events: readonly AppEvent[],
+): string | undefined {
   const { obstacle, storedIn = [] } = listMarks(events, "waited-longer")[0]?.detail ?? {};
-  const isOpen = obstacle !== undefined && storedIn.length > 0 && recoverWithinMs === undefined;
-  const stillStored = `A job may still be stored in ${storedIn.join(", ")}, and come back later. Time could not be moved forward, because ${obstacle}. Give a deadline with --recover-within.`;
-  return { healedNs, boundMs, longTimeoutMs, attempts, ...(isOpen && { stillStored }) };
+  if (obstacle === undefined || storedIn.length === 0 || recoverWithinMs !== undefined) return undefined;
+  return `A job may still be stored in ${storedIn.join(", ")}, and come back later. Time could not be moved forward, because ${obstacle}. Give a deadline with --recover-within.`;
 }

@@ -7,8 +7,6 @@ import type { JobRecord } from "../judge/record.ts";
 import { findLastCommand } from "../record/evidence.ts";
 import type { IndexedRound } from "../record/read-round.ts";
 
-/** How many worker deaths a finding lists. The `worker-kill` trial has several, and any of them may be the cause. */
-const MAX_LISTED_DEATHS = 6;
 const MAX_LISTED_KEYS = 3;
 
 /** The end of the first recovery attempt. Later worker deaths come from our own restarts, and are not causes. */
@@ -22,7 +20,7 @@ function listDeaths(round: IndexedRound, untilNs = Infinity) {
 }
 
 /**
- * Describes worker deaths, as in "Worker 2 was killed after SETNX lock:report." Empty if none is recorded.
+ * Describes a worker's death, as in "Worker 2 was killed after SETNX lock:report." Several deaths are not listed, since most are unrelated.
  * @param process limits it to one process
  */
 export function describeDeaths(
@@ -35,7 +33,9 @@ export function describeDeaths(
     const died = death.outcome === "killed" ? "was killed" : "crashed";
     return command === undefined ? [] : `${capital(round.nameWorker(death.worker))} ${died} after ${command}.`;
   });
-  return [...new Set(sentences)].slice(0, MAX_LISTED_DEATHS).join(" ");
+  return new Set(sentences).size > 1
+    ? `The recorded events do not show which of ${deaths.length} worker deaths caused this.`
+    : (sentences[0] ?? "");
 }
 
 /**
@@ -64,7 +64,7 @@ export function findBlockingKeys(
   return (round.marks("lasting-keys")[0]?.detail.keys ?? []).filter(blocks).sort((a, b) => rank(b) - rank(a));
 }
 
-/** Describes the keys that may be blocking jobs, and how the first key's writer died. If it did not die, describes all deaths in the round. */
+/** Describes the keys that may be blocking jobs, and how the first key's writer died. */
 export function describeBlockingKeys(round: IndexedRound, [first, ...others]: readonly PersistentKey[]): string {
   if (!first) return describeDeaths(round);
   const { key, command, worker, wasRefused } = first;

@@ -201,14 +201,23 @@ function explainRedelivery(
   return undefined;
 }
 
-/** Detects a job that was enqueued twice. A push by a worker that had dequeued the job does not count, because it may just be returning it. */
+/** Detects a job that was enqueued twice. A push by a worker that had dequeued the job may just be returning it, and a list that nobody dequeues is no queue. */
 function findDoubleEnqueue(commands: readonly CommandEvent[], holds: readonly LockHold[]): Cause | undefined {
-  const consumers = new Set(commands.flatMap(({ worker, detail }) => (detail.gets && worker) || []));
+  const takes = commands.filter(({ worker, detail }) => worker > 0 && detail.gets);
+  const isEnqueue = ({
+    worker,
+    atNs,
+    detail: {
+      keys: [queue = ""],
+    },
+  }: CommandEvent) =>
+    worker === 0 ||
+    (takes.some(({ detail }) => detail.keys.includes(queue)) &&
+      !takes.some((take) => take.worker === worker && take.atNs < atNs));
   const adds = commands.filter((one) => {
     const { command, args, reply } = one.detail;
     return (
-      reply !== "error" &&
-      (/^add\w*Job$/.test(`${args[0]}`) || (!consumers.has(one.worker) && /^([LR]PUSH|XADD)$/.test(command)))
+      reply !== "error" && (/^add\w*Job$/.test(`${args[0]}`) || (/^([LR]PUSH|XADD)$/.test(command) && isEnqueue(one)))
     );
   });
   const placeOf = (event: CommandEvent) => event.detail.keys[0];

@@ -9,11 +9,11 @@ import { msToNs, nsToMs, type Testbed, type TimeControl } from "./testbed.ts";
 interface LateJobOptions {
   healedNs: number;
   /** Whether a finished job may be delivered again from a place that the run cannot see. */
-  mayRepeat: boolean;
+  mayRepeat?: boolean;
   /** Whether new jobs fail too, as they do behind a dead worker's lock. Time then moves even if no job is missing. */
-  isBlocked: boolean;
+  isBlocked?: boolean;
   /** Ages the TTLs and delayed jobs in Redis. It is the fallback if the clocks cannot be advanced. */
-  ageRedisData(): Promise<unknown>;
+  ageRedisData?(): Promise<unknown>;
 }
 
 export async function waitForLateJobs(testbed: Testbed, time: TimeControl, options: LateJobOptions): Promise<void> {
@@ -47,7 +47,7 @@ export async function waitForLateJobs(testbed: Testbed, time: TimeControl, optio
     await waitUntil(clock, async () => isIdle() || (await isSettled()), periodMs + SWEEPER_WAIT_MS);
   }
 
-  if (obstacle) await options.ageRedisData();
+  if (obstacle) await options.ageRedisData?.();
   else {
     const deadlinesMs = [
       ...(await time.listTtlsMs()).map((ttlMs) => (ttlMs > 0 ? ttlMs + elapsedMs() : 0)),

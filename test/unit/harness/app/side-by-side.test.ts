@@ -54,6 +54,14 @@ describe("the queue of rounds", () => {
     });
   });
 
+  test.each([
+    [1, ["b", "a alone"]],
+    [0, ["a", "b", "a alone"]],
+  ])("confirms a loss beside a duplicate, and with %i violations alone keeps %j", async (newViolations, kept) => {
+    const a = (isBeside) => (isBeside ? { newViolations: 2, hasMissingWork: true } : { newViolations });
+    expect((await playAll({ a, b: well })).kept).toEqual(kept);
+  });
+
   test("plays all rounds again alone after a sign of sharing, also those that had ended", async () => {
     const steps = {
       a: (isBeside) => ({ newViolations: Number(isBeside) }),
