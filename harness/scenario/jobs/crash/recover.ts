@@ -27,7 +27,8 @@ export interface Recovery {
   blocksQueue?: boolean;
 }
 
-const POLL_INTERVAL_MS = 40;
+/** Polling slows down while the workers are idle, because each poll copies all data. */
+const POLL_INTERVAL_MS = { min: 40, max: 1_000 };
 /** How long idle workers get to take a job that is ready. */
 const DEQUEUE_TIMEOUT_MS = 15_000;
 const IDLE_MARGIN_MS = 400;
@@ -184,7 +185,7 @@ export class CrashRecovery {
     let [idleMs, longestIdleMs] = [0, 0];
     let snapshot = await testbed.takeSnapshot();
     while (!isDone?.(snapshot) && (idleMs < idleLimitMs || mustWait?.(snapshot))) {
-      idleMs += await measureIdleMs(POLL_INTERVAL_MS * (idleMs > idleLimitMs ? 5 : 1));
+      idleMs += await measureIdleMs(Math.min(Math.max(POLL_INTERVAL_MS.min, idleMs / 10), POLL_INTERVAL_MS.max));
       const before = snapshot;
       snapshot = await testbed.takeSnapshot();
       const changes = [

@@ -50,6 +50,16 @@ test("a lost job names its own marker, and not that of another job", () => {
   expect(explain([], later, "500 0 adds 7")?.message).toMatch(/The key seen:7 was left without a TTL.*refused\.$/);
 });
 
+test("several kills are not listed as the cause of stuck work", () => {
+  const { message } = explain(
+    [],
+    [],
+    `1500 2 is killed;; 89000 2 is last-command {"command":"GET b"};; ${stuckUntil("never")}`,
+  );
+  expect(message).toContain("do not show which of 2 worker deaths");
+  expect(message).not.toContain("GET");
+});
+
 test("a crash names the command before it", () => {
   const story = `${CALM};; 5 1 is crashed {"code":3};; 89000 1 is last-command {"command":"LPOP jobs"}`;
   expect(judgeStories([story]).statusReason).toContain("Worker 1 ended by itself (exit code 3) after LPOP jobs.");

@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { assembleAppResult } from "../../../../harness/app/result/assemble-result.ts";
 import { plan } from "../../../fixtures/results/app-result.ts";
+import { CALM, judgeStories, mark } from "./judge-stories.ts";
 import { roundOf } from "./story.ts";
 
 const oneByOne = { work: { from: "bullmq", queue: "mail", data: "{}", jobs: 2, perSecond: 1 } };
@@ -114,6 +115,15 @@ describe("a job that ran twice", () => {
       .filter(({ op }) => op !== "fault")
       .map(({ worker, op, detail }) => `${worker} ${detail?.command ?? op}`);
     expect(shown).toEqual(["1 GET", "2 GET", "2 effect", "2 SET", "1 effect", "1 SET"]);
+  });
+
+  test("a job that two schedulers enqueued shows both pushes and both claims", () => {
+    const pushes = "1 0 adds a7;; 1 1 LPUSH waiting a7 -> :1;; 2 2 LPUSH waiting a7 -> :2";
+    const { first } = judge(`${pushes};; 3 1 RPOP waiting -> a7;; 4 2 RPOP waiting -> a7;; 5 1 does a7;; 6 2 does a7`);
+    expect(first.message).toMatch(
+      /1 and worker 2 added the job twice.*claimed it with RPOP waiting, and worker 2 with RPOP/,
+    );
+    expect(judge(`${pushes};; 5 1 does a7;; 6 2 does a7`).first.class).not.toBe("added twice");
   });
 
   test("a job that ran again and added a second job: the script has its name, and the lock is found by the job's id", () => {
@@ -562,4 +572,22 @@ test("a request with the Idempotency-Key of another job is no effect", () => {
   );
   expect(first).toMatchObject({ class: "shared key", message: expect.stringContaining("Different jobs share one") });
   expect(first?.evidence.map(({ worker }) => worker)).toEqual([1, 2]);
+});
+
+test.each([
+  ["worker-kill", "not tested"],
+  ["worker-stop", "held"],
+])("a %s that missed its job is listed, and leaves the guarantee %s", (fault, state) => {
+  const aimed = (name, inJob) =>
+    `${mark(1, "trials", { trials: [{ fault: name, aimed: true }] })};; 9 0 fault ${name} worker:1;; ${mark(9, "aimed", { fault: "f9", inJob })}`;
+  const { properties, leftOut } = judgeStories([CALM, aimed("worker-terminate", true), aimed(fault, false)]);
+  expect([properties[0].state, leftOut]).toEqual([state, [expect.stringContaining(`${fault} during a job`)]]);
+});
+
+test.each([
+  [undefined, "violated"],
+  ["it is a Go program", "not tested"],
+])("a baseline job that is still stored, with the clock obstacle %s, leaves the guarantee %s", (obstacle, state) => {
+  const waited = mark(9, "waited-longer", { elapsedMs: 1, obstacle, storedIn: ["retry"] });
+  expect(judgeStories([`${CALM};; 5 0 adds 2;; ${waited}`]).properties[0].state).toBe(state);
 });

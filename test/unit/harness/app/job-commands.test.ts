@@ -1,0 +1,102 @@
+import { expect, test } from "vitest";
+import { StatementProfiler } from "../../../../harness/app/infer/claims.ts";
+import { findJobWrites, matchesWrite } from "../../../../harness/app/infer/job-writes.ts";
+import { StoredPayloads } from "../../../../harness/app/infer/payloads.ts";
+import { createJobCommandLog } from "../../../../harness/app/real/job-trail.ts";
+import { kindOf, readCommands } from "../../../../harness/app/record/redis-commands.ts";
+import { createStatementReader } from "../../../../harness/app/record/statements.ts";
+
+const request = (line, more = {}) => ({ commands: readCommands([line.split(" ")], 1), worker: 1, texts: [], ...more });
+const statement = (sql, tag, more = {}, read = createStatementReader()) =>
+  read({ statements: [{ sql, values: [] }], tags: [tag], rows: [], isInTransaction: false, ...more });
+
+test.each([
+  ["lpush jobs blob", ["jobs", "blob"], true],
+  ["ZADD jobs 5 blob", ["blob"], true],
+  ["HSET job:1 data blob", ["blob"], true],
+  ["LPUSH jobs blob", ["none"], false],
+  ["XADD jobs * order blob", ["jobs"], false],
+  ["XGROUP CREATE jobs all 0-0", ["0-0"], false],
+  ["HSET job:1 error ", [""], false],
+])("after %s, the reply %j has a payload: %s", (line, texts, expected) => {
+  const payloads = new StoredPayloads();
+  payloads.note(line.split(" "));
+  expect(payloads.isInReply({ texts })).toBe(expected);
+});
+
+test("a payload is recognised in a truncated reply", () => {
+  const payloads = new StoredPayloads();
+  payloads.note(["RPUSH", "jobs", "x".repeat(5_000)]);
+  expect(payloads.isInReply({ texts: ["x".repeat(1_000)] })).toBe(true);
+});
+
+test.each([
+  [2, 4, 1],
+  [2, 5, 0],
+  [1, 1, 0],
+  [9, 0, 0],
+])("a write that is sent %i times for %i jobs gets %i kills", (times, jobs, kills) => {
+  expect(findJobWrites(Array(times).fill(request("INCR sent")), jobs)).toHaveLength(kills);
+});
+
+test("a stage matches only its own successful write", () => {
+  const writes = ["ann", "bob", "cat"].flatMap((name, index) =>
+    ["fetch", "render"].map((state) =>
+      request(`HSET job:${index} state ${state} ${state}-by-${name} t1`, { worker: 2 }),
+    ),
+  );
+  const [, render] = findJobWrites(writes, 3);
+  expect(render).toEqual({ kind: "HSET job:*", name: "HSET job:* (stage 2)", stage: ["render"], workers: [2] });
+  const sent = [writes[1], writes[0], { ...writes[1], value: "null" }, request("SET job:1 render")];
+  expect(sent.map((one) => matchesWrite(one, render))).toEqual([true, false, false, false]);
+});
+
+const TAKE = "UPDATE jobs SET taken = true RETURNING id";
+
+test("a poll that begins to match rows is the claim of a queue, and housekeeping is not", () => {
+  const profiler = new StatementProfiler();
+  const [take, beat] = [
+    statement(TAKE, "UPDATE 1", { rows: [["7"]] }),
+    statement("UPDATE workers SET seen = now()", "UPDATE 1"),
+  ];
+  const pay = statement("INSERT INTO paid VALUES (7)", "INSERT 0 1");
+  const others = [
+    statement("SELECT n FROM rates", "SELECT 1", { rows: [["1"]] }),
+    statement("DELETE FROM carts", "DELETE 0"),
+  ];
+  for (const one of [statement(TAKE, "UPDATE 0"), beat]) profiler.note(one, false);
+  for (const one of [take, beat, pay, ...others]) profiler.note(one, true);
+  expect(profiler.writes).toEqual([take, pay]);
+  expect(profiler.guessTakes()).toEqual(new Map([[kindOf(take), true]]));
+  const writes = [{ kind: kindOf(pay) }];
+  expect(profiler.findClaims(new Map([[kindOf(take), false]]), writes)).toMatchObject({
+    tables: ["jobs", "paid"],
+    isQueue: true,
+  });
+  expect(profiler.findClaims(new Map(), writes)).toEqual({
+    kinds: new Set([kindOf(pay)]),
+    tables: ["paid"],
+    isQueue: false,
+  });
+  expect(profiler.findClaims(new Map([["LPOP jobs", true]]), [])).toBeUndefined();
+});
+
+test("a claim inside a transaction takes effect at its COMMIT", () => {
+  const [profiler, read] = [new StatementProfiler(), createStatementReader()];
+  profiler.note(statement(TAKE, "UPDATE 0"), false);
+  profiler.note(statement(TAKE, "UPDATE 1", { isInTransaction: true }, read), true);
+  const commit = statement("COMMIT", "COMMIT", {}, read);
+  profiler.note(commit, true);
+  expect([profiler.writes, [...profiler.guessTakes()]]).toEqual([[commit], [[kindOf(commit), false]]]);
+});
+
+test("a tick's commands are the successful writes of its period", () => {
+  const log = createJobCommandLog();
+  const lines = ["LPUSH jobs early", "LPUSH jobs a", "GET rate", "SET tick a NX", "RPOP jobs", "LPUSH jobs late"];
+  for (const [atNs, line] of lines.entries())
+    log.note(request(line, { atNs, value: line.endsWith("NX") ? "null" : 1 }));
+  expect(log.listWrites({ job: "noon" }, 1, 4, ({ atNs }) => atNs === 4)).toMatchObject([
+    { job: "noon", detail: { command: "LPUSH", gets: false } },
+    { job: "noon", detail: { command: "RPOP", gets: true } },
+  ]);
+});

@@ -1,0 +1,83 @@
+import { expect, test } from "vitest";
+import {
+  blameExpiryOnCpuLoad,
+  blameSlowRecoveryOnCpuLoad,
+  findMachineStalls,
+  measureDelayByStalls,
+} from "../../../../harness/app/infer/stalls.ts";
+import { extraTimeForCpuLoad, extraTimeForLease, extraTimeForTimeout } from "../../../../harness/app/infer/timeouts.ts";
+import { mark } from "./judge-stories.ts";
+import { roundOf } from "./story.ts";
+
+const eventsOf = (...lines) => roundOf(1, lines.join(";;")).events;
+const waited = (ms, waitedMs, byWorkerMs) => mark(ms, "waited", { waitedMs, byWorkerMs });
+const denied = { "machine-stalls": false };
+
+test("a stall counts if it exceeds a third of the shortest lease", () => {
+  const holds = [900, 9_000, undefined].map((leaseMs) => ({ grant: { detail: { leaseMs } } }));
+  const events = eventsOf("1000 0 stalls 300", "2000 0 stalls 310", waited(5_000, 500));
+  expect(findMachineStalls(events, holds)).toEqual({
+    stalls: [
+      { startNs: 1_690e6, endNs: 2_900e6 },
+      { startNs: 4_500e6, endNs: 5_900e6 },
+    ],
+    guess: { name: "machine-stalls", isAssumed: true, evidence: expect.stringContaining("500 ms") },
+  });
+  expect([findMachineStalls(events, holds, denied), findMachineStalls(events, [])]).toEqual([
+    { stalls: [] },
+    { stalls: [] },
+  ]);
+});
+
+test.each([
+  [4_500, waited(2_000, 600), true],
+  [4_500, waited(2_000, 200), undefined],
+  [4_500, waited(2_000, 600, [0, 600]), undefined],
+  [4_500, waited(900, 600), undefined],
+  [4_500, "2000 0 stalls 600", true],
+  [4_500, `2000 0 stalls 600;; ${waited(2_000, 600, [0, 600])}`, undefined],
+  [9_000, "3000 0 stalls 1100", true],
+  [9_000, "3000 0 stalls 900", undefined],
+])("a job that ends at %i ms, with a lease from 1 s to 4 s and %s, is excused: %s", (doneMs, story, expected) => {
+  const run = [eventsOf(story), { grant: { atNs: 1e9 }, leaseEndNs: 4e9 }, { worker: 1, atNs: doneMs * 1e6 }];
+  expect(blameExpiryOnCpuLoad(...run)?.isAssumed).toBe(expected);
+  expect(blameExpiryOnCpuLoad(...run, denied)).toBeUndefined();
+});
+
+test.each([
+  [2_000, waited(4_000, 2_100), true],
+  [2_000, waited(4_000, 2_000), undefined],
+  [3_000, waited(4_000, 2_100), undefined],
+  [2_000, waited(1_000, 2_100), undefined],
+  [2_000, waited(4_001, 2_100), undefined],
+])("a recovery from 1 s to 4 s, with a deadline of %i ms and %s, is excused: %s", (boundMs, story, expected) => {
+  const events = eventsOf(mark(1_000, "healing", { boundMs }), mark(4_000, "attempt", {}), story);
+  expect(blameSlowRecoveryOnCpuLoad(events)?.isAssumed).toBe(expected);
+  expect(blameSlowRecoveryOnCpuLoad(events, denied)).toBeUndefined();
+});
+
+test("a stall delays a worker's responses until it has no pending request", () => {
+  const answers = [
+    "1300 1 answers 200 100",
+    "2000 1 answers 200 1000",
+    "2500 2 answers 200 600",
+    "3000 1 answers 200 1100",
+    "4000 1 answers 200 1000",
+  ];
+  const events = eventsOf("1100 0 stalls 300", ...answers);
+  expect(events.slice(1).map(measureDelayByStalls(events))).toEqual([100, 100, 0, 100, 0]);
+  expect(measureDelayByStalls(events, denied)(events[1])).toBe(0);
+});
+
+test("extra recovery time needs a reason", () => {
+  expect([extraTimeForCpuLoad(1), extraTimeForTimeout(), extraTimeForLease([60_001])]).toEqual([
+    undefined,
+    undefined,
+    undefined,
+  ]);
+  expect([extraTimeForCpuLoad(3), extraTimeForTimeout(5_000), extraTimeForLease([5, 60_000, 60_001])]).toEqual([
+    { name: "busy-machine", ms: 30_000, evidence: expect.stringContaining("30 s") },
+    { name: "unseen-timeout", ms: 5_000, evidence: expect.stringContaining("5 s") },
+    { name: "lease", ms: 60_000, evidence: expect.stringMatching(/60 s|1 min/) },
+  ]);
+});
