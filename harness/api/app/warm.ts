@@ -1,7 +1,7 @@
 // Searches and replays a scenario, the user's tests, or a job that is delivered twice, on reused processes.
 
 import { join } from "node:path";
-import { DEFAULT_PORT } from "../../app/real/servers.ts";
+import { chooseExtraPort } from "../../app/real/servers.ts";
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { impossible } from "../../core/errors.ts";
@@ -94,7 +94,7 @@ async function withRunner<Result>(
   const { postgres, listen: port, warm: _, network: stored, ...service } = fillSecretsIn(simulation.app!);
   const { plan } = readService(service, cwd, { isVirtual: false });
   // A worker that always uses the usual port must not find the user's Redis there.
-  const listen = port === undefined ? plan.redelivery && DEFAULT_PORT : Number(port);
+  const listen = port === undefined ? plan.redelivery && (await chooseExtraPort()) : Number(port);
   // The trials do each job for real, too, and need no private network.
   const refusesOutside = !isBeforeTrials && (await checkNetwork(network ?? stored, plan, io));
   const wanted = {

@@ -16,6 +16,8 @@ interface Lease {
   /** The Lua script that acquired the lease. Another call of the same script is a new acquire, not a release. */
   script: string | undefined;
   wasRead?: boolean;
+  /** Whether the holder has sent a command on the key since it acquired the lease. That command may have been a renewal. */
+  wasAccessed?: boolean;
 }
 
 /** The limit on tracked keys. The oldest are evicted, because keys that are meant to expire are never released and would pile up. */
@@ -56,9 +58,10 @@ export class LateReleaseDetector {
     const lease = ended.findLast((one) => this.givesBack(command, one));
     if (lease) {
       leases.splice(leases.indexOf(lease), 1);
-      const { token, worker: holder } = lease;
-      return { step: "too late", key, token, worker, holder, checked: command.args.includes(token) };
+      const { token, worker: holder, wasAccessed = false } = lease;
+      return { step: "too late", key, token, worker, holder, wasAccessed, checked: command.args.includes(token) };
     }
+    if (step?.step !== "granted") for (const one of own) one.wasAccessed = true;
     // Treat a GET after the expiry as a release attempt. A client that releases with GET and DEL sends no DEL once its token is gone.
     const last = ended.at(-1);
     if (!isLockRead || !last || !isRandomToken(last.token)) return undefined;

@@ -10,6 +10,7 @@ import {
   WAITS_EVERY_MS,
   type WorkerEvent,
 } from "../../program/record/events.ts";
+import { keyPattern } from "../../redis/commands.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { Trial } from "../judge/record.ts";
 import type { Guess, UserAssumptions } from "./guess.ts";
@@ -51,7 +52,7 @@ const MIN_RECORDED_STALL_MS = WAITS_EVERY_MS / 10;
 /** Guesses that machine load caused a lock to expire, by delaying its holder or Holdfast's relay. Returns undefined if it would have expired on an idle machine too. */
 export function blameExpiryOnCpuLoad(
   events: readonly AppEvent[],
-  { grant, renewal = grant, leaseEndNs }: LockHold,
+  { key, grant, renewal = grant, leaseEndNs, lateRelease }: LockHold,
   { worker, atNs: doneNs }: AppEvent,
   stated: UserAssumptions,
 ): Guess | undefined {
@@ -66,8 +67,11 @@ export function blameExpiryOnCpuLoad(
     return 1e6 * (sumMs(waits, worker) + frozenMs);
   }
   const delayNs = sumDelaysNs(grant.atNs, doneNs) + MIN_RECORDED_STALL_MS * 1e6;
+  // Load cannot have delayed a renewal that the program never tries to send.
+  const isRenewal = (event: AppEvent) => event.op === "extend" && keyPattern(event.key) === keyPattern(key);
+  const mayRenew = lateRelease?.detail.wasAccessed !== false || events.some(isRenewal);
   const mayMissRenewal =
-    sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * MAX_STALL_FRACTION_OF_TTL;
+    mayRenew && sumDelaysNs(renewal.atNs, leaseEndNs) > (leaseEndNs - renewal.atNs) * MAX_STALL_FRACTION_OF_TTL;
   if (doneNs - delayNs > leaseEndNs && !mayMissRenewal) return undefined;
   const evidence = `This machine may have kept the holder of a lock waiting for ${duration(delayNs)}, which may be why its lease expired.`;
   return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };

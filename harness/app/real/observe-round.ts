@@ -337,7 +337,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
 }
 
 function recordLockOperation(journal: Journal, step: LockStep, incarnation: number, atNs: number): void {
-  const { key, token, worker, holder, leaseMs, checked } = step;
+  const { key, token, worker, holder, leaseMs, checked, wasAccessed } = step;
   const words = {
     granted: { op: "acquire", phase: "ok" },
     refused: { op: "acquire", phase: "fail" },
@@ -354,6 +354,6 @@ function recordLockOperation(journal: Journal, step: LockStep, incarnation: numb
     token: quotable(token).slice(0, 100),
     worker,
     incarnation: worker > 0 ? incarnation : undefined,
-    detail: { leaseMs, holder, checked },
+    detail: { leaseMs, holder, checked, wasAccessed },
   });
 }

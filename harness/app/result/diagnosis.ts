@@ -11,7 +11,7 @@ import {
   type WorkerEvent,
 } from "../../program/record/events.ts";
 import { capital } from "../../results/causes.ts";
-import type { LockHold } from "../infer/locks.ts";
+import { type LockHold, listLockHolds } from "../infer/locks.ts";
 import { countedEffects } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { buildJobTimeline, describeExit, describeFault, findJobLockHolds, nameActor } from "../record/evidence.ts";
@@ -67,8 +67,12 @@ function diagnoseTick(round: IndexedRound, unit: JobRecord, name: string): JobDi
   if (unit.effects.length === 0) return { class: "no effect", message: "", evidence: [] };
   const times = new Set(countedEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(round.events).filter(({ atNs }) => times.has(atNs));
+  // A lock that always expires too early is never released, so it is not among the round's job locks.
+  const expired = listLockHolds(round.events).filter(
+    ({ grant, lateRelease }) => lateRelease && grant.atNs >= unit.offeredNs,
+  );
   return diagnoseDuplicate(
-    round,
+    round.holds.length > 0 ? round : { ...round, holds: expired },
     effects.map((effect) => ({ ...effect, job: name })),
   );
 }

@@ -15,6 +15,8 @@ export interface LockStep {
    * For `found expired`: whether only holders have read such keys, once for each grant, as they do to compare the token.
    */
   checked?: boolean;
+  /** For `too late`: whether the holder sent another command on the key before, which may have been a failed renewal. */
+  wasAccessed?: boolean;
   /** The new lease, in ms. Absent if the lock has no TTL, or it has ended. */
   leaseMs?: number | undefined;
 }

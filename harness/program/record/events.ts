@@ -186,6 +186,7 @@ const lockSchema = z.object({
   holder: z.number().nullish(),
   /** For a release: whether the script that deleted the lock had read it. */
   checked: z.boolean().optional(),
+  wasAccessed: z.boolean().optional(),
 });
 
 /** The other events, by their `op`. */

@@ -1,11 +1,16 @@
 import { expect, test } from "vitest";
+import { createLockOperationDetector } from "../../../../harness/app/infer/lock-traffic.ts";
 import {
   blameExpiryOnCpuLoad,
   blameSlowRecoveryOnCpuLoad,
+  createStallDelayEstimator,
   findMachineStalls,
-  measureDelayByStalls,
 } from "../../../../harness/app/infer/stalls.ts";
-import { extraTimeForCpuLoad, extraTimeForLease, extraTimeForTimeout } from "../../../../harness/app/infer/timeouts.ts";
+import {
+  extraTimeForCpuLoad,
+  extraTimeForLockExpiry,
+  extraTimeForQueueTimeout,
+} from "../../../../harness/app/infer/timeouts.ts";
 import { mark } from "./judge-stories.ts";
 import { roundOf } from "./story.ts";
 
@@ -65,19 +70,46 @@ test("a stall delays a worker's responses until it has no pending request", () =
     "4000 1 answers 200 1000",
   ];
   const events = eventsOf("1100 0 stalls 300", ...answers);
-  expect(events.slice(1).map(measureDelayByStalls(events))).toEqual([100, 100, 0, 100, 0]);
-  expect(measureDelayByStalls(events, denied)(events[1])).toBe(0);
+  expect(events.slice(1).map(createStallDelayEstimator(events))).toEqual([100, 100, 0, 100, 0]);
+  expect(createStallDelayEstimator(events, denied)(events[1])).toBe(0);
 });
 
 test("extra recovery time needs a reason", () => {
-  expect([extraTimeForCpuLoad(1), extraTimeForTimeout(), extraTimeForLease([60_001])]).toEqual([
+  expect([extraTimeForCpuLoad(1), extraTimeForQueueTimeout(), extraTimeForLockExpiry([60_001])]).toEqual([
     undefined,
     undefined,
     undefined,
   ]);
-  expect([extraTimeForCpuLoad(3), extraTimeForTimeout(5_000), extraTimeForLease([5, 60_000, 60_001])]).toEqual([
+  expect([
+    extraTimeForCpuLoad(3),
+    extraTimeForQueueTimeout(5_000),
+    extraTimeForLockExpiry([5, 60_000, 60_001]),
+  ]).toEqual([
     { name: "busy-machine", ms: 30_000, evidence: expect.stringContaining("30 s") },
     { name: "unseen-timeout", ms: 5_000, evidence: expect.stringContaining("5 s") },
     { name: "lease", ms: 60_000, evidence: expect.stringMatching(/60 s|1 min/) },
   ]);
+});
+
+test.each([
+  [false, "", undefined],
+  [true, "", true],
+  [false, "5 2 renews lock:2 3000", true],
+  [false, "5 2 renews leader 3000", undefined],
+])("a lock with wasAccessed %s and '%s' may have missed a renewal: %s", (wasAccessed, other, expected) => {
+  const hold = { key: "lock:1", grant: { atNs: 1e9 }, leaseEndNs: 4e9, lateRelease: { detail: { wasAccessed } } };
+  expect(blameExpiryOnCpuLoad(eventsOf("3000 0 stalls 1100", other), hold, { worker: 1, atNs: 9e9 })?.isAssumed).toBe(
+    expected,
+  );
+});
+
+test.each([
+  [["SET lock a NX PX 100", "GET other", "DEL lock"], false],
+  [["SET lock a NX PX 100", "PEXPIRE lock 100", "DEL lock"], true],
+])("the late release in %j has wasAccessed %s", (lines, wasAccessed) => {
+  const read = createLockOperationDetector();
+  const steps = lines.flatMap((line, index) =>
+    read({ serverMs: 1000 * index, db: 0, worker: 1, client: "c", words: line.split(" ") }),
+  );
+  expect(steps.at(-1)).toMatchObject({ step: "too late", wasAccessed });
 });
