@@ -221,7 +221,7 @@ export function workerPauseAt(index: RoundIndex, workerNumber: number, atNs: num
  * assumptions. A finding names the broken assumption that caused it.
  */
 export interface BrokenAssumption extends Pick<FaultWindow, "nodes"> {
-  name: NonNullable<FaultEffects["takesKeys"]> | "server clock step";
+  name: Exclude<FaultEffects["takesKeys"], "amnesia" | undefined> | "restart without data" | "server clock step";
   startNs: number;
   endNs: number;
   event: HistoryEvent;
@@ -255,11 +255,10 @@ function assumptionsBrokenBy(window: FaultWindow): BrokenAssumption[] {
   const { clock, takesKeys } = window.effects;
   if (!injected) return [];
   const steps = clock && clock.of !== "worker" ? clockSteps(window) : [];
+  const name = takesKeys === "amnesia" ? ("restart without data" as const) : takesKeys;
   return [
     ...steps.map((step) => ({ ...step, nodes, name: "server clock step" as const })),
-    ...(takesKeys
-      ? [{ name: takesKeys, nodes, startNs, endNs: Math.max(endNs, doneNs(injected)), event: injected }]
-      : []),
+    ...(name ? [{ name, nodes, startNs, endNs: Math.max(endNs, doneNs(injected)), event: injected }] : []),
   ];
 }
 

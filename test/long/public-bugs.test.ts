@@ -78,7 +78,7 @@ const BUGS: readonly Bug[] = [
     reports: ["https://github.com/go-redsync/redsync/issues/186"],
     lock: "redlock-4",
     situation: "node-amnesia",
-    shows: [/^exclusion: broken assumption: .*amnesia/],
+    shows: [/^exclusion: broken assumption: .*restart without data/],
   },
   {
     what: "renewals skip restarted nodes",
@@ -90,7 +90,7 @@ const BUGS: readonly Bug[] = [
       "job-time": "constant(5s)",
       faults: "redis-restart(target=node:1+node:2, at=1.2s), redis-restart(target=node:3, at=3.2s)",
     },
-    shows: [/^exclusion: broken assumption: .*amnesia/, /^lost: .*unable to achieve a quorum/],
+    shows: [/^exclusion: broken assumption: .*restart without data/, /^lost: .*unable to achieve a quorum/],
   },
   {
     what: "a failed renewal is only logged",

@@ -363,7 +363,7 @@ describe("broken assumption", () => {
 
   test.each([
     ["redis-clock", "server clock step"],
-    ["redis-kill", "amnesia"],
+    ["redis-kill", "restart without data"],
     ["redis-failover", "failover"],
     ["redis-flush", "flush"],
     ["redis-eviction", "eviction"],
