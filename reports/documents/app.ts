@@ -41,7 +41,7 @@ export function appDocument(result: AppResult): ReportDocument {
     causes,
     sections: [
       ...(result.crashSteps
-        ? [{ id: "steps", title: "A worker crash at each step of one job", blocks: [stepTable(result.crashSteps)] }]
+        ? [{ id: "steps", title: "A worker crash at each step of one job", blocks: stepTable(result.crashSteps) }]
         : []),
       {
         id: "faults",
@@ -96,14 +96,16 @@ const MARKS = {
   limit: { text: "not guaranteed", tone: "plain" },
 } as const;
 
-function stepTable({ steps }: CrashSteps): Block {
+function stepTable({ steps }: CrashSteps): Block[] {
   const rows = steps.map((step): Cell[] => [
     visible(step.after, 60),
     step.outcome,
     step.backAfterMs === undefined ? "" : formatDuration(step.backAfterMs),
     isCrashFailure(step) ? MARKS.violation : step.excuse ? MARKS.limit : "",
   ]);
-  return { table: { head: ["Killed after", "Job", "Back within", "Failure"], align: "tlrl", rows } };
+  const note = '"Back within" is an upper bound. The clocks move in jumps, so the job may return much sooner.';
+  const table: Block = { table: { head: ["Killed after", "Job", "Back within", "Failure"], align: "tlrl", rows } };
+  return steps.some(({ backAfterMs }) => backAfterMs !== undefined) ? [table, note] : [table];
 }
 
 function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): Block[] {
@@ -179,12 +181,16 @@ export function appHeadline(result: AppResult): string {
   if (status === "unknown") return `Not tested: ${namesIn("not tested", properties)}.`;
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
-    const injected = faults.length + (result.crashSteps?.steps.length ?? 0);
+    const crashPoints = result.crashSteps?.steps.length ?? 0;
+    const except = result.limits?.length ? ", apart from the failures listed as not guaranteed" : "";
+    if (crashPoints > 0 && faults.length === 0)
+      return `All checks passed at ${plural(crashPoints, "crash point", "crash points")}${except}.`;
+    const injected = faults.length + crashPoints;
     const under = injected === 0 ? "without faults" : `with ${plural(injected, "fault", "faults")}`;
     const isPerfect = done > 0 && twice + lost === 0 && !result.limits?.length;
     if (isPerfect)
       return `No job was done twice${expected === null ? "" : ", and none was lost"}: ${all} jobs, ${under}.`;
-    return `All checks passed ${under}${result.limits?.length ? ", apart from the failures listed as not guaranteed" : ""}.`;
+    return `All checks passed ${under}${except}.`;
   }
   const has = (check: string) => findings.some((finding) => finding.check === check);
   // Other trials may have lost or repeated jobs within their limits.

@@ -79,7 +79,7 @@ function listDetails(
   const places = storedIn.slice(0, 3).join(", ");
   const back = backAfterMs === undefined ? [] : [`A new worker ran the job within ${duration(backAfterMs * 1e6)}.`];
   if (outcome === "late") return back;
-  if (outcome === "repeated") return [...back, `That repeated ${affected.join(" and ")}.`];
+  if (outcome === "repeated") return [`A new worker repeated ${affected.join(" and ")}.`];
   if (outcome === "blocks the queue")
     return [`The dead worker left data in ${places}, and a new job then had no effect.`];
   const when = fixedClockReason ? "With a new worker" : "With new workers and the clocks a day ahead";

@@ -4,7 +4,7 @@ import type { FindingText } from "../../contracts/check.ts";
 type AppFindingText = Omit<FindingText, "fix"> & { fix?: string };
 
 const IDEMPOTENCY_ADVICE =
-  "Make the job idempotent: send the same key with every attempt of a job, such as an Idempotency-Key or a unique row, so that the receiver can ignore duplicates. To test this, use --effect-http, --effect-sql or --effect-command. If duplicates are acceptable, use --guarantee at-least-once.";
+  "Make the job idempotent: send the same key with every attempt of a job, such as an Idempotency-Key or a unique row, so that the receiver can ignore duplicates. Only --effect-http, --effect-sql and --effect-command can verify this fix. If duplicates are acceptable, use --guarantee at-least-once.";
 
 const STOLEN_LOCK_TEXTS = {
   why: "The worker no longer held the lock, and deleted the key without an atomic check of its token. Then a third worker can get the lock while the second still works.",

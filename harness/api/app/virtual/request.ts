@@ -10,11 +10,15 @@ const ON_BOTH_TESTBEDS = Object.fromEntries(
   Object.entries(appTable).filter(([key]) => !["virtual", "onlyFaults", "time", "cores"].includes(key)),
 );
 
+const UNCOMPARED_ROWS_NOTE =
+  "writes that --effect-sql does not select (use --check, or worker-kill and redeliver without --virtual)";
+
 /** A command must keep working when `--virtual` is added. So the report names what has no effect, and nothing is refused. */
 function listIgnored({ mode, options }: CheckedApp): string[] {
   const flags = listIgnoredFlags(mode, options.origins);
   return [
     ...(options.values.never.length > 0 ? ["Node's own warnings, which --never does not see in virtual time"] : []),
+    ...(options.values.effectSql === undefined ? [] : [UNCOMPARED_ROWS_NOTE]),
     ...(flags.length > 0 ? [`${flags.join(", ")}, which virtual time ignores`] : []),
   ];
 }

@@ -1,6 +1,7 @@
 // Runs one job a round trip at a time, and saves each state that a crash could leave behind.
 
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { groupBy } from "../../../core/collections.ts";
 import { cut } from "../../../core/secrets.ts";
 import { CRASH_IDS } from "../../../program/plan.ts";
 import { findLibrary } from "../../../program/queues.ts";
@@ -74,6 +75,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   }
   if (!hasEffect()) throw new UntestableJob("The job had no effect.");
   const { states, latest: finished, sampledCommands } = recorder;
+  numberRepeatedCommands(states);
   const library = findLibrary(states.flatMap(({ snapshot }) => [...snapshot.items.values()].map(({ place }) => place)));
   return { empty, queued, finished, states, longestIdleMs, library, sampledCommands: [...sampledCommands] };
 }
@@ -135,12 +137,19 @@ function describeCommands(texts: readonly string[]): string {
 
 /** Names a step for the report. Scripts and complex statements are named by the keys and tables that they changed, because their text says little. */
 function formatStepLabel(command: string | undefined, changed: readonly string[]): string {
-  const verb = command ? /\b(EVAL|COMMIT|WITH|SELECT)\b/i.exec(command)?.[0] : "a command";
+  const verb = command ? /\b(EVAL|COMMIT|WITH|SELECT)\b/i.exec(command)?.[0] : "command";
   if (verb === undefined) return command!;
   return `${verb} (${changed
     .slice(0, 2)
     .map((place) => cut(place, 24))
     .join(", ")}${changed.length > 2 ? ", ..." : ""})`;
+}
+
+/** Makes the names of steps unique, because two scripts may change the same keys. */
+function numberRepeatedCommands(states: readonly CrashState[]): void {
+  for (const same of groupBy(states, ({ command }) => command).values())
+    if (same.length > 1)
+      for (const [index, state] of same.entries()) state.command = state.command.replace(/^\S+/, `$& #${index + 1}`);
 }
 
 class StateRecorder {
