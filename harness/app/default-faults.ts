@@ -5,7 +5,7 @@ export interface FaultTraits {
   inSearch?: readonly CommandFaultName[];
   /** True if the fault affects only Redis. */
   isRedisOnly?: true;
-  /** True if the fault occurs only in some deployments. Unless the user selects it, real runs report its failures as not guaranteed, and virtual time skips it. */
+  /** True if only some production setups can have this fault. Unless the user selects it, its failures do not fail a real run, and simulations skip it. */
   isRare?: true;
 }
 

@@ -27,7 +27,6 @@ const scenarioSchema = z.strictObject({
   ignore: z.array(z.string()).optional(),
 });
 
-/** Imports a file, and returns its exports. */
 type Importer = (path: string) => Promise<unknown>;
 
 async function readExports(written: string, cwd: string, evaluate: Importer) {

@@ -65,7 +65,7 @@ export interface ScenarioOutline {
   hosts: string[];
   /** If true, only race the scenario's two requests against each other. Racing each against a copy of itself is covered by other scenarios. */
   isPairOnly?: boolean | undefined;
-  /** Whether the scenario can share the service's processes with other scenarios. That requires a setup without requests, and no stubs. */
+  /** Whether this scenario can reuse a service instance that was started for another one. That requires a setup without requests, and no stubs. */
   sharesStart?: boolean | undefined;
   /** The Redis keys whose values are compared, each prefixed with `key:`. */
   comparedKeys?: readonly string[] | undefined;
@@ -85,7 +85,7 @@ export interface RecordedRequestInfo {
 }
 
 export const PAUSE = "delay-request";
-/** The fault that pauses a real process until its leases have expired. */
+/** The name of the fault that pauses a real process until its Redis locks have expired. */
 export const LONG_PAUSE = "worker-stop";
 
 export const isRetried = ({ mode }: Trial): boolean => mode === "retried" || mode === "refused";

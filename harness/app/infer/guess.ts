@@ -1,4 +1,4 @@
-/** An unproven inference about the program. The report lists it if the opposite would change the verdict. */
+/** Something that Holdfast inferred about the program but cannot prove, such as "this key is a lock". The report lists it if the verdict depends on it. */
 export interface Guess {
   /** The guess's name in `--assume`, such as `job-lock=lock:*`. */
   name: string;

@@ -14,7 +14,7 @@ export interface JobNames {
 }
 
 /** Matches observed side effects, such as log lines, to the submitted jobs that caused them. */
-export interface EffectMatcher {
+export interface EffectToJobMatcher {
   isByName: boolean;
   /** Finds the submitted jobs whose id appears in a side effect. For example, a request to `/letters/7` matches job 7. */
   findJobs(effect: string): string[];
@@ -42,7 +42,7 @@ const listJobIdTemplates = ({ work }: AppPlan): string[] =>
   JSON.stringify(work).match(/[\p{L}\p{N}_-]*\{id\}[\p{L}\p{N}_-]*/gu) ?? [];
 
 /** Returns a function that finds the submitted jobs that a side effect mentions: by job number, by a templated id such as `order-7`, or by UUID. */
-function makeJobFinder(plan: AppPlan, events: readonly AppEvent[]): EffectMatcher["findJobs"] {
+function makeJobFinder(plan: AppPlan, events: readonly AppEvent[]): EffectToJobMatcher["findJobs"] {
   const templates = ["{id}", ...listJobIdTemplates(plan)];
   const jobs = new Map<string, string>();
   for (const event of events) {
@@ -81,7 +81,7 @@ export function chooseEffectMatcher(
   { batch, areOffered, form }: JobNames,
   events: readonly AppEvent[],
   earlier: ReadonlySet<string>,
-): EffectMatcher {
+): EffectToJobMatcher {
   const findJobs = batch ? (effect: string) => (batch.has(effect) ? [effect] : []) : makeJobFinder(plan, events);
   const stated = plan.assume?.["job-names"];
   if (stated !== undefined) return { isByName: stated, findJobs, isStray: () => false };

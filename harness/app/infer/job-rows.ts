@@ -18,7 +18,7 @@ interface FetchedRow {
   row: readonly string[];
 }
 
-/** A fetched row, with its job's name and the unique cell values (`ids`) by which later statements may refer to it. */
+/** A queue row that a worker fetched, with its job's id and the unique cell values (`ids`), such as its primary key, by which later statements may refer to it. */
 type FetchedJobRow = FetchedRow & { job: string; ids: string[] };
 
 export const textAndWords = (text: string): string[] => [...new Set([text, ...wordsOf(text)])];
@@ -43,7 +43,7 @@ export function findJobRows(statements: readonly SentStatement[], effects: Reado
         if (ofTable.length === 0) return sends(statement, job);
         return ofTable.some(({ ids }) => ids.some((id) => sends(statement, id)));
       }
-      // Identify statements by their `commands` array, because a COMMIT holds copies of its statements that share only that array.
+      // Compare statements by the identity of their `commands` array. A COMMIT holds copies of its transaction's statements, and only that array is shared.
       const getting = new Set(own.map(({ statement }) => statement.commands));
       const naming = new Set(statements.filter(isNamedIn).map(({ commands }) => commands));
       return statements.flatMap((statement) => {
@@ -82,7 +82,7 @@ function matchRowsToJobs(same: readonly SentStatement[], effects: ReadonlyMap<st
       return effect && effect.atNs > fetch.statement.atNs && [0, fetch.statement.worker].includes(effect.worker);
     }),
   );
-  // Choose the column that matches the most jobs. On a tie, prefer the later one, because a serial id usually comes first and may match by chance.
+  // Choose the column whose values match the most job ids. On a tie, prefer the later column, because a serial primary key usually comes first and may match by chance.
   const [best] = [...groupBy(hits, ({ place }) => place)]
     .map(([place, all]) => ({ place, jobs: new Set(all.map(({ word }) => word)).size }))
     .sort((a, b) => b.jobs - a.jobs || Number.parseInt(b.place, 10) - Number.parseInt(a.place, 10));

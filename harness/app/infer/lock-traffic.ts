@@ -37,12 +37,12 @@ export function createLockOperationDetector(): (command: SeenCommand) => LockSte
   };
 }
 
-/** Replays a command on one of its keys, and compares the key before and after. */
+/** Works out whether a Redis command acquired, extended or released a lock, by applying it to a model of the key and comparing before and after. */
 function readLockOperation(replay: ServerReplay, detail: CommandDetail): LockStep | undefined {
   const { physicalKey: key, worker = 0, serverMs } = detail;
   const change = keyChangeOf(detail);
   const held = replay.findString(detail);
-  // Do not replay writes to keys that are not locks, or the replay would hold a copy of all the program's data.
+  // Do not apply writes of ordinary keys to our in-memory model of Redis, because the model would then hold a copy of all the program's data.
   const mayStore = !["read", "none", "delete", "flush"].includes(change.kind);
   if (mayStore && !held && !isAcquireAttempt(change, detail, replay)) return undefined;
 

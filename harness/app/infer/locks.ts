@@ -139,7 +139,7 @@ export const commandsByJob = (events: readonly AppEvent[]): ReadonlyMap<string, 
     ({ job }) => job,
   );
 
-/** The maximum error between the timestamps of a worker's output and of its commands, which are read through separate channels. */
+/** How far the timestamp of a worker's log line may lag behind that of its Redis commands, because the two are read through separate channels. */
 export const MAX_STDOUT_LAG_NS = 500e6;
 
 /** One period during which a process held a lock. */

@@ -23,7 +23,7 @@ export interface LeaseOverrun {
  * entries are sometimes deleted too. A wrong guess would fail a correct program, so the report states it.
  */
 const MIN_RELEASES_TO_COUNT_AS_LOCK = { lock: { share: 0.5, times: 1 }, otherKey: { share: 0.9, times: 3 } };
-/** If more than this fraction of a pattern's keys are deleted by a worker other than their writer, the keys are job markers and not locks. */
+/** If workers often delete keys that another worker wrote (more than this fraction), the keys are status markers for jobs, and not locks. */
 const MAX_SHARE_DELETED_BY_OTHERS = 0.1;
 
 /** Finds locks that expired while in use. A known queue library's locks are skipped, because their expiry is already reported as a duplicate job. */
@@ -52,7 +52,7 @@ export function findLeaseOverruns(events: readonly AppEvent[], stated: UserAssum
     // Ignore locks acquired shortly before the test ended, because their holders had no time to release them.
     const lastGrantNs = overNs - (late[0].sign.atNs - late[0].hold.grant.atNs);
     const known = same.filter((hold) => returned.has(hold) || (hold.worker > 0 && hold.grant.atNs < lastGrantNs));
-    const guess = explainLockAssumption(name, known.length, returned.size);
+    const guess = makeLockAssumption(name, known.length, returned.size);
     const isLock = stated?.[guess.name] ?? looksLikeLock(name, known, returned);
     if (!isLock) return [];
     const isWeak = !stated?.[guess.name] && !hasTokenOrLockName(name, same);
@@ -71,7 +71,7 @@ function findTokenChecksAfterExpiry(holds: readonly LockHold[]): Map<LockHold, A
 const hasTokenOrLockName = (name: string, holds: readonly LockHold[]): boolean =>
   hasLockLikeName(name) || holds.some(({ lateRelease, release }) => (lateRelease ?? release)?.detail.checked);
 
-/** Whether the key's writer also held a real lock (one that it released or renewed) when this key was written or expired. */
+/** Whether the process that wrote this key also held a separate, real lock at the time. If so, this key may be a rate limit that is meant to expire. */
 function didWriterHoldAnotherLock({ grant, leaseEndNs }: LockHold, holds: readonly LockHold[]): boolean {
   return holds.some((lock) => {
     const endNs = lock.release?.atNs ?? (lock.renewal ? lock.leaseEndNs : 0);
@@ -109,7 +109,7 @@ function mapAcquiresToEffects(events: readonly AppEvent[], pattern: string): Map
   return nextEffects;
 }
 
-const explainLockAssumption = (name: string, granted: number, returned: number): Guess => ({
+const makeLockAssumption = (name: string, granted: number, returned: number): Guess => ({
   name: lockAssumptionName({ name }),
   isAssumed: true,
   evidence: `${name} was treated as a lock that must outlast its job, because its holder tried to release it after ${returned} of ${count(granted, "grant")}.`,

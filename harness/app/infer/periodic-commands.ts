@@ -7,7 +7,7 @@ export interface StoppedPeriodicCommand {
   kind: string;
 }
 
-/** Tracks the commands that each process sends periodically. They show that its timers are still running after a fault, which new jobs cannot test. */
+/** Tracks the Redis commands that each worker sends on a timer, such as heartbeats, to detect a timer that has died after a fault. */
 export interface PeriodicCommands {
   note(request: Pick<Request, "worker" | "commands">): void;
   /** Returns the kinds of commands that a process sent regularly, each with its longest interval in ms. */
@@ -24,8 +24,8 @@ interface CommandTiming extends StoppedPeriodicCommand {
   longestGapNs: number;
 }
 
-/** The thresholds for a command to count as periodic. A short burst may be part of start-up, and a long interval would take too long to wait for. */
-const PERIODIC_COMMAND_THRESHOLDS = { times: 3, overNs: 1e9, gapNs: 5e9 };
+/** A command is periodic if it is sent `times` times over at least `overNs`, with no gap above `gapNs`. Shorter bursts may be start-up, and longer gaps are too slow to test. */
+const PERIODIC_LIMITS = { times: 3, overNs: 1e9, gapNs: 5e9 };
 /** The maximum number of distinct commands to track. Without a limit, commands on randomly named keys would use unbounded memory. */
 const MAX_COMMAND_KINDS = 10_000;
 
@@ -62,9 +62,9 @@ export function watchPeriodicCommands(
       const periods = new Map<string, number>();
       for (const { kind, times, firstNs, lastNs, longestGapNs } of sent.values())
         if (
-          times >= PERIODIC_COMMAND_THRESHOLDS.times &&
-          lastNs - firstNs >= PERIODIC_COMMAND_THRESHOLDS.overNs &&
-          longestGapNs <= PERIODIC_COMMAND_THRESHOLDS.gapNs
+          times >= PERIODIC_LIMITS.times &&
+          lastNs - firstNs >= PERIODIC_LIMITS.overNs &&
+          longestGapNs <= PERIODIC_LIMITS.gapNs
         )
           periods.set(kind, Math.max(periods.get(kind) ?? 0, longestGapNs / 1e6));
       return periods;

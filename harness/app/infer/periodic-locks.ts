@@ -8,7 +8,7 @@ const MIN_ACQUIRES_OF_PERIODIC_LOCK = 3;
 
 const toAssumptionName = (key: string): string => `periodic-lock=${key}`;
 
-/** Lists the locks that the fault-free run acquired repeatedly. Keys with a multi-digit number are skipped, because they may belong to one minute or one job. */
+/** Finds the locks of periodic tasks, which are acquired repeatedly. Keys with a long number, such as `lock:1205`, are skipped, as that key may never be used again. */
 export function guessPeriodicLocks(holds: readonly LockHold[], stated: UserAssumptions): string[] {
   const isPeriodic = (key: string, grants: number) =>
     stated?.[toAssumptionName(key)] ?? (grants >= MIN_ACQUIRES_OF_PERIODIC_LOCK && !/\d\d/.test(key));

@@ -63,7 +63,7 @@ export class PersistentKeys {
     }
   }
 
-  /** A decrement cancels the same process's increment, so an increment that remains points to the process that died. */
+  /** Records a counter's decrement by removing the same process's earlier increment. An increment that is never removed identifies a process that died. */
   private countDown(key: string, { worker, incarnation }: KeyWrite): void {
     const writes = this.states.get(key)?.writes ?? [];
     const own = writes.findLastIndex((write) => write.worker === worker && write.incarnation === incarnation);

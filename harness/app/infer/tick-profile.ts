@@ -10,7 +10,7 @@ export interface TickProfile {
   runMs: number;
   /** The writes, such as SET NX, with which a worker wins the right to execute one scheduled run, in order. */
   claims: readonly CronRunClaim[];
-  /** The fake clock's time when the fault-free run ended. Later tests start after this time, because the program may have stored it as its last run. */
+  /** The fake clock's reading at the end of the fault-free run. Later tests must start after it, or a program that stores its last run time would skip the job. */
   endMs: number;
 }
 
@@ -19,7 +19,7 @@ export interface CronRunClaim {
   kind: string;
   /** True if the reply was null or 0, as it is for the workers that failed to get the lock. */
   isEmpty: boolean;
-  /** Whether the reply contained strings. A polling script may always return a list, but it has strings only if it delivers a job. */
+  /** Whether the Redis reply contained any strings. A polling Lua script may always return a list, which contains strings only if it delivers a job. */
   hasTexts: boolean;
 }
 
@@ -53,7 +53,7 @@ export function findTickClaims(
     .filter((claim) => !idle.some((one) => matchesCronClaim(claim, one)));
   return [...groupBy(fresh, ({ kind }) => kind).values()].flatMap((same) => {
     const own = same.filter(({ worker }) => worker === effect.worker);
-    // Prefer the write that succeeded, because a worker may consist of several competing processes.
+    // If a worker sent the write several times, prefer the attempt that succeeded. One worker may consist of several processes that compete for the lock.
     return (own.length > 0 ? own : same).find(({ isEmpty }) => !isEmpty) ?? own[0] ?? [];
   });
 }

@@ -23,7 +23,7 @@ export function extraTimeForQueueTimeout(ms = 0): Allowance | undefined {
   return { name: "unseen-timeout", ms, evidence };
 }
 
-/** Extends the recovery deadline by the longest TTL that is short enough to be a lease. */
+/** Extends the recovery deadline by the longest TTL that could be a lock's, because a job may have to wait for a dead worker's lock to expire. */
 export function extraTimeForLockExpiry(ttlsMs: Iterable<number>, longestMs = MAX_LEASE_MS): Allowance | undefined {
   const ms = Math.max(0, ...[...ttlsMs].filter((ttlMs) => ttlMs <= longestMs));
   if (ms === 0) return undefined;

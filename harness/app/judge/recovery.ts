@@ -50,7 +50,7 @@ export function judgeRecovery(record: AppRecord): PropertyFindings {
   const harms: Failure[] = [];
   const inconclusiveReasons: string[] = [];
   for (const trial of trials) {
-    // A fault that hit no job makes recovery inconclusive, unless the delivery guarantee's check already reports that.
+    // If a fault never interrupted a job, recovery from it is untested. Report that here, unless the check for lost and duplicated jobs already does.
     if (trial.fault !== null && trial.missed && !trial.tolerated && !(trial.aimed && guarantee))
       inconclusiveReasons.push(trial.missed);
     if (trial.late?.length) {

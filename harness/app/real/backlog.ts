@@ -9,7 +9,7 @@ const MAX_BACKLOG_JOBS = 4;
 const MAX_BACKLOG_DURATION_MS = 5_000;
 const MAX_WORKER_PAUSE_MS = 2_000;
 
-/** Chooses how many jobs to queue. Redis queues get no backlog, because some clients time out after a second, and a paused pop would then lose its job. */
+/** Chooses how many jobs to queue up before SIGTERM. Redis queues get none: that needs paused workers, and a client that times out during a paused pop loses its job. */
 export function chooseBacklogSize({
   claims,
   jobMs,
@@ -28,7 +28,7 @@ export async function withBacklog<Aimed>(
   const { plan, load, signal } = testbed;
   const { postgres } = testbed.servers;
   const size = chooseBacklogSize(testbed.profile);
-  // A backlog needs a producer that bypasses the workers, because pausing them would otherwise block the submission.
+  // Build a backlog only if jobs are enqueued without going through the workers, because the workers are paused while it builds up.
   const addsSingleJobs = "command" in plan.work && "perSecond" in plan.work && !load.isClient();
   if (!size || !postgres || !addsSingleJobs) return await aim(false);
   const gates = listWorkers(plan).map((worker) => trafficGate(testbed, worker, "requests", [postgres.node]));

@@ -23,7 +23,7 @@ interface PendingTrigger extends ArmedTrigger {
 /** A pause signal may arrive after the job's side effect. It is retried on this many jobs, after which a late pause is accepted. */
 const MAX_TRIES_TO_PAUSE_MID_JOB = 5;
 /** After this many failed attempts to pause a worker during a job, it is paused even if it has no job. */
-const MAX_TRIES = 50;
+const MAX_PAUSE_ATTEMPTS = 50;
 
 /**
  * Creates the fault triggers. The user's program is paused by a signal shortly after the event, so its job may already be done. It is then
@@ -41,7 +41,7 @@ export function createFaultTriggers({ workers, currentJobState }: FaultTriggerOp
       await target.stop();
       const inHand = await currentJobState(moment.worker);
       const tries = moment.seen - moment.nth;
-      if (inHand === "job" || tries >= (inHand === "none" ? MAX_TRIES : MAX_TRIES_TO_PAUSE_MID_JOB)) {
+      if (inHand === "job" || tries >= (inHand === "none" ? MAX_PAUSE_ATTEMPTS : MAX_TRIES_TO_PAUSE_MID_JOB)) {
         waiting = waiting.filter((other) => other !== moment);
         if (onTrigger(toTriggerMessage(moment))) return;
       }
@@ -64,7 +64,7 @@ export function createFaultTriggers({ workers, currentJobState }: FaultTriggerOp
       for (const moment of waiting) {
         if (moment.worker !== worker || moment.event !== event) continue;
         moment.seen += 1;
-        // Pass every event on if `nth` is 0. That marks a fault that does not target workers, whose events the fault driver counts itself.
+        // `nth` is 0 for a fault that targets a server instead of a worker. Forward every event for such a fault, because the fault driver does the counting.
         if (moment.nth === 0) onTrigger(toTriggerMessage(moment));
         else if (moment.seen < moment.nth) continue;
         else if (moment.stopHere) void stopAtWork(moment);

@@ -12,14 +12,14 @@ const LONG_RUN_WARNING_MS = 600_000;
 export const FAILED_RUN_TIME_LIMIT_MS = 210_000;
 
 /** The faults that find the most bugs, and therefore run first. */
-const PRIORITY_FAULTS = ["worker-kill", "worker-stop", "worker-terminate", "refuse"];
+const FAULTS_TO_TEST_FIRST = ["worker-kill", "worker-stop", "worker-terminate", "refuse"];
 
 /** Sorts fault tests so that those that find the most bugs come first. When run in parallel, the longest come next, so that none runs alone at the end. */
 export function orderRounds(rounds: readonly PlannedTrial[][], lanes: number): PlannedTrial[][] {
   function rank(trials: readonly PlannedTrial[]): number {
     const faults = trials.map(({ fault }) => fault);
-    const place = PRIORITY_FAULTS.findIndex((name) => faults.includes(name));
-    return place < 0 ? PRIORITY_FAULTS.length : place;
+    const place = FAULTS_TO_TEST_FIRST.findIndex((name) => faults.includes(name));
+    return place < 0 ? FAULTS_TO_TEST_FIRST.length : place;
   }
   return rounds.toSorted((a, b) => rank(a) - rank(b) || (lanes > 1 ? b[0]!.lastsMs - a[0]!.lastsMs : 0));
 }

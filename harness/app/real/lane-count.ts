@@ -18,7 +18,7 @@ interface ParallelismInputs {
 /** The memory budget for all parallel copies of the program. Within a total of 2 GB, it leaves room for Holdfast and for any producer commands. */
 const MEMORY_BUDGET_MB = { withCommands: 1_500, without: 1_700 };
 const MAX_PARALLEL_ROUNDS = 8;
-const INDEPENDENT_TRIALS_ASSUMPTION = "separate-trials";
+const ISOLATION_ASSUMPTION = "separate-trials";
 
 export interface Parallelism {
   lanes: number;
@@ -30,7 +30,7 @@ export function chooseParallelism(
   machine = { cores: availableParallelism(), freeMb: process.availableMemory() / 2 ** 20 },
 ): Parallelism {
   const { plan, footprint, rounds } = needs;
-  const stated = plan.assume?.[INDEPENDENT_TRIALS_ASSUMPTION];
+  const stated = plan.assume?.[ISOLATION_ASSUMPTION];
   if (rounds <= 1 || stated === false) return { lanes: 1 };
   const inRow = (why: string) => ({ lanes: 1, reason: `Trials run one at a time, because ${why}.` });
   const certain = findSharedResource(needs);
@@ -38,7 +38,7 @@ export function chooseParallelism(
   const likely = stated ? undefined : guessSharedResource(needs);
   if (likely)
     return inRow(
-      `${likely}. If several copies of the program can run independently, add --assume ${INDEPENDENT_TRIALS_ASSUMPTION}`,
+      `${likely}. If several copies of the program can run independently, add --assume ${ISOLATION_ASSUMPTION}`,
     );
 
   const budgetMb = MEMORY_BUDGET_MB["command" in plan.work ? "withCommands" : "without"];
@@ -51,7 +51,7 @@ export function chooseParallelism(
     );
   const guess = stated
     ? ""
-    : `, because the workers appear to share no other state (--assume no-${INDEPENDENT_TRIALS_ASSUMPTION})`;
+    : `, because the workers appear to share no other state (--assume no-${ISOLATION_ASSUMPTION})`;
   return { lanes, reason: `Up to ${lanes} trials run in parallel on servers of their own${guess}.` };
 }
 
@@ -65,6 +65,6 @@ function findSharedResource({ plan, profile, topology, hasPostgres }: Parallelis
 function guessSharedResource({ plan, profile, footprint }: ParallelismInputs): string | undefined {
   if (!hasProc()) return "only Linux shows which files and servers the program uses";
   if (footprint.shared) return `the program ${footprint.shared}`;
-  if (plan.effects?.in === "command") return "the run cannot see where the program keeps what --effect-command reads";
+  if (plan.effects?.in === "command") return "they may share the data that --effect-command reads";
   return profile.skipsKnownJobs ? "the program remembers jobs whose names are the same in each trial" : undefined;
 }

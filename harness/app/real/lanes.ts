@@ -11,7 +11,7 @@ import { type AppServerOptions, DEFAULT_PORT, openAppServers } from "./servers.t
 export type ServerEnvironment = Pick<RoundOptions, "plan" | "environment" | "database"> &
   Pick<AppServerOptions, "gateway" | "clock">;
 
-/** The options for starting sets of servers. The PostgreSQL, clock and supervisor given here belong to the first set. */
+/** The options for starting Redis and PostgreSQL for parallel tests. The first test uses the database, clock and supervisor given here, and others get new ones. */
 export interface ServerSetOptions
   extends Omit<AppServerOptions, "workers" | "seed" | "takePort" | "baselineKeys">,
     ServerEnvironment {

@@ -3,7 +3,7 @@ import { QUEUES } from "../../program/queues.ts";
 import { processOf } from "../../program/record/events.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 
-/** A worker is flagged after this many heartbeats without asking for a job. Unlike a timeout, a count is not affected by a busy machine. */
+/** A worker counts as stuck after this many heartbeats without asking for a job. Counting heartbeats, unlike a timeout, is not affected by a busy machine. */
 const MAX_HEARTBEATS_WITHOUT_POLL = 2;
 
 const KNOWN_RECONNECT_BUGS = QUEUES.flatMap(({ name, reconnectDefect }) =>

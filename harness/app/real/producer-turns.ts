@@ -2,8 +2,8 @@
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 
 const MAX_OTHER_STARTING_PRODUCERS = 2;
-/** A producer may never exit, so it blocks other producers for at most this time. */
-const MAX_WAIT_MS = 1_000;
+/** The longest time for which one producer command delays the start of others. A limit is needed, because some producers never exit. */
+const MAX_THROTTLE_MS = 1_000;
 const POLL_INTERVAL_MS = 20;
 
 export class ProducerThrottle {
@@ -11,7 +11,7 @@ export class ProducerThrottle {
 
   /** Runs a producer command, after a short wait if parallel fault tests are already starting several. Without parallel tests, it never waits. */
   async run<End>(round: number, signal: AbortSignal, command: () => Promise<End>): Promise<End> {
-    for (let waitedMs = 0; waitedMs < MAX_WAIT_MS && this.isCrowded(round); waitedMs += POLL_INTERVAL_MS)
+    for (let waitedMs = 0; waitedMs < MAX_THROTTLE_MS && this.isCrowded(round); waitedMs += POLL_INTERVAL_MS)
       await sleepUnlessAborted(POLL_INTERVAL_MS, signal);
     const own = { round, startedMs: performance.now() };
     this.running.add(own);
@@ -19,7 +19,7 @@ export class ProducerThrottle {
   }
 
   private isCrowded(round: number): boolean {
-    const sinceMs = performance.now() - MAX_WAIT_MS;
+    const sinceMs = performance.now() - MAX_THROTTLE_MS;
     return (
       [...this.running].filter((one) => one.round !== round && one.startedMs > sinceMs).length >
       MAX_OTHER_STARTING_PRODUCERS

@@ -33,7 +33,7 @@ export interface RealTestbed extends Testbed {
   startedAtMonotonicNs: string;
   /** When job submission began. The start times of faults are relative to this. */
   loadStartNs: number;
-  /** One function for each injected group of faults, which lists those that are currently active. */
+  /** Functions that list the faults that are active right now, for the progress line. Each injected group of faults adds one. */
   faults: (() => string[])[];
   /** Aborts when the current fault test ends, or when the user interrupts the run. */
   signal: AbortSignal;
@@ -46,7 +46,6 @@ export interface RoundSpec {
   /** The round's name in the progress line and in log file names. */
   name: string;
   lastsMs: number;
-  /** How many seconds a worker's clock is set behind. */
   clockBehindS?: ((worker: number) => number) | undefined;
   environmentOf?: ((worker: number) => Record<string, string>) | undefined;
   /** Runs the test. If some faults did not interrupt a running job, `again` is a follow-up test that retries them. */
@@ -106,9 +105,9 @@ export function parseFault({ plan, topology, servers }: RealTestbed, text: strin
   return expandAppFaults(faults, context, plan.seed)[0] as PlannedFault;
 }
 
-type DriverOptions = Pick<Parameters<typeof driveFaults>[0], "faults" | "roundMs" | "signal" | "fulfilled">;
+type FaultDriverOptions = Pick<Parameters<typeof driveFaults>[0], "faults" | "roundMs" | "signal" | "fulfilled">;
 
-export function makeDriver(testbed: RealTestbed, options: DriverOptions): ReturnType<typeof driveFaults> {
+export function makeDriver(testbed: RealTestbed, options: FaultDriverOptions): ReturnType<typeof driveFaults> {
   const { servers, workers, journal, observation } = testbed;
   const { topology, proxy, postgres } = servers;
   const ownFaults = [effectEndpointHangFault(observation), postgres?.restart];

@@ -9,9 +9,9 @@ import type { RedisInstallation } from "../../redis/find-system.ts";
 
 const MAX_CRON_INTERVAL_ON_REAL_CLOCK_MS = 10_000;
 /** The fake clock starts this many cron runs in the past, at most `longestMs`, so that it never passes the real time. A whole test needs about 30 runs. */
-const FAKE_CLOCK_REWIND_LIMITS = { ticks: 100, longestMs: 40 * 365 * 86_400_000 };
+const MAX_CLOCK_REWIND = { ticks: 100, longestMs: 40 * 365 * 86_400_000 };
 
-/** The advice given when the clock cannot be faked. It works with every program, server and system. */
+/** The advice for users whose program cannot run on a fake clock: make the cron job frequent enough to test in real time. */
 export const SHORT_PERIOD_HINT = "let the job run every 10s or more often in the test, and give that period to --due";
 
 export const describeClockError = (why: string): string =>
@@ -49,11 +49,7 @@ export async function openMovedClock(
  */
 export function chooseClockStartMs(timetable: Timetable, nowMs: number): number {
   let startMs = nowMs;
-  for (
-    let ticks = 0;
-    ticks < FAKE_CLOCK_REWIND_LIMITS.ticks && nowMs - startMs < FAKE_CLOCK_REWIND_LIMITS.longestMs;
-    ticks++
-  )
+  for (let ticks = 0; ticks < MAX_CLOCK_REWIND.ticks && nowMs - startMs < MAX_CLOCK_REWIND.longestMs; ticks++)
     startMs = findPreviousTick(timetable, startMs);
   return startMs;
 }
@@ -68,7 +64,7 @@ export async function makeRedisClockEnv(clock: MovedClock, redis: RedisInstallat
 const noFakeClockError = (why: string, remedy: string): UnavailableError =>
   new UnavailableError(`${describeClockError(why)} ${remedy}, or ${SHORT_PERIOD_HINT}.`, { code: "NO_FAKETIME" });
 
-/** Delays the workers' start until a period boundary, so that `setInterval` and cron schedules line up with it. */
+/** Returns how long to delay the workers' start, so that a job on a `setInterval` of 10 s, for example, runs at :00, :10 and :20, as a cron job would. */
 export function findStartDelayMs(plan: AppPlan): number {
   const timetable = findTimetable(plan);
   return timetable && "periodMs" in timetable ? findNextTick(timetable, Date.now()) - Date.now() : 0;

@@ -21,7 +21,7 @@ export interface RedisCommandMonitor {
   close(): void;
 }
 
-const REPLY_TIMEOUT_MS = 1_000;
+const REDIS_ECHO_TIMEOUT_MS = 1_000;
 const MAX_MONITOR_LAG_MS = 2_000;
 
 /**
@@ -53,7 +53,7 @@ export async function watchTraffic(
         const { serverMs, db, client, words } = read;
         const nowNs = now();
         const differenceMs = nowNs / 1e6 - serverMs;
-        // Update the clock offset on a new minimum, or on a delay so large that the server's clock must have jumped.
+        // Re-estimate the offset between Redis's clock and ours if this line arrived faster than any before, or so late that Redis's clock must have jumped.
         if (differenceMs < leastMs || differenceMs > leastMs + MAX_MONITOR_LAG_MS) leastMs = differenceMs;
         const atNs = Math.max(lastNs + 1, nowNs - Math.round((differenceMs - leastMs) * 1e6));
         lastNs = atNs;
@@ -87,7 +87,7 @@ export async function watchTraffic(
         markers.delete(marker);
         resolve();
       };
-      const timer = setTimeout(end, REPLY_TIMEOUT_MS);
+      const timer = setTimeout(end, REDIS_ECHO_TIMEOUT_MS);
       markers.set(marker, end);
       admin.echo(marker).catch(() => {});
     });

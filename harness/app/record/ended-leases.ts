@@ -31,11 +31,11 @@ export function readExpiredLeases(round: ObservedRound, stated: UserAssumptions)
     if (sign.atNs > overNs || !(isFaultFree || hold.grant.atNs > healedNs)) return [];
     if (stops.some((stop) => processOf(stop) === processOf(sign) && stop.atNs < sign.atNs)) return [];
     if (overrun.isInconclusive)
-      return { event: sign, ...describeOverrun(overrun, round), cause: "design", guess: overrun.guess };
+      return { event: sign, ...describeLockExpiry(overrun, round), cause: "design", guess: overrun.guess };
     const stall = blameExpiryOnCpuLoad(events, hold, sign, stated);
     if (stall && !isFaultFree) return [];
     const cause = stall ? "machine" : isFaultFree ? "program" : "aftermath";
-    return { event: sign, ...describeOverrun(overrun, round), cause, guess: stall ?? overrun.guess };
+    return { event: sign, ...describeLockExpiry(overrun, round), cause, guess: stall ?? overrun.guess };
   });
 }
 
@@ -45,7 +45,10 @@ function findFaultsBeginNs(events: readonly AppEvent[]): number {
   return listMarks(events, "faults-begin")[0]?.atNs ?? 0;
 }
 
-function describeOverrun({ hold, sign }: LeaseOverrun, round: ObservedRound): Pick<ExpiredLease, "text" | "evidence"> {
+function describeLockExpiry(
+  { hold, sign }: LeaseOverrun,
+  round: ObservedRound,
+): Pick<ExpiredLease, "text" | "evidence"> {
   const { key, grant, leaseEndNs, next } = hold;
   const rival = next && next.grant.atNs < sign.atNs ? next.grant : undefined;
   const did = sign.op === "effect" ? `did job ${sign.job}` : "tried to release it";

@@ -82,7 +82,7 @@ export function findJobLockHolds(
   const byId = ofJob.flatMap((command) => {
     const { ids = [] } = command.detail;
     const near = holds.filter((hold) => isNear(hold, command) && splitKey(hold.key).some((part) => ids.includes(part)));
-    // Prefer locks that match an early number in the reply. The job id comes first, and later numbers are counts or options.
+    // If several lock keys match numbers in the dequeue reply, prefer the earliest number. The job id comes first, and later numbers are counts or options.
     const rank = ({ key }: LockHold) => ids.findLastIndex((id) => splitKey(key).includes(id));
     const distance = ({ grant }: LockHold) => Math.abs(grant.atNs - command.atNs);
     return near.toSorted((a, b) => distance(a) - distance(b) || rank(a) - rank(b)).slice(0, 1);
@@ -101,7 +101,7 @@ export function findJobLockHolds(
       return during.length === 1 ? during : [];
     });
   const own = [() => byId, byName, alone].reduce<LockHold[]>((found, find) => (found.length > 0 ? found : find()), []);
-  // Include the next holder, whose acquire shows when the lock was lost.
+  // Also show the worker that got the lock next, because its acquisition marks when the first worker lost the lock.
   const all = own.flatMap((hold) => (hold.next && hold.release?.worker !== hold.worker ? [hold, hold.next] : [hold]));
   return [...new Set(all)].sort((a, b) => a.grant.atNs - b.grant.atNs);
 }

@@ -11,7 +11,7 @@ import {
   sentNs,
 } from "../../program/record/events.ts";
 import type { Guess } from "../infer/guess.ts";
-import { chooseEffectMatcher, type EffectMatcher, type JobNames, learnJobNames } from "../infer/job-names.ts";
+import { chooseEffectMatcher, type EffectToJobMatcher, type JobNames, learnJobNames } from "../infer/job-names.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { type Downtime, matchEffectsToCronRuns } from "./tick-ledger.ts";
@@ -26,7 +26,7 @@ export interface ReadJobsOptions {
   downtimes?: readonly Downtime[];
 }
 
-type Submission = Pick<JobRecord, "name" | "offeredNs"> & { accepted: boolean };
+type JobSubmission = Pick<JobRecord, "name" | "offeredNs"> & { accepted: boolean };
 
 /**
  * Lists one round's jobs with their effects. Effects are matched by job name. If they do not contain it, each distinct effect is assigned to
@@ -67,7 +67,7 @@ export function readJobs(
     return unit;
   }
   for (const { atNs, job, worker, incarnation = 1, outcome, detail } of listEffects(events)) {
-    // A later batch may reuse job names, so a known name can still belong to a new job.
+    // A side effect with a job id that was seen before is not always a duplicate, because a later batch from the producer may reuse the same ids.
     const mayFill = matching.isByName || !(known.has(job) || before.has(job));
     const unit = (mayFill ? takeOpenUnit(job, atNs) : undefined) ?? known.get(job) ?? addUnasked(job, atNs);
     known.set(job, Object.assign(unit, { name: job }));
@@ -89,7 +89,7 @@ export function readJobs(
 /** Finds the submitted job that caused a side effect, among the jobs that have no side effect yet. */
 type FindJobForEffect = (effect: string, atNs: number) => JobRecord | undefined;
 
-function matchEffectsByJobName(offered: readonly JobRecord[], { findJobs }: EffectMatcher): FindJobForEffect {
+function matchEffectsByJobName(offered: readonly JobRecord[], { findJobs }: EffectToJobMatcher): FindJobForEffect {
   const byName = groupBy(offered, ({ name = "" }) => name);
   return (effect, atNs) => {
     const [job = ""] = findJobs(effect);
@@ -98,7 +98,7 @@ function matchEffectsByJobName(offered: readonly JobRecord[], { findJobs }: Effe
 }
 
 /** For side effects without a job id: assigns each to the latest submitted job that has none yet, preferring jobs that the program accepted. */
-function matchEffectsByOrder(offered: readonly JobRecord[], { isStray }: EffectMatcher): FindJobForEffect {
+function matchEffectsByOrder(offered: readonly JobRecord[], { isStray }: EffectToJobMatcher): FindJobForEffect {
   const open: JobRecord[] = [];
   let next = 0;
   return (effect, atNs) => {
@@ -109,10 +109,10 @@ function matchEffectsByOrder(offered: readonly JobRecord[], { isStray }: EffectM
   };
 }
 
-function readSubmissions(events: readonly AppEvent[], batch: readonly string[]): Submission[] {
-  const offers: Submission[] = [];
-  const byJob = new Map<string, Submission>();
-  let lastBatch: Submission[] = [];
+function readSubmissions(events: readonly AppEvent[], batch: readonly string[]): JobSubmission[] {
+  const offers: JobSubmission[] = [];
+  const byJob = new Map<string, JobSubmission>();
+  let lastBatch: JobSubmission[] = [];
   for (const event of events) {
     const { job, atNs: offeredNs } = event;
     if (event.op === "round" && event.outcome === "load-end") {

@@ -53,7 +53,7 @@ export interface ParsedRound {
   faults: readonly FaultWindow[];
 }
 
-/** A request may fail up to this long before the fault that cut it off is recorded. */
+/** A fault is logged with a delay, so a request that it interrupted may have failed up to this long before the fault's timestamp. */
 const FAULT_LOG_LAG_NS = 1e9;
 
 /** Parses a stored event log from any Holdfast version. Tests that were interrupted during worker start-up are dropped. */

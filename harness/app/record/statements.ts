@@ -25,14 +25,14 @@ export const tablesOf = ({ commands }: Statement): string[] => [...new Set(comma
 
 const MAX_SQL_LENGTH = 20_000;
 const MAX_TRANSACTION_STATEMENTS = 100;
-const LITERAL = new RegExp(String.raw`${STRING}|(?<![\w$.])\d+\b`, "g");
+const SQL_LITERAL = new RegExp(String.raw`${STRING}|(?<![\w$.])\d+\b`, "g");
 const CONTROL_STATEMENT =
   /^\s*(BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET|SHOW|(UN)?LISTEN|DEALLOCATE)\b[^;]*;?\s*$/i;
-const TABLE = /\b(?:from|into|join|(?<!(?:for|key|do) )update) (?:only )?(?:public\.)?([a-z_][\w.]*)/gi;
+const TABLE_NAME_PATTERN = /\b(?:from|into|join|(?<!(?:for|key|do) )update) (?:only )?(?:public\.)?([a-z_][\w.]*)/gi;
 /** Matches the name of a common table expression (`WITH name AS`). */
 const CTE_NAME = /(\w+) as (?:(?:not )?materialized )?\(/gi;
 const NON_TABLE_FROM_PATTERN = /\b(?:extract ?\( ?\S+|distinct) from /gi;
-const WRITE = /\b(insert into|merge into|(?<!(for|key) )update) /i;
+const SQL_WRITE_PATTERN = /\b(insert into|merge into|(?<!(for|key) )update) /i;
 /** Matches calls of user-defined SQL functions, which may write even when a SELECT calls them. */
 const FUNCTION_CALL = /(?:^ ?call|^ ?select(?!.* from )| from) (?!pg_|now\b|unnest\b|set_config\b)([\w.]+)\(/i;
 
@@ -83,8 +83,12 @@ const inlineParameters = ({ sql, values }: ExecutedSql): string =>
   sql.replace(/\$(\d+)/g, (_, nth: string) => quoteString(values[Number(nth) - 1]?.slice(0, 100) ?? ""));
 
 function readCommand({ sql, values }: ExecutedSql): Command {
-  const code = sql.replace(LITERAL, "?").replaceAll('"', "").replace(/\s+/g, " ").replace(NON_TABLE_FROM_PATTERN, "");
-  const literals = (sql.match(LITERAL) ?? []).map((literal) => literal.replace(/^[eE]?'|'$/g, ""));
+  const code = sql
+    .replace(SQL_LITERAL, "?")
+    .replaceAll('"', "")
+    .replace(/\s+/g, " ")
+    .replace(NON_TABLE_FROM_PATTERN, "");
+  const literals = (sql.match(SQL_LITERAL) ?? []).map((literal) => literal.replace(/^[eE]?'|'$/g, ""));
   const bound = values.map((value) => value?.slice(0, MAX_SQL_LENGTH) ?? null);
   const [name = "", ...args] = showStatement(sql, bound).split(" ");
   const called = FUNCTION_CALL.exec(code)?.slice(1) ?? [];
@@ -95,14 +99,14 @@ function readCommand({ sql, values }: ExecutedSql): Command {
     kind: classifyStatement(sql),
     keys: [...new Set([...findTables(code), ...called])],
     values: [...bound.filter((value) => value !== null), ...literals],
-    does: WRITE.test(code) || called.length > 0 ? "moves" : withoutMove,
+    does: SQL_WRITE_PATTERN.test(code) || called.length > 0 ? "moves" : withoutMove,
   };
 }
 
 function findTables(code: string): string[] {
   const findNames = (pattern: RegExp) => [...code.matchAll(pattern)].map(([, name = ""]) => name);
   const queries = findNames(CTE_NAME);
-  return findNames(TABLE).filter((name) => !queries.includes(name));
+  return findNames(TABLE_NAME_PATTERN).filter((name) => !queries.includes(name));
 }
 
 /** Describes a COMMIT by the writes that it commits. Undefined if there were none. */

@@ -42,7 +42,7 @@ export function matchEffectsToCronRuns(
     const isAtStart = moves.some((move) => latest.offeredNs < move.atNs && move.atNs < atNs);
     if (!isCounted(latest)) continue;
     const harmless = outcome === "fenced";
-    // If each execution of the cron job has a unique name, a repeated name is a duplicate, and not a late execution.
+    // If the cron job logs a unique id for each scheduled run, a repeated id proves a duplicate, and cannot be another run that came late.
     const named = harmless || (areNamesOfRuns && byName.size > 1) ? byName.get(job) : undefined;
     const open = units.findLast((one) => one.offeredNs <= atNs && one.effects.length === 0 && isCounted(one));
     if (isAtStart && !open) continue;

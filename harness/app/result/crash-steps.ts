@@ -6,7 +6,7 @@ import type { AppResult, CrashStep, CrashSteps, TrialRow } from "../../results/a
 import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 
-const FAULT = "worker-kill";
+const KILL_FAULT = "worker-kill";
 const FINDING_BY_OUTCOME = {
   lost: { check: "lost work", class: "never done", text: "is lost" },
   "half-done": { check: "lost work", class: "half-done", text: "is left half-done" },
@@ -41,8 +41,18 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
           : `--guarantee ${plan.guarantee} allows that.`;
       limits.push({ property, message: `${what} ${why}` });
     } else {
-      const message = [what, ...listDetails(plan, first, crashes)].join(" ");
-      findings.push({ ...kind, arm: "app", count: 1, property, message, trial, fault: FAULT, replay, evidence: [] });
+      const message = [what, ...describeCrashDetails(plan, first, crashes)].join(" ");
+      findings.push({
+        ...kind,
+        arm: "app",
+        count: 1,
+        property,
+        message,
+        trial,
+        fault: KILL_FAULT,
+        replay,
+        evidence: [],
+      });
     }
   }
   const open = steps.find(({ outcome }) => outcome === "unknown");
@@ -56,7 +66,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
   });
   const countSteps = (...outcomes: string[]) => steps.filter(({ outcome }) => outcomes.includes(outcome)).length;
   const row: TrialRow = {
-    ...{ id: trial, round: 0, fault: FAULT, struck: true, offered: steps.length, refused: 0 },
+    ...{ id: trial, round: 0, fault: KILL_FAULT, struck: true, offered: steps.length, refused: 0 },
     lost: countSteps("lost", "half-done"),
     twice: countSteps("repeated"),
     harm: findings.length > 0 ? "violation" : limits.length > 0 ? "limit" : undefined,
@@ -71,7 +81,7 @@ function describeCrashWindow(steps: readonly CrashStep[], same: readonly CrashSt
   return end ? `between ${first.after} and ${end.after}` : `after ${first.after}`;
 }
 
-function listDetails(
+function describeCrashDetails(
   plan: AppPlan,
   { outcome, affected = [], storedIn = [], backAfterMs }: CrashStep,
   { fixedClockReason }: CrashSteps,
@@ -92,12 +102,12 @@ function listDetails(
   ];
 }
 
-const SEVERITY = { held: 0, "not tested": 1, violated: 2 };
+const SEVERITY_BY_STATE = { held: 0, "not tested": 1, violated: 2 };
 
 /** Merges the results of checks with the same name, keeping the worst. "Not tested" beats a pass, as passing without faults says nothing about a crash. */
 export function keepWorstProperties(properties: readonly Property[]): Property[] {
   return [...groupBy(properties, ({ name }) => name).values()].map((same) => {
-    const worst = same.toSorted((a, b) => SEVERITY[b.state] - SEVERITY[a.state])[0]!;
+    const worst = same.toSorted((a, b) => SEVERITY_BY_STATE[b.state] - SEVERITY_BY_STATE[a.state])[0]!;
     const evidence = same.map((one) => one.state === "held" && one.tested);
     return worst.state === "held" ? { ...worst, tested: Object.assign({}, ...evidence) } : worst;
   });

@@ -36,7 +36,7 @@ export function explain(harm: Failure, record: RunRecord): Explanation {
   const hasCause = ({ class: name }: JobDiagnosis) => !/^(unexplained|no effect)$/.test(name);
   const length = ({ evidence }: JobDiagnosis) =>
     new Set(evidence.flatMap(({ worker }) => worker || [])).size > 1 ? evidence.length : 1_000;
-  // Choose one job as the example, preferring a known cause and then the shortest timeline with two workers.
+  // Choose one failed job to explain in the report. Prefer one whose cause is known, and then the shortest timeline that involves two workers.
   const [best] = units
     .slice(0, MAX_DIAGNOSED_JOBS)
     .map((unit) => diagnose(trial.events, unit))
@@ -145,7 +145,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   const lastSaid = [...groupBy(said, ({ worker, outcome }) => `${worker} ${outcome}`).values()].map(
     (all) => all.at(-1)!,
   );
-  // Only errors that persist into the second half of the recovery time can explain stuck work.
+  // Collect the errors that workers still got in the second half of the recovery period. Earlier errors were transient, and cannot explain stuck work.
   const errors = said
     .filter(({ atNs }) => atNs > healing.healedNs + (healing.boundMs * 1e6) / 2)
     .map((event) => (event.op === "worker" ? event.detail.text : ""))
@@ -155,7 +155,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
       !hold.release && !hold.next && hold.leaseEndNs > endNs && (round.endOf(processOf(hold))?.atNs ?? endNs) < endNs,
   );
   const endless = holds.find(({ leaseEndNs }) => leaseEndNs === Number.POSITIVE_INFINITY);
-  const ofProcess = stillHangs ? "stays on the hung primary" : classifyErrors(errors);
+  const ofProcess = stillHangs ? "stays on the hung primary" : classifyRedisErrors(errors);
   const error = round.workerEvents("refused").findLast((one) => said.includes(one))?.detail.text;
   const defect = findLibraryDefect(harm, record);
   function findCause(): [name: string, ...sentences: (string | undefined)[]] {
@@ -203,7 +203,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
 }
 
 /** Classifies stuck processes by the Redis errors that they kept getting. */
-function classifyErrors(errors: string): string {
+function classifyRedisErrors(errors: string): string {
   if (/READONLY|read-only scripts/.test(errors)) return "stays on the replica";
   return /NOSCRIPT/.test(errors) ? "script not loaded again" : "stuck process";
 }
@@ -255,7 +255,7 @@ export function findFix(name: string, [baseline]: readonly IndexedRound[]): stri
   const fix = appFindingTexts[name]?.fix;
   const usesIoredis = baseline?.workerEvents("library").some(({ detail }) => detail.name?.startsWith("ioredis"));
   return name === "stays on the replica" && usesIoredis
-    ? `${fix} In ioredis and BullMQ, this option of the connection does it: reconnectOnError: (error) => error.message.includes('READONLY') && 2. The 2 sends the refused command again.`
+    ? `${fix} In ioredis and BullMQ, this option of the connection does it: reconnectOnError: (error) => error.message.includes('READONLY') && 2. Returning 2 resends the rejected command.`
     : fix;
 }
 

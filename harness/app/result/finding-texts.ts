@@ -99,7 +99,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   "key without a TTL": {
     title: "Work was stuck, and a key was left without a TTL",
     why: "The program kept checking this key, and nothing removes it. It is the likely cause.",
-    fix: "Write a flag or a counter and its TTL in one command, transaction or script. Do not count on a later command of the same process.",
+    fix: "Write a flag or a counter and its TTL in one command, transaction or script. The process may crash before it can send a separate EXPIRE.",
   },
   "renewal stopped": {
     title: "A worker stopped renewing its lock while it shut down",

@@ -79,7 +79,7 @@ function findLeaks(trials: readonly RecordedTrial[]): string[] {
       .slice(0, 1)
       .map(
         ({ trial, worker, one, later }) =>
-          `A leak: with ${trial.fault}, ${trial.events.nameWorker(worker)} went from ${one[of]} to ${later[of]} ${unit}, and kept them after the probe. ${advice}`,
+          `A leak: with ${trial.fault}, ${trial.events.nameWorker(worker)} went from ${one[of]} to ${later[of]} ${unit}, and kept them after it had recovered. ${advice}`,
       ),
   );
 }

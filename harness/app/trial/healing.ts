@@ -8,7 +8,14 @@ import type { Probe, RecoveryCheck } from "../judge/record.ts";
 import { probePassed } from "../judge/recovery.ts";
 import { waitForLateJobs } from "./late-jobs.ts";
 import { canGetNewJobs, probeInactiveWorkers, submitJobsUntilRecovered } from "./probe.ts";
-import { isQuiet, MISSING_JOB_WAIT_MS, missingJobWaitMs, SETTLE_MS, type WaitResult, waitForJobs } from "./progress.ts";
+import {
+  isQuiet,
+  type JobWaitResult,
+  LAST_OUTPUT_WAIT_MS,
+  MISSING_JOB_WAIT_MS,
+  missingJobWaitMs,
+  waitForJobs,
+} from "./progress.ts";
 import { findRecoveryBound } from "./recovery-bound.ts";
 import { createsOwnJobs, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 
@@ -31,8 +38,8 @@ export interface RecoveryOptions {
   afterFirstAttempt?: ((healedNs: number, isHealthy: boolean) => Promise<void>) | undefined;
 }
 
-/** Timeouts without progress: until the first job is done, and between later jobs. */
-interface Timeouts {
+/** How long to wait without progress after a fault: `firstMs` until the first job finishes, and `laterMs` between later jobs. */
+interface ProgressTimeouts {
   firstMs: number;
   laterMs: number;
 }
@@ -71,7 +78,7 @@ export async function testRecovery(testbed: Testbed, options: RecoveryOptions): 
   await options.afterFirstAttempt?.(healedNs, first.isHealthy);
 
   let last = first;
-  // Without `--recover-within`, an older job that is still queued may only be late, so it is no reason to restart the workers.
+  // Do not restart the workers just because an old job is still queued. Unless the user set a deadline (`--recover-within`), it may be waiting for a long timeout.
   const mayOnlyBeLate = timeControl && plan.recoverWithinMs === undefined && first.areWorkersAlive && !isTolerated;
   if (!first.isHealthy && !mayOnlyBeLate) {
     testbed.show("stuck: trying new workers");
@@ -110,7 +117,7 @@ function listStaleLocks(testbed: Testbed, sinceNs: number): HeldLock[] {
   return testbed.activity.heldLocks().filter((lock) => lock.renewedNs <= sinceNs && !belongsToLeader(lock));
 }
 
-function newWorkerTimeouts({ expected, clock }: Testbed, waitsForTimeouts: boolean): Timeouts {
+function newWorkerTimeouts({ expected, clock }: Testbed, waitsForTimeouts: boolean): ProgressTimeouts {
   const soonMs = (RESTARTED_WORKER_WAIT_MS + 2 * expected.paceMs) * clock.slowdown() + expected.startupMs;
   const limitMs = soonMs + (waitsForTimeouts ? expected.timeoutsMs : 0);
   return { firstMs: limitMs, laterMs: limitMs };
@@ -136,7 +143,7 @@ async function ageRedisDataByOneHour(testbed: Testbed, left: readonly string[]):
 async function checkRecovery(
   testbed: Testbed,
   after: RecoveryCheck["after"],
-  limits: Timeouts,
+  limits: ProgressTimeouts,
   options: RecoveryOptions,
 ): Promise<RecoveryStatus> {
   const { expected, recorder, activity } = testbed;
@@ -182,7 +189,7 @@ async function checkRecovery(
   }
   let works = !probe || probePassed(probe, testbed.ledger());
 
-  // With `--check`, wait the full time before any clock jump, because a jump expires keys on which the check may rely.
+  // If the user has a `--check` command, wait in real time instead of advancing the clocks early, because a clock jump expires keys that the check may read.
   const lastWaitMs = defersLateJobs && testbed.plan.check === undefined ? shortMs : limits.laterMs;
   const left = await waitForRemainingJobs(
     testbed,
@@ -214,7 +221,7 @@ async function checkRecovery(
 const assumedRedeliveryTimeoutMs = ({ plan, expected }: Testbed): number =>
   plan.recoverWithinMs === undefined ? (expected.unseen?.timeoutMs ?? 0) : 0;
 
-/** How long to wait for a job that is no longer visible in Redis. If the guarantee allows losing it, the wait does not include possible hidden queue timeouts. */
+/** How long to wait for an unfinished job that has vanished from Redis. With at-most-once delivery, losing it is allowed, so long redelivery timeouts are not awaited. */
 function missingJobTimeoutMs(testbed: Testbed, knownMs: number): number {
   const { plan, expected } = testbed;
   if (testbed.timeControl && plan.guarantee !== "at-most-once")
@@ -226,9 +233,9 @@ function missingJobTimeoutMs(testbed: Testbed, knownMs: number): number {
 async function waitForBacklog(
   testbed: Testbed,
   offeredNs: number,
-  limits: Timeouts,
+  limits: ProgressTimeouts,
   options: RecoveryOptions,
-): Promise<WaitResult> {
+): Promise<JobWaitResult> {
   const { expected, clock, recorder, activity } = testbed;
   const sinceNs = recorder.now();
   const timeoutsMs = options.isTolerated ? 0 : expected.timeoutsMs;
@@ -239,8 +246,8 @@ async function waitForBacklog(
     goneMs: missingJobTimeoutMs(testbed, missingJobWaitMs(testbed) + timeoutsMs + expected.startupMs),
     isOver: () => true,
   });
-  // Let jobs that started before the fault ended finish, since they do not prove recovery.
-  if (createsOwnJobs(testbed)) await clock.sleep((2 * expected.paceMs + SETTLE_MS) * clock.slowdown());
+  // Let the jobs that were already running during the fault finish first, because only a job that starts afterwards proves recovery.
+  if (createsOwnJobs(testbed)) await clock.sleep((2 * expected.paceMs + LAST_OUTPUT_WAIT_MS) * clock.slowdown());
   return end;
 }
 
@@ -274,7 +281,7 @@ async function waitForRemainingJobs(
   const { expected, recorder } = testbed;
   const seesQueue = expected.queue === "polled" && !createsOwnJobs(testbed);
   const endNs = probeNs + msToNs(maxWaitMs);
-  /** Whether an unreleased lock expires soon, which may redeliver its job. That matters only if the run cannot see the queue. */
+  /** Whether a dead worker's lock expires soon, after which its job may be redelivered. This matters only if Holdfast cannot see the job in the queue. */
   function mayJobReturn(): boolean {
     const leaseEndsNs = listStaleLocks(testbed, sinceNs).map(({ untilNs }) => untilNs);
     if (expected.unseen?.leaseMs) leaseEndsNs.push(sinceNs + msToNs(expected.unseen.leaseMs));

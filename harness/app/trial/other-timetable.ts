@@ -37,7 +37,7 @@ export function verifyCronSchedule(
     if (times.length === 0) return index > 0 && (!isMissing(unit) || wasTried(dueNs));
     const gapNs = (units[index + 1]?.tick ?? ticker.next).dueNs - dueNs;
     const moments = times.filter((atNs, at) => at === 0 || atNs - times[at - 1]! > msToNs(SAME_CRON_RUN_WINDOW_MS));
-    // Distinguish duplicates from a more frequent cron schedule: duplicates number at most one per worker, and come soon after the tick.
+    // Extra executions may be duplicates, or mean that the job runs more often than `--due` says. Duplicates are at most one per worker, and close to the due time.
     const runsMoreOften =
       moments.length > plan.workers || moments.at(-1)! - times[0]! > Math.min(longestNs, 0.4 * gapNs);
     return !runsMoreOften && ("periodMs" in ticker.timetable || times[0]! - dueNs <= longestNs);
@@ -49,7 +49,7 @@ export function verifyCronSchedule(
     "Without any fault, the program does not follow --due.",
     `Due at: ${formatFirstFew(due)}`,
     `Effects at: ${formatFirstFew(seen)}`,
-    "Give the program's own expression. If it has a zone, begin with that: --due 'CRON_TZ=Europe/Berlin 0 3 * * *'. If a run takes half an hour or more, add --recover-within.",
+    "Pass the program's own cron expression, preceded by its time zone if it has one: --due 'CRON_TZ=Europe/Berlin 0 3 * * *'. If a run takes half an hour or more, add --recover-within.",
   ];
   throw new UsageError(lines.join("\n"), { code: "BAD_VALUE" });
 }

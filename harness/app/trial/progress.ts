@@ -7,7 +7,7 @@ import { createsOwnJobs, msToNs, nsToMs, type Testbed } from "./testbed.ts";
 /** How long to wait for an unfinished job that is no longer visible in Redis, in addition to the program's own timeouts. */
 export const MISSING_JOB_WAIT_MS = 5_000;
 /** How long to wait for trailing side effects, such as delayed log lines, after the queue is empty. */
-export const SETTLE_MS = 500;
+export const LAST_OUTPUT_WAIT_MS = 500;
 /** Worker activity that does not reduce the number of unfinished jobs, such as endless retries, extends a wait by at most this long. */
 const MAX_WITHOUT_PROGRESS_MS = 120_000;
 
@@ -30,30 +30,30 @@ export function holdsJobLock(testbed: Testbed): boolean {
 
 /** Whether nothing has happened for so long that no job can be in progress. Programs without job locks need a longer wait, because their running jobs are invisible. */
 export function isQuiet(testbed: Testbed, sinceNs: number, paceMs: number): boolean {
-  const settleMs = SETTLE_MS + (testbed.expected.locks === "none" ? 2 * paceMs : 0);
+  const settleMs = LAST_OUTPUT_WAIT_MS + (testbed.expected.locks === "none" ? 2 * paceMs : 0);
   const lastNs = Math.max(sinceNs, testbed.activity.workedNs());
   return testbed.recorder.now() - lastNs > msToNs(settleMs) && !holdsJobLock(testbed);
 }
 
-interface WaitOptions {
+interface JobWaitOptions {
   /** Only jobs that were submitted at or after this time are awaited. */
   offeredNs: number;
-  /** The timeout without progress while the jobs are still in Redis. */
+  /** How long to wait without progress for jobs that are still queued in Redis, before they count as stuck. */
   stuckMs(): number;
-  /** The timeout without progress if the jobs are no longer in Redis. */
+  /** How long to wait without progress for unfinished jobs that are no longer in Redis, before they count as lost. */
   goneMs: number;
-  /** An extra end condition. If given, the wait also requires an empty queue in Redis. */
+  /** An extra condition for ending the wait, besides all jobs being done. If it is given, the Redis queue must be empty too. */
   isOver?(): boolean;
 }
 
-export interface WaitResult {
+export interface JobWaitResult {
   /** The Redis keys in which jobs were still queued when the wait ended. If empty, every job is either done or lost. */
   waiting: string[];
   /** The longest period without progress after which work resumed. */
   standstillMs: number;
 }
 
-export async function waitForJobs(testbed: Testbed, wait: WaitOptions): Promise<WaitResult> {
+export async function waitForJobs(testbed: Testbed, wait: JobWaitOptions): Promise<JobWaitResult> {
   const { plan, expected, clock, recorder, activity, load } = testbed;
   const stalledBeforeMs = clock.stalledMs();
   const countMissing = () =>
@@ -61,7 +61,7 @@ export async function waitForJobs(testbed: Testbed, wait: WaitOptions): Promise<
   let progressNs = recorder.now();
   let leastOpen = Number.POSITIVE_INFINITY;
   let idleMs = 0;
-  const end: WaitResult = { waiting: [], standstillMs: 0 };
+  const end: JobWaitResult = { waiting: [], standstillMs: 0 };
 
   function noteIdle(ms: number): void {
     if (ms < idleMs) end.standstillMs = Math.max(end.standstillMs, idleMs);

@@ -12,7 +12,7 @@ export const recoveryBoundMs = (
   { timeoutsMs, paceMs }: Pick<ExpectedBehavior, "timeoutsMs" | "paceMs">,
 ): number => recoverWithinMs ?? Math.ceil((MAX_CLIENT_RECONNECT_DELAY_MS + timeoutsMs + 2 * paceMs) / 1000) * 1000;
 
-export interface RecoveryBound {
+export interface RecoveryTimeLimit {
   boundMs: number;
   /** The recovery deadline without heuristic extensions, such as extra time for an overloaded machine. */
   knownBoundMs: number;
@@ -26,7 +26,7 @@ export interface RecoveryBound {
  * Computes a trial's recovery deadline. `--recover-within` is used exactly; the default adds time for worker start-up and machine load.
  * @param waitsForTimeouts whether a job may be waiting for one of the program's timeouts
  */
-export function findRecoveryBound({ plan, expected, clock }: Testbed, waitsForTimeouts: boolean): RecoveryBound {
+export function findRecoveryBound({ plan, expected, clock }: Testbed, waitsForTimeouts: boolean): RecoveryTimeLimit {
   const { recoverWithinMs } = plan;
   if (recoverWithinMs !== undefined) return { boundMs: recoverWithinMs, knownBoundMs: recoverWithinMs, allowances: [] };
   const timeoutsMs = waitsForTimeouts ? expected.timeoutsMs : 0;

@@ -20,7 +20,7 @@ export interface ExpectedBehavior {
   /** The part of the redelivery timeout (`timeoutsMs`) that was guessed from a key's TTL, so that the report can disclose it. */
   guessedTimeout?: Allowance | undefined;
 
-  /** Virtual time only: the longest lease and redelivery timeout that the program is assumed to have. */
+  /** The longest lock TTL and redelivery timeout that the program is assumed to have. Set only in simulations, which do not measure them. */
   unseen?: { leaseMs: number; timeoutMs: number } | undefined;
   /** Whether workers claim rows in PostgreSQL, where the run cannot see waiting jobs. */
   claimsRows?: boolean;
@@ -50,7 +50,7 @@ export interface TimeControl {
 }
 
 export interface Testbed {
-  /** Advances the fake clock, to see whether a missing job is redelivered later. Absent in simulations, and for programs that generate their own jobs. */
+  /** Advances the fake clock, to see whether a missing job is redelivered later. Absent in simulations, and if Holdfast submits no jobs, as with a scheduler. */
   timeControl?: TimeControl | undefined;
   readonly plan: AppPlan;
   readonly expected: ExpectedBehavior;
@@ -71,7 +71,7 @@ export interface Testbed {
   isRunning(process: { worker: number; incarnation: number }): boolean;
   /** Stops all workers as a deployment does, and starts new ones. `meanwhile` runs in between. */
   restartWorkers(meanwhile?: () => Promise<void>): Promise<void>;
-  /** Stops these workers permanently, so that the inactive ones must do the work. Needed only if the run cannot see whether a worker polls for jobs. */
+  /** Stops the active workers for good, to test whether the inactive (`silent`) ones still take jobs. Needed only if Holdfast cannot see them polling. */
   readonly retireWorkers?: ((workers: readonly number[], silent: readonly number[]) => Promise<void>) | undefined;
   show(activity: string): void;
 }

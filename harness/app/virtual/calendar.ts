@@ -14,7 +14,7 @@ const MAX_PERIODS_SEARCHED = 60;
 /** How many consecutive cron runs to simulate: up to an hour's worth for a frequent job, or a week's worth for a rare one. */
 const CONSECUTIVE_CRON_RUN_LIMITS = { frequent: { ms: HOUR_MS, ticks: 60 }, rare: { ms: WEEK_MS, ticks: 28 } };
 /** After start-up, restarted workers get this long to elect a leader and to catch up on skipped cron runs, before they are checked again. */
-const WARM_UP_MS = 65_000;
+const WORKER_WARM_UP_MS = 65_000;
 
 /** Counts the cron runs to simulate consecutively after the first, before the test starts skipping ahead. */
 export function countConsecutiveCronRuns(timetable: Timetable, firstMs: number): number {
@@ -42,7 +42,7 @@ export function listCronRunsAtSameClockTime(timetable: Timetable, firstMs: numbe
 /** Lists the unchecked cron runs that let restarted workers warm up before `tickMs`. There are at least two, as a catch-up run may hold its lock past the next. */
 export function listWarmUpCronRuns(timetable: Timetable, tickMs: number, startWithinMs: number): number[] {
   const ticks = [findPreviousTick(timetable, tickMs)];
-  while (ticks.length < 2 || tickMs - ticks[0]! < startWithinMs + WARM_UP_MS)
+  while (ticks.length < 2 || tickMs - ticks[0]! < startWithinMs + WORKER_WARM_UP_MS)
     ticks.unshift(findPreviousTick(timetable, ticks[0]!));
   return ticks;
 }

@@ -31,7 +31,7 @@ export function listFaultedServers({ place: { scene } }: Service): string[] {
   return [...new Set(scene.traffic.struck.map(({ at }) => findServer(at.command)))];
 }
 
-/** The time range to show for a failure. It ends once the failure is certain, before our diagnostic restarts. */
+/** Chooses the part of the timeline that the report shows. It ends once the failure is certain, before Holdfast restarts workers to diagnose it. */
 export function findFailureTimeRange(service: Service, harm: Failure): Violation["span"] {
   const [unit] = harm.units;
   const untilMs = findFailureEndMs(service, harm);
@@ -42,13 +42,13 @@ export function findFailureTimeRange(service: Service, harm: Failure): Violation
 
 function findFailureEndMs({ recorder: { events }, clock }: Service, { kind, units, incidents }: Failure): number {
   const [incident] = incidents ?? [];
-  // End at the violating event, unless it is a failed `--check`, which runs last and so does not mark the time of the failure.
+  // End the report's timeline at the violation, such as a crash. A failed `--check` is the exception, because it runs long after the data went wrong.
   if (incident && incident.class !== "check failed") return nsToMs(incident.atNs) + ROUNDING_TOLERANCE_MS;
   if (kind === "twice") return nsToMs(countedEffects(units[0]!).at(-1)!.atNs) + ROUNDING_TOLERANCE_MS;
   const [runsOn] = listMarks(events, "runs-on");
   if (runsOn && kind !== "slow") return nsToMs(runsOn.atNs) - ROUNDING_TOLERANCE_MS;
   const [attempt, retired] = [listMarks(events, "attempt")[0], listMarks(events, "retired")[0]];
   const end = kind === "lost" && retired && units[0]!.offeredNs < retired.atNs ? retired : attempt;
-  // End the range just before the event, to exclude the SIGTERM that Holdfast sends at the same instant.
+  // End the report's timeline slightly early, to hide the SIGTERM that Holdfast sends at this instant to restart the workers.
   return end ? nsToMs(end.atNs) - ROUNDING_TOLERANCE_MS : clock.nowMs();
 }

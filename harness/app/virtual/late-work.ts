@@ -9,13 +9,16 @@ import { msToNs, nsToMs } from "../trial/testbed.ts";
 import { fastForwardUntil, fastForwardUntilJobsDone } from "./pass-time.ts";
 
 /** The longest wait for a late job. pg-boss redelivers a job after 15 minutes, and graphile-worker after 4 hours. */
-const MAX_WAIT_MS = 24 * 3_600_000;
+const LATE_JOB_TIMEOUT_MS = 24 * 3_600_000;
 /** The maximum number of cron runs to simulate while waiting for a late one, since none can be skipped. That is five hours at one run a minute. */
 const MAX_SIMULATED_CRON_RUNS = 300;
-/** While waiting for a late job, workers run normally up to these limits, which cover pg-boss's timeout. After that, they are paused to save time. */
+/** While Holdfast waits for a late job, workers are simulated normally for this many events or ms (enough for pg-boss's timeout). Then they are paused, to skip time cheaply. */
 const LIMITS_BEFORE_FAST_FORWARD = { events: 4_000, ms: 15 * 60_000 };
-/** Holdfast pauses workers to skip time, which expires their locks. If a stuck job finishes within this time, that may be why, so the test is rerun unpaused. */
-const RERUN_IF_JOB_RETURNS_WITHIN_MS = 3_600_000;
+/**
+ * Pausing workers to skip time expires their locks, which can free a job that would stay stuck in production. So if a job finishes after a
+ * shorter wait than this, the test is repeated without pauses.
+ */
+const RERUN_THRESHOLD_MS = 3_600_000;
 
 /** For each test case that is being rerun without pausing its workers, how long to wait for the late job. */
 const rerunWaitMsBySchedule = new WeakMap<FaultSchedule, number>();
@@ -24,13 +27,13 @@ const rerunWaitMsBySchedule = new WeakMap<FaultSchedule, number>();
 export async function waitForLateJobs(service: Service, isDone: () => boolean): Promise<void> {
   const { recorder, ticker, clock } = service;
   const { scene } = service.place;
-  // Skip the wait in a replay on real processes, where it would take hours.
+  // Do not wait for late jobs when this simulation drives real processes (`replay --real`), because that would take hours.
   const countEvents = scene.stage.countEvents?.bind(scene.stage);
   if (!countEvents) return;
   recorder.mark("runs-on", {});
   scene.note(TEST, "life", "waits for late work");
   if (!ticker) return await awaitJobs(service, isDone, countEvents);
-  const endNs = listMarks(recorder.events, "healing")[0]!.atNs + msToNs(MAX_WAIT_MS);
+  const endNs = listMarks(recorder.events, "healing")[0]!.atNs + msToNs(LATE_JOB_TIMEOUT_MS);
   for (let ticks = 0; ticks < MAX_SIMULATED_CRON_RUNS && ticker.next.opensNs < endNs; ticks++) {
     // Check for completion only at every tenth cron run, because the check is slower than simulating a run.
     if (ticks % 10 === 0 && isDone()) return;
@@ -50,19 +53,14 @@ async function awaitJobs(service: Service, isDone: () => boolean, countEvents: (
   const cameAfterMs = rerunWaitMsBySchedule.get(order.schedule);
   if (cameAfterMs !== undefined) return await fastForwardUntilJobsDone(service, isDone, cameAfterMs, () => false);
   let pausedAfterMs: number | undefined;
-  await fastForwardUntilJobsDone(service, isDone, MAX_WAIT_MS, () => {
+  await fastForwardUntilJobsDone(service, isDone, LATE_JOB_TIMEOUT_MS, () => {
     const waitedMs = clock.nowMs() - startMs;
     if (countEvents() - startEvents > LIMITS_BEFORE_FAST_FORWARD.events || waitedMs > LIMITS_BEFORE_FAST_FORWARD.ms)
       pausedAfterMs ??= waitedMs;
     return pausedAfterMs !== undefined;
   });
   const waitedMs = clock.nowMs() - startMs;
-  if (
-    pausedAfterMs === undefined ||
-    !isDone() ||
-    waitedMs > Math.max(RERUN_IF_JOB_RETURNS_WITHIN_MS, 2 * pausedAfterMs)
-  )
-    return;
+  if (pausedAfterMs === undefined || !isDone() || waitedMs > Math.max(RERUN_THRESHOLD_MS, 2 * pausedAfterMs)) return;
   rerunWaitMsBySchedule.set(order.schedule, 1.25 * waitedMs);
   stage.beginAgain?.();
 }

@@ -38,7 +38,7 @@ export function listWorkloads(service: Service): LoadOffer[] {
 export async function runWorkload(service: Service, testbed: Testbed, stored: QueueInspector): Promise<void> {
   const { plan, clock, load, loadName } = service;
   const { traffic } = service.place.scene;
-  if (isColdStart(service)) await startCold(service, testbed, stored);
+  if (isColdStart(service)) await coldRestart(service, testbed, stored);
   const startMs = clock.nowMs();
   // Extend the fault period for slow jobs, so that faults can also hit their last commands.
   const windowMs = Math.max(FAULT_WINDOW_MS, 2 * service.paceMs);
@@ -48,12 +48,12 @@ export async function runWorkload(service: Service, testbed: Testbed, stored: Qu
   await clock.sleep(createsOwnJobs(service) ? 2 * service.paceMs + 1_000 : 100);
   await submitJobsToRetriggerFault(service, leftMs);
   await submitJobsDuringFaults(service, testbed, leftMs());
-  // Keep waiting, in case the fault targets a command that only a timer sends.
+  // If the fault has not been injected yet, keep waiting, because it may target a command that the program sends only on a timer.
   if (isColdStart(service)) await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
 }
 
 /** Restarts the workers after a simulated idle hour. Some commands are sent only at start-up, at the first request, or after a key has expired. */
-async function startCold(service: Service, testbed: Testbed, stored: QueueInspector): Promise<void> {
+async function coldRestart(service: Service, testbed: Testbed, stored: QueueInspector): Promise<void> {
   const { workers, place } = service;
   await testbed.restartWorkers(async () => {
     await stored.letAnHourPass([]);

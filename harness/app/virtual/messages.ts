@@ -36,7 +36,7 @@ const POSSIBLE_DUPLICATE_HINT =
   "A lost run and a later double run can look like one late run, unless a group in --effect captures the name of each run.";
 const CRON_FIRED_AFTER_PAUSE_ADVICE =
   "A timer that is due during a pause fires after it. Build each cron tick's lock key from its scheduled time instead of the current time, and use a TTL that is longer than a pause.";
-const COLD_START_NOTE = "The workers had been stopped by SIGTERM, and started again after a quiet hour.";
+const COLD_START_NOTE = "The workers had been stopped with SIGTERM, and restarted after an idle hour.";
 const SKIPPED_CRON_RUNS_NOTE = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
 const USE_FULL_TIMESTAMP_IN_KEY_HINT =
   "Earlier ticks had run. If a key or a row claims each tick, include the whole date and time: a minute, an hour, a day or a 12-hour time repeats.";
@@ -121,7 +121,7 @@ function describeCrashOrigin(crash: Crash | undefined): string[] {
   // Detect an unhandled "error" event by the private symbol that Node attaches to such errors.
   const marks = Object.getOwnPropertySymbols(Object(crash?.error)).map(({ description }) => description);
   if (marks.includes("kEnhanceStackBeforeInspector"))
-    return ['A client or a pool emitted this as an "error" event, and nobody listens to that. Add .on("error", …).'];
+    return ['A client or a pool emitted this as an "error" event, which has no listener. Add .on("error", …).'];
   return crash?.isRejection ? ["A promise was rejected with this, and nothing awaits or catches it."] : [];
 }
 
@@ -184,7 +184,7 @@ function nameJob(service: Service, harm: Failure): string {
 function describeOtherJobsAndGuarantee({ guarantee }: AppRecord, { kind, units, trial }: Failure): string {
   const others =
     units.length > 1
-      ? ` The same goes for ${count(units.length - 1, units[0]!.tick ? "other run" : "other job")}.`
+      ? ` This also affects ${count(units.length - 1, units[0]!.tick ? "other run" : "other job")}.`
       : "";
   if (guarantee !== (kind === "lost" ? "at-most-once" : "at-least-once")) return others;
   const allowed = `${guarantee.replaceAll("-", " ")} allows ${kind === "lost" ? "a loss" : "a repeat"} only after a failure`;

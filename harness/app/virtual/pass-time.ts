@@ -23,7 +23,7 @@ const PAUSES_ARE_HARMLESS_ASSUMPTION = {
   override: "--assume no-idle-waits",
 };
 
-/** Waits for a late job. The workers are paused for at most a quarter of the time waited so far, which bounds the error in the job's measured delay. */
+/** Skips virtual time until a late job finishes. Each skip is at most a quarter of the time waited so far, so the job's reported delay is off by at most 25%. */
 export async function fastForwardUntilJobsDone(
   service: Service,
   isDone: () => boolean,
@@ -93,7 +93,7 @@ async function fastForward(
 
 async function pauseWorkers({ plan, clock, workers, place: { scene } }: Service, ms: number): Promise<void> {
   const endMs = clock.nowMs() + ms;
-  // Pause only between commands, or a pending command would time out.
+  // Pause the workers only when no database command is in flight, because that command would time out during the pause.
   const isSilent = () => [...scene.traffic.uses.values()].every(({ activeMs }) => clock.nowMs() - activeMs > 2);
   await waitUntil({ ...clock, lookAfterMs: () => 3 }, isSilent, Math.min(ms, 100));
   const { assumptions } = scene.remarks;

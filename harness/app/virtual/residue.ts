@@ -30,7 +30,7 @@ function findKeysWithoutTtl(baseline: Inventory, now: Inventory): Leak[] {
     .map(({ key }) => ({
       subject: `key ${withoutIds(key)}`,
       identity: `key ${key}`,
-      text: `The key ${cut(key, 80)} has no TTL, so it stays for ever. Without faults, such keys always expire. Write a key and its TTL in one command, transaction or script.`,
+      text: `The key ${cut(key, 80)} has no TTL, so it never expires. Without faults, such keys always expire. Write a key and its TTL in one command, transaction or script.`,
     }));
 }
 
@@ -48,7 +48,7 @@ function findAbandonedConnections({ connections, opened }: Inventory): Leak[] {
     return {
       subject: `connection ${server} ${last!.kind}`,
       identity: `connection ${process} ${openedMs} ${activeMs}`,
-      text: `${process} keeps ${which} to ${server} open and unused since its ${stripHashSuffix(last!.kind)}, and opens new ones. Give a client back to its pool, or close it, also after an error.`,
+      text: `${process} keeps ${which} to ${server} open and unused since its ${stripHashSuffix(last!.kind)}, and opens new ones. Release each client to its pool or close it, even after an error.`,
     };
   });
 }
@@ -61,7 +61,7 @@ function findOpenTransactions(baseline: Inventory, now: Inventory): Leak[] {
   return listOpen(now).map(({ process, pid, step, sql }) => ({
     subject: "transaction",
     identity: `transaction ${pid} ${step}`,
-    text: `A session of ${process} is idle in a transaction, after ${showStatement(sql)}. Send BEGIN and its COMMIT or ROLLBACK on one client, also after an error.`,
+    text: `A session of ${process} is idle in a transaction, after ${showStatement(sql)}. Send BEGIN and its COMMIT or ROLLBACK on the same client, even after an error.`,
   }));
 }
 

@@ -12,10 +12,10 @@ import { readJobs } from "../record/ledger.ts";
 import type { ExpectedBehavior, Testbed } from "../trial/testbed.ts";
 import { LEGACY_COLD_START } from "./loads.ts";
 
-/** How long a job may wait without `--recover-within`. An idle program costs little in virtual time, so this outlasts the usual timeouts. */
+/** The default deadline for a job in a simulation. Waiting costs little in virtual time, so this is longer than the usual queue timeouts. */
 export const NO_PROGRESS_TIMEOUT_MS = 300_000;
 /** The host name for Holdfast's own Redis commands, which keeps them out of the timeline. */
-const REDIS_ADMIN_HOST = "holdfast-admin";
+const ADMIN_HOST = "holdfast-admin";
 
 export interface Baseline {
   /** The number of events recorded in the fault-free phase, which is the index at which the events of the fault phase start. */
@@ -27,13 +27,10 @@ export interface Baseline {
 
 export function openQueueInspector({ place }: Service): QueueInspector {
   const { switchboard, stage } = place.scene;
-  switchboard.services.set(REDIS_ADMIN_HOST, (client) => stage.dialRedis(client, 0, 0));
+  switchboard.services.set(ADMIN_HOST, (client) => stage.dialRedis(client, 0, 0));
   let admin: Redis | undefined;
   return inspectQueues(async () => {
-    admin ??= new Redis({ host: REDIS_ADMIN_HOST, enableReadyCheck: false, disableClientInfo: true }).on(
-      "error",
-      () => {},
-    );
+    admin ??= new Redis({ host: ADMIN_HOST, enableReadyCheck: false, disableClientInfo: true }).on("error", () => {});
     return [admin];
   });
 }

@@ -29,8 +29,8 @@ import { CronWorkload } from "./tick-load.ts";
 import { createUnconsumedQueueCheck } from "./untaken-jobs.ts";
 import { dropInapplicableChecks, hasUnreportedJobLoss, judgeBaseline, judgeTrial } from "./verdict.ts";
 
-/** A resource counts as leaked after this time. It exceeds the 10 s after which pg's pool closes an idle connection. */
-const LEAK_CONFIRMATION_MS = 15_000;
+/** A connection or lock counts as leaked if it is still unused after this delay. The delay exceeds the 10 s after which pg's pool closes idle connections. */
+const LEAK_RECHECK_DELAY_MS = 15_000;
 
 /** Runs one simulated test case. Replay files identify commands by position, so changing the workload or timing before the faults end can break them. */
 export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace): Promise<void> {
@@ -81,7 +81,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
   });
   const { check: command } = dropInapplicableChecks(service, plan);
   if (command !== undefined) await runUserCheck(service, command);
-  // Record the leaks before judging, so that a violation can name them as its cause.
+  // Record the leaks before the verdict is computed, so that a failure message can name a leak as its cause.
   if (left.length > 0) place.scene.residue = describeLeaks(left);
   judgeTrial(service, baseline);
   if (place.scene.isOver || outcome !== "well") return;
@@ -92,7 +92,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
 /** Keeps only the suspected leaks that are still present and unused after a further wait. */
 async function confirmLeaks(service: Service, baseline: Baseline, left: readonly Leak[]): Promise<Leak[]> {
   if (left.length === 0) return [];
-  await service.clock.sleep(LEAK_CONFIRMATION_MS);
+  await service.clock.sleep(LEAK_RECHECK_DELAY_MS);
   const later = findLeaks(baseline.inventory, takeInventory(service.place.scene));
   return later.filter(({ identity }) => left.some((one) => one.identity === identity));
 }

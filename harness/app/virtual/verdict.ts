@@ -32,7 +32,7 @@ import { listDowntimes } from "./tick-faults.ts";
 
 type VirtualRecord = RecordWithAssumptions<ViolationReport>;
 
-const FAULT_FREE_TRIAL: Trial = { id: 0, round: 1, fault: null, isComplete: true, stalls: [] };
+const BASELINE: Trial = { id: 0, round: 1, fault: null, isComplete: true, stalls: [] };
 
 /** The order in which findings are listed, most severe first. A crash or failed check (`incident`) ranks above a duplicate. */
 const SEVERITY_RANK: Record<Failure["kind"], number> = {
@@ -77,11 +77,11 @@ function readTrial(service: Service): Trial {
   const { exits, traffic } = service.place.scene;
   const { struck, struckAtMs } = traffic;
   const { events } = service.recorder;
-  // A shutdown that ends in SIGKILL is not graceful. Holdfast's own restarts after the first recovery check do not count.
+  // Find out whether a worker had to be killed after SIGTERM, which makes its shutdown ungraceful. Ignore Holdfast's own restarts after the recovery check.
   const endMs = (listMarks(events, "attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY) / 1e6;
   const wasKilled = exits.some(({ signal, atMs }) => signal === "SIGKILL" && atMs <= endMs);
   return {
-    ...FAULT_FREE_TRIAL,
+    ...BASELINE,
     id: 1,
     healing: readRecovery(service.plan, events),
     ...(struck.length > 0 && {
@@ -92,7 +92,7 @@ function readTrial(service: Service): Trial {
   };
 }
 
-/** Disables checks that a special workload would break: `--check` after skipped time, and `--answer-within` in a burst. */
+/** Disables user checks that the test itself would break: `--check` after time was skipped, and `--answer-within` during a deliberate burst of requests. */
 export function dropInapplicableChecks(service: Service, plan: AppPlan): AppPlan {
   const { loadName, recorder } = service;
   if (isColdStart(service) || listMarks(recorder.events, "ticks-skipped").length > 0)
@@ -103,7 +103,7 @@ export function dropInapplicableChecks(service: Service, plan: AppPlan): AppPlan
 function shouldReport(service: Service, { kind, property }: Failure): boolean {
   // A crash is acceptable if a fault hit the process during start-up.
   if (service.wasStartStruck && property === "no crash") return false;
-  // Under a repeated fault, only stuck work counts: jobs may run out of attempts, and circuit breakers may stay open.
+  // If the same fault was injected many times in a row, report only stuck workers. Jobs may rightly run out of retries, and circuit breakers may stay open.
   const isRepeated = service.place.scene.traffic.struck.some(({ times }) => times);
   return !isRepeated || SEVERITY_RANK[kind] === 0;
 }
@@ -114,7 +114,7 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
   const retired = trial?.healing?.attempts.length === 1 ? listMarks(events, "retired")[0] : undefined;
   const ofTrial = events.slice(baseline.events, retired && events.indexOf(retired));
   const before = readJobs(plan, events.slice(0, baseline.events));
-  const id = trial?.fault ? trial.id : FAULT_FREE_TRIAL.id;
+  const id = trial?.fault ? trial.id : BASELINE.id;
   const downtimes = service.ticker ? listDowntimes(service) : [];
   const during = readJobs(plan, ofTrial, { names: baseline.names, earlier: before.units, trial: id, downtimes });
   const { units } = during;
@@ -129,16 +129,14 @@ function makeRecord(service: Service, plan: AppPlan, baseline: Baseline, trial: 
     guarantee: plan.effects && (plan.guarantee ?? "exactly-once"),
     hasOwnBound: plan.recoverWithinMs !== undefined,
     ledger: [...before.units, ...units.filter(isJudgedUnit)],
-    trials: trial
-      ? [FAULT_FREE_TRIAL, { ...trial, late: listLateJobs(service, units, trial) }, ...restarts]
-      : [FAULT_FREE_TRIAL],
-    ...findViolations(plan, [toObservedRound(service)], () => (trial ?? FAULT_FREE_TRIAL).id),
+    trials: trial ? [BASELINE, { ...trial, late: listLateJobs(service, units, trial) }, ...restarts] : [BASELINE],
+    ...findViolations(plan, [toObservedRound(service)], () => (trial ?? BASELINE).id),
     guesses: [before.guess, during.guess].filter((guess) => guess !== undefined),
     eventsOf: () => events,
   };
 }
 
-/** If our own restart caused a duplicate, report it under `worker-terminate`. */
+/** If a job ran twice because Holdfast restarted its worker, reports the duplicate under the graceful shutdown fault (`worker-terminate`). */
 function blameDuplicatesOnRestarts(service: Service, trial: Trial, units: readonly JobRecord[]): Trial[] {
   const restarts = new Map<string, Trial>();
   for (const unit of units) {
@@ -147,7 +145,7 @@ function blameDuplicatesOnRestarts(service: Service, trial: Trial, units: readon
     const { startNs, wasKilled } = stop;
     const id = trial.id + 1 + restarts.size;
     const makeTrial = (): Trial => ({
-      ...FAULT_FREE_TRIAL,
+      ...BASELINE,
       id,
       fault: "worker-terminate",
       startNs,

@@ -10,14 +10,13 @@ export interface StateTransfer {
   prepare?(app: unknown): unknown;
   /** Returns the receiver's version, so that the sender can send only the missing changes. */
   version?(app: unknown): unknown;
-  /** Returns the state to send, as a copy that shares no object with the replica. */
+  /** Returns a replica's state, to be sent to another replica. The result is a deep copy, so that the two replicas never share an object. */
   read(app: unknown, since: unknown): unknown;
   merge(app: unknown, state: unknown): unknown;
   /** True if the state is in a library's binary format. Counterexamples then show the sender's view instead. */
   isOpaque: boolean;
 }
 
-/** The user's `defineReplicas` definition, after validation. */
 export interface Application {
   path: string;
   definition: ReplicasDefinition;
@@ -39,8 +38,8 @@ export interface ObservedAppBehavior {
   /** True if an application call has returned a promise or started a timer, so that calls can overlap. */
   isAsync: boolean;
   hasTimers: boolean;
-  /** Set if a new replica receives data before any action has run, such as a server's seed rows. Holds the resulting view. */
+  /** The data that a new replica receives before any user action has run, such as a server's seed rows. Undefined if replicas start empty. */
   initialData: { view: unknown } | undefined;
-  /** True if a view can change merely because time passes, as when rows expire. */
+  /** True if the application's data can change merely because time passes, for example when rows have a TTL. */
   hasExpiringData: boolean;
 }

@@ -31,7 +31,7 @@ function copyObject(value: object, usesJson: boolean, depth: number, ancestors: 
     if (ArrayBuffer.isView(value) || CLONEABLE_CLASSES.some((type) => value instanceof type))
       return structuredClone(value);
     if (usesJson && "toJSON" in value && typeof value.toJSON === "function") return inner(value.toJSON());
-    // Iterables without own properties become arrays. Otherwise any two of them would compare as equal.
+    // Copy an iterable that has no own properties, such as a library's list class, as an array. Otherwise any two of them would compare as equal.
     if (usesJson && Symbol.iterator in value && Object.keys(value).length === 0)
       return Array.from(value as Iterable<unknown>, inner);
     if (usesJson && value instanceof Promise) throw new TypeError("the view contains a promise. Await it in view()");
@@ -59,7 +59,7 @@ export const listGeneratedStrings = (view: unknown): string[] =>
     (leaf) => (typeof leaf === "string" && leaf.toLowerCase().match(/v\d+(-\d+)?/g)) || [],
   );
 
-/** The length of the largest list, map or object within a view. */
+/** Returns the number of items in the largest array, map or object that is nested anywhere in `value`. */
 export function maxCollectionSize(value: unknown): number {
   if (typeof value !== "object" || value === null) return 0;
   const items = value instanceof Map || value instanceof Set ? [...value.values()] : Object.values(value);

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { VirtualEvent } from "../../simulation/time/virtual-time.ts";
 import { isPromise } from "../task.ts";
 import type { Request } from "./network.ts";
-import { MICROTASK_TURNS } from "./steps.ts";
+import { MAX_MICROTASK_DELAY } from "./steps.ts";
 import type { ReplicaProcess } from "./time.ts";
 
 /** A call into the tested application's code. An async call may still be pending while later test steps run. */
@@ -15,7 +15,6 @@ export interface ApplicationCall {
   run(): unknown;
   onResult?(value: unknown): void;
   onError?(error: unknown): void;
-  /** Returns true for an error that should not fail the schedule. */
   isExpectedError?(error: unknown): boolean;
 }
 
@@ -35,7 +34,7 @@ export class Device {
   app: unknown;
   /** Whether the replica is running: its `create` has finished, and its `close` has not been called. */
   isUp = false;
-  /** A copy of the latest result of the replica's `view()`. */
+  /** A copy of the replica's user-visible data, as last returned by the application's `view()` function. */
   view: unknown;
   hasView = false;
   readonly calls: ApplicationCall[] = [];
@@ -63,7 +62,7 @@ export class Device {
     return this.calls.length > 0 && (this.hasPendingCall("action") || this.hasPendingCall("receive"));
   }
 
-  /** Schedules `call` to run when virtual time next advances. To test a race, `second` starts `turns` microtasks later (see MICROTASK_TURNS for longer delays). */
+  /** Schedules `call` to run when virtual time next advances. To test a race, `second` starts `turns` microtasks later (see MAX_MICROTASK_DELAY for longer delays). */
   start(call: ApplicationCall, second?: ApplicationCall, turns = 0): void {
     const { process } = this;
     this.calls.push(call);
@@ -81,7 +80,7 @@ export class Device {
     return own.sort((one, other) => one.atNs - other.atNs)[0];
   }
 
-  /** Starts a call shortly after the given timer fires. The call is prepared lazily, because the application may clear the timer. */
+  /** Starts an application call shortly after `timer` fires. `prepare` builds the call only at that moment, because the application may clear the timer first. */
   startAfter(timer: VirtualEvent, prepare: () => ApplicationCall | undefined, turns: number): void {
     const { run } = timer;
     timer.run = () => {
@@ -103,8 +102,8 @@ export class Device {
 
   private async invokeLater(call: ApplicationCall, turns: number): Promise<void> {
     const { time } = this.process;
-    if (turns > MICROTASK_TURNS)
-      await new Promise<void>((resolve) => time.at(time.nowNs + (turns - MICROTASK_TURNS - 1) * 1e6, resolve));
+    if (turns > MAX_MICROTASK_DELAY)
+      await new Promise<void>((resolve) => time.at(time.nowNs + (turns - MAX_MICROTASK_DELAY - 1) * 1e6, resolve));
     else for (let turn = 0; turn < turns; turn++) await undefined;
     this.invoke(call);
   }

@@ -19,7 +19,7 @@ import { ReplicaProcess, ReplicaVirtualTime } from "./time.ts";
 /** Thrown to abort the current test case. The error has no details, because the failure is already stored in `World.failure`. */
 export const ABORT_SCHEDULE_ERROR = new Error("The schedule has failed");
 
-/** Timers that are due within this time, such as simulated storage delays, fire in the step that started them. Longer timers fire in later steps. */
+/** Timers shorter than this, such as a fake storage delay, fire before the test moves on to its next step. Longer timers stay pending. */
 export const SHORT_TIMER_NS = 20e6;
 /** A call counts as hung if it is still pending after this many timers and message deliveries. */
 const MAX_EVENTS_BEFORE_HANG = 10_000;
@@ -57,7 +57,7 @@ export class DeviceCluster implements DeviceObserver {
   readonly broadcasts: [from: number, letter: MessagePayload][] = [];
   hasAddressedMessages = false;
   isAsync = false;
-  /** How many calls the application has rejected because of clock drift. */
+  /** How many times the application has rejected a message or action because a replica's clock was too far off. */
   driftRefusals = 0;
   /** The first unexpected exception from the application, and the call that threw it. */
   thrown: { error: unknown; call: ApplicationCall | undefined } | undefined;
@@ -78,7 +78,6 @@ export class DeviceCluster implements DeviceObserver {
     return this.world.hasServer ? this.all.slice(1) : this.all;
   }
 
-  /** Starts a replica or the server, either empty or from saved state. */
   async boot(index: number, from?: { saved: unknown; member: LoadFunctionName }): Promise<Device> {
     const { world, incarnations } = this;
     const { definition, transfer, path } = this.application;
@@ -117,7 +116,7 @@ export class DeviceCluster implements DeviceObserver {
       device.start(call);
       await this.complete(device, call);
     }
-    // Fire the replica's remaining short timers before it stops. A queue that a library shares between replicas could otherwise wait for them forever.
+    // Fire the replica's remaining short timers before it stops. Otherwise a task queue that a library shares between replicas could wait for them forever.
     if (this.time.hadTimers) await this.settle();
     for (const request of device.requests) request.settle = undefined;
     process.end();
@@ -175,7 +174,7 @@ export class DeviceCluster implements DeviceObserver {
 
   noteError(device: Device, error: unknown, call: ApplicationCall | undefined, hasLostRequest: boolean): void {
     if (this.isClosing && !device.isUp && call?.name !== "close") return;
-    // Tolerate an injected NetworkError that a call passes on to its caller. Outside a call, it is an unhandled rejection that would crash Node.
+    // Ignore an injected NetworkError that an application call rethrows to its caller. Outside a call, it is an unhandled rejection that would crash Node.
     if (call && error instanceof NetworkError) return;
     // After a lost request, the application may throw its own error type instead of the NetworkError.
     if (call && hasLostRequest && call.role !== "member" && !isProgrammingError(error)) return;
@@ -237,7 +236,6 @@ export class DeviceCluster implements DeviceObserver {
     };
   }
 
-  /** Rejects a pending request with a NetworkError. */
   failRequest(device: Device, request: Request): void {
     device.lostRequests++;
     device.start({

@@ -13,7 +13,7 @@ import { copyMessage, copyView } from "./copy.ts";
 import type { ApplicationCall, Device } from "./device.ts";
 import { ABORT_SCHEDULE_ERROR, DeviceCluster, type LoadFunctionName, SHORT_TIMER_NS } from "./devices.ts";
 import { ActionHistory } from "./history.ts";
-import { NOTHING_TO_PICK_ERROR, RandomArgumentPicker } from "./pick.ts";
+import { ArgumentPicker, NOTHING_TO_PICK_ERROR } from "./pick.ts";
 import { SingleWriterCheck } from "./single-writer.ts";
 import type { StepLog } from "./step-log.ts";
 import type { ActionStep, CallDuringDelivery, ConcurrentCall } from "./steps.ts";
@@ -38,11 +38,11 @@ export class ScheduleExecution {
   actions = 0;
   /** The number of times that any replica's view has changed, to detect when syncing makes no more progress. */
   changes = 0;
-  /** The wall clock of the first replica when a view last changed. */
+  /** The wall clock time at which any replica's visible data last changed, used to measure how long convergence takes. */
   changedAtMs = 0;
   /** True while the final state is checked, after all replicas have synced. A failure at that point is not attributed to any step. */
   isIdle = false;
-  /** True if the time limit expired before the schedule finished. Such a schedule is not checked. */
+  /** True if the search ran out of time in the middle of this test case. An unfinished test case is not checked for failures. */
   wasCutShort = false;
   private readonly role: "judged" | "baseline";
   /** The earliest time to which any replica's wall clock has been set, including by injected clock jumps. */
@@ -52,7 +52,7 @@ export class ScheduleExecution {
   private hasLimitedTimers = false;
   private backup: { saved: unknown } | undefined;
 
-  /** @param role a `baseline` execution only provides expected views for another execution, so its own views are not checked */
+  /** @param role "baseline" for a run that only computes the expected results for another run, so that its own results are not checked */
   constructor(world: World, stepLog: StepLog | undefined, role: "judged" | "baseline" = "judged") {
     this.world = world;
     this.role = role;
@@ -75,7 +75,7 @@ export class ScheduleExecution {
     this.world.latestMs += ms;
   }
 
-  /** Reads all views again, because a view that depends on the time can change even if no replica code has run. */
+  /** Calls `view()` on every replica again. After a clock change, time-dependent data can differ even though no replica code has run. */
   readViews(): Promise<true> {
     for (const { process } of this.devices.replicas) process.hasRun = true;
     return this.settle();
@@ -157,7 +157,7 @@ export class ScheduleExecution {
     await (this.timersLeft === undefined ? devices.settle() : devices.time.advanceTo(devices.time.nowNs));
     for (const device of devices.replicas) {
       if (world.failure) throw ABORT_SCHEDULE_ERROR;
-      // Skip busy replicas: `view()` may wait for a lock that the pending call holds, which would force that call to finish early.
+      // Do not call `view()` on a replica with an unfinished call. `view()` may wait for a lock held by that call, which would end the race under test early.
       if (!device.process.hasRun || device.isBusy) continue;
       const view = await devices.callAndWait(device, "view", () => this.readView(device));
       const isNew = !device.hasView || !same(view, device.view);
@@ -197,7 +197,7 @@ export class ScheduleExecution {
     return this.settle();
   }
 
-  /** Reads a replica's state for a sync. Exporting a library's document cannot change the view, so the cached view stays valid. */
+  /** Reads a replica's state in order to send it. Exporting a Yjs, Automerge or Loro document changes nothing, so `view()` need not be called again afterwards. */
   private async read(device: Device, run: () => unknown): Promise<unknown> {
     const { hasRun } = device.process;
     const result = await this.devices.callAndWait(device, "state", run);
@@ -229,7 +229,7 @@ export class ScheduleExecution {
   }
 
   /** Runs one of the user's actions. To repeat an earlier run of the action, pass that run's random choices as `original`. */
-  async act(step: ActionStep, original?: RandomArgumentPicker): Promise<boolean> {
+  async act(step: ActionStep, original?: ArgumentPicker): Promise<boolean> {
     const { devices, singleWriter, world, history } = this;
     const { definition, actions } = devices.application;
     if (!actions.includes(step.name)) this.refuse(`there is no action "${step.name}"`);
@@ -237,7 +237,7 @@ export class ScheduleExecution {
     const action = definition.actions[step.name]!;
     const recordsItemNames =
       devices.stepLog !== undefined || (this.hasSequentialBaseline && this.role === "judged" && history.isSequential);
-    const choices = new RandomArgumentPicker(step, action, recordsItemNames, original);
+    const choices = new ArgumentPicker(step, action, recordsItemNames, original);
     const act = history.begin(step, device, choices);
     const { lostRequests, answeredRequests } = device;
     const end = (outcome: "returned" | "rejected", result: unknown) => {
@@ -288,7 +288,7 @@ export class ScheduleExecution {
     return true;
   }
 
-  /** Starts a call. If `beside` is set, also starts an overlapping call: a sync, or the delivery of the replica's oldest pending message. */
+  /** Starts an application call. If `beside` is set, a second call races with it: a sync, or the delivery of the replica's oldest pending message. */
   private startWithOverlap(device: Device, prepare: () => ApplicationCall, beside: ConcurrentCall | undefined): void {
     this.noteOpenCall(device);
     const earlier = beside?.isFirst ? this.prepareOverlappingCall(device, beside.call) : undefined;
@@ -299,7 +299,7 @@ export class ScheduleExecution {
   }
 
   private noteOpenCall(device: Device): void {
-    // Record that two calls overlap on this replica, unless the running one is merely waiting for a server response.
+    // Note for the report that two calls ran concurrently on this replica. A call that is merely waiting for a server response does not count.
     if (device.isBusy && device.requests.length === 0) this.used.add("overlap");
   }
 

@@ -5,7 +5,7 @@ import type { World } from "../world/world.ts";
 import { getReplicaId } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
 
-export function describeApplication({ adapter, hasServer, fifo, causal, survivesDuplicates }: World) {
+export function summarizeAppForReport({ adapter, hasServer, fifo, causal, survivesDuplicates }: World) {
   const { definition, actions, losesMessages } = adapter.application!;
   const { check, checkAtRest, save, saveServer, restoreServer, receive, maxClockSkewMs, syncChangesView, network } =
     definition;

@@ -12,10 +12,10 @@ const FINAL_SYNC_STEP_ID = 2 ** 20;
 /** Replicas that disagree but send nothing new are synced this many more times before they fail. The pause quadruples each time, to outlast a retry backoff. */
 const MAX_SYNC_RETRIES = 6;
 const FIRST_BACKOFF_MS = 60_000;
-/** Limits on the pending timers that one sync round fires. Diverged replicas get more time, because a late timer may still repair them. */
+/** How many timers to fire, and how far ahead, while waiting for replicas to converge. Replicas that still differ get more, as a late retry may repair them. */
 const TIMER_LIMITS_WHEN_CONVERGED = { withinNs: 60e9, timers: 1_000 };
 const TIMER_LIMITS_WHEN_DIVERGED = { withinNs: 86_400e9, timers: 200_000 };
-/** A timer that sends a message is slower to simulate, so it counts as this many timers towards the limit. */
+/** Waiting for convergence fires a limited number of timers. A timer that sends a message is slower to simulate, so it counts as this many. */
 const MESSAGE_SENDING_TIMER_WEIGHT = 16;
 /** After the pending timers have fired, up to this many timers that they started fire too, because a retry often chains several timers. */
 const MAX_CHAINED_TIMERS = 8;
@@ -51,7 +51,7 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   failIfViewsDiffer(execution, "DIVERGED");
   const { agreedAt = { rounds: 0, wallMs: healedAtMs } } = exchange;
   if (hadDiffered) world.coverage.noteAgreement(agreedAt.rounds, Math.max(0, agreedAt.wallMs - healedAtMs));
-  // Without `sync` or a server, a new replica cannot obtain messages that were addressed to others, so the late-joiner check is skipped.
+  // Check that a newly added replica catches up. Skip this if it cannot, because there is no `sync` or server, and messages were addressed to specific replicas.
   if (application.definition.sync || world.hasServer || !devices.hasAddressedMessages) {
     await exchange.join();
     failIfViewsDiffer(execution, "LATE-JOINER");
@@ -97,8 +97,8 @@ export function syncUntilIdle(execution: ScheduleExecution): Promise<boolean> {
 }
 
 /**
- * Syncs only until the replicas agree, so that little virtual time passes.
- * @param writer the replica that has just acted. Its action may not be visible yet, so agreement on `viewBefore` does not count
+ * Syncs only until all replicas show the same data, so that little virtual time passes.
+ * @param writer the replica that has just acted. Its change may not be visible yet, so agreement on the old data (`viewBefore`) does not count
  */
 export async function syncUntilViewsAgree(
   execution: ScheduleExecution,
@@ -211,7 +211,7 @@ class FullSync {
         continue;
       }
       if (viewsAgree(replicas)) return;
-      // New message content counts as progress, as in a paginated sync. The round limit still applies, because ids or timestamps make every message new.
+      // Count the sync rounds in which no new message was sent. New messages may mean progress, as in a paginated sync, but the overall round limit still applies.
       if (seen.size === seenBefore) silent++;
       if (silent > MAX_SYNC_RETRIES || this.exceedsRoundLimit(++unchanged)) return;
       if (unchanged <= MAX_SYNC_RETRIES) await this.pause(FIRST_BACKOFF_MS * 4 ** (unchanged - 1));
@@ -256,7 +256,7 @@ class FullSync {
     if (time.hadTimers) await this.firePendingTimers();
   }
 
-  /** Lets each pending timer fire. Messages arrive in between, so that no request times out. */
+  /** Fires the replicas' pending timers one by one. Messages are delivered after each timer, so that no request hits its timeout. */
   private async firePendingTimers(): Promise<void> {
     const { time, replicas } = this.execution.devices;
     const startNs = time.nowNs;
@@ -313,7 +313,7 @@ class FullSync {
   /** Whether syncing should have finished by now. Two rounds are allowed per action and per stored value: one to reach the server, one to come back. */
   private exceedsRoundLimit(rounds: number): boolean {
     if (rounds <= MIN_SYNC_ROUND_LIMIT) return false;
-    // During profiling, the size of the server's initial data is still unknown, so allow for 500 values.
+    // Larger data may take more sync rounds. In the very first run, the size of the server's seed data is not known yet, so assume 500 values.
     this.size ??= listKeysAndPrimitives(this.views).length + (this.execution.devices.application.profile ? 0 : 500);
     return rounds > MIN_SYNC_ROUND_LIMIT + 2 * (this.execution.actions + this.size);
   }

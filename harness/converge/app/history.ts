@@ -2,7 +2,7 @@
 import type { PastAction } from "../../contracts/replicas.ts";
 import { same } from "../values.ts";
 import type { Device } from "./device.ts";
-import type { RandomArgumentPicker } from "./pick.ts";
+import type { ArgumentPicker } from "./pick.ts";
 import type { ActionStep } from "./steps.ts";
 
 /** Test cases with more actions than this are not compared with a sequential run, which is slow because it syncs all replicas after every action. */
@@ -11,15 +11,15 @@ const MAX_BASELINE_ACTIONS = 16;
 export interface ActionRecord {
   readonly step: ActionStep;
   readonly device: Device;
-  readonly choices: RandomArgumentPicker;
+  readonly choices: ArgumentPicker;
   /** The replica's wall clock when the action began. */
   readonly wallMs: number;
-  /** Earlier actions that the acting replica may not have seen. */
+  /** The earlier actions whose changes may not have reached this replica when it ran this action. */
   readonly concurrentActions: readonly ActionRecord[];
   /** True if all replicas had synced just before this action, and the acting replica's view had not changed since. */
   readonly beganFullySynced: boolean;
   readonly viewBefore: unknown;
-  /** The replica's first view after the action finished. */
+  /** The replica's visible data right after the action finished. Absent until it has been read. */
   after?: { view: unknown };
   outcome: "open" | "returned" | "rejected";
   /** The action's return value, or the error that it threw. */
@@ -30,7 +30,6 @@ export interface ActionRecord {
   isIndeterminate: boolean;
 }
 
-/** Whether an action had changed its own replica's view by the time it returned. */
 export const hasChangedLocalView = ({ after, viewBefore }: ActionRecord): boolean =>
   after !== undefined && !same(after.view, viewBefore);
 
@@ -61,7 +60,7 @@ export class ActionHistory {
     return this.unsynced.filter((act) => !isSeen(act));
   }
 
-  begin(step: ActionStep, device: Device, choices: RandomArgumentPicker): ActionRecord {
+  begin(step: ActionStep, device: Device, choices: ArgumentPicker): ActionRecord {
     const { lastFullSync, unsynced, records } = this;
     const { isSequential } = this;
     const act: ActionRecord = {

@@ -6,16 +6,8 @@ import { type ActionRecord, hasUnknownOutcome } from "./history.ts";
 import { checkForLostUpdate, describeActions } from "./lost-update.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
 
-/** The lost-update check skips schedules with any of these faults, so that only concurrency can explain a loss. */
-const FAULTS_THAT_SKIP_LOST_UPDATE_CHECK = [
-  "clock",
-  "loss",
-  "duplicate",
-  "repeated request",
-  "restart",
-  "server restart",
-  "restore",
-];
+/** A test case with any of these faults is not checked for lost updates, because the fault, and not concurrency, could explain the loss. */
+const FAULTS_EXCUSING_LOSS = ["clock", "loss", "duplicate", "repeated request", "restart", "server restart", "restore"];
 
 export async function compareWithSequentialRun(execution: ScheduleExecution): Promise<void> {
   const { history, used, world } = execution;
@@ -30,11 +22,7 @@ export async function compareWithSequentialRun(execution: ScheduleExecution): Pr
     last.concurrentActions.length === 1 &&
     last.concurrentActions[0] === previous &&
     previous!.device.index !== last.device.index;
-  if (
-    isPair &&
-    !records.some(hasUnknownOutcome) &&
-    !FAULTS_THAT_SKIP_LOST_UPDATE_CHECK.some((fault) => used.has(fault))
-  )
+  if (isPair && !records.some(hasUnknownOutcome) && !FAULTS_EXCUSING_LOSS.some((fault) => used.has(fault)))
     await checkForLostUpdate(execution);
 }
 

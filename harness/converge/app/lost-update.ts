@@ -11,7 +11,7 @@ import { SequentialBaseline } from "./sequential-baseline.ts";
 const MAX_SINGLE_ACTION_RUNS = 4;
 
 /** The values to compare for two actions: after running them concurrently, before them, after each serial order, and after each alone. Inner arrays are reruns. */
-interface ComparedViews {
+interface ViewsByExecutionOrder {
   concurrent: unknown;
   before: unknown;
   serial: readonly (readonly unknown[])[];
@@ -37,7 +37,7 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
       if (baseline.runs.length < MAX_SINGLE_ACTION_RUNS && !(await baseline.addRun())) return;
     // Two sequential runs are needed to tell which fields vary by themselves, such as timestamps and random ids.
     if (serial[0]!.runs.length === 1) continue;
-    const outcomes: ComparedViews = {
+    const outcomes: ViewsByExecutionOrder = {
       concurrent: view,
       before: pair[0]!.viewBefore,
       serial: serial.map(({ views }) => views),
@@ -51,7 +51,7 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
   if (!pair.some((act, side) => wasRejectedByServer(act, alone[side]!))) reportLostUpdate(execution, lost, serial);
 }
 
-function isUpdateLost(outcomes: ComparedViews, pair: readonly ActionRecord[], side: number): boolean {
+function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[], side: number): boolean {
   const fresh = pair.flatMap(({ choices }) => choices.fresh);
   const showsAny = (view: unknown) => fresh.some((value) => viewContainsText(view, value));
   const keepsNeither = !showsAny(outcomes.concurrent) && outcomes.serial.every(([view]) => showsAny(view));
@@ -69,7 +69,7 @@ function isUpdateLost(outcomes: ComparedViews, pair: readonly ActionRecord[], si
 const viewContainsText = (view: unknown, text: string): boolean =>
   listKeysAndPrimitives(view).some((leaf) => typeof leaf === "string" && leaf.toLowerCase().includes(text));
 
-function isUpdateLostInField(outcomes: ComparedViews, side: number, judgesAnyPart: boolean): boolean {
+function isUpdateLostInField(outcomes: ViewsByExecutionOrder, side: number, judgesAnyPart: boolean): boolean {
   const { concurrent, before, serial, alone } = outcomes;
   if (!serial.every((samples) => differsFromSamples(concurrent, samples))) return false;
   const matchesOtherActionAlone =
@@ -78,12 +78,12 @@ function isUpdateLostInField(outcomes: ComparedViews, side: number, judgesAnyPar
     (concurrent == null || same(concurrent, before)) && alone.every((each) => differsFromSamples(concurrent, each));
   if ((matchesOtherActionAlone || isErased) && (judgesAnyPart || typeof concurrent === "number")) return true;
   const keys = [...splitByKeyOrIndex(serial[0]![0]).keys()];
-  // Rows are matched by index, which works only for lists of equal length.
+  // Two arrays of rows are compared index by index, so skip the comparison if their lengths differ.
   const isMatched = (key: string) => !Array.isArray(concurrent) || splitByKeyOrIndex(concurrent).has(key);
   return keys.filter(isMatched).some((key) => isUpdateLostInField(selectField(outcomes, key), side, judgesAnyPart));
 }
 
-function selectField({ concurrent, before, serial, alone }: ComparedViews, key: string): ComparedViews {
+function selectField({ concurrent, before, serial, alone }: ViewsByExecutionOrder, key: string): ViewsByExecutionOrder {
   const select = (value: unknown) => splitByKeyOrIndex(value).get(key);
   return {
     concurrent: select(concurrent),

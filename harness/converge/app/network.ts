@@ -35,7 +35,7 @@ export class NetworkError extends Error {
 }
 
 /** Formats a message body for display. JSON text is parsed first, because its escaped quotes are hard to read. */
-function formatMessageBody(body: unknown): string {
+function formatBody(body: unknown): string {
   if (typeof body !== "string" || !/^\s*[[{]/.test(body)) return show(body);
   try {
     return `JSON ${show(JSON.parse(body))}`;
@@ -69,7 +69,6 @@ export class Network {
     return this.world.mail.payload[message] as MessageEnvelope;
   }
 
-  /** Lists the undelivered messages, oldest first. */
   listInFlight(): number[] {
     const { inFlight, inFlightCount } = this.world.mail;
     const messages: number[] = [];
@@ -88,7 +87,7 @@ export class Network {
     return !causal || !this.listInFlight().some(isCause);
   }
 
-  /** Whether the network may deliver messages of this kind twice. */
+  /** Whether the application's `network` options allow the test to deliver this kind of message twice. */
   mayRepeat(kind: MessagePayload["kind"]): boolean {
     if (kind === "request") return this.world.adapter.application!.definition.network?.repeatsRequests === true;
     return (kind === "message" || kind === "state") && this.world.survivesDuplicates;
@@ -130,14 +129,12 @@ export class Network {
     const method = request?.path.join(".");
     const { transfer } = this.world.adapter.application!;
     if (kind === "state")
-      return transfer!.isOpaque
-        ? `the ${transfer!.displayName} for ${show(shown)}`
-        : `the state ${formatMessageBody(body)}`;
-    if (kind === "request") return `${method}(${(body as unknown[]).map(formatMessageBody).join(", ")})`;
+      return transfer!.isOpaque ? `the ${transfer!.displayName} for ${show(shown)}` : `the state ${formatBody(body)}`;
+    if (kind === "request") return `${method}(${(body as unknown[]).map(formatBody).join(", ")})`;
     if (kind === "error") return `${method}() threw ${body instanceof Error ? body : show(body)}`;
     return kind === "answer"
-      ? `${method}() returned${body === undefined ? "" : ` ${formatMessageBody(body)}`}`
-      : formatMessageBody(body);
+      ? `${method}() returned${body === undefined ? "" : ` ${formatBody(body)}`}`
+      : formatBody(body);
   }
 
   private causesAt(region: number): number[] {

@@ -10,15 +10,15 @@ export const NOTHING_TO_PICK_ERROR = new Error("pick() was given an empty list, 
 const CONTENDED_ITEM_COUNT = 3;
 
 /** Implements `pick`, the function from which a user's action gets random arguments, and records the results for replay. */
-export class RandomArgumentPicker {
+export class ArgumentPicker {
   readonly made: RecordedChoice[] = [];
   /** The random arguments that the action has received from `pick`, in order. */
   readonly values: unknown[] = [];
   readonly pick: Picker;
-  /** For each call of `pick`, the names of all items that it could choose from. */
+  /** For each random choice that the action made, the names of all items that it could choose from. A rerun uses them to detect deleted items. */
   private readonly lists: (readonly (string | undefined)[])[] = [];
   private readonly source: string;
-  private readonly original: RandomArgumentPicker | undefined;
+  private readonly original: ArgumentPicker | undefined;
   private readonly step: ActionStep;
   private readonly random: Random;
   private readonly recordsItemNames: boolean;
@@ -31,7 +31,7 @@ export class RandomArgumentPicker {
     step: ActionStep,
     action: (...args: never[]) => unknown,
     recordsItemNames: boolean,
-    original?: RandomArgumentPicker,
+    original?: ArgumentPicker,
   ) {
     this.source = recordsItemNames ? String(action) : "";
     this.original = original;

@@ -1,4 +1,4 @@
-// Profiles an application before the search, with one writer and no faults. Errors in the definition are reported here as usage errors.
+// Runs an application once without faults or concurrent writes, to learn its behavior and to report mistakes in its `defineReplicas` definition early.
 import { createHook } from "node:async_hooks";
 import { relative } from "node:path";
 import { DECADES_MS, START_MS } from "../schedule/schedule.ts";
@@ -27,7 +27,7 @@ const REAL_IO_BY_ASYNC_RESOURCE: Readonly<Record<string, string>> = {
   FSREQPROMISE: "a file",
 };
 
-/** @throws UsageError if the definition has an error, or the application uses real I/O */
+/** Runs each action without faults, to learn how the application behaves. @throws UsageError if its definition is wrong, or it uses real I/O */
 export async function profileApplication(
   adapter: PreparedAdapter,
   heartbeat: Int32Array | undefined,
@@ -101,7 +101,7 @@ async function runEveryAction(execution: ScheduleExecution): Promise<void> {
 
 const YEAR_MS = 366 * 86_400_000;
 const HOUR_MS = 3_600_000;
-/** The number of short runs that check whether data expires. A longer run could hit an infinite loop in the application, which only the search can report. */
+/** How many short runs check whether the application's data expires. A long run could hit an infinite loop, which only the main search can report properly. */
 const DATA_EXPIRY_CHECK_RUNS = 2;
 
 /** Detects expiring data: after each action, advances clocks and timers, and checks whether the view changes. */
@@ -121,7 +121,7 @@ async function viewChangesWithTime(execution: ScheduleExecution, run: number): P
     const { view } = writer;
     execution.moveClocks(at === names.length - 1 ? DECADES_MS : YEAR_MS);
     await execution.readViews();
-    // Deliver pending requests before the one-hour wait for long timers, or the requests would time out.
+    // Deliver all pending requests before advancing time by an hour, because the requests would otherwise time out.
     await syncUntilIdle(execution);
     if (time.listTimers().length > 0) await execution.perform(makeWaitStep(at + 1, HOUR_MS));
     await syncUntilIdle(execution);

@@ -3,7 +3,7 @@
 import type { Random } from "../../core/random-stream.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { DeviceCluster } from "./devices.ts";
-import { type AppStep, type CallDuringDelivery, MICROTASK_TURNS } from "./steps.ts";
+import { type AppStep, type CallDuringDelivery, MAX_MICROTASK_DELAY } from "./steps.ts";
 
 /** The second message in a race: a duplicate of the first (`repeat`), or the next message for the same receiver (`receive`). */
 type RacingMessageKind = Exclude<CallDuringDelivery["call"], "sync">;
@@ -44,7 +44,6 @@ export class MessageRaceGenerator {
     if (this.random.below(2) === 0) this.begin(writers, racingCalls);
   }
 
-  /** Returns the race's next step, or undefined if no race is in progress. */
   choose(id: number): AppStep | undefined {
     if (this.messagesLeft === 0) return undefined;
     const { network, world } = this.devices;
@@ -63,7 +62,7 @@ export class MessageRaceGenerator {
     return { event: "arrive", id, ...network.name(message), beside };
   }
 
-  /** Chooses when the racing message arrives. Counting timers and microtasks instead of time hits short awaits as often as long ones. */
+  /** Chooses at which `await` of a message handler the second message arrives. Counting timers and microtasks, not time, hits short awaits as often as long ones. */
   private chooseOverlapPoint(): CallDuringDelivery {
     const { random } = this;
     const { application, time } = this.devices;
@@ -71,7 +70,7 @@ export class MessageRaceGenerator {
     const timers = hasTimers
       ? this.draw([0, 0, 0, 1, 1 + random.below(2), 1 + random.below(MAX_TIMERS_BEFORE_SECOND_MESSAGE)])
       : 0;
-    const turns = this.draw([0, 0, random.below(4), random.below(MICROTASK_TURNS), MICROTASK_TURNS + 1]);
+    const turns = this.draw([0, 0, random.below(4), random.below(MAX_MICROTASK_DELAY), MAX_MICROTASK_DELAY + 1]);
     return { call: this.racingCall, isFirst: false, turns, timers };
   }
 

@@ -50,7 +50,7 @@ export function runAppSchedule(
         if (step) hooks.recorded?.push(step);
         return;
       }
-      // Start with true, so that a step that throws is recorded for replay too.
+      // Whether the step did anything, and so must be saved for replay. It starts as true, so that a step that throws is saved too.
       let did = true;
       try {
         did =
@@ -99,12 +99,12 @@ export function runWithReplicas(
   });
 }
 
-/** If `create` worked during profiling but throws now, earlier replicas have probably leaked a resource, such as open databases. */
+/** Suggests adding `close` if the user's `create` worked at first but throws now, because earlier replicas have probably leaked something, such as open databases. */
 function explainResourceLeak(
   { world: { failure }, devices: { application, thrown } }: ScheduleExecution,
   error: unknown,
 ): never {
   if (!failure || thrown?.call?.name !== "create" || !application.profile || application.definition.close) throw error;
-  const problem = `create() worked at first, and fails now. Add \`close\`, which frees what a replica holds. ${failure.actual.replaceAll(/\s+/g, " ").slice(0, 300)}`;
+  const problem = `create() worked at first, and fails now. Add \`close\`, which releases a replica's resources. ${failure.actual.replaceAll(/\s+/g, " ").slice(0, 300)}`;
   throw definitionError(application.path, "create", problem, failure.place);
 }

@@ -18,7 +18,7 @@ export interface BaselineRun {
 interface SeedAndTiming {
   seedOffset: number;
   startOffsetMs: number;
-  /** If true, timers fire only until the replicas agree, and wall clocks advance only between actions, so that as little data as possible expires. */
+  /** If true, the run lets as little time pass as possible, so that data with a TTL does not expire. Clocks then advance only between actions. */
   minimisesElapsedTime: boolean;
   /** How far the wall clocks advance after the action with this index. */
   gapMs(turn: number): number;
@@ -32,8 +32,8 @@ const LONG_ACTION_GAP_MS = 1_000;
 /** The number of reruns needed to find all fields that vary by themselves. Two random ids sort the same way in 24 runs with a chance of 1 in 8 million. */
 const BASELINE_RUNS_NEEDED = { plain: 2, withTime: 6, withRandom: 24 };
 
-/** Baseline runs use a separate simulation state (`World`), so that they do not add to the search's coverage counts. */
-const baselineWorlds = new WeakMap<World, World>();
+/** The runs that compute expected results use their own simulation state (`World`), so that they do not inflate the reported coverage. */
+const baselineSimulationCache = new WeakMap<World, World>();
 
 /** Computes the expected results of a list of actions, by running them sequentially without faults. Callers add runs only while a mismatch remains unexplained. */
 export class SequentialBaseline {
@@ -93,7 +93,7 @@ export class SequentialBaseline {
       (turn) => Math.max(SHORT_ACTION_GAP_MS, (records[turn + 1]?.wallMs ?? 0) - records[turn]!.wallMs),
     ];
     return {
-      // Replica seeds already use the lower bits for the replica's index and restart count, so the offset stays above those.
+      // Give each rerun a different random seed. The offset starts at bit 26, because the lower bits already encode the replica's index and restart count.
       seedOffset: 2 ** 26 * number,
       startOffsetMs: number === 2 ? 0 : CLOCK_START_OFFSET_MS * (number % 7),
       minimisesElapsedTime: number !== 1,
@@ -105,8 +105,8 @@ export class SequentialBaseline {
 function getBaselineWorld(world: World): World {
   const { adapter, regions, heartbeat } = world;
   const baseline =
-    baselineWorlds.get(world) ?? new World(adapter, { regions: regions.length, maxEvents: 1, heartbeat });
-  baselineWorlds.set(world, baseline);
+    baselineSimulationCache.get(world) ?? new World(adapter, { regions: regions.length, maxEvents: 1, heartbeat });
+  baselineSimulationCache.set(world, baseline);
   return baseline;
 }
 

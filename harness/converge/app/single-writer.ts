@@ -6,8 +6,8 @@ import { listGeneratedStrings, listKeysAndPrimitives } from "./copy.ts";
 import type { Device } from "./device.ts";
 import { type ActionRecord, hasChangedLocalView } from "./history.ts";
 
-/** The shortest TTL that application data is assumed to have. A view that changes sooner than this is not excused as expired data. */
-const MIN_ASSUMED_DATA_TTL_MS = 100;
+/** The shortest TTL that an application is assumed to use. Data that disappears sooner than this after being written is a bug, and not an expiry. */
+const MIN_DATA_TTL_MS = 100;
 
 export class SingleWriterCheck {
   private readonly world: World;
@@ -101,14 +101,10 @@ export class SingleWriterCheck {
 
   private mayHaveExpired({ process }: Device): boolean {
     const { hasExpiringData } = this.world.adapter.application!.profile ?? {};
-    return (
-      !this.forbidsAnyChange &&
-      hasExpiringData === true &&
-      process.wallMs() - this.firstWallMs > MIN_ASSUMED_DATA_TTL_MS
-    );
+    return !this.forbidsAnyChange && hasExpiringData === true && process.wallMs() - this.firstWallMs > MIN_DATA_TTL_MS;
   }
 
-  /** Whether a later sync may legitimately apply the last action, or roll it back if it was rejected. */
+  /** Whether the last action's result may legitimately change in a later sync, because the server has yet to apply it, or has rejected it. */
   private mayShowLater(): boolean {
     const act = this.last!;
     if (this.forbidsAnyChange || act.outcome === "open") return false;

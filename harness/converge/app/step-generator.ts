@@ -23,7 +23,7 @@ import {
   type ActionStep,
   type ConcurrentCall,
   DELIVER_ALL_MESSAGES,
-  MICROTASK_TURNS,
+  MAX_MICROTASK_DELAY,
   makeFullSyncStep,
   makeWaitStep,
   WAIT_DURATIONS_MS,
@@ -68,7 +68,6 @@ const MAX_STEPS_AFTER_LAST_ACTION = 24;
 const LEAVE_TIMERS_PENDING_ONE_IN = 3;
 /** In test cases that leave timers pending, each step draws from these lists how many to fire. Syncs fire more, so that one sync can overtake another. */
 const TIMERS_TO_FIRE_CHOICES = { sync: [0, 0, 0, 1, 1, 1, 2, 4], other: [0, 0, 0, 0, 0, 0, 0, 1] };
-/** Wait durations that are shorter than a typical storage write, so that overlapping calls start at different times. */
 const SHORT_WAIT_CHOICES_MS = [1, 1, 2, 5];
 
 /** Generates the steps of one schedule. Each schedule uses a random subset of actions and faults, so that a frequent failure cannot mask the others. */
@@ -117,7 +116,7 @@ export class StepGenerator {
       hasPendingTimers(devices.world.options.generator) &&
       !isLong &&
       schedule[HEAD.random]! % LEAVE_TIMERS_PENDING_ONE_IN === 0;
-    // Draw the kind of schedule from a separate random stream, so that seeds of generator version 4 still produce the same random schedules.
+    // Choose the kind of test case with a separate random generator. Drawing from the main one would change the test cases that users' older seeds produce.
     const shapes = this.hasOverlaps ? ASYNC_CONCURRENCY_PATTERNS : CONCURRENCY_PATTERNS;
     const ofShape = new Random().seed(schedule[HEAD.finish]!, schedule[HEAD.random]!);
     if (hasSequentialBaseline && !isLong && !this.hasOneWriter) this.shape = shapes[ofShape.below(shapes.length)]!;
@@ -149,7 +148,7 @@ export class StepGenerator {
     const { world, network, replicas } = this.devices;
     const at = HEADER + event * STRIDE;
     const [drawn, a, b] = [EVENT_KINDS[schedule[at]!]!, schedule[at + 1]!, schedule[at + 2]!];
-    // In schedules whose actions are sequential, replace partitions with message loss, because the full sync between actions would heal them.
+    // If all replicas sync between actions, inject a lost message instead of a network partition, because the sync would immediately heal a partition.
     const kind = this.shape === "sequential" && (drawn === "cut" || drawn === "heal") ? "lose" : drawn;
     const id = event + 1;
     const { index } = replicas[a % replicas.length]!;
@@ -243,7 +242,7 @@ export class StepGenerator {
     const both = [records.at(-1)?.step.region ?? writer, writer];
     if (this.shape === "free") race.beginSometimes(both, ["repeat", "receive"]);
     else if (this.shape === "sequential") race.beginSometimes([writer], ["repeat"]);
-    // After two concurrent actions, race their messages without duplicating any, because the lost-update check requires a schedule without faults.
+    // After two concurrent actions, let their messages race. Do not duplicate any, because lost updates are checked only in test cases without faults.
     else if (records.length + 1 === this.maxActions) race.begin(both, ["receive"]);
   }
 
@@ -253,8 +252,8 @@ export class StepGenerator {
     const turns = this.draw([
       0,
       random.below(4),
-      random.below(MICROTASK_TURNS),
-      MICROTASK_TURNS + 1 + random.below(12),
+      random.below(MAX_MICROTASK_DELAY),
+      MAX_MICROTASK_DELAY + 1 + random.below(12),
     ]);
     return { call, isFirst: random.below(2) === 0, turns };
   }

@@ -82,7 +82,7 @@ export class StepLog {
         return true;
       if (at < failingFrom) return hadEffect;
       if (hadEffect) return effective++ < MAX_VIEW_CHANGES_SHOWN;
-      // If the replicas agree on a wrong view, messages that changed nothing do not help to explain it.
+      // If all replicas converged on the same wrong data, omit the messages that changed nothing, because they do not help to explain the failure.
       if (FAILURES_WITHOUT_DIVERGENCE.has(failure?.oracle)) return false;
       // Show a message that changed no view only if one of the two disagreeing replicas sent or received it.
       const { from, to } = step.received ?? {};

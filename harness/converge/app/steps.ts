@@ -15,7 +15,7 @@ const recordedChoiceSchema = z.strictObject({
   fresh: z.string().optional(),
 });
 
-/** A sync or message delivery that races with a step on the same replica. `turns` is the delay between their starts (see MICROTASK_TURNS). */
+/** A sync or message delivery that races with a step on the same replica. `turns` is the delay between their starts (see MAX_MICROTASK_DELAY). */
 const concurrentCallSchema = z.strictObject({
   call: z.enum(["receive", "sync"]),
   isFirst: z.boolean(),
@@ -23,7 +23,7 @@ const concurrentCallSchema = z.strictObject({
 });
 const beside = concurrentCallSchema.optional();
 
-/** Describes a call that overlaps a message delivery, which may be the message's own duplicate. It starts after `timers` of the receiver's timers have fired. */
+/** Describes a second call that races with a message handler. It starts after the handler has awaited `timers` timers, and may deliver the same message again. */
 const callDuringDeliverySchema = concurrentCallSchema.extend({
   call: z.enum(["receive", "sync", "repeat"]),
   timers: wholeNumber.max(100).optional(),
@@ -73,8 +73,8 @@ export type CallDuringDelivery = z.infer<typeof callDuringDeliverySchema>;
 
 /** A limit on message deliveries that is high enough for a sync to run to completion. */
 export const DELIVER_ALL_MESSAGES = 64;
-/** The delay between two racing calls is a number of turns. Turns up to this number are microtasks, the next is a `setImmediate`, and each later one is 1 ms. */
-export const MICROTASK_TURNS = 32;
+/** Delays between two racing calls are encoded as one number. Values up to this count microtasks, the next means `setImmediate`, and each one after that adds 1 ms. */
+export const MAX_MICROTASK_DELAY = 32;
 export const WAIT_DURATIONS_MS: readonly number[] = [1, 10, 50, 100, 300, 1_000, 3_000, 10_000, 60_000];
 
 export const makeWaitStep = (stepId: number, ms: number): AppStep => ({
@@ -90,10 +90,10 @@ export const makeFullSyncStep = (stepId: number): AppStep => ({ event: "rest", i
 export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppStep[] {
   if (step.event === "rest") return [];
   const { maxTimers: limit, ...firingAllTimers } = step;
-  return [...(limit === undefined ? [] : [firingAllTimers]), ...simplifyArguments(step, actions)];
+  return [...(limit === undefined ? [] : [firingAllTimers]), ...listSimplerStepVariants(step, actions)];
 }
 
-function simplifyArguments(step: Exclude<AppStep, { event: "rest" }>, actions: readonly string[]): AppStep[] {
+function listSimplerStepVariants(step: Exclude<AppStep, { event: "rest" }>, actions: readonly string[]): AppStep[] {
   if (step.event === "wait") return WAIT_DURATIONS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));
   if (step.event === "sync")
     return step.deliveries < DELIVER_ALL_MESSAGES ? [{ ...step, deliveries: DELIVER_ALL_MESSAGES }] : [];
@@ -110,10 +110,7 @@ function simplifyArguments(step: Exclude<AppStep, { event: "rest" }>, actions: r
   return forms;
 }
 
-/**
- * Lists ways to run a step's two overlapping calls sequentially. The new steps keep the id, which preserves random numbers and message names.
- * @param regions the ids of all replicas in the schedule
- */
+/** Replaces a step's two racing calls with consecutive steps, to test whether a failure needs the race. They keep the step's id, and so its random numbers. */
 export function listSequentialVariants(step: AppStep, regions: readonly string[]): AppStep[][] {
   if (!("beside" in step) || step.beside === undefined) return [];
   const { beside: second, ...alone } = step;
@@ -128,7 +125,7 @@ export function listSequentialVariants(step: AppStep, regions: readonly string[]
         ? { event: "sync", id, region: own, to: peer, deliveries: 0 }
         : { event: "arrive", id, region: peer, to: own, sentIn: id, nth: 0 },
   );
-  const ms = second.turns - MICROTASK_TURNS - 1;
+  const ms = second.turns - MAX_MICROTASK_DELAY - 1;
   const pause: AppStep[] = ms > 0 ? [makeWaitStep(id, ms)] : [];
   return (second.call === "sync" ? others.slice(0, 1) : others).flatMap((other) => [
     [alone, ...pause, other],

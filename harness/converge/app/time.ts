@@ -18,7 +18,6 @@ class TestDriverProcess extends VirtualProcess {
 export class ReplicaVirtualTime extends VirtualTime {
   /** The current step's id. It seeds the replicas' random numbers, so that they stay the same when shrinking removes earlier steps. */
   stepId = 0;
-  /** True once any replica has started a timer. */
   hadTimers = false;
   /** Whether any replica has read its wall clock, and whether any has drawn a random number. */
   hadClockReads = false;
@@ -44,7 +43,6 @@ export class ReplicaVirtualTime extends VirtualTime {
     return this.timers;
   }
 
-  /** The time of the earliest pending timer, or Infinity if there is none. */
   nextTimerNs(): number {
     return this.listTimers().reduce((first, { atNs }) => Math.min(first, atNs), Number.POSITIVE_INFINITY);
   }

@@ -56,7 +56,7 @@ function createYjsTransfer(find: DocumentGetter, Y: typeof import("yjs")): State
       }),
     version: (app) => andThen<Doc>(find(app), Y.encodeStateVector),
     read: (app, since) => andThen<Doc>(find(app), (doc) => Y.encodeStateAsUpdate(doc, since as Uint8Array)),
-    // Passing an origin keeps the update out of the local undo history, as Yjs providers do.
+    // Apply the update with the origin "remote", as Yjs providers do, so that it stays out of the local undo history.
     merge: (app, update) => andThen<Doc>(find(app), (doc) => Y.applyUpdate(doc, update as Uint8Array, "remote")),
   };
 }

@@ -6,7 +6,7 @@ import { writeWhole, writing } from "../../core/storage-error.ts";
 import { loadAdapter } from "../adapter/load-adapter.ts";
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
 import { NOTHING_PROBED, narrowAdapter, type Probed, probeAdapter, probeWarnings } from "../adapter/probe-adapter.ts";
-import { describeApplication } from "../app/facts.ts";
+import { summarizeAppForReport } from "../app/facts.ts";
 import { profileApplication } from "../app/profile.ts";
 import { listEventKinds } from "../app/step-generator.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
@@ -130,7 +130,7 @@ export class ReplicaWorker {
       writesLate: world.writesLate,
       warnings: [...probeWarnings(probed), ...(hlc !== undefined && !world.hasStamps ? [NO_STAMP] : [])],
       knownRefusals: probed.unsupported.filter(({ isRefused }) => isRefused).map(({ kind }) => kind),
-      ...(world.adapter.application && describeApplication(world)),
+      ...(world.adapter.application && summarizeAppForReport(world)),
     };
   }
 

@@ -5,7 +5,6 @@ import { isObject, listComparedRows, type VolatileFields } from "./noise.ts";
 
 export interface FieldMasks {
   noise: VolatileFields;
-  /** The tables, fields and hosts that are not compared. */
   ignored: readonly string[];
 }
 
@@ -95,7 +94,7 @@ function createRowMasker(tables: Tables, schema: Tables, masks: FieldMasks, maxD
   return mask;
 }
 
-/** The rows, external calls and `observe` results in which two runs differ. Order is ignored, but duplicates count. */
+/** Diffs two runs' table rows, external calls and `observe` results. The order of rows is ignored, but a duplicate row is a difference. */
 export function findDifferences(
   { tables: seen }: Pick<Outcome, "tables">,
   { tables: baseline }: Pick<Outcome, "tables">,

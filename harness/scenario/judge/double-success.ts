@@ -3,7 +3,7 @@
 import type { Answer } from "../outcome.ts";
 import { parseTimestampMs } from "./noise.ts";
 
-/** Operations that set a state and give the caller nothing. Any other operation is assumed to be meant to succeed only once. */
+/** Matches routes that only set a state, so two concurrent calls may both succeed. Any other route, such as redeeming a coupon, is assumed to be single-use. */
 const IDEMPOTENT_OPERATION =
   /^(un)?(like|favou?rite|star|bookmark|follow|mute|archive|publish|hide|enable|disable|delete|remove|logout)s?$/i;
 

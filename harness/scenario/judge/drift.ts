@@ -42,7 +42,7 @@ const dropPreviousRowVersions = (outcome: Outcome): Outcome => ({
   tables: Object.fromEntries(Object.entries(outcome.tables).map(([name, table]) => [name, { ...table, before: [] }])),
 });
 
-/** Numeric columns of updated rows, except timestamps and ids. If one varies between identical runs, the service has hidden state, such as a cached balance. */
+/** Lists the numeric columns of updated rows, except timestamps and ids. If one varies between identical runs, the service keeps state in memory, such as a cached balance. */
 function listUpdatedNumericColumns({ tables }: Outcome): string[] {
   const ids = new Set(
     Object.values(tables).flatMap(({ rows, generated = [] }) =>

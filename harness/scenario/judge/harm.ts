@@ -27,12 +27,11 @@ interface RowChange {
   row: RowDifference;
   /** The expected version of the row, from the sequential run. Absent if only one of the two runs has the row. */
   expected?: RowDifference;
-  /** The columns in which `row` and `expected` differ. */
   columns: string[];
 }
 
-interface ExplanationContext {
-  /** The rows that each action adds when it runs alone. */
+interface FailureMessageContext {
+  /** For each action, the tables into which it inserts rows when it runs alone. Used to explain a success that stored nothing. */
   additions?: InsertedTablesByAction;
   /** How the failure message refers to the background job that the request enqueues. */
   job?: string;
@@ -42,7 +41,7 @@ export function explainViolation(
   trial: Trial,
   seen: Outcome,
   ruling: RunVerdict,
-  { additions = {}, job = "the job" }: ExplanationContext = {},
+  { additions = {}, job = "the job" }: FailureMessageContext = {},
 ): string[] {
   const { grade, nearest } = ruling;
   const subject = describeTestedSituation(trial, job);
@@ -151,7 +150,7 @@ export function listChangedFields(differences: readonly RowDifference[]): string
 const findUnequalColumns = (row: RowDifference, other: RowDifference): string[] =>
   Object.keys(row.cells).filter((column) => row.cells[column] !== other.cells[column]);
 
-/** Summarises the changes. External calls come first, because they cannot be undone. */
+/** Summarizes the wrong data in one clause. Wrong external calls are named first, because they cannot be undone. */
 function summariseChanges(changes: readonly RowChange[]): string {
   const rank = ({ row, expected }: RowChange) => (row.source === "calls" ? 0 : expected ? 2 : row.isRepeat ? 1 : 3);
   const sorted = changes.toSorted((a, b) => rank(a) - rank(b));

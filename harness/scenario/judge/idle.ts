@@ -14,7 +14,7 @@ export interface IdleActivity {
 const toCallSignature = (address: string, { body, subject }: Row): string =>
   `${address}${subject ? ` "${subject}"` : ""}${isObject(body) ? ` {${Object.keys(body).sort().join(", ")}}` : ""}`;
 
-/** Returns the changes that occurred in both halves of a run without requests, and are therefore periodic. */
+/** Learns the service's periodic activity from a run without requests. A change counts as periodic if it occurs in both halves of that run. */
 export function learnIdleActivity(outcome: Outcome): IdleActivity {
   const { atStart, atHalf } = outcome.idle!;
   const [start, half] = [atStart, atHalf].map((tables) => ({ ...outcome, tables })) as [Outcome, Outcome];

@@ -8,7 +8,7 @@ import type { ActionOrder } from "./orders.ts";
 import { findDuplicatedUniqueValues } from "./repeats.ts";
 import { findTimeDifferences } from "./times.ts";
 
-/** One acceptable sequential order of the actions, and the outcomes of running it. */
+/** One acceptable order for running the requests sequentially, and the results of several runs in that order. */
 export interface Baselines {
   order: ActionOrder;
   outcomes: readonly Outcome[];
@@ -20,9 +20,8 @@ export interface ComparisonRules {
   noise: readonly string[];
   /** True if duplicate calls to an external service are acceptable, as with `--guarantee at-least-once`. */
   allowsRepeats: boolean;
-  /** Whether the requests were recorded from the user's tests. If so, most differences in status codes alone are tolerated. */
+  /** True if the requests were recorded from the user's tests. Unexpected status codes are then mostly tolerated, as long as the stored data is correct. */
   isRecordedRequest: boolean;
-  /** True if the run had two concurrent requests. */
   isRace: boolean;
 }
 
@@ -41,10 +40,10 @@ export interface BaselineComparison {
  * - `wrong answers`: no sequential run has these statuses.
  * - `blocked`: the action no longer works.
  */
-export type Grade = "held" | "repeated call" | "only an error" | "wrong data" | "wrong answers" | "blocked";
+export type VerdictKind = "held" | "repeated call" | "only an error" | "wrong data" | "wrong answers" | "blocked";
 
 export interface RunVerdict {
-  grade: Grade;
+  grade: VerdictKind;
   nearest: BaselineComparison;
   /** The diffs between the tested run and each sequential run, smallest first. */
   comparisons: BaselineComparison[];
@@ -68,7 +67,7 @@ export function judge(seen: Outcome, baselines: readonly Baselines[], rules: Com
       }),
     )
     .sort((a, b) => a.data.length - b.data.length || a.statuses.length - b.statuses.length);
-  const rule = (grade: Grade, nearest = comparisons[0]!): RunVerdict => ({ grade, nearest, comparisons, masks });
+  const rule = (grade: VerdictKind, nearest = comparisons[0]!): RunVerdict => ({ grade, nearest, comparisons, masks });
   const excusable = (data: readonly RowDifference[]) =>
     rules.allowsRepeats ? data.every(isDuplicateExternalCall) : data.length === 0;
   const right = comparisons.filter(({ data }) => excusable(data));
@@ -76,11 +75,11 @@ export function judge(seen: Outcome, baselines: readonly Baselines[], rules: Com
   if (!nearest) return rule("wrong data");
   if (isFollowUpRequestRejected(seen, right)) return rule("blocked", nearest);
   if (nearest.data.length > 0) return rule("repeated call", nearest);
-  if (rules.isRecordedRequest && nearest.order.answers) return rule(gradeResponses(seen.answers, right));
+  if (rules.isRecordedRequest && nearest.order.answers) return rule(checkResponses(seen.answers, right));
   return rule(nearest.statuses.length === 0 ? "held" : "wrong answers");
 }
 
-/** Whether a difference is an exact duplicate of an external call. A call with a different body is not a duplicate. */
+/** Whether a diff entry is an external call that was sent twice with identical content. A second call with a different body does not count. */
 export const isDuplicateExternalCall = ({ source, isRepeat }: RowDifference): boolean =>
   source === "calls" && isRepeat === true;
 
@@ -91,7 +90,7 @@ const isFollowUpRequestRejected = ({ probe }: Outcome, right: readonly BaselineC
   right.every(({ baseline }) => baseline.probe !== undefined && isAccepted(baseline.probe.answer));
 
 /** Checks the responses of a race that left correct data. Two successes are wrong if a sequential run rejects one (a token used twice), unless repeating is harmless. */
-function gradeResponses(answers: readonly Answer[], right: readonly BaselineComparison[]): Grade {
+function checkResponses(answers: readonly Answer[], right: readonly BaselineComparison[]): VerdictKind {
   if (right.some(({ order, statuses }) => order.actions.length === answers.length && statuses.length === 0))
     return "held";
   if (answers.some((answer) => isServerError(answer) && !answer.isBusy)) return "only an error";

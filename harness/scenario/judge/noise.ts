@@ -5,7 +5,7 @@ import type { Outcome, Row, Tables } from "../outcome.ts";
 export type VolatileFields = ReadonlySet<string>;
 
 /** Tolerance for timestamps that were rounded to whole seconds, and may thus fall just outside the run. */
-export const TIME_TOLERANCE_MS = 2_000;
+export const TIMESTAMP_SLACK_MS = 2_000;
 
 export const toResponseFieldName = (action: string): string => `answer of ${action}`;
 export const isObject = (value: unknown): value is Row => typeof value === "object" && value !== null;
@@ -28,7 +28,7 @@ function findUnequalFields(first: Outcome, second: Outcome): string[] {
   const join = (values: unknown[]) => String(values.map((value) => JSON.stringify(value)).sort());
   return [...new Set([...own.keys(), ...other.keys()])].flatMap((field) => {
     if (own.has(field) && other.has(field)) return join(own.get(field)!) === join(other.get(field)!) ? [] : [field];
-    // A field that only one run has means that its parent object is keyed by generated ids, so the whole parent is masked.
+    // If a JSON key exists in only one of two identical runs, the object is probably keyed by generated ids, so ignore the whole object.
     const parent = field.slice(0, field.lastIndexOf("."));
     return parent in first.tables || parent in second.tables ? [] : [parent];
   });
@@ -39,7 +39,7 @@ export function findTimeFields(outcome: Outcome): string[] {
   const { fromMs, untilMs } = outcome.clock;
   const isReading = (value: unknown) => {
     const ms = parseTimestampMs(value);
-    return ms !== undefined && ms >= fromMs - TIME_TOLERANCE_MS && ms <= untilMs + TIME_TOLERANCE_MS;
+    return ms !== undefined && ms >= fromMs - TIMESTAMP_SLACK_MS && ms <= untilMs + TIMESTAMP_SLACK_MS;
   };
   return [...collectValuesByField(outcome)].filter(([, values]) => values.some(isReading)).map(([field]) => field);
 }
@@ -79,7 +79,7 @@ export function parseTimestampMs(value: unknown): number | undefined {
   return parts && (Date.parse(parts.time && !parts.zone ? `${value}Z` : String(value)) || undefined);
 }
 
-/** Shorter strings are not expected to be unique, because they could repeat by chance. */
+/** Only generated strings of at least this length are expected to be unique, because shorter ones could repeat by chance. */
 const MIN_TOKEN_LENGTH = 8;
 
 /** Finds the fields in which a generated string, such as a token, occurs twice in the tested run but never does in sequential runs. */

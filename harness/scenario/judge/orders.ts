@@ -22,7 +22,7 @@ export function listSequentialOrders(pair: readonly Answer[], mayBeUnsent: (answ
 /** Statuses other than 409 that services use to report an optimistic-locking conflict. */
 const OPTIMISTIC_LOCK_HTTP_STATUSES = [412, 422];
 
-/** Whether a request was told to retry, or was rejected while the concurrent one succeeded. */
+/** Whether a response reports a conflict: it asks the client to retry, or it rejects the request while the concurrent request succeeded. */
 export const isConflictResponse = (answer: Answer, pair: readonly Answer[]): boolean =>
   answer.isBusy ||
   ((OPTIMISTIC_LOCK_HTTP_STATUSES.includes(answer.status) || hasErrorInBody(answer)) && pair.some(isAccepted));

@@ -1,7 +1,7 @@
 // Compares future timestamps, such as expiry dates, by their distance from the end of the run. Ignoring them would hide an expiry that was extended twice.
 import type { Outcome } from "../outcome.ts";
 import { type FieldMasks, formatRowCells, isTableIgnored, type RowDifference, subtract } from "./compare.ts";
-import { collectValuesByField, parseTimestampMs, TIME_TOLERANCE_MS } from "./noise.ts";
+import { collectValuesByField, parseTimestampMs, TIMESTAMP_SLACK_MS } from "./noise.ts";
 
 /** If a future timestamp already varies between sequential runs, because of jitter or month lengths, the tested run may deviate by this multiple of that spread. */
 const JITTER_TOLERANCE_FACTOR = 4;
@@ -48,7 +48,7 @@ const deltaMs = (gap: TimeOffsetPair | undefined): number => (gap ? Math.abs(gap
 /** For each timestamp field, finds the largest difference between two runs that their durations do not explain. */
 function compareTimeFields(own: Outcome, other: Outcome, { noise }: FieldMasks): Map<string, TimeOffsetPair> {
   const [ownValues, otherValues] = [collectValuesByField(own, other), collectValuesByField(other, own)];
-  const slackMs = TIME_TOLERANCE_MS + Math.max(...[own, other].map(({ clock }) => clock.untilMs - clock.fromMs));
+  const slackMs = TIMESTAMP_SLACK_MS + Math.max(...[own, other].map(({ clock }) => clock.untilMs - clock.fromMs));
   const gaps = new Map<string, TimeOffsetPair>();
   for (const field of noise) {
     const [ownTimes, otherTimes] = [parseTimestamps(ownValues.get(field)), parseTimestamps(otherValues.get(field))];
@@ -70,7 +70,7 @@ function parseTimestamps(values: readonly unknown[] = []): { text: string; ms: n
   return times.some(({ ms }) => Number.isNaN(ms)) ? [] : times;
 }
 
-/** How far each timestamp lies in the future. Past ones count as 0, because a failed attempt may legitimately update a last-used time. */
+/** Converts timestamps to their distance into the future. Past ones all become 0, because a failed attempt may legitimately update a field such as `last_used`. */
 const listFutureOffsetsMs = (times: readonly { ms: number }[], { clock }: Outcome): number[] =>
   times.map(({ ms }) => Math.max(0, ms - clock.untilMs)).sort((a, b) => a - b);
 

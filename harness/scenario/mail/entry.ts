@@ -46,8 +46,8 @@ export function serveMail(mailbox: Mailbox, certificate?: Certificate, hidesAuth
   const Connection = certificate ? NoDelayConnection : SimulatedConnection;
   let server: SMTPServer | undefined;
   return (socket) => {
-    server ??= new SMTPServer({ ...makeOptions(mailbox), ...certificate });
-    // Pass a fixed id, or smtp-server would consume the simulation's random numbers. Ignore socket errors, which injected faults cause.
+    server ??= new SMTPServer({ ...makeSmtpOptions(mailbox), ...certificate });
+    // Give the connection a fixed id, because generating one would use up the simulation's seeded random numbers. Ignore socket errors, which injected faults cause.
     Object.assign(new Connection(server, socket, { id: "stand-in" }), { hidesAuth })
       .on("error", () => {})
       .init();
@@ -55,7 +55,7 @@ export function serveMail(mailbox: Mailbox, certificate?: Certificate, hidesAuth
 }
 
 /** The SMTP stub accepts any credentials, and clients that do not authenticate. */
-const makeOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox): SMTPServerOptions => ({
+const makeSmtpOptions = ({ offersStartTls, shouldInjectFailure, add }: Mailbox): SMTPServerOptions => ({
   name: "localhost",
   logger: false,
   disableReverseLookup: true,

@@ -16,12 +16,12 @@ export interface IdempotencyKey {
   replays(status: number): boolean;
 }
 
-/** The statuses that a stub does not replay for an idempotency key, because they reject a request before it executes. */
-const UNCACHED_STATUSES = [400, 401, 409, 429, 502, 503, 504];
+/** HTTP statuses that reject a request before it executes. A stub does not cache these for an idempotency key, so a retry is executed. */
+const UNCACHED_HTTP_STATUSES = [400, 401, 409, 429, 502, 503, 504];
 
 export const isReadOnly = ({ method }: ReceivedCall): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
 
-export const formatMethodAndRoute = ({ method, url }: ReceivedCall): string =>
+export const formatRoute = ({ method, url }: ReceivedCall): string =>
   `${method} ${new URL(url).host}${withoutIds(new URL(url).pathname)}`;
 
 export function findIdempotencyKey(call: ReceivedCall, stub: StubOptions): IdempotencyKey | undefined {
@@ -31,9 +31,9 @@ export function findIdempotencyKey(call: ReceivedCall, stub: StubOptions): Idemp
   if (typeof value === "object") throw new TypeError("idempotencyKey() must return a string, and cannot be async");
   const followsStripe = !stub.idempotencyKey && "idempotency-key" in call.headers;
   return {
-    id: `${followsStripe ? new URL(call.url).host : formatMethodAndRoute(call)} ${value}`,
+    id: `${followsStripe ? new URL(call.url).host : formatRoute(call)} ${value}`,
     rejectsChangedParameters: stub.rejectsChangedParameters ?? (followsStripe || stub.idempotencyKey !== undefined),
-    replays: (status) => (followsStripe ? !UNCACHED_STATUSES.includes(status) : status < 400),
+    replays: (status) => (followsStripe ? !UNCACHED_HTTP_STATUSES.includes(status) : status < 400),
   };
 }
 

@@ -4,8 +4,7 @@ import { isRedelivered, isRetried, type Trial } from "../trial.ts";
 import type { ScenarioExecutor } from "./player.ts";
 import type { JobDelivery, PlayHints, TimedAction } from "./testbed.ts";
 
-/** How long the client waits before each retry. */
-const RETRY_AFTER_MS = [1_000, 10_000];
+const CLIENT_RETRY_DELAYS_MS = [1_000, 10_000];
 
 export async function playTrial(player: ScenarioExecutor, trial: Trial, hints: PlayHints): Promise<Outcome> {
   const { testbed, stubs } = player;
@@ -75,7 +74,7 @@ async function runJobDeliveryTest(player: ScenarioExecutor, { mode }: Trial, act
 async function sendWithRetries(player: ScenarioExecutor, action: string): Promise<Answer[]> {
   const { testbed, stubs } = player;
   const tries = [await player.act(action)];
-  for (const pauseMs of RETRY_AFTER_MS) {
+  for (const pauseMs of CLIENT_RETRY_DELAYS_MS) {
     const last = tries.at(-1)!;
     if (!(isServerError(last) || last.isBusy) || !(testbed.faultWasInjected || stubs.hasFault)) break;
     await testbed.backOff(pauseMs);
@@ -84,7 +83,7 @@ async function sendWithRetries(player: ScenarioExecutor, action: string): Promis
   return tries;
 }
 
-/** Calls the action once more to detect a lock that a fault has leaked, which no table would show. */
+/** Sends the request once more after a fault, to check that it still works. This detects a leaked lock, which comparing tables would not reveal. */
 async function sendFollowUpRequest(
   player: ScenarioExecutor,
   { probe: action, waitsForLockExpiry }: PlayHints,

@@ -94,7 +94,14 @@ export class ScenarioExecutor {
     const { status, headers } = response;
     const isBusy = RETRY_LATER_STATUSES.includes(status) || (status === 503 && headers.has("retry-after"));
     const route = this.routes.get(response);
-    return { action, route, status, isBusy, body: await readBody(response), location: readLocation(headers) };
+    return {
+      action,
+      route,
+      status,
+      isBusy,
+      body: await readBody(response),
+      location: normalizeLocationHeader(headers),
+    };
   }
 
   /** Reads the changed rows and the external calls, without sending the service a request. */
@@ -127,7 +134,7 @@ export class ScenarioExecutor {
 }
 
 /** Returns the Location header without its host and ids: `https://shop.example/orders/7?error=1` becomes `/orders/*?error=*`. */
-const readLocation = (headers: Headers): string | undefined =>
+const normalizeLocationHeader = (headers: Headers): string | undefined =>
   headers
     .get("location")
     ?.replace(/^\w+:\/\/[^/]*/, "")

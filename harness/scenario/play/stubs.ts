@@ -6,7 +6,7 @@ import type { Trial } from "../trial.ts";
 import { createClient } from "./client.ts";
 import {
   findIdempotencyKey,
-  formatMethodAndRoute,
+  formatRoute,
   haveSameParameters,
   type IdempotencyKey,
   isReadOnly,
@@ -45,13 +45,12 @@ export const suggestStub = (host: string, speaksHttp: boolean): string =>
 
 /** The stubs for a scenario's external services. The testbed routes the service's outgoing connections here. */
 export class Stubs {
-  /** The calls that the stubs have processed. */
   readonly received: ReceivedCall[] = [];
   readonly services: NonNullable<Scenario["services"]>;
   /** True once a stub has injected this run's fault: an error response, or a webhook that is sent early or twice. */
   hasFault = false;
   hasCallback = false;
-  /** Idempotency keys are ignored while the user's tests run, because independent tests reuse keys, and each request is replayed later. */
+  /** True while the user's tests run. Stubs then ignore idempotency keys, because unrelated tests often reuse the same key. */
   isRecordingTests = false;
   private readonly keyedCalls = new WeakMap<ReceivedCall, IdempotentCall>();
   private readonly testbed: Testbed;
@@ -123,9 +122,7 @@ export class Stubs {
   /** The endpoints that have rejected a reused idempotency key. */
   listReusedKeys(): string[] {
     return [
-      ...new Set(
-        this.received.filter((call) => this.keyedCalls.get(call)?.state === "rejected").map(formatMethodAndRoute),
-      ),
+      ...new Set(this.received.filter((call) => this.keyedCalls.get(call)?.state === "rejected").map(formatRoute)),
     ];
   }
 
@@ -199,7 +196,7 @@ export class Stubs {
       const keyed = this.keyedCalls.get(call);
       if (changesNothing || index < this.setupCallCount! || (keyed && keyed.state !== "executed")) continue;
       const isMail = method === "MAIL";
-      const name = isMail ? "mail" : formatMethodAndRoute(call);
+      const name = isMail ? "mail" : formatRoute(call);
       const row = isMail
         ? { to: pathname, subject: headers.subject ?? "", body }
         : { path: pathname + search, body: parseBody(body, headers["content-type"]) };

@@ -2,14 +2,12 @@ import type { Answer, Catalog, DequeuedJob, Redelivery, Tables } from "../outcom
 import type { Mode } from "../trial.ts";
 import type { Send } from "./client.ts";
 
-/** How long one action takes when it runs alone. */
 export interface ActionTiming {
   answerMs: number;
   /** The time from the action's response to its last write. */
   backgroundMs: number;
   /** The polling queries through which the service picks up this action's background work, for example from an outbox table. */
   polls?: readonly string[];
-  /** The job that the action enqueues, if any. */
   job?: DequeuedJob | undefined;
 }
 
@@ -53,9 +51,8 @@ export interface Testbed {
   waitForBackgroundWork(backgroundMs: number): Promise<void>;
   /** Waits for background work before the final data is read. Simulated runs wait longer, to catch unexpected work that only a race triggers. */
   waitBeforeReading(backgroundMs: number): Promise<void>;
-  /** Waits while the service recovers from a fault. */
   awaitRecovery(backgroundMs: number): Promise<void>;
-  /** Waits as a client does before it retries. */
+  /** Waits for the delay that a real client would leave between a failed request and its retry. */
   backOff(ms: number): Promise<void>;
   /** Waits while the service's commands are recorded, to learn what it does without requests (`idle`) or after a response (`background`). */
   observe(subject: "idle" | "background"): Promise<void>;
@@ -63,13 +60,13 @@ export interface Testbed {
   waitForLockExpiry(): AsyncIterable<number>;
   readTables(): Promise<Tables>;
   readCatalog(): Promise<Catalog>;
-  /** Controls job delivery. Available only on real processes that include dedicated workers. */
+  /** Controls which worker gets a job, and when. Absent in simulations, and if the service has no separate worker processes. */
   readonly jobs?: JobDelivery | undefined;
 }
 
 /** Decides when the workers get the job that an action adds, and which of them gets it. */
 export interface JobDelivery {
-  /** Runs the action with the workers paused, then observes whether one of them takes a job. */
+  /** Finds out whether a request enqueues a job: sends it while the workers are paused, then resumes them and watches whether one dequeues anything. */
   discover(start: () => Promise<Answer>): Promise<{ answer: Answer; answeredMs: number; job: DequeuedJob | undefined }>;
   /** Runs the action with the workers paused, and resolves when one of them has taken its job. */
   deliver(action: TimedAction): Promise<Answer>;

@@ -2,8 +2,8 @@
 import { formatDuration } from "../judge/times.ts";
 import type { TestFacts } from "./diagnosis.ts";
 
-/** A service restart that takes this long may have caused a test's timeout. The lowest default among common runners is Mocha's 2 s. */
-const SLOW_RESTART_MS = 1_000;
+/** If Holdfast's restart of the service took this long, it may have made one of the user's tests time out. The shortest common test timeout is Mocha's 2 s. */
+const SLOW_RESTART_THRESHOLD_MS = 1_000;
 
 export class TestRunWorkarounds {
   /** A prefix such as `/api` to add to each request path, for tests that omit the prefix under which the real service mounts its routes. */
@@ -23,7 +23,7 @@ export class TestRunWorkarounds {
   }
 
   private avoidRestart({ hasFailed, mentionsTimeout, restartMs }: TestFacts): string | undefined {
-    if (this.movesSessions || !hasFailed || !mentionsTimeout || restartMs < SLOW_RESTART_MS) return undefined;
+    if (this.movesSessions || !hasFailed || !mentionsTimeout || restartMs < SLOW_RESTART_THRESHOLD_MS) return undefined;
     this.movesSessions = true;
     return `Holdfast's restart of the service on the tests' database delayed a test by ${formatDuration(restartMs)}, so it moves the service's connections there instead.`;
   }
@@ -43,7 +43,7 @@ export class TestRunWorkarounds {
     this.pathPrefix = await findPrefix();
     return (
       this.pathPrefix &&
-      `The service knows the tests' paths only under ${this.pathPrefix}, so Holdfast assumes that prefix for every request.`
+      `The service serves the tests' paths only under ${this.pathPrefix}, so Holdfast assumes that prefix for every request.`
     );
   }
 }

@@ -26,7 +26,7 @@ export function summariseChanges(changes: Tables, nowMs: number): RequestChanges
   return footprint;
 }
 
-/** Finds fields that most GET routes change, such as request logs. They are excluded from comparisons. @param reads the changed fields of each GET route */
+/** Finds the fields that most GET routes change, such as a request log, so that they can be ignored. `reads` has each GET route's changed fields. */
 export function findFieldsWrittenByGets(reads: readonly (readonly string[])[]): string[] {
   return [...groupBy(reads.flat(), String)]
     .filter(([, same]) => same.length >= Math.max(2, reads.length / 2))

@@ -93,7 +93,7 @@ export const guessWhyTestsFail = ({ statements }: TestFacts): string =>
     ? "One cause may be that the tests roll their data back, because the service cannot see rows that are not committed."
     : "Mocks in the test process may be one cause, because they do not affect the started service.";
 
-/** Lists the assumptions made during recording, because a wrong one can change the verdict. */
+/** Describes what Holdfast assumed while it recorded the user's tests, such as which servers are mocks. A wrong assumption can change the verdict. */
 export const describeAssumptions = ({ notes: { forwarded, mock }, followed, deadlocks }: TestFacts): string[] => [
   ...(deadlocks > 0
     ? [

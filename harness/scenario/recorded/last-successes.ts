@@ -1,5 +1,4 @@
-// Keeps the last successful request before a rejection at the same URL. Booking the last seat runs the same statements as booking the first, but only it
-// can overbook.
+// Keeps the last successful request before a rejection at the same URL. For example, all seat bookings run the same SQL, but only racing for the last seat can overbook.
 import { hasErrorInBody } from "../outcome.ts";
 import { type HttpExchange, isFailed, isRead, type RecordedRequest } from "./distinct.ts";
 
@@ -21,7 +20,7 @@ export class LastSuccesses {
   private readonly byAddress = new Map<string, HttpExchange>();
   private readonly beforeRefusals: HttpExchange[] = [];
 
-  /** Records a finished request. @param answer the response body, if it is short */
+  /** Records a finished request. `answer` is its parsed response body, which may report an error despite a 200 status. */
   note(exchange: HttpExchange, answer?: unknown): void {
     const { method, url, body, status } = exchange;
     if (isRead(method)) return;

@@ -5,31 +5,26 @@ import { z } from "zod";
 import { builtFile } from "../../core/folders.ts";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import type { Environment } from "../../program/shell.ts";
-import { SITE_CUSTOMIZE } from "./preload/python.ts";
+import { PYTHON_PRELOAD_SOURCE } from "./preload/python.ts";
 import { type ForwardingLogEntry, type ForwardSettings, SETTINGS_VARIABLE } from "./preload/settings.ts";
 
 const logEntrySchema = z.object({ kind: z.enum(["forwarded", "mock", "refused"]), subject: z.string() });
 
 export type ForwardingLog = Record<ForwardingLogEntry["kind"], string[]>;
 
-export interface RequestForwarding {
+export interface Forwarding {
   /** The environment variables for the user's test command, including those that preload Holdfast's request-forwarding hooks. */
   env: Environment;
   /** Reads the log in which the hooks inside the test processes record which requests they forwarded. */
   readNotes(): ForwardingLog;
 }
 
-export function prepareForwarding(
-  env: Environment,
-  baseUrl: string,
-  cwd: string,
-  supervisor: Supervisor,
-): RequestForwarding {
+export function prepareForwarding(env: Environment, baseUrl: string, cwd: string, supervisor: Supervisor): Forwarding {
   const folder = makeOwnedFolder(supervisor);
   const notesFile = join(folder, "notes.ndjson");
   // Make the folder world-readable, because the user's tests may run as a different OS user.
   chmodSync(folder, 0o755);
-  writeFileSync(join(folder, "sitecustomize.py"), SITE_CUSTOMIZE);
+  writeFileSync(join(folder, "sitecustomize.py"), PYTHON_PRELOAD_SOURCE);
   writeFileSync(notesFile, "");
   const preload = JSON.stringify(builtFile("harness/scenario/recorded/preload/entry.js"));
   return {

@@ -2,7 +2,7 @@
 import type { HttpExchange } from "./distinct.ts";
 
 const MAX_PREFIX_CANDIDATES = 300;
-const UNKNOWN_PATH = "/holdfast-no-such-route";
+const FAKE_ROUTE = "/holdfast-no-such-route";
 
 /**
  * Finds the path prefix with which most of the requests no longer get 404, if there is one.
@@ -15,8 +15,8 @@ export async function findPathPrefix(
 ): Promise<string | undefined> {
   async function isKnown(request: HttpExchange, prefix: string): Promise<boolean> {
     const status = await send({ ...request, url: prefix + request.url });
-    // Also try a made-up path. A login check or a catch-all route answers every path alike, which would not prove that the route exists.
-    return status !== 404 && status !== 0 && status !== (await send({ ...request, url: prefix + UNKNOWN_PATH }));
+    // A route exists under this prefix only if a made-up path gets a different status. A login check or a catch-all route answers every path alike.
+    return status !== 404 && status !== 0 && status !== (await send({ ...request, url: prefix + FAKE_ROUTE }));
   }
   let best: { prefix: string; known: number } | undefined;
   for (const prefix of candidates.slice(0, MAX_PREFIX_CANDIDATES)) {

@@ -1,4 +1,4 @@
-// Collects the URL paths that the application's source mentions. They are only hints: for naming routes, and for prefixes that are then tried out.
+// Scans the application's source code for URL paths. They help to tell fixed route segments from parameters, and to guess a prefix such as `/api`.
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { listFolder } from "../../core/env-files.ts";
@@ -13,9 +13,9 @@ export interface SourcePaths {
 const SOURCE_FILE = /\.([cm]?[jt]s|py|rb|go|php|java|kt|rs|cs|exs?|properties|toml)$|^\.env/;
 const SKIPPED_FILE_NAME =
   /^(node_modules|vendor|venv|dist|build|target|coverage|harness-results)$|(^|[._-])(tests?|specs?|e2e|mocks?|fixtures?)([._-]|$)/i;
-const MAX_FILES = 5_000;
+const MAX_SCANNED_FILES = 5_000;
 const MAX_FILE_BYTES = 300_000;
-const PATH_LITERAL = /["'`](\/[\w/:{}<>$*.-]*)|(?:@(?:Get|Post|Put|Patch|Delete|Controller)|\bpath)\(["']([^"']+)/g;
+const URL_PATH_LITERAL = /["'`](\/[\w/:{}<>$*.-]*)|(?:@(?:Get|Post|Put|Patch|Delete|Controller)|\bpath)\(["']([^"']+)/g;
 /** A setting or call that names a prefix, as in `setGlobalPrefix("api")` or `API_PREFIX=/api`. */
 const URL_PREFIX_PATTERN =
   /(?:prefix|mount|(?:root|base|context)[_-]?path)\w*(?:=|[^\n"'`]{0,60}["'`])([\w/-]+)["'`\r\n]/gi;
@@ -26,7 +26,7 @@ export function readSourcePaths(cwd: string): SourcePaths {
     const text = readSmallFile(join(cwd, file));
     // Next.js, Nuxt and SvelteKit derive their routes from file names.
     if (/(^|\/)(api|routes)\//.test(file)) paths.add(file.replace(/\.[^/]*$/, ""));
-    for (const [, absolute, relative = ""] of text.matchAll(PATH_LITERAL)) paths.add(absolute ?? relative);
+    for (const [, absolute, relative = ""] of text.matchAll(URL_PATH_LITERAL)) paths.add(absolute ?? relative);
     for (const [, prefix = ""] of text.matchAll(URL_PREFIX_PATTERN)) named.add(prefix.replace(/^\/?/, "/"));
   }
   const likely = ["/api", "", ...named].flatMap((prefix) => [prefix, `${prefix.replace(/\/$/, "")}/v1`]);
@@ -40,7 +40,7 @@ export function readSourcePaths(cwd: string): SourcePaths {
 function listSourceFiles(cwd: string): string[] {
   const [folders, files]: [string[], string[]] = [[""], []];
   for (const folder of folders) {
-    if (files.length + folders.length >= MAX_FILES) break;
+    if (files.length + folders.length >= MAX_SCANNED_FILES) break;
     for (const entry of listFolder(join(cwd, folder)).filter(({ name }) => !SKIPPED_FILE_NAME.test(name))) {
       if (entry.isDirectory() && !entry.name.startsWith(".")) folders.push(join(folder, entry.name));
       else if (entry.isFile() && SOURCE_FILE.test(entry.name)) files.push(join(folder, entry.name));
@@ -53,7 +53,7 @@ function readSmallFile(path: string): string {
   try {
     return statSync(path).size <= MAX_FILE_BYTES ? readFileSync(path, "utf8") : "";
   } catch {
-    // Skip an unreadable file. The paths in it would only have been hints.
+    // Skip an unreadable source file. The scan only collects hints for naming routes, so it need not be complete.
     return "";
   }
 }

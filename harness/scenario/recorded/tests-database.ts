@@ -10,12 +10,12 @@ import type { Deployment, TestConnectionHandler } from "../warm/deployment.ts";
 const MAX_PRESERVED_DATABASES = 100;
 
 /** If the service waits this long for a lock of a test's idle transaction, the two are assumed to be deadlocked. */
-const DEADLOCK_AFTER_MS = 10_000;
+const DEADLOCK_TIMEOUT_MS = 10_000;
 const DEADLOCK_POLL_MS = 1_000;
 
 const SQL_IDENTIFIER = String.raw`(?:"([^"]+)"|([\w$]+))`;
-const DROPS_DATABASE = new RegExp(String.raw`\bDROP\s+DATABASE\s+(?:IF\s+EXISTS\s+)?${SQL_IDENTIFIER}`, "i");
-const MAKES_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s+${SQL_IDENTIFIER}`, "i");
+const DROP_DATABASE = new RegExp(String.raw`\bDROP\s+DATABASE\s+(?:IF\s+EXISTS\s+)?${SQL_IDENTIFIER}`, "i");
+const CREATE_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s+${SQL_IDENTIFIER}`, "i");
 const COPIES_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s[^;\0]*\bTEMPLATE[\s=]+${SQL_IDENTIFIER}`, "i");
 const DROP_STATEMENT = /\bDROP\s+(TABLE|SCHEMA|DATABASE|OWNED|COLUMN|TYPE|INDEX|CONSTRAINT|EXTENSION|VIEW|SEQUENCE)\b/i;
 const CHANGES_DATA = /\b(INSERT|UPDATE|DELETE|TRUNCATE|CREATE\s+TABLE)\b/i;
@@ -33,14 +33,14 @@ function findSqlName(pattern: RegExp, sql: string): string | undefined {
 }
 
 function rewriteMainDatabaseDdl(sql: string): string {
-  if (findSqlName(DROPS_DATABASE, sql) === MAIN_DATABASE) return DROP_ALL_SCHEMAS_SQL;
-  return findSqlName(MAKES_DATABASE, sql) === MAIN_DATABASE ? NO_OP_SQL : sql;
+  if (findSqlName(DROP_DATABASE, sql) === MAIN_DATABASE) return DROP_ALL_SCHEMAS_SQL;
+  return findSqlName(CREATE_DATABASE, sql) === MAIN_DATABASE ? NO_OP_SQL : sql;
 }
 
 export interface TestDatabaseHooks {
   /** Returns a listener for the SQL statements of a new connection from the tests. */
   followConnection(): (sql: string) => void;
-  /** Runs a step once the database changes of all requests so far have been read. */
+  /** Queues `step` until the database changes of all earlier requests have been read, so that its own changes are not attributed to them. */
   inTurn(step: () => Promise<void>): Promise<void>;
   /** Called before the tests send a DROP statement. If it returns false, the statement is not sent. */
   mayDrop(): boolean;
@@ -63,7 +63,7 @@ export class TestsDatabase {
   private readonly logins = new Logins();
   /** The database in which the tests have last changed anything. */
   private lastUsed = MAIN_DATABASE;
-  /** True if the tests have written since the last check of which database the service should use. */
+  /** True if the user's tests have written to a database since Holdfast last checked which database the service should be connected to. */
   private isDue = false;
 
   constructor(deployment: Deployment, hooks: TestDatabaseHooks) {
@@ -112,9 +112,9 @@ export class TestsDatabase {
   private async prepareForDropOrCopy(sql: string): Promise<void> {
     const { data, testbed } = this.deployment;
     if (DROP_STATEMENT.test(sql) && !this.hooks.mayDrop()) throw new Error("The tests have been ended.");
-    const [dropped, copied] = [findSqlName(DROPS_DATABASE, sql), findSqlName(COPIES_DATABASE, sql)];
+    const [dropped, copied] = [findSqlName(DROP_DATABASE, sql), findSqlName(COPIES_DATABASE, sql)];
     if (data.served && [dropped, copied].includes(data.served.name)) await testbed.serve(undefined);
-    if (copied) [this.lastUsed, this.isDue] = [findSqlName(MAKES_DATABASE, sql)!, true];
+    if (copied) [this.lastUsed, this.isDue] = [findSqlName(CREATE_DATABASE, sql)!, true];
     if (!dropped) return;
     const [oid] = [...(await data.listDatabases())].find(([, name]) => name === dropped) ?? [];
     if (oid && [...this.followed.keys()].slice(0, MAX_PRESERVED_DATABASES).includes(oid))
@@ -124,7 +124,7 @@ export class TestsDatabase {
   /** Cancels the service's statements that are blocked by a test's open transaction. The test may be waiting for the response, a deadlock that PostgreSQL cannot see. */
   async breakDeadlocksDuring<Result>(work: Promise<Result>): Promise<Result> {
     const timer = setInterval(() => {
-      const cancelling = this.deployment.data.cancelStuckStatements(DEADLOCK_AFTER_MS);
+      const cancelling = this.deployment.data.cancelStuckStatements(DEADLOCK_TIMEOUT_MS);
       // Ignore errors: the tests may have terminated Holdfast's database session, and the next poll reconnects.
       cancelling.then((cancelled) => (this.deadlocks += cancelled)).catch(() => {});
     }, DEADLOCK_POLL_MS);

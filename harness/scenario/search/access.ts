@@ -85,7 +85,7 @@ function analyzeSqlAccess(sql: string, { tables, opaque }: Catalog): DataAccess 
         const { relname } = inner.relation;
         isOpaque ||= opaque.includes(relname);
         access.writes.push(toTableId(relname));
-        // A write also reads the tables that its foreign keys reference.
+        // Count the tables that this table's foreign keys reference as read, because PostgreSQL checks them on every write.
         access.reads.push(...Object.values(tables[relname]?.links ?? {}).map(({ table }) => toTableId(table)));
       }
       visit(inner);

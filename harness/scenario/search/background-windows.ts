@@ -1,7 +1,7 @@
-// Checking an action for background work costs real waiting time. Most actions have none, so several can share one wait.
+// Detecting whether a request does more work after its response takes a real wait. Most requests do not, so this module lets several share one wait.
 import type { Profiler } from "./profiler.ts";
 
-/** Actions are checked for background work in batches. A larger batch saves waiting now, but lengthens later checks. */
+/** How many requests are sent back to back before one shared wait for background work. A larger batch saves waiting now, but lengthens each request's later checks. */
 const ACTIONS_PER_BATCH = 12;
 /** Added to a measured wait, because timers fire late on a busy machine. */
 const LATE_TIMER_MARGIN_MS = 20;

@@ -13,7 +13,7 @@ import { FlakyRunError, type Profiler, RestoreFailedError } from "./profiler.ts"
 import type { Run } from "./runner.ts";
 import type { SearchTask } from "./schedules.ts";
 
-/** Names the action or pair of actions that a schedule tests. The search is split into shards by this name. */
+/** Returns a label for the action or pair of actions that a test case covers, such as "pay + refund". Sharded runs split their work by this label. */
 export const nameActions = ({ trial }: SearchTask): string =>
   qualifyName(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
 
@@ -28,7 +28,7 @@ export function selectShardTasks(tasks: SearchTask[], shard: Shard | undefined):
   return own.length > 0 ? own : tasks.filter((task) => name(task) === name(tasks[0]!));
 }
 
-const NONDETERMINISTIC_SERVICE_MESSAGE =
+const NONDETERMINISM_HINT =
   "The service either behaves randomly, or keeps state that Holdfast cannot reset, for example in memory or on disk.";
 
 const JOB_WITHOUT_EFFECT_MESSAGE =
@@ -79,11 +79,7 @@ export class Coverage {
     const advice = profiler.outline.recorded
       ? ""
       : " Disable that state for this run, or add irrelevant tables and columns to ignore.";
-    this.leaveOut(
-      profiler,
-      action,
-      `On the same data, it ${drift.message}. ${NONDETERMINISTIC_SERVICE_MESSAGE}${advice}`,
-    );
+    this.leaveOut(profiler, action, `On the same data, it ${drift.message}. ${NONDETERMINISM_HINT}${advice}`);
   }
 
   findReason(profiler: Profiler, actions: readonly string[] = profiler.outline.actions): string | undefined {
@@ -147,7 +143,7 @@ export class Coverage {
     return Object.fromEntries(entries);
   }
 
-  /** Records what was tested. @param isCutShort whether `--schedules` ended the search, so that each action must have been tried, but not each pair */
+  /** Records which races and faults were tested. If the user's `--schedules` limit ended the search (`isCutShort`), a pass needs each action but not each pair. */
   addEvidence(tally: Tally, isCutShort: boolean): void {
     const pairs = this.listTried(
       SERIALIZABLE,

@@ -4,7 +4,7 @@ import { SHORT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE } from "../trial.ts";
 
 /** How long the `delay-reply` fault delays a response. It exceeds the usual timeouts of HTTP clients. */
-const LATE_REPLY_MS = 35_000;
+const INJECTED_REPLY_DELAY_MS = 35_000;
 
 export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; worksOnRealProcesses?: true })[] = [
   { name: "worker-kill", worksOnRealProcesses: true },
@@ -13,7 +13,7 @@ export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; work
   { name: "reset", worksOnRealProcesses: true },
   { name: "postgres-restart", ms: SHORT_MS, closesPort: true },
   { name: "redis-restart", only: "redis" },
-  { name: "delay-reply", ms: LATE_REPLY_MS, only: "outside" },
+  { name: "delay-reply", ms: INJECTED_REPLY_DELAY_MS, only: "outside" },
 ];
 
 /** Lists the faults that a scenario search can inject. The long pause that lets a lease expire is available only on real processes. */

@@ -76,7 +76,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   });
 }
 
-/** Whether `later` involves all the statements that caused `earlier`, and so is probably the same bug. */
+/** Whether two violations are probably the same bug, because `later` involves all the SQL statements that caused `earlier`. */
 export const isSameBug = (earlier: Violation, later: Violation): boolean =>
   earlier.property === later.property &&
   (earlier.rank ?? 0) <= (later.rank ?? 0) &&

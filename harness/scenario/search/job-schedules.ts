@@ -42,7 +42,7 @@ export function listJobRequestRaces(profiler: Profiler, action: string): SearchT
   const later = own
     .slice(addedAt + 1)
     .filter((command) => command.isWrite && !(command.words && command.isInTransaction));
-  // Try the last write first, because a job that runs before the COMMIT is the most common bug.
+  // Pause the request at its last write first, because the most common bug is a job that runs before the request's COMMIT.
   return sampleRepeatedCommands(later.filter(({ at }) => !at.command.startsWith("EXEC ")))
     .toReversed()
     .map((command) => makeTask(profiler, "itself", "overtaken", [action], pauseAt(command)));

@@ -44,7 +44,7 @@ export function listJobCommands<Command extends SeenCommand & DataAccess>(
     const subjects = [...reads, ...writes];
     const isBookkeeping =
       subjects.length > 0 && subjects.every((subject) => queueTables.includes(subject)) && job.library !== undefined;
-    // A COMMIT counts as part of the job only if the statement before it does.
+    // A COMMIT belongs to the job's own code, and not to the queue library, only if the preceding statement does.
     const isOwnCommit = isWrite && steps.some((step) => at.command.endsWith(` after ${step.at.command}`));
     const isStep =
       sql === undefined ? !isQueueCommand(command, job) : subjects.length > 0 ? !isBookkeeping : isOwnCommit;

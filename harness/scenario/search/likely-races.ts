@@ -1,4 +1,4 @@
-// Guesses where a race condition is most likely. The guess only decides the order of schedules, never a verdict.
+// Guesses where a race condition is most likely, so that those places are tested first. The guess never affects the verdict.
 
 import type { SeenCommand } from "../../search/strategy.ts";
 import { NO_CATALOG } from "../outcome.ts";
@@ -40,7 +40,7 @@ export function sortByLikelihood(outlines: readonly ScenarioOutline[]): Scenario
   return ranked.sort((a, b) => a.rank - b.rank || a.work - b.work).map(({ outline }) => outline);
 }
 
-/** Whether a schedule pauses the first request between an unguarded read and the write that depends on it. */
+/** Whether a test case pauses a request between reading data without a lock and writing that data, which is where lost updates occur. */
 export function isLikelyRace({ profiler, trial, faults: [pause, ...others], phase }: SearchTask): boolean {
   if (
     trial.mode !== "interleaved" ||

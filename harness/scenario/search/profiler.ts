@@ -57,7 +57,7 @@ export interface IdleServiceBehaviour extends Pick<IdleObservation, "refusals" |
   activity: IdleActivity;
 }
 
-/** Thrown if a run without faults ends early, which leaves no baseline to compare with. */
+/** Thrown if the service crashes or stops early even without faults, so that there is no expected result to compare other runs with. */
 export class BaselineFailedError extends Error {
   readonly run: Run;
   /** Replays the failed run with a timeline, for the report. */
@@ -267,7 +267,7 @@ export class Profiler {
       ...(warm && { polls: this.findPolls(profiled.commands, profiled.timing) }),
     };
     this.writes.push(...joinAccesses(own).writes);
-    // Send the action to every process, and to one of them twice, so that in-memory state shows up as differing results.
+    // Send the request to every service process, and to one of them twice. State that a process keeps in memory then shows up as differing results.
     const alone = await this.findBaselines({ mode: "serial", actions: [action] }, Math.max(2, warm?.servers ?? 0));
     const drift = this.checkForDrift([profiled.outcome, ...alone]);
     if (drift) throw new FlakyRunError(drift);
@@ -304,7 +304,7 @@ export class Profiler {
     return profile;
   }
 
-  /** Whether a second identical call is rejected. That proves an effect even if the request changes only data that is not compared. */
+  /** Whether sending the request a second time is rejected, as with a one-time token. That proves that it changes something, even if no compared data shows it. */
   private async isSingleUse(action: string): Promise<boolean> {
     if (!this.outline.recorded?.hasWritten) return false;
     const twice = await this.findBaselines({ mode: "serial", actions: [action, action] }, 2);

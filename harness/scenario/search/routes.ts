@@ -54,7 +54,7 @@ export function listRoutes(
     if (left.length > 0 && tried[profiler.outline.name])
       return { route, grade: "held", detail: `No race found. Not yet tested: ${count(left.length, "fault")}.` };
     if (tried[profiler.outline.name]) return { route, grade: "held" };
-    // Report the route as untested, unless it is absent from `tried`, which means that another machine of a sharded run tests it.
+    // No race was tested on this route. Report that, unless the route is not in `tried` at all, which means that another machine (`--shard`) tests it.
     return profiler.outline.name in tried
       ? { route, grade: "left out", detail: "The request could not be paused at its commands, so no race was tested." }
       : undefined;

@@ -16,7 +16,7 @@ export interface SearchTask extends Schedule {
   phase: SearchPhase;
 }
 
-/** How long one request is paused so that another can overtake it: enough for a quick request, but far below usual timeouts. */
+/** How long one request is paused so that a second can overtake it. This is enough for a quick request to finish, but far below usual timeouts. */
 const DEFAULT_REQUEST_PAUSE_MS = 200;
 /** The longest pause of a request. A longer one would trigger timeouts in the service or its client, instead of only reordering commands. */
 const MAX_REQUEST_PAUSE_MS = 1_000;
@@ -34,7 +34,7 @@ export function listTasks(profiler: Profiler, allowed: readonly CommandFaultName
   const { outline, profiles } = profiler;
   const pairs = listActionPairs(outline).filter((pair) => pair.every((action) => profiles.has(action)));
   return [
-    ...pairs.flatMap((pair) => listRaces(profiler, pair, allowed)),
+    ...pairs.flatMap((pair) => listRaceTests(profiler, pair, allowed)),
     ...(outline.isPairOnly ? [] : [...profiles.keys()]).flatMap((action) => listFaultTasks(profiler, action, allowed)),
   ];
 }
@@ -61,7 +61,7 @@ export const makeTask = (
   faults,
 });
 
-function listRaces(profiler: Profiler, pair: [string, string], allowed: readonly CommandFaultName[]): SearchTask[] {
+function listRaceTests(profiler: Profiler, pair: [string, string], allowed: readonly CommandFaultName[]): SearchTask[] {
   const isItself = pair[0] === pair[1];
   const phase = isItself ? "itself" : "pairs";
   const findProfiles = (actions: string[]) =>
@@ -131,7 +131,7 @@ function listCommitRaces(task: SearchTask, sent: readonly Command[], rival: Acti
 export const mayTakeLease = ({ words: [name = "", ...args] = [] }: Pick<SeenCommand, "words">): boolean =>
   /^(setnx|eval|fcall)/i.test(name) || (/^set$/i.test(name) && args.slice(2).some((word) => /^nx$/i.test(word)));
 
-/** The pause length in virtual time: long enough for the other request to finish, but short enough that two pauses do not outlast a TTL. */
+/** Chooses how long to pause a request in a simulation: long enough for the other request to finish, but so short that no lock's TTL runs out. */
 function choosePauseMs(first: ActionProfile, { timing, shortestTtlMs }: ActionProfile): number {
   const neededMs = Math.max(DEFAULT_REQUEST_PAUSE_MS, Math.ceil(timing.answerMs + timing.backgroundMs) + SHORT_MS);
   return Math.max(

@@ -24,7 +24,6 @@ export interface VirtualRunnerOptions {
   start(): SimulationProcess;
   cores?: number | undefined;
   budget?: EventBudget | undefined;
-  /** Settings passed to every simulated run. */
   order?: Omit<RunOrder, "schedule">;
   /** Reruns a failing test case to record its timeline for the report. By default, a new process is used. */
   show?(order: RunOrder): Promise<VirtualRun>;
@@ -34,7 +33,7 @@ export interface VirtualRunnerOptions {
 const BASELINE_START_TIMES_MS = ["2026-01-01T00:00:00Z", "2026-02-03T04:05:06.789Z", "2026-03-11T13:27:41.321Z"].map(
   Date.parse,
 );
-/** Extra simulation processes start only after this much search time, because each must load the service and start a PostgreSQL. */
+/** A search uses more CPU cores only after it has run this long, because each extra process must first load the service and start a PostgreSQL. */
 const PARALLELIZE_AFTER_MS = 4_000;
 
 export class VirtualRunner implements ScenarioRunner {

@@ -20,7 +20,7 @@ import { type PlayHints, RECOVERY_MS, type Testbed, type TimedAction } from "../
 const POSTGRES_ADMIN_HOST = "holdfast-rows";
 /** The service counts as idle after this long without a command. That exceeds the usual polling interval of queue workers. */
 const ASSUME_IDLE_AFTER_MS = 6_000;
-/** Added to measured waits, because simulated network delays vary between runs. */
+/** Extra time when waiting for a request's background work, because simulated network delays make it vary from the measured duration. */
 const NETWORK_JITTER_MARGIN_MS = 50;
 /** The idle service is observed for two periods of this length. Each is longer than a test run, so any periodic timer that can affect a test shows up in both. */
 const IDLE_OBSERVATION_MS = 130_000;
@@ -102,7 +102,7 @@ export class VirtualTestbed implements Testbed {
       answers.push(first.start().finally(() => (endMs = sim.nowMs + first.backgroundMs + NETWORK_JITTER_MARGIN_MS)));
       answers[0]!.catch(() => {});
       while (!this.faultWasInjected && sim.nowMs < endMs) await sim.sleep(5);
-      // If the pause is just before a statement's commit, give the statement time to reach PostgreSQL first.
+      // This pause takes effect inside PostgreSQL, just before the commit, so let the statement arrive there before starting the second request.
       if (this.scene.traffic.struck[0]?.isInside) await sim.sleep(SHORT_MS / 2);
       const startSecond = () => {
         answers.push(second.start());

@@ -17,7 +17,7 @@ export interface Checkpoint {
   keys: KeyCopies;
   /** The names of the databases, by their OID. */
   databases: ReadonlyMap<number, string>;
-  /** The OID of the test database that the service was using, if not the main one. */
+  /** If the service was connected to a database that the user's tests created, that database's OID. Undefined for the main database. */
   served: number | undefined;
   /** The Redis keys that restoring this checkpoint must not touch, such as worker heartbeats. */
   spared?: readonly string[];
@@ -41,7 +41,7 @@ const CANCEL_STUCK_STATEMENTS = `select pg_cancel_backend(pid) from pg_stat_acti
 const LOCK_TTL_EXTENSION_MS = 3_600_000;
 
 export class Databases {
-  /** The test database that currently replaces the main one for the service, if any. */
+  /** The database that the user's tests created and the service is now connected to. Undefined while the service uses the main database. */
   served: { oid: number; name: string } | undefined;
   readonly redis: Redis;
   /** The admin connection. Undefined if the run has no PostgreSQL. */
@@ -169,14 +169,14 @@ export class Databases {
     );
   }
 
-  /** Immediately expires the chosen keys that have a TTL and are newer than the checkpoint. Resolves with their longest remaining TTL, or 0. */
+  /** Expires the matching Redis keys that were created with a TTL since the checkpoint, such as locks. Resolves with their longest remaining TTL, or 0. */
   async expire(checkpoint: Checkpoint, isChosen: (key: string) => boolean): Promise<number> {
     const leases = await this.listLeases(checkpoint, isChosen);
     await this.setTtls(leases, () => 0);
     return Math.max(0, ...leases.map(({ ttlMs }) => ttlMs));
   }
 
-  /** Keeps the chosen new keys from expiring. Resolves with a function that restores their TTLs. */
+  /** Keeps the matching Redis keys that were created since the checkpoint, such as locks, from expiring. Resolves with a function that restores their TTLs. */
   async freeze(checkpoint: Checkpoint, isChosen: (key: string) => boolean): Promise<() => Promise<void>> {
     const leases = await this.listLeases(checkpoint, isChosen);
     await this.setTtls(leases, ({ ttlMs }) => ttlMs + LOCK_TTL_EXTENSION_MS);

@@ -9,7 +9,7 @@ import type { CommandSourceLine } from "./preload/settings.ts";
 import type { ProxiedCommand } from "./traffic.ts";
 
 /** How long to wait for a process to report source lines. On timeout, the report just lacks them. */
-const REPLY_TIMEOUT_MS = 20_000;
+const SOURCE_LINE_TIMEOUT_MS = 20_000;
 /** Matches the file and line in a sqlcommenter SQL comment, such as the `source_location` tag that Rails writes. */
 const SOURCE_LOCATION_TAG = /\b(?:file|source_location)='([^']+)'/;
 
@@ -51,7 +51,7 @@ export class SourceLineFinder {
         .next()
         .then(({ value = "[]" }): CommandSourceLine[] => JSON.parse(value))
         .catch(() => []);
-      return (await withinTime(REPLY_TIMEOUT_MS, answer, () => [])).map((command) => ({ ...command, sender }));
+      return (await withinTime(SOURCE_LINE_TIMEOUT_MS, answer, () => [])).map((command) => ({ ...command, sender }));
     });
     return (await Promise.all(answers)).flat();
   }

@@ -11,7 +11,7 @@ import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { LONG_PAUSE, PAUSE } from "../trial.ts";
 import { WorkerGate } from "./worker-gate.ts";
 
-/** A service process that sends commands. `group` is its role name. */
+/** A process of the tested service that sends database commands. `group` is its type, such as "server" or "worker". */
 export interface SendingProcess {
   name: string;
   group: string;
@@ -61,7 +61,7 @@ const MAX_RECORDED_COMMANDS = 20_000;
 /** A request whose command fails this many times in a row is assumed to be polling for a lock. */
 const FAILURES_TO_DETECT_LOCK_POLLING = 3;
 const SERIALIZABLE = /\bISOLATION\s+LEVEL\s+SERIALIZABLE\b/i;
-const WRITES_ROWS = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
+const SQL_WRITE_PATTERN = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
 const LOCK_BUSY_REPLY = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
 /** Matches Redis's reply to a blocking read that timed out, in RESP2 and RESP3. */
@@ -101,7 +101,7 @@ export class TrafficProxy {
   /** Whether to format each SQL statement and its result as text. That is slow, and only reports and lock-polling detection need it. */
   describesStatements = false;
   packetCount = 0;
-  /** The number of commands so far, excluding those that the service also sends while idle. */
+  /** Counts the service's database commands, except polls and heartbeats. If the count stops growing, the service has finished its work. */
   workCount = 0;
   /** The label, such as "request 2", under which the report's timeline shows new commands when one process handles both requests. Undefined keeps existing labels. */
   lane: string | undefined;
@@ -113,7 +113,7 @@ export class TrafficProxy {
   readonly routineKinds = new Set<string>();
   /** True until the service gets its first request or job. Until then, every command counts as background traffic. */
   isStarting = true;
-  /** Set while blocking Redis reads are being cancelled. Collects the functions that resend them. */
+  /** Set while Holdfast cancels the workers' blocking Redis reads, such as BLPOP, to pause the workers. Collects the functions that resend those reads. */
   private withdrawn: (() => void)[] | undefined;
   /** The latest database reply that each process received, excluding background traffic. Used to detect a failed attempt to acquire a lock. */
   private readonly lastReplyOf = new Map<string, RecordedEntry>();
@@ -248,7 +248,7 @@ export class TrafficProxy {
     };
   }
 
-  /** Forwards a command, but never pipelines it with a blocking read. A command that is queued behind such a read inside Redis could no longer be paused. */
+  /** Forwards a command, unless it would be pipelined with a blocking read such as BLPOP. Once queued behind that read inside Redis, it could no longer be paused. */
   private admit(connection: ProxiedConnection, kind: string, pass: () => void): void {
     const { link, sender, isBlocking } = connection;
     const mustWait = link.isToRedis && link.awaitsReply && (isBlocking || BLOCKING.test(`${kind} `));
@@ -319,9 +319,9 @@ export class TrafficProxy {
       connection.isInTransaction && (connection.isSerializable || SERIALIZABLE.test(batch?.sql ?? ""));
     connection.isBlocking = link.isToRedis && BLOCKING.test(`${plainKind} `);
     if (!connection.isPaused) connection.lane = this.lane ?? connection.lane;
-    // BEGIN does not count as work, because idle polling may send it too.
+    // Count the command as real work, unless it is background traffic, a blocking read, or a BEGIN, which idle polling may send too.
     if (!isIdle && !begins && !connection.isBlocking) this.workCount += 1;
-    connection.mayLeaveWork = link.isToPostgres && !isIdle && (commits || WRITES_ROWS.test(plainKind));
+    connection.mayLeaveWork = link.isToPostgres && !isIdle && (commits || SQL_WRITE_PATTERN.test(plainKind));
     this.duePolls.delete(kind);
     if (connection.isBlocking || begins || !this.isRecording) return undefined;
     const at = {

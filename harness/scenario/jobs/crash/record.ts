@@ -16,7 +16,6 @@ import type { CrashTestbed } from "./testbed.ts";
 export interface CrashState {
   /** A label for the worker's last database commands before this crash point, for the report. */
   command: string;
-  /** The keys and tables that changed since the previous state. */
   changed: string[];
   snapshot: Snapshot;
   /** The job's side effects so far, such as HTTP calls: before the command that produced this snapshot, and (`effectsAfter`) before the next write. */
@@ -83,7 +82,6 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
 interface JobStep {
   /** The side effects that the job had produced before it sent this step's commands. */
   effects: JobEffect[];
-  /** The commands that the worker sent in this step, if any. */
   command?: string;
   /** Whether idle workers send the same commands too, as with heartbeats and polls. */
   isBackground?: boolean;
@@ -94,7 +92,7 @@ function createCommandStepper({ traffic, processes, effects, data }: Deployment)
   const workers = processes.listWorkerNames("any");
   const listCommands = (from: number) =>
     traffic.log.entries.slice(from).flatMap(({ kind, text }) => (kind === "command" ? text : []));
-  // Attribute the worker's blocking read to the first step. That read was logged before the job was added, and is resent without a new log entry.
+  // Label the job's first step with the worker's blocking read, such as BLPOP. That read was logged before the job existed, and is not logged again when it is resent.
   let blockingReads = listCommands(0)
     .filter((text) => BLOCKING.test(text))
     .slice(-1);

@@ -29,14 +29,14 @@ export async function killAtEachStep(
     show(
       `${recoveries.has(state) ? "confirming step" : "step"} ${states.indexOf(state) + 1} of ${states.length}, after ${state.command}`,
     );
-    // Two states need no test: the newly enqueued job, which was already rerun from its snapshot, and the finished job.
+    // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job has finished.
     const isKnownSafe =
       (state === states[0] || (state === states.at(-1) && plan.effects?.in !== "sql" && library)) &&
       state.effectsBefore.length === state.effectsAfter.length;
     if (isKnownSafe) return [{ after: state.command, outcome: "safe", changed: state.changed }];
     const recovery = await recoverer.recover(state, recoveries.get(state));
     recoveries.set(state, recovery);
-    const steps = describeSteps(recording, recoverer, state, recovery);
+    const steps = buildCrashReportRows(recording, recoverer, state, recovery);
     const isOpen = !hasDeadline && (recoverer.isPending(state, recovery) || recovery.blocksQueue);
     const mayChange = ({ outcome }: CrashStep) =>
       outcome !== "repeated" && (outcome !== "safe" || plan.guarantee !== "at-least-once");
@@ -80,7 +80,7 @@ const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, r
 };
 
 /** Builds the report rows for one snapshot: a crash after its write, and after each following side effect. All leave the same data, so they share one recovery. */
-function describeSteps(
+function buildCrashReportRows(
   recording: JobRecording,
   { judge, plan: { guarantee } }: CrashRecovery,
   state: CrashState,
@@ -93,7 +93,7 @@ function describeSteps(
   return Array.from({ length: effectsAfter.length - effectsBefore.length + 1 }, (_, newEffects): CrashStep => {
     const earlier = effectsAfter.slice(0, effectsBefore.length + newEffects);
     const deviations = snapshots.map((snapshot) => judge.compare(earlier, snapshot));
-    // A program may delete old rows after a clock jump, so a write counts if it was ever there.
+    // A write counts as missing only if no snapshot after the crash contains it, because the program may clean up old rows once the clock has jumped.
     const missing = deviations[0]!.missing.filter((one) => deviations.every((other) => other.missing.includes(one)));
     const repeated = [...new Set(deviations.flatMap((one) => one.repeated))];
     const step =
@@ -102,7 +102,7 @@ function describeSteps(
         : { after: `the effect "${earlier.at(-1)!.identity}"`, changed: [], backAfterMs };
     const storedIn = leftovers.length > 0 ? leftovers : listJobLocations(recording, last);
     if (blocksQueue) return { ...step, outcome: "blocks the queue", storedIn };
-    // A job that is both incomplete and repeated is shown as whichever its guarantee forbids.
+    // If the job both omitted one write and repeated another, report whichever of the two the user's delivery guarantee forbids.
     if (missing.length > 0 && (repeated.length === 0 || guarantee !== "at-most-once"))
       return {
         ...step,

@@ -12,7 +12,7 @@ type FastifyRequestHook = (
 
 export function forwardFastifyInjections(settings: ForwardSettings): void {
   const onRequest: FastifyRequestHook = (request, reply, done) => {
-    // Real socket requests are handled by `servers.ts`. Only injected ones are forwarded here.
+    // Forward only the fake requests that Fastify's `inject` creates. Requests over a real socket are forwarded in `servers.ts`.
     if (!(request.raw instanceof IncomingMessage)) {
       logForwarding(settings, "forwarded", "Fastify's inject");
       reply.hijack();

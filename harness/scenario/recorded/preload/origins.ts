@@ -54,7 +54,7 @@ export class ServerClassifier {
     const library = TESTING_LIBRARY.exec(stacks)?.[1];
     if (library) return { isApplication: true, source: library };
     const places = [...stacks.matchAll(/(?:\(|at (?:async )?)((?:file:\/\/)?\/.+?)(?:\?.*)?:\d+:\d+\)?$/gm)];
-    const files = [...places.map(([, file = ""]) => file), ...handlers.flatMap((one) => locateFunction(one) ?? [])]
+    const files = [...places.map(([, file = ""]) => file), ...handlers.flatMap((one) => findFunctionFile(one) ?? [])]
       .map((file) => (file.startsWith("file:") ? fileURLToPath(file) : file))
       .filter((file) => isAbsolute(file) && !file.includes("/node_modules/") && !file.startsWith(HOLDFAST_FOLDER))
       .map((file) => relative(this.cwd, file));
@@ -68,7 +68,7 @@ const HOLDFAST_FOLDER = fileURLToPath(new URL("../../../../", import.meta.url));
 const HANDLER_GLOBAL_NAME = "__holdfastHandler";
 
 /** Finds the file that defines a function, using the V8 inspector. Returns undefined for a native function, or if Node was built without the inspector. */
-function locateFunction(handler: unknown): string | undefined {
+function findFunctionFile(handler: unknown): string | undefined {
   if (!process.features.inspector) return undefined;
   const { Session }: typeof import("node:inspector") = createRequire(import.meta.url)("node:inspector");
   const session = new Session();

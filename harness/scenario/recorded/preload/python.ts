@@ -1,7 +1,7 @@
 import { SETTINGS_VARIABLE } from "./settings.ts";
 
 /** The text of `sitecustomize.py`, which each Python process of the tests loads first from PYTHONPATH. */
-export const SITE_CUSTOMIZE = `"""Leads the test clients of Starlette, HTTPX and Flask to the service that Holdfast has started."""
+export const PYTHON_PRELOAD_SOURCE = `"""Leads the test clients of Starlette, HTTPX and Flask to the service that Holdfast has started."""
 import importlib.machinery
 import importlib.util
 import json

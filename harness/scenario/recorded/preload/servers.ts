@@ -13,7 +13,7 @@ export function forwardInProcessServerRequests(settings: ForwardSettings): void 
   const { emit } = http.Server.prototype;
   http.Server.prototype.emit = function (this: http.Server, name: string, ...args: unknown[]): boolean {
     const [request, response] = args as [IncomingMessage, ServerResponse];
-    // Forward only requests from this process. Others may be the service calling one of the tests' mocks.
+    // Forward only requests that the test process sent to itself. A request from another process may be the service calling one of the tests' mock servers.
     if (name !== "request" || ![...clients].some(({ localPort }) => localPort === request.socket?.remotePort))
       return Reflect.apply(emit, this, [name, ...args]);
     const { isApplication, source } = origins.judge(this);

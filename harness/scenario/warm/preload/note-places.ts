@@ -70,8 +70,7 @@ export function recordSourceLines(port: number): void {
       );
       if (!links.has(this)) links.set(this, openLink(packet));
       calls?.sending(this, packet);
-      // Record requests only while source lines are being collected. The parser keeps each request until its reply, which it never sees here, so it
-      // would leak memory.
+      // Record commands only while Holdfast is collecting source lines. The parser keeps each command until its reply, which this hook never sees, so memory would leak.
       watcher.record = calls && ((_link, kind, text) => ({ atMs: 0, process: "", kind, text }));
       links.get(this)?.receive(packet);
       watcher.record = undefined;
