@@ -7,7 +7,7 @@ export const isLongNumberString = (value: unknown): value is string =>
   typeof value === "string" && /^-?[\d.]{16,}$/.test(value);
 
 /** Like `JSON.parse`, but returns a number as a string of digits if a double would round it. @throws SyntaxError */
-export function parseExactly(json: string): unknown {
+export function parseJsonLossless(json: string): unknown {
   if (!LONG_NUMBER_PATTERN.test(json)) return JSON.parse(json);
   return JSON.parse(
     json.replace(STRING_OR_NUMBER, (token) => {

@@ -1,5 +1,5 @@
 import { withoutIds } from "../core/words.ts";
-import { parseExactly } from "./exact-json.ts";
+import { parseJsonLossless } from "./exact-json.ts";
 
 export type Row = Record<string, unknown>;
 
@@ -17,7 +17,7 @@ export interface Table {
   links?: Readonly<Record<string, { table: string; column: string }>>;
   /** The external host, if `source` is "calls". */
   host?: string | undefined;
-  /** True if each of the calls has an idempotency key of its own. */
+  /** For a list of external calls: true if every call carried a different idempotency key. */
   hasIdempotencyKeys?: boolean | undefined;
 }
 
@@ -42,37 +42,36 @@ export interface Outcome {
   tables: Tables;
   /** The service's wall clock when it started and when this outcome was read, in ms since the Unix epoch. */
   clock: { fromMs: number; untilMs: number };
-  /** The duration of this run alone, excluding the service's start-up. */
+  /** How long this test run took, excluding the service's start-up. */
   tookMs: number;
-  /** A follow-up call that checks whether the action still works. `waitedMs` is how long locks were given to expire first. */
+  /** The response to one more request after the fault, which checks that the endpoint still works. `waitedMs` is how long locks were given to expire first. */
   probe?: { answer: Answer; waitedMs: number } | undefined;
   /** True if a stub injected a fault: an error response, or an early or duplicate callback. */
   hasStubFault?: boolean | undefined;
   /** The stub endpoints that rejected an idempotency key because it was reused with different parameters. */
   reusedKeys?: string[] | undefined;
-  /** When the action was sent and answered, and what work it started. Set only by profiling runs. */
+  /** When the request was sent and answered, and whether it caused a webhook or a job. Set only by the run that measures the action alone. */
   profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: DequeuedJob | undefined } | undefined;
-  /** Set by redelivery runs only: how the second worker handled the job. */
+  /** How the second worker handled a job that was delivered twice. Undefined in runs that do not test this. */
   redelivery?: Redelivery | undefined;
-  idle?: IdleObservation | undefined;
+  idle?: IdleServiceSnapshots | undefined;
 }
 
 /** Describes a job that an action enqueued, and that a worker dequeued. */
 export interface DequeuedJob {
   /** The keys or tables from which the worker dequeued the job. */
   sources: string[];
-  /** All keys and tables in which the job is stored. */
   keys: string[];
   tables: string[];
-  /** The queue library's name, if its docs say that a job can be redelivered. */
+  /** The name of the queue library, such as BullMQ. Set only if its documentation says that a job can be delivered twice. */
   library: string | undefined;
   /** The role names (`--role`) of the worker processes. */
   groups: string[];
   /** The time from the action's response until a worker took the job. */
   waitedMs: number;
-  /** The testbed time of the job's last `--effect` event. */
+  /** When the job last produced a side effect that matches `--effect`, in ms since the run began. */
   lastEffectMs: number;
-  /** For the job of `--start` or `--bullmq`: the idle time after which it counts as finished. */
+  /** How long the workers must be idle for this job to count as finished. Set only for jobs that Holdfast enqueues through `--start` or `--bullmq`. */
   idleMs?: number | undefined;
 }
 
@@ -84,8 +83,8 @@ export interface DequeuedJob {
  */
 export type Redelivery = "ended" | "waited" | "locked" | "not taken" | "needless";
 
-/** Snapshots from a run without requests. Only changes that occur in both halves of that run count as periodic. */
-export interface IdleObservation {
+/** The data at the start and in the middle of a run without requests. A change that occurs in both halves of that run is periodic background activity. */
+export interface IdleServiceSnapshots {
   atStart: Tables;
   atHalf: Tables;
   halfMs: number;
@@ -120,7 +119,7 @@ export const showStatus = (answer: Answer): string =>
 export function parseBody(text: string, contentType?: string | null): unknown {
   if (contentType?.includes("x-www-form-urlencoded")) return Object.fromEntries(new URLSearchParams(text));
   try {
-    return parseExactly(text);
+    return parseJsonLossless(text);
   } catch {
     return text;
   }

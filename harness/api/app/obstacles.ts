@@ -3,7 +3,7 @@
 import { resolve } from "node:path";
 import { type DefaultFaultName, listDefaultFaultsImplementedBy } from "../../app/default-faults.ts";
 import { appOptions } from "../../app/options.ts";
-import { describeClockError, findLongCronIntervalMs, SHORT_PERIOD_HINT } from "../../app/real/ticks.ts";
+import { describeClockError, findLongCronIntervalMs, SHORTEN_CRON_PERIOD_HINT } from "../../app/real/ticks.ts";
 import { flagName } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
 import { explainFixedClock } from "../../program/fixed-clock.ts";
@@ -67,7 +67,7 @@ export function listMissingFaults(mode: Mode, given: GivenOptions): Obstacle[] {
 
 function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefined {
   if (findLongCronIntervalMs(plan) === undefined) return undefined;
-  const refuse = (why: string, remedy = SHORT_PERIOD_HINT) => ({
+  const refuse = (why: string, remedy = SHORTEN_CRON_PERIOD_HINT) => ({
     problem: describeClockError(why),
     remedy,
     code: "IMPOSSIBLE",
@@ -83,7 +83,7 @@ function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefine
     if (why) return refuse(why);
   }
   if (!given.redis?.length) return undefined;
-  return refuse("the server of --redis keeps the true time", `leave out --redis, or ${SHORT_PERIOD_HINT}`);
+  return refuse("the server of --redis keeps the true time", `leave out --redis, or ${SHORTEN_CRON_PERIOD_HINT}`);
 }
 
 async function findOtherCommand({ plan, cwd }: RequestedRun): Promise<Obstacle | undefined> {

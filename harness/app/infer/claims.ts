@@ -1,6 +1,6 @@
-// Learns from the baseline which SQL statements workers use to claim their jobs.
+// Learns from the fault-free run which SQL statements workers use to claim jobs, meaning to mark them as taken.
 import { kindOf, onlyReads } from "../record/redis-commands.ts";
-import { matchesRows, type SentStatement, tablesOf } from "../record/statements.ts";
+import { hasMatchedRows, type SentStatement, tablesOf } from "../record/statements.ts";
 
 export interface SqlJobClaims {
   /** The kinds of statements that claim a job, or that a job uses to write. */
@@ -10,14 +10,14 @@ export interface SqlJobClaims {
   isQueue: boolean;
 }
 
-const MAX_WRITES = 10_000;
+const MAX_RECORDED_WRITES = 10_000;
 
 export class StatementProfiler {
-  /** Committed writes, which survive a crash of their worker. */
+  /** The workers' committed SQL writes. Only these matter for crash tests, because a crash rolls back all others. */
   readonly writes: SentStatement[] = [];
 
   private readonly tables = new Map<string, readonly string[]>();
-  /** The kinds of SQL statements that workers sent before any job existed. Those that matched no row are polls, and the others are housekeeping. */
+  /** The SQL statements that workers sent before any job existed. Those that matched no row are queue polls, and the others are housekeeping. */
   private readonly polls = new Set<string>();
   private readonly housekeepingKinds = new Set<string>();
   private readonly answeredPolls = new Map<string, boolean>();
@@ -26,20 +26,20 @@ export class StatementProfiler {
     const { isCommitted, parts } = statement;
     const kind = kindOf(statement);
     this.tables.set(kind, tablesOf(statement));
-    if (!hasWorkBegun) (matchesRows(statement) ? this.housekeepingKinds : this.polls).add(kind);
-    if (!matchesRows(statement) || this.housekeepingKinds.has(kind)) return;
+    if (!hasWorkBegun) (hasMatchedRows(statement) ? this.housekeepingKinds : this.polls).add(kind);
+    if (!hasMatchedRows(statement) || this.housekeepingKinds.has(kind)) return;
     if ([statement, ...parts].some((one) => this.polls.has(kindOf(one)))) {
       this.answeredPolls.set(kind, statement.texts.length > 0);
       for (const part of parts) this.answeredPolls.delete(kindOf(part));
     }
-    if (isCommitted && !onlyReads(statement) && this.writes.length < MAX_WRITES) this.writes.push(statement);
+    if (isCommitted && !onlyReads(statement) && this.writes.length < MAX_RECORDED_WRITES) this.writes.push(statement);
   }
 
   has(kind: string): boolean {
     return this.tables.has(kind);
   }
 
-  /** Guesses the dequeue statements when no row contains a job's name: the polling queries that began to match rows once jobs existed. */
+  /** Guesses which SQL statements dequeue jobs, for use when no row contains a job id: the polling queries that found nothing until jobs were submitted. */
   guessTakes(): ReadonlyMap<string, boolean> {
     return this.answeredPolls;
   }

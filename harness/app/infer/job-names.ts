@@ -4,7 +4,7 @@ import { type AppEvent, listEffects, listMarks } from "../../program/record/even
 import { wordsOf } from "../record/redis-commands.ts";
 import type { Guess } from "./guess.ts";
 
-export interface JobNames {
+export interface JobIdFormat {
   /** The ids of the jobs that one run of the user's `--start` command enqueues. Undefined if they are unknown. */
   batch: ReadonlySet<string> | undefined;
   /** True if the observed side effects, such as log lines, contain the ids with which the jobs were submitted. */
@@ -54,7 +54,7 @@ function makeJobFinder(plan: AppPlan, events: readonly AppEvent[]): EffectToJobM
   return (effect) => [...new Set([effect, ...wordsOf(effect)].flatMap((word) => jobs.get(word) ?? []))];
 }
 
-export function learnJobNames(plan: AppPlan, baseline: readonly AppEvent[]): JobNames {
+export function learnJobNames(plan: AppPlan, baseline: readonly AppEvent[]): JobIdFormat {
   const events = firstBatchEvents(baseline);
   const names = listCompletedJobNames(events);
   const forms = new Set(names.map(maskNumbersAndUuids));
@@ -78,7 +78,7 @@ export function learnJobNames(plan: AppPlan, baseline: readonly AppEvent[]): Job
  */
 export function chooseEffectMatcher(
   plan: AppPlan,
-  { batch, areOffered, form }: JobNames,
+  { batch, areOffered, form }: JobIdFormat,
   events: readonly AppEvent[],
   earlier: ReadonlySet<string>,
 ): EffectToJobMatcher {

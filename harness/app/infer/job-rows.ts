@@ -21,7 +21,7 @@ interface FetchedRow {
 /** A queue row that a worker fetched, with its job's id and the unique cell values (`ids`), such as its primary key, by which later statements may refer to it. */
 type FetchedJobRow = FetchedRow & { job: string; ids: string[] };
 
-export const textAndWords = (text: string): string[] => [...new Set([text, ...wordsOf(text)])];
+export const listTextAndItsWords = (text: string): string[] => [...new Set([text, ...wordsOf(text)])];
 
 /** Finds the table rows that hold each job. `effects` maps each job's id, as it appears in SQL, to the job's side effect. */
 export function findJobRows(statements: readonly SentStatement[], effects: ReadonlyMap<string, Effect>): JobRows {
@@ -61,7 +61,7 @@ function listParameterWords(same: readonly SentStatement[]): [SentStatement, Set
   const isConstant = values[0]!.map((value, at) => same.length > 1 && values.every((other) => other[at] === value));
   return same.map((one, index) => [
     one,
-    new Set(values[index]!.filter((_, at) => !isConstant[at]).flatMap(textAndWords)),
+    new Set(values[index]!.filter((_, at) => !isConstant[at]).flatMap(listTextAndItsWords)),
   ]);
 }
 

@@ -51,7 +51,7 @@ export class LateReleaseDetector {
     if (!leases) return undefined;
     // A key that is incremented is a counter, not a lock.
     if (keyChangeOf(command).kind === "count") this.open.delete(id);
-    // If the worker holds the key again, its delete releases the new lease and is not late.
+    // A delete is not a late release if the worker has acquired the lock again in the meantime, because it then releases that new lock.
     if (worker === 0 || client === "lua" || step?.holder === worker) return undefined;
 
     const ended = own.filter((one) => one.endMs < serverMs);
@@ -69,7 +69,7 @@ export class LateReleaseDetector {
     return { step: "found expired", key, token: last.token, worker, holder: last.worker, checked };
   }
 
-  /** Records a GET of a lock. A GET-and-DEL release reads the key once per acquire, so any further read means that the key is polled. */
+  /** Records a GET of a lock's key. Releasing with GET and then DEL reads the key once per acquisition, so any further GET means that workers poll the lock. */
   private noteLockRead(key: string, own: Lease | undefined): void {
     if (own && !own.wasRead) own.wasRead = true;
     else this.polled.add(keyPattern(key));
@@ -92,7 +92,7 @@ export class LateReleaseDetector {
     if (step === "released" && this.script) this.deletingScripts.add(this.script);
     if (step === "extended" && leases.length > 0) leases.at(-1)!.endMs = endMs;
     if (step === "granted") {
-      // Replace the worker's earlier leases with the same token, because a release could not be attributed to one of them.
+      // If the worker reuses a token, forget its earlier acquisitions with that token, because a later release could not be attributed to one of them.
       const others = leases.filter((one) => one.worker !== worker || one.token !== token).slice(-MAX_LEASES_PER_KEY);
       this.open.set(id, [...others, { worker, client: this.client, token, endMs, script: this.script }]);
       if (this.open.size > MAX_TRACKED_KEYS) this.open.delete(this.open.keys().next().value!);

@@ -111,7 +111,7 @@ export function inferLocks(events: readonly AppEvent[], stated?: UserAssumptions
 export const lockAssumptionName = ({ name }: Pick<LockStats, "name">): string => `job-lock=${name}`;
 
 /** Explains why a key was or was not classified as a per-job lock. Only such locks are checked for deletion by other workers. */
-export function describeLockGuess(lock: LockStats): Guess {
+export function makeJobLockAssumption(lock: LockStats): Guess {
   const { name, granted, released, ofJobs } = lock;
   const counts = `It was acquired ${count(granted, "time")}, and released ${count(released, "time")}.`;
   const evidence = `${name} was ${ofJobs ? "" : "not "}treated as a job lock (one that its holder releases at least half of the time). ${counts}`;

@@ -29,7 +29,7 @@ const PERIODIC_LIMITS = { times: 3, overNs: 1e9, gapNs: 5e9 };
 /** The maximum number of distinct commands to track. Without a limit, commands on randomly named keys would use unbounded memory. */
 const MAX_COMMAND_KINDS = 10_000;
 
-export function watchPeriodicCommands(
+export function trackPeriodicCommands(
   plan: AppPlan,
   now: () => number,
   incarnationOf: (worker: number) => number,

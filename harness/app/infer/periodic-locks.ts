@@ -18,7 +18,7 @@ export function guessPeriodicLocks(holds: readonly LockHold[], stated: UserAssum
 export const isDeclaredNotPeriodic = (key: string, stated: UserAssumptions): boolean =>
   stated?.[toAssumptionName(key)] === false;
 
-export const describePeriodicGuess = (key: string): Guess => ({
+export const makePeriodicLockAssumption = (key: string): Guess => ({
   name: toAssumptionName(key),
   isAssumed: true,
   evidence: `${key} was treated as the lock of periodic work, because it was acquired repeatedly without faults.`,

@@ -13,82 +13,81 @@ import {
 import { isScript, keyPattern } from "../../redis/commands.ts";
 import { type Command, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
 import { type SqlJobClaims, StatementProfiler } from "./claims.ts";
-import { firstBatchEvents, type JobNames, learnJobNames } from "./job-names.ts";
+import { firstBatchEvents, type JobIdFormat, learnJobNames } from "./job-names.ts";
 import { findJobWrites, type JobWrite } from "./job-writes.ts";
 import { commandsByJob, inferLocks, type LockHold, type LockStats, listLockHolds } from "./locks.ts";
 import { guessPeriodicLocks } from "./periodic-locks.ts";
-import type { TickProfile } from "./tick-profile.ts";
+import type { CronJobProfile } from "./tick-profile.ts";
 
-/** What the baseline revealed about the program. It determines the default faults and the run's timeouts. */
+/** The program's locks, queue commands and timing, as measured in the fault-free run. These determine which faults to inject and how long to wait. */
 export interface Profile extends BaselineFacts {
-  names: JobNames;
+  names: JobIdFormat;
   /** How long the `--start` command takes to add its batch of jobs, or 0 if jobs are added one by one. */
   batchMs: number;
-  /** Whether running `--start` again in the same round adds new jobs. */
+  /** Whether running the user's producer command (`--start`) a second time enqueues new jobs. */
   canRepeat: boolean;
-  /** True if `--start` reuses job names. It must not run again while jobs are queued, because the queue might deduplicate them. */
+  /** True if the producer (`--start`) uses the same job ids every time. It must then not run while jobs are queued, because the queue might drop the new ones. */
   reusesNames: boolean;
-  /** True if a second run of `--start` produced no effects. */
+  /** True if no job was executed after the producer (`--start`) ran a second time, which suggests that the program deduplicates jobs. */
   skipsKnownJobs: boolean;
   jobLocks: readonly LockStats[];
-  /** The longest TTL among the job locks, ignoring those too long to wait for. null if there is none. */
+  /** The longest TTL of any lock that protects a job, or null if there is none. TTLs that are too long to wait for in a test are ignored. */
   leaseMs: number | null;
-  /** How long the program may wait until it gives the job of a dead worker to another, in ms: the TTL of its lock, plus two checks for stalled jobs. */
+  /** How long the queue may take to redeliver a dead worker's job: the lock's TTL, plus two intervals of its check for stalled jobs. */
   timeoutsMs: number;
 
-  /** The usual time from taking a job to its effect, in ms. */
+  /** The median job duration, from dequeuing a job to its side effect. */
   jobMs: number;
-  /** The longest job, or the longest time between two effects, in ms. */
+  /** The longest job duration or gap between two completed jobs. Timeouts are scaled by this. */
   paceMs: number;
-  /** The kinds of commands with which a worker takes a job. The value is true if the reply contains the job. */
+  /** The commands with which workers dequeue jobs, by name and key pattern. The value is true if the command's reply contains the job. */
   dequeueCommands: ReadonlyMap<string, boolean>;
   /** How workers claim jobs in PostgreSQL. Undefined if they do not. */
   claims: SqlJobClaims | undefined;
-  /** Dequeue commands of Redis that workers also send while the queue is empty. */
+  /** The Redis dequeue commands that workers send even while the queue is empty. Seeing one proves that a worker is still polling. */
   pollCommands: ReadonlySet<string>;
-  /** The kind of read that usually precedes a worker's write or effect. Pausing a worker there makes it act on stale data. */
+  /** The read command that usually precedes a job's write or side effect. Pausing a worker right after it makes the worker act on stale data. */
   lastRead: string | undefined;
   jobWrites: readonly JobWrite[];
   /** The kinds of writes whose TTL is set by a separate EXPIRE. A crash between the two leaves a key without a TTL. */
   withoutTtl: ReadonlySet<string>;
-  /** The write that most often follows a read of its key, as the `command` and `key` parameters of a fault. */
+  /** The write of the program's most frequent read-modify-write, as a Redis command and key pattern. Delaying this write can expose a lost update. */
   lateWrite: { command: string; key: string } | undefined;
-  /** The locks that are acquired repeatedly under the same key. */
+  /** The keys of locks that are acquired over and over, and so probably guard periodic tasks. */
   periodicLocks: readonly string[];
-  /** False if workers sent no command with a key and claimed no row, like those that only publish and subscribe. */
+  /** False if the workers used no Redis key and no queue table, as with pure Pub/Sub subscribers. */
   usesKeys: boolean;
-  /** The workers that must show activity after a fault, because every worker of their role was active in the baseline. */
+  /** The workers that must each become active again after a fault. A worker qualifies if all workers of its type did work in the fault-free run. */
   regularWorkers: readonly number[];
   /** The workers that dequeued jobs or held job locks. */
   consumerWorkers: readonly number[];
 }
 
-/** Facts that are collected during the baseline, and are not in its history. */
+/** Observations from the fault-free run that are kept in memory, because the stored event log does not contain them. */
 export interface BaselineFacts {
-  /** The kinds of requests that workers sent before there was work. */
+  /** The Redis commands, by name and key pattern, that workers sent before any job was submitted. */
   idleKinds: ReadonlySet<string>;
-  /** The kinds of commands that a process sent repeatedly, each with the longest time between two, in ms. */
+  /** The Redis commands that a worker sent periodically, each with its longest interval in ms. */
   periodicCommands: ReadonlyMap<string, number>;
-  /** The workers that connected to Redis before there was work, and those that listen at their ports. */
+  /** The workers that connected to Redis at start-up, before any job, and (in `listeners`) those that opened an HTTP port. */
   eagerWorkers: readonly number[];
   listeners: readonly number[];
   producerUsesRedis: boolean;
-  /** The cron job's timing. Set only if the run skips ahead to each tick of `--due`. */
-  ticks?: TickProfile | undefined;
-  /** True if no worker connected to Redis. */
+  /** The measured timing of a cron job. Set only if a fake clock skips ahead to each of its scheduled times. */
+  ticks?: CronJobProfile | undefined;
   usesOnlyPostgres: boolean;
-  /** True if a worker did not exit within its grace period after SIGTERM at the end of the baseline. */
+  /** True if a worker did not exit within the grace period after SIGTERM at the end of the fault-free run. */
   ignoresSigterm: boolean;
   /** True if the job producer also reaches Redis through the fault proxy. Faults must then target the workers explicitly, to spare it. */
   isProducerProxied: boolean;
 }
 
-/** The run does not wait for a timeout that is longer than this, in ms. */
-const MAX_WAIT_MS = 120_000;
-/** A command pattern must occur this often in the baseline before it is treated as typical. */
-const MIN_OCCURRENCES = 3;
+/** Lock TTLs and queue timeouts longer than this are ignored when the recovery deadline is computed, because waiting for them would take too long. */
+const MAX_AWAITED_TIMEOUT_MS = 120_000;
+/** A command must occur this often in the fault-free run to be treated as a regular part of a job. */
+const MIN_OCCURRENCES_OF_TYPICAL_COMMAND = 3;
 
-/** Collects the baseline's commands, which the history does not store, and builds the profile from them. */
+/** Collects the workers' commands during the fault-free run, and infers from them how the program locks, dequeues and finishes jobs. */
 export interface Profiler {
   statements: StatementProfiler;
 
@@ -137,7 +136,7 @@ export function createProfiler(): Profiler {
       const only = (one: Request | undefined, names: RegExp) =>
         one?.commands.length === 1 && names.test(`${one.commands[0]?.name}`);
       if (before[0] && only(request, /^P?EXPIRE/) && only(before[0], /^(SETNX|H?INCR(BY)?)$/))
-        withoutTtl.add(kindWithReply(before[0]));
+        withoutTtl.add(toSignatureWithReply(before[0]));
       if (latest.size > MAX_RECORDED_COMMANDS) latest.clear();
       for (const place of [`${worker}`, ...places]) latest.set(place, { ...request, hasLock });
     },
@@ -195,13 +194,13 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
   return {
     ...facts,
     ...checkProducerRerun(plan, effects, listEffects(all).slice(effects.length), facts),
-    ...estimateTimeouts(jobLocks, allHolds),
+    ...estimateRedeliveryDelay(jobLocks, allHolds),
     ...measureJobDurations(events, holds, taken),
     periodicCommands: dropLockCommands(facts.periodicCommands, jobLocks),
-    // If the run skips ahead to each tick, gaps between events reflect Holdfast's worker restarts, so use the job's duration instead.
+    // With a fake clock, the gaps between cron runs only reflect Holdfast's worker restarts, so base the timeouts on the job's duration instead.
     ...(facts.ticks && { paceMs: facts.ticks.runMs, jobMs: facts.ticks.runMs, periodicCommands: new Map() }),
     names: learnJobNames(plan, all),
-    batchMs: measureBatchMs(events),
+    batchMs: measureProducerDurationMs(events),
     jobLocks,
     dequeueCommands,
     pollCommands,
@@ -220,11 +219,11 @@ function makeProfile(plan: AppPlan, all: readonly AppEvent[], facts: BaselineFac
 }
 
 /** Estimates how long a dead worker's job waits for redelivery. BullMQ has a 30 s lease and needs two stalled-job checks 30 s apart, which gives 90 s. */
-function estimateTimeouts(
+function estimateRedeliveryDelay(
   jobLocks: readonly LockStats[],
   holds: readonly LockHold[],
 ): Pick<Profile, "leaseMs" | "timeoutsMs"> {
-  const findLongestWait = (timesMs: number[]) => largest(timesMs.filter((ms) => ms <= MAX_WAIT_MS));
+  const findLongestWait = (timesMs: number[]) => largest(timesMs.filter((ms) => ms <= MAX_AWAITED_TIMEOUT_MS));
   const leasesMs = jobLocks.flatMap(({ leaseMs }) => leaseMs ?? []);
   const rechecksMs = holds
     .filter(({ key }) => hasRole("recheck", key))
@@ -260,7 +259,7 @@ function findUsualWriteAfterRead(writes: readonly Command[]): Profile["lateWrite
   return command === undefined || key === undefined ? undefined : { command, key };
 }
 
-/** Decides whether `--start` can run again. Reused job names rule that out with `--check` or `--never`, which could see them as duplicates. */
+/** Decides whether the producer can be rerun for more jobs. If it reuses job ids, it cannot with `--check` or `--never`, which might see them as duplicates. */
 function checkProducerRerun(
   plan: AppPlan,
   first: readonly EffectEvent[],
@@ -279,21 +278,21 @@ function checkProducerRerun(
   };
 }
 
-/** Classifies a request by its kind and its reply, because programs often send EXPIRE only when INCR returns 1. */
-export const kindWithReply = (request: Request): string => `${kindOf(request)} ${request.value}`;
+/** Identifies a command together with its reply, such as "INCR hits:* 1", because programs often send EXPIRE only when INCR returns 1. */
+export const toSignatureWithReply = (request: Request): string => `${kindOf(request)} ${request.value}`;
 
 const findMostFrequent = (texts: readonly string[], least: number): string | undefined =>
   [...groupBy(texts, (text) => text)]
-    .filter(([, { length }]) => length >= Math.max(MIN_OCCURRENCES, least))
+    .filter(([, { length }]) => length >= Math.max(MIN_OCCURRENCES_OF_TYPICAL_COMMAND, least))
     .sort((a, b) => b[1].length - a[1].length)[0]?.[0];
 
-/** The name of a command and the pattern of its first key. */
+/** Formats a Redis command as its name and the glob pattern of its first key, such as `SET order:*`. */
 const toCommandPattern = ({ name, keys: [key = ""] }: Command): string =>
   `${isScript(name) ? name.replace("SHA", "") : name} ${keyPattern(key.replace(/[*?[\]\\]/g, "\\$&"))}`;
 
 const largest = (numbers: readonly number[]): number => numbers.reduce((most, one) => Math.max(most, one), 0);
 
-/** An effect, and the command by which its worker began the job. */
+/** A completed job: its side effect, and the command with which its worker dequeued it. */
 type DequeuedJob = { effect: EffectEvent; take: CommandEvent };
 
 function findDequeues(events: readonly AppEvent[]): DequeuedJob[] {
@@ -315,7 +314,7 @@ const findDequeueCommand = (commands: readonly CommandEvent[]): CommandEvent | u
   commands.find(({ detail }) => detail.gets && detail.does !== "reads") ??
   commands.findLast(({ detail }) => detail.gets);
 
-function measureBatchMs(events: readonly AppEvent[]): number {
+function measureProducerDurationMs(events: readonly AppEvent[]): number {
   const [end] = listMarks(events, "load-end");
   const start = events.find(({ op }) => op === "arrive");
   return start && end ? (end.atNs - start.atNs) / 1e6 : 0;

@@ -1,11 +1,11 @@
 import type { AppPlan } from "../../program/plan.ts";
 
 /** Whether Redis keys are the only evidence that jobs reach the workers, because neither side effects nor HTTP responses are observed. */
-export const needsQueueKeyCheck = ({ effects, http, work }: AppPlan): boolean =>
+export const needsQueueMismatchCheck = ({ effects, http, work }: AppPlan): boolean =>
   !effects && !http && work.from !== "program";
 
 /** Checks that the workers use a key that the producer wrote. Activity alone proves nothing, since a worker on the wrong queue polls too. */
-export class QueueKeyCheck {
+export class QueueMismatchDetector {
   private readonly keys = { producer: new Map<string, () => boolean>(), worker: new Map<string, () => boolean>() };
 
   /** Records the keys that a client used. @param isConfirmed checks the sender later, because a worker's first command may be seen before its connection is identified */

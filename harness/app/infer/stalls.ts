@@ -16,13 +16,13 @@ import type { Trial } from "../judge/record.ts";
 import type { Guess, UserAssumptions } from "./guess.ts";
 import type { LockHold } from "./locks.ts";
 
-/** A machine stall longer than this fraction of a lease can make its renewal late, because libraries renew after a third to a half of the lease. */
+/** A machine stall longer than this fraction of a lock's TTL can make the lock expire, because libraries renew it after a third to a half of the TTL. */
 const MAX_STALL_FRACTION_OF_TTL = 1 / 3;
 /** If the program waited for a CPU for more than this fraction of the time, a timeout or slow recovery is blamed on the machine. */
 const MAX_CPU_WAIT_SHARE = 2 / 3;
 
 /** How far back from a crash to look for CPU starvation that may have caused a timeout. */
-const CRASH_LOOKBACK_MS = 3_000;
+const PRE_CRASH_WINDOW_MS = 3_000;
 
 const MACHINE_STALLS_ASSUMPTION = "machine-stalls";
 
@@ -46,7 +46,6 @@ export function findMachineStalls(
   };
 }
 
-/** A wait for a CPU that is shorter than this is not recorded. */
 const MIN_RECORDED_STALL_MS = WAITS_EVERY_MS / 10;
 
 /** Guesses that machine load caused a lock to expire, by delaying its holder or Holdfast's relay. Returns undefined if it would have expired on an idle machine too. */
@@ -62,7 +61,7 @@ export function blameExpiryOnCpuLoad(
   function sumDelaysNs(fromNs: number, toNs: number): number {
     const sumMs = (stalls: readonly AppEvent[], of?: number) =>
       sum(stalls, (stall) => measureOverlapMs(stall, fromNs, toNs, of));
-    // Event-loop delay that CPU contention does not explain may be a freeze of the whole machine.
+    // Holdfast's own event loop was delayed by this much beyond its waits for a CPU, which suggests that the whole machine was frozen.
     const frozenMs = Math.max(0, sumMs(samples) - sumMs(waits));
     return 1e6 * (sumMs(waits, worker) + frozenMs);
   }
@@ -84,9 +83,9 @@ export function blameCrashOnCpuLoad(
   stated: UserAssumptions,
 ): Guess | undefined {
   if (stated?.[MACHINE_STALLS_ASSUMPTION] === false || !/timed? ?out/i.test(detail.lastError ?? "")) return undefined;
-  const fromNs = atNs - CRASH_LOOKBACK_MS * 1e6;
+  const fromNs = atNs - PRE_CRASH_WINDOW_MS * 1e6;
   const waitedMs = sum(listMarks(events, "waited"), (wait) => measureOverlapMs(wait, fromNs, atNs));
-  if (waitedMs <= CRASH_LOOKBACK_MS * MAX_CPU_WAIT_SHARE) return undefined;
+  if (waitedMs <= PRE_CRASH_WINDOW_MS * MAX_CPU_WAIT_SHARE) return undefined;
   const evidence = `Before worker ${worker} crashed, a process of the run waited for a processor for ${duration(waitedMs * 1e6)}. That may be the cause of its timeout.`;
   return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }

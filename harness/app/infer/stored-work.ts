@@ -30,13 +30,16 @@ export interface QueueInspector {
 const HOUR_S = 3_600;
 
 /** The patterns of the Redis keys that remained after the fault-free run had finished all jobs. Such keys are not evidence of unfinished work. */
-export interface BaselineKeys {
+export interface KeysLeftByBaseline {
   withEntries?: ReadonlySet<string>;
   all?: ReadonlySet<string>;
 }
 
 /** @param primaries returns connections to the run's current Redis primaries */
-export function inspectQueues(primaries: () => Promise<readonly Redis[]>, baseline: BaselineKeys = {}): QueueInspector {
+export function inspectQueues(
+  primaries: () => Promise<readonly Redis[]>,
+  baseline: KeysLeftByBaseline = {},
+): QueueInspector {
   const onEachServer = async <Item>(read: (admin: Redis) => Promise<Item[]>) =>
     (await Promise.all((await primaries()).map(read))).flat();
   const onEach = <Item>(read: (admin: Redis) => Promise<Item[]>) =>

@@ -3,7 +3,7 @@
 import { groupBy } from "../../core/collections.ts";
 import { isBlocking, kindOf, onlyReads, type Request } from "../record/redis-commands.ts";
 
-export interface TickProfile {
+export interface CronJobProfile {
   /** How long before the cron job is due the workers must be started, to be ready in time. */
   leadMs: number;
   /** The longest delay from the cron job's scheduled time to its side effect. */
@@ -34,7 +34,7 @@ export const matchesCronClaim = (claim: CronRunClaim, request: Request): boolean
  * Guesses the writes with which a worker claims a scheduled cron run: those between the due time and the side effect whose kind of reply was
  * not seen earlier. The worker that ran the job is preferred. A wrong guess only wastes one injected fault.
  */
-export function findTickClaims(
+export function findCronClaimWrites(
   requests: readonly Request[],
   opensNs: number,
   effect: { atNs: number; worker: number },

@@ -1,20 +1,20 @@
 import { groupBy } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
-import type { AppRecord, Effect, Failure, JobRecord, PropertyFindings, Trial } from "./record.ts";
+import type { AppRecord, Effect, Failure, InvariantResult, JobRecord, Trial } from "./record.ts";
 
 export const lacksEffect = ({ owesEffect, effects }: JobRecord): boolean => owesEffect && effects.length === 0;
 
-/** Whether a job has had no effect, although the run waited long enough for it. */
+/** Whether an accepted job never produced its side effect, although the test waited long enough. */
 export const isMissing = (unit: JobRecord): boolean => lacksEffect(unit) && unit.tick?.wasAwaited !== false;
 
-/** A job's effects, except those deduplicated by an idempotency key. The first always counts, even if an earlier batch used its key. */
-export const countedEffects = ({ effects }: JobRecord): Effect[] =>
+/** Lists a job's side effects, except repeats that an idempotency key made harmless. The first always counts, even if an earlier batch used the same key. */
+export const listUndeduplicatedEffects = ({ effects }: JobRecord): Effect[] =>
   effects.filter(({ harmless }, index) => index === 0 || !harmless);
 
-export const isRepeated = (unit: JobRecord): boolean => countedEffects(unit).length > 1;
+export const isRepeated = (unit: JobRecord): boolean => listUndeduplicatedEffects(unit).length > 1;
 
-/** Checks the delivery guarantee: every accepted job has an effect, and no job has two. */
-export function judgeGuarantee(record: AppRecord, guarantee: string): PropertyFindings {
+/** Checks the delivery guarantee: every accepted job must produce its side effect, and none may produce it twice. */
+export function checkDeliveryGuarantee(record: AppRecord, guarantee: string): InvariantResult {
   const { ledger, trials } = record;
   const name = guarantee.replaceAll("-", " ");
   const harms: Failure[] = [];
@@ -43,7 +43,7 @@ export function judgeGuarantee(record: AppRecord, guarantee: string): PropertyFi
           (unit) =>
             (unit.inRow?.longTimeoutMs || unit.inRow?.hasUnreadTimeout) && !whyLossIsAllowed(unit, trial, guarantee),
         );
-    if (inRows.length > 0) inconclusiveReasons.push(describeWaitingRows(inRows));
+    if (inRows.length > 0) inconclusiveReasons.push(describeJobsLeftInTables(inRows));
     add("lost", mayCome ? [] : undone.filter((unit) => !inRows.includes(unit) && !stored.includes(unit)), (unit) =>
       whyLossIsAllowed(unit, trial, guarantee),
     );
@@ -91,7 +91,7 @@ export const missedAllJobs = (trials: readonly Trial[]): boolean =>
 const describeNoJobHit = (fault: string): string =>
   `No ${fault} is known to have hit a running job, because no command or statement showed when a job began. If the queue is a table, give its schema to --postgres. Otherwise time the faults yourself with --faults.`;
 
-function describeWaitingRows(units: readonly JobRecord[]): string {
+function describeJobsLeftInTables(units: readonly JobRecord[]): string {
   const { tables, longTimeoutMs } = units[0]!.inRow!;
   const length = longTimeoutMs ? `of ${duration(longTimeoutMs * 1e6)}` : "whose length the run cannot read";
   return `${count(units.length, "job")} may still wait in ${tables.join(", ")}, where the program seems to have a timeout ${length}. Set a short one for the test, and say with --recover-within how long a job may wait.`;
@@ -112,7 +112,7 @@ function whyDuplicateIsAllowed(unit: JobRecord, trial: Trial, guarantee: string)
 }
 
 const isDuplicateAfterFault = (unit: JobRecord, { startNs }: Trial): boolean =>
-  startNs !== undefined && startNs < countedEffects(unit)[1]!.atNs;
+  startNs !== undefined && startNs < listUndeduplicatedEffects(unit)[1]!.atNs;
 
 const whyFaultIsTolerated = ({ tolerated, losesWrites }: Trial): Failure["excuse"] =>
   tolerated ? "tolerated" : losesWrites ? "lost writes" : undefined;
@@ -120,7 +120,7 @@ const whyFaultIsTolerated = ({ tolerated, losesWrites }: Trial): Failure["excuse
 /** Whether a machine stall could explain a duplicate that no injected fault explains. */
 function mayBeCausedByStall(unit: JobRecord, trial: Trial): boolean {
   if (isDuplicateAfterFault(unit, trial) && !trial.graceful) return false;
-  const [first, second] = countedEffects(unit) as [Effect, Effect];
+  const [first, second] = listUndeduplicatedEffects(unit) as [Effect, Effect];
   return trial.stalls.some(({ startNs, endNs }) => startNs < second.atNs && endNs > first.atNs);
 }
 
@@ -133,7 +133,7 @@ function detectWrongEffectPattern(units: readonly JobRecord[]): string | undefin
   const [unit] = done;
   if (!unit || !done.every(isRepeated)) return undefined;
   const [first, second] = unit.effects as [Effect, Effect];
-  // For a cron job, identical lines are a real duplicate and not a wrong `--effect` pattern, because one command may fork several schedulers, as gunicorn does.
+  // Two identical log lines usually suggest a wrong `--effect` pattern. For a cron job they are a real duplicate, as one command may fork several schedulers.
   if (
     unit.tick &&
     (first.text.replace(/\d+/g, "") === second.text.replace(/\d+/g, "") || first.worker !== second.worker)

@@ -1,18 +1,18 @@
 import { groupBy } from "../../core/collections.ts";
 import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Property } from "../../verdict/property.ts";
-import { judgeGuarantee } from "./guarantee.ts";
-import type { AppRecord, Failure, JobRecord, PropertyFindings, Trial, ViolationEvent } from "./record.ts";
+import { checkDeliveryGuarantee } from "./guarantee.ts";
+import type { AppRecord, Failure, InvariantResult, JobRecord, Trial, ViolationEvent } from "./record.ts";
 import { judgeRecovery } from "./recovery.ts";
 
 /** A failure, with the events (such as crashes) that caused it, if any. */
-export type JudgedFailure<Seen> = Failure & { incidents?: readonly Seen[] };
+export type FailureWithEvents<Seen> = Failure & { incidents?: readonly Seen[] };
 
 export interface AppVerdict<Seen> {
   /** Whether each checked property passed, failed or was not tested. Reporting code may reword a message, but must not change the state. */
   properties: Property[];
   /** Violations and tolerated failures, sorted by severity and then by the number of affected jobs. */
-  harms: JudgedFailure<Seen>[];
+  harms: FailureWithEvents<Seen>[];
   /** True if the program already failed without faults, so that injecting faults would prove nothing. */
   hasBaselineFailed: boolean;
   /** A message that is set if too many requests were rejected even without faults. */
@@ -31,14 +31,14 @@ const SEVERITY_ORDER: readonly Failure["kind"][] = [
 ];
 
 /** Decides whether each property passed. It is a pure function of the run's record. */
-export function judgeApp<Seen extends ViolationEvent>(record: AppRecord<Seen>): AppVerdict<Seen> {
+export function computeVerdict<Seen extends ViolationEvent>(record: AppRecord<Seen>): AppVerdict<Seen> {
   const { guarantee, ledger, trials, incidentProperties } = record;
   const baseline = trials.find(({ fault }) => fault === null);
   if (!baseline) return { properties: [], harms: [], hasBaselineFailed: false };
   const baselineUnits = ledger.filter(({ trial }) => trial === baseline.id);
   const refusals = checkRejectionRate(baselineUnits);
   const rulings = [
-    ...(guarantee ? [judgeGuarantee(record, guarantee)] : []),
+    ...(guarantee ? [checkDeliveryGuarantee(record, guarantee)] : []),
     ...(trials.length > 1 ? [judgeRecovery(record)] : []),
     ...incidentProperties.map(({ name, claim, tested, inconclusiveReason }) => ({
       name,
@@ -64,7 +64,7 @@ export function judgeApp<Seen extends ViolationEvent>(record: AppRecord<Seen>): 
 
 /** Decides one property's result. Any violation fails it. To pass, it must have been exercised, and no test of it may be inconclusive. */
 function decidePropertyResult(
-  { name, harms, inconclusiveReasons, claim, tested }: PropertyFindings,
+  { name, harms, inconclusiveReasons, claim, tested }: InvariantResult,
   refusals: string | undefined,
 ): Property {
   const faults = harms.filter(({ excuse }) => !excuse).map(({ trial }) => trial.fault ?? "no fault");
@@ -89,7 +89,7 @@ function checkRejectionRate(units: readonly JobRecord[]): string | undefined {
 function groupViolationsIntoFailures<Seen extends ViolationEvent>(
   { incidents, trials }: AppRecord<Seen>,
   property: string,
-): JudgedFailure<Seen>[] {
+): FailureWithEvents<Seen>[] {
   return trials.flatMap((trial) => {
     const own = incidents.filter((one) => one.property === property && one.trial === trial.id);
     return [...groupBy(own, (one) => `${one.class} ${whyViolationIsAllowed(one, trial)}`).values()].map((same) => ({

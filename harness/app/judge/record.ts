@@ -1,4 +1,4 @@
-// The record of a run, which is the only input to the verdict. Times are in ns since the run started.
+// Types for the facts from which the verdict is computed: jobs, side effects, faults and recovery checks. Times are in ns since the run started.
 import type { Evidence } from "../../verdict/evidence.ts";
 import type { Claim } from "../../verdict/needs.ts";
 
@@ -13,40 +13,40 @@ export interface Effect {
   harmless: boolean;
 }
 
-/** One submitted job or request, with the effects that it had. */
+/** One submitted job or request, with the side effects that were observed for it. More than one means a duplicate. */
 export interface JobRecord {
   /** Only in histories before 0.6: the tables in which a missing job may still be waiting. */
   inRow?: { tables: readonly string[]; longTimeoutMs?: number | undefined; hasUnreadTimeout?: boolean | undefined };
-  /** The job's name. Undefined if effects are only counted, and cannot be matched to jobs. */
+  /** The job's id. Undefined if side effects carry no usable id, so that jobs can only be counted. */
   name: string | undefined;
   trial: number;
   offeredNs: number;
   /** Whether the program accepted the job. Undefined if Holdfast did not submit it, and saw only its effects. */
   accepted: boolean | undefined;
-  /** True if the job must have an effect: it was accepted, and the run observes effects. */
+  /** True if the job counts as lost unless its side effect is seen: the program accepted it, and the user configured how to observe side effects. */
   owesEffect: boolean;
-  /** True if this is an extra effect that matches no submitted job. */
+  /** True if this record was created for a side effect that matches no submitted job. */
   isSurplus?: boolean;
   effects: Effect[];
   /** Set only if the job is a scheduled run of a cron job (`--due`). */
   tick?: {
     dueNs: number;
-    /** False if the trial ended before this tick's effect was due. */
+    /** False if the test ended too early to tell whether this scheduled run happened. */
     wasAwaited: boolean;
-    /** False if faults kept every worker from running the job at this tick. */
+    /** False if injected faults had taken down every worker when this cron run was due. */
     couldRun: boolean;
   };
 }
 
-/** New jobs that test recovery after a fault: those submitted from `offeredNs` to `endNs`. */
+/** A recovery check: new jobs that are submitted after a fault, between `offeredNs` and `endNs`, to see whether the program works again. */
 export interface Probe {
   offeredNs: number;
   endNs: number;
-  /** When the program first did work during the probe. Absent if it did none. */
+  /** When the program first did work after these new jobs were submitted. Absent if it did none. */
   resumedNs?: number | undefined;
-  /** The time before `resumedNs` that does not count as recovery time, because it was spent on older jobs, producer start-up or machine stalls. */
+  /** Time to subtract from the measured recovery time, because it was spent on older jobs, on starting the producer, or in a machine stall. */
   excusedMs: number;
-  /** The workers that were active in the baseline, but have been inactive since the faults healed. */
+  /** The workers that were active in the fault-free run, but have done nothing since the fault ended. */
   silentWorkers: number[];
   /** The locks of periodic work that nobody has acquired since the fault ended. */
   silentLocks: string[];
@@ -57,7 +57,7 @@ export interface RecoveryCheck {
   after: "healing" | "new workers" | "an hour" | "a longer wait";
   /** The new jobs that tested recovery. Absent if no new jobs could be submitted. */
   probe?: Probe | undefined;
-  /** The keys in which unfinished jobs were still queued at the deadline. */
+  /** The Redis keys in which unfinished jobs were still queued at the recovery deadline. */
   waiting: string[];
 }
 
@@ -65,22 +65,22 @@ export interface Recovery {
   healedNs: number;
   boundMs: number;
   attempts: RecoveryCheck[];
-  /** A message that is set if missing jobs were still stored at the end, and time could not be advanced to see whether they return. */
+  /** Why the result is inconclusive, if unfinished jobs were still stored at the end and the clock could not be advanced to see whether they are redelivered. */
   stillStored?: string | undefined;
-  /** Only in histories before 0.6: a timeout of the program that the run did not wait for. */
+  /** A queue timeout that was too long for the test to wait for. Only results stored before version 0.6 have this field. */
   longTimeoutMs?: number | undefined;
 }
 
-/** The traits of a trial that decide whether its failures are violations. */
+/** Describes a trial (the test of one fault) as far as needed to decide whether a lost or duplicated job fails the run. */
 export interface TrialKind {
-  /** The fault's name, as in `--only-faults`, or null for the baseline. */
+  /** The injected fault's name, as in `--only-faults`, or null for the fault-free run. */
   fault: string | null;
   role?: string | undefined;
-  /** Numbers the trials that have the same fault and role, from 1. */
+  /** A sequence number from 1, if the same fault is tested several times on the same type of worker. */
   nth?: number | undefined;
-  /** True if the fault must hit a running job to count. */
+  /** True if the fault counts as tested only when it interrupts a running job. */
   aimed?: boolean | undefined;
-  /** True for a graceful shutdown, in which `--guarantee` allows no loss or duplicate. */
+  /** True if the fault is a graceful shutdown (SIGTERM). It must never lose or duplicate a job, whatever `--guarantee` says. */
   graceful?: boolean | undefined;
   /** True for a rare fault that the user did not select. Its failures are reported as not guaranteed. */
   tolerated?: boolean | undefined;
@@ -93,13 +93,13 @@ export interface Trial extends TrialKind {
   round: number;
   /** When the trial's fault began. Absent if it was never injected. */
   startNs?: number | undefined;
-  /** Why the trial tested nothing. Absent if its fault hit as planned. */
+  /** An explanation for the report if the fault was not injected as planned, for example because no job was running. */
   missed?: string | undefined;
   /** How many of the trial's faults are known to have hit a running job. */
   faultsInJob?: number | undefined;
   /** `Recovery.stillStored` for the baseline, which has no recovery phase. */
   stillStored?: string | undefined;
-  /** Trials with overlapping faults share one recovery phase. This is the id of the trial that records it. */
+  /** If several faults were injected together, recovery is checked only once. This is the id of the trial that holds the result. */
   sharesWith?: number | undefined;
   healing?: Recovery | undefined;
   /** The jobs that were done only after the recovery deadline. */
@@ -108,7 +108,7 @@ export interface Trial extends TrialKind {
   isComplete: boolean;
   /** True if the program was starved of CPU time while it should have been recovering. */
   wasStarved?: boolean | undefined;
-  /** When the machine stalled for long enough to end a lease. */
+  /** The periods in which the test machine stalled for long enough to let a lock expire. */
   stalls: { startNs: number; endNs: number }[];
 }
 
@@ -119,36 +119,36 @@ export interface ViolationEvent {
   class?: string;
   trial: number;
   atNs: number;
-  /** True if the test itself had paused or killed the worker that should have answered. */
+  /** True if a response was late only because the test itself had paused or killed the worker. */
   isUnavoidable?: boolean;
 }
 
 export interface AppRecord<Seen extends ViolationEvent = ViolationEvent> {
-  /** The delivery guarantee to check. Undefined if the run observes no effects. */
+  /** The delivery guarantee to check. Undefined if the user did not say how to observe the jobs' side effects. */
   guarantee: "exactly-once" | "at-least-once" | "at-most-once" | undefined;
   /** True if the user set a deadline with `--recover-within`, which the program's own timeouts do not extend. */
   hasOwnBound: boolean;
   ledger: readonly JobRecord[];
   trials: readonly Trial[];
   /** The properties that a single event can violate, such as "no crash". */
-  incidentProperties: readonly (Pick<PropertyFindings, "name" | "claim" | "tested"> & {
+  incidentProperties: readonly (Pick<InvariantResult, "name" | "claim" | "tested"> & {
     inconclusiveReason?: string | undefined;
   })[];
   incidents: readonly Seen[];
 }
 
-/** What went wrong with one property in one trial. */
+/** A failed check under one injected fault, such as lost jobs or no recovery, with the jobs that were affected. */
 export interface Failure {
   property: string;
   trial: Trial;
   kind: "lost" | "twice" | "stuck process" | "stuck data" | "stuck" | "keeps losing" | "slow" | "incident";
   units: readonly JobRecord[];
-  /** Why the failure is tolerated. Absent for a violation. */
+  /** Why this failure is only reported as "not guaranteed". If absent, the failure makes the run fail. */
   excuse?: "guarantee" | "lost writes" | "tolerated" | "long timeout" | "unavoidable" | undefined;
 }
 
-/** The failures, evidence and inconclusive results for one property. */
-export interface PropertyFindings {
+/** Everything found while checking one invariant, such as "exactly once": its failures, the evidence that it was exercised, and any reasons for doubt. */
+export interface InvariantResult {
   name: string;
   harms: Failure[];
   inconclusiveReasons: string[];

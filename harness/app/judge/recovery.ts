@@ -3,9 +3,9 @@ import { lacksEffect } from "./guarantee.ts";
 import type {
   AppRecord,
   Failure,
+  InvariantResult,
   JobRecord,
   Probe,
-  PropertyFindings,
   Recovery,
   RecoveryCheck,
   Trial,
@@ -45,7 +45,7 @@ export function measureRecovery(
 }
 
 /** Checks recovery: after each fault, new jobs are done in time, and no older job remains stuck. */
-export function judgeRecovery(record: AppRecord): PropertyFindings {
+export function judgeRecovery(record: AppRecord): InvariantResult {
   const { trials, guarantee } = record;
   const harms: Failure[] = [];
   const inconclusiveReasons: string[] = [];

@@ -3,13 +3,13 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { FaultWorker } from "../../faults/fault.ts";
 import type { HeldLock } from "../../program/record/activity.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import { textAndWords } from "../infer/job-rows.ts";
+import { listTextAndItsWords } from "../infer/job-rows.ts";
 import { type JobWrite, matchesWrite } from "../infer/job-writes.ts";
-import { kindWithReply } from "../infer/profile.ts";
+import { toSignatureWithReply } from "../infer/profile.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
-import { isQuiet } from "../trial/progress.ts";
+import { areWorkersIdle } from "../trial/progress.ts";
 import { type InjectedFault, inject, type ProfiledTestbed, parseFault, type RealTestbed, until } from "./testbed.ts";
 
 /**
@@ -28,31 +28,31 @@ export interface TargetedFault {
    * - `any command`: for a worker that takes no jobs. If it sends no command for a while, the fault is injected anyway.
    */
   at: "take" | "last read" | "effect" | "in the job" | "before the TTL" | "any command" | JobWrite;
-  /** Recognises the request that starts a job. By default, the baseline's profile decides. */
+  /** Recognizes the database command with which a worker starts a job. By default, the dequeue commands seen in the fault-free run are used. */
   isMoment?(request: Request): boolean;
-  /** True if the fault heals as soon as other workers have done the affected worker's jobs. */
+  /** True if the fault should end early, once other workers have taken over and finished the affected worker's jobs. */
   endsWhenTakenOver?: boolean;
 }
 
-/** A targeted fault, with the index of its trial within the round. */
-type TrialFault = TargetedFault & { trial: number };
+/** A fault that must interrupt a job, with the index of the trial under which its result is reported. */
+type FaultWithTrialIndex = TargetedFault & { trial: number };
 
 const POLL_MS = 20;
 /** How long a worker may take to start and to get a job, in ms. */
 const WAIT_FOR_JOB_TIMEOUT_MS = 15_000;
-/** A job may need this many round trips to Redis before its effect. */
-const MAX_ROUND_TRIPS = 12;
-/** While a worker's SQL statements are paused, they are let through this many times per job duration. */
-const POLLS_PER_JOB = 50;
-/** How long an effect's output line may take to reach Holdfast. */
-const OUTPUT_DELAY_MS = 300;
-/** The extra wait for an effect whose worker is unknown, such as a line in a file. On a busy machine, a job may take many times longer than usual. */
+/** When a job is stepped command by command up to its side effect, the stepping gives up after this many Redis round trips. */
+const MAX_ROUND_TRIPS_PER_JOB = 12;
+/** When a job is stepped statement by statement, its paused SQL is released this many times per typical job duration. */
+const SQL_RELEASES_PER_JOB_DURATION = 50;
+/** How long it may take for a line that a worker prints to reach Holdfast. */
+const MAX_STDOUT_LAG_MS = 300;
+/** Extra time to wait for a job's side effect if it is read from a file or database. On a busy machine, a job may take many times longer than usual. */
 const EXTRA_EFFECT_WAIT_MS = 5_000;
-/** A job that takes this long may have to renew its lock, in ms. */
-const LONG_JOB_MS = 2_000;
-const MAX_IDLE_MS = 3_000;
-/** How long to wait for a worker to claim the queued jobs before its paused replies are released. */
-const CLAIM_TIMEOUT_MS = 750;
+/** Jobs that take longer than this may need to renew their lock, so their commands must not be held back for the whole job. */
+const LONG_JOB_THRESHOLD_MS = 2_000;
+const INJECT_ANYWAY_AFTER_MS = 3_000;
+/** While jobs are queued, a worker's replies stay paused for up to this long, to catch the reply with which it claims them. */
+const JOB_CLAIM_TIMEOUT_MS = 750;
 
 const UNATTRIBUTED_EFFECT_WARNING =
   "A request to the EFFECTS_URL of the producer does not show which worker sent it. So the kill after an effect may have come too early, and a repeated job may be missed. Let each worker read its own EFFECTS_URL.";
@@ -65,11 +65,11 @@ const keysOf = ({ commands }: Request): string[] => commands.flatMap(({ keys }) 
 /** Lists the words in a request that may be its job's name. In SQL, numbers are included, because primary keys are often numeric. */
 const listPossibleJobNames = (request: Request): string[] =>
   isStatement(request)
-    ? [...request.texts, ...request.commands.flatMap(({ values }) => values)].flatMap(textAndWords)
+    ? [...request.texts, ...request.commands.flatMap(({ values }) => values)].flatMap(listTextAndItsWords)
     : [...request.texts, ...keysOf(request)].flatMap(wordsOf).filter(isJobName);
 
 /** Creates a gate that pauses the traffic between a worker and the given servers, in one direction. */
-export function trafficGate(
+export function createTrafficGate(
   { servers: { proxy }, startedAtMonotonicNs }: RealTestbed,
   worker: number,
   direction: "requests" | "replies",
@@ -96,14 +96,14 @@ export function trafficGate(
 
 interface ArmedFaults {
   /** Resolves once every fault has begun or given up, with the faults that found no job to hit. */
-  fired: Promise<readonly TrialFault[]>;
+  fired: Promise<readonly FaultWithTrialIndex[]>;
   over: Promise<void>;
 }
 
-/** Arms each fault to hit the first worker that reaches its target point. Resolves when jobs can be submitted. */
+/** Prepares each fault to hit the first worker that reaches the chosen point in a job. Resolves when the caller may start submitting jobs. */
 export async function armTargetedFaults(
   testbed: ProfiledTestbed,
-  aims: readonly TrialFault[],
+  aims: readonly FaultWithTrialIndex[],
   hasBacklog = false,
 ): Promise<ArmedFaults> {
   const { plan, profile, activity, load, workers, journal, observation } = testbed;
@@ -112,14 +112,14 @@ export async function armTargetedFaults(
   const injected: Promise<void>[] = [];
   const leaders = new Set(profile.jobLocks.filter(({ isLeaderLock }) => isLeaderLock).map(({ name }) => name));
   const lockedJobs = profile.jobLocks.length > leaders.size;
-  /** When a fault last hit each lock's holder. A job is not hit twice, because many queues then give it up. */
+  /** For each job lock, when a fault last hit its holder. No job is interrupted twice, because many queues would then mark it as failed. */
   const hitNs = new Map<string, number>();
   let lastHitNs = 0;
   const { claims } = profile;
   const { topology, postgres } = testbed.servers;
   const redisNodes = topology.nodes.map(({ name }) => name);
   const aimedKinds = aims.flatMap(({ at }) => (typeof at === "object" ? at.kind : [...profile.dequeueCommands.keys()]));
-  // For cron jobs, release requests and replies alternately. A tick is claimed only once, so the claim's reply must not slip through.
+  // For cron jobs, release requests and replies alternately. Each scheduled run is claimed only once, so that reply must not slip through uninspected.
   const takesTurns = aims.some(({ isMoment }) => isMoment);
   // Pause PostgreSQL's replies only if a fault targets an SQL statement, because each paused reply slows the job down.
   const awaitsStatement = takesTurns || aimedKinds.some((kind) => claims?.kinds.has(kind));
@@ -139,11 +139,11 @@ export async function armTargetedFaults(
     sinceNs: number,
   ): boolean {
     if (isMoment) {
-      // Ignore matching requests long after the effect, because they are no longer part of the job.
-      const endNs = (activity.firstWorkNs(startedNs) ?? Number.POSITIVE_INFINITY) + LONG_JOB_MS * 1e6;
+      // Ignore matching commands that come long after the job's side effect, because they are no longer part of the job.
+      const endNs = (activity.firstWorkNs(startedNs) ?? Number.POSITIVE_INFINITY) + LONG_JOB_THRESHOLD_MS * 1e6;
       return held.some((one) => one.atNs > sinceNs && one.atNs < endNs && isMoment(one));
     }
-    const isOverdue = journal.now() - Math.max(startedNs, lastHitNs) > MAX_IDLE_MS * 1e6;
+    const isOverdue = journal.now() - Math.max(startedNs, lastHitNs) > INJECT_ANYWAY_AFTER_MS * 1e6;
     const receivesJobs = targets.some((worker) => observation.receivers.has(worker));
     if (at === "any command" && !receivesJobs) return held.length > 0 || isOverdue;
     if (at === "any command") return held.some(observation.deliversJob);
@@ -151,7 +151,7 @@ export async function armTargetedFaults(
     // Prefer a later job if the worker did not await the write's reply, and has had its effect meanwhile.
     if (typeof at === "object")
       return held.some((one) => matchesWrite(one, at) && (isOverdue || activity.workedNs(one.worker) < one.atNs));
-    if (at === "before the TTL") return held.some((one) => profile.withoutTtl.has(kindWithReply(one)));
+    if (at === "before the TTL") return held.some((one) => profile.withoutTtl.has(toSignatureWithReply(one)));
     if (profile.jobLocks.length > 0 && holds.length === 0) return false;
     if (at === "last read" && profile.lastRead !== undefined)
       return held.some((one) => kindOf(one) === profile.lastRead);
@@ -163,7 +163,7 @@ export async function armTargetedFaults(
     return holdsMessage(sinceNs) || (activity.workedNs() > startedNs && (isBusy || isOverdue));
   }
 
-  /** Whether a Pub/Sub subscriber, which never polls, has a job: the producer has published since the subscriber's replies were paused. */
+  /** Whether a Pub/Sub subscriber has a job waiting. It sends no dequeue command, so check whether the producer has published since its traffic was paused. */
   const holdsMessage = (heldSinceNs: number) => !profile.usesKeys && observation.producedNs() > heldSinceNs;
 
   function isTake(request: Request): boolean {
@@ -172,11 +172,11 @@ export async function armTargetedFaults(
     return bringsJob === undefined || isEmptyPoll ? false : !bringsJob || request.texts.length > 0;
   }
 
-  /** Whether a job that is mentioned in these replies has had an effect since `sinceNs`. */
+  /** Whether any job whose id appears in these paused replies has produced its side effect since `sinceNs`. */
   const hasEffect = (held: readonly Request[], sinceNs: number) =>
     held.flatMap(listPossibleJobNames).some((word) => (activity.done.get(word) ?? 0) > sinceNs);
 
-  /** Aborts once other workers have taken over the paused worker's jobs, and have changed the keys that it has read. */
+  /** Returns a signal that aborts once other workers have finished the paused worker's jobs, and have changed the keys that it had read. */
   function takenOver(holds: readonly HeldLock[], held: readonly Request[]): AbortSignal {
     const taken = new AbortController();
     const sinceNs = journal.now();
@@ -203,10 +203,14 @@ export async function armTargetedFaults(
   }
 
   /** Watches one worker's commands, and injects the faults that target it, one at a time. */
-  async function aimAtWorker(worker: number, replies: ReturnType<typeof trafficGate>, closedNs: number): Promise<void> {
+  async function aimAtWorker(
+    worker: number,
+    replies: ReturnType<typeof createTrafficGate>,
+    closedNs: number,
+  ): Promise<void> {
     const target = workers.all[worker - 1] as FaultWorker;
-    const requests = trafficGate(testbed, worker, "requests", redisNodes);
-    const statements = postgres && trafficGate(testbed, worker, "requests", [postgres.node]);
+    const requests = createTrafficGate(testbed, worker, "requests", redisNodes);
+    const statements = postgres && createTrafficGate(testbed, worker, "requests", [postgres.node]);
     const openAll = () => Promise.all([requests.open(), statements?.open(), replies.open()]);
     const own = () => waiting.filter((aim) => aim.workers.includes(worker));
     let held: Request[] = [];
@@ -235,32 +239,32 @@ export async function armTargetedFaults(
       }
     }
 
-    /** Waits for a job's effect while forwarding its SQL statements one by one, because the effect may depend on a statement or be one. */
+    /** Waits for a job's side effect while forwarding its SQL statements one at a time, because the side effect may need a statement or be one. */
     function stepUntil(isDone: () => boolean, limitMs: number): Promise<boolean> {
       if (!statements || !(claims || takesTurns)) return until(testbed.signal, isDone, limitMs, POLL_MS);
       const step = async () => isDone() || !(await passUnless(isDone, statements));
-      return until(testbed.signal, step, limitMs, Math.max(POLL_MS, profile.jobMs / POLLS_PER_JOB));
+      return until(testbed.signal, step, limitMs, Math.max(POLL_MS, profile.jobMs / SQL_RELEASES_PER_JOB_DURATION));
     }
 
-    /** Lets the job run to its effect, but holds back what the worker then tells the servers. Resolves with false if it saw no effect. */
+    /** Lets the job run up to its side effect, but holds back the acknowledgement that follows. Resolves with false if no side effect was seen. */
     async function untilEffect(): Promise<boolean> {
       const sinceNs = journal.now();
       const isSeen = plan.effects?.in === "output" || plan.effects?.in === "requests";
-      // Effects in a file or database do not identify their worker, so match them by the job name in the dequeue reply.
+      // Side effects in a file or database do not identify their worker, so match them by the job id in the worker's dequeue reply.
       const isNamed = [...profile.dequeueCommands.values()].includes(true) && [...activity.done.keys()].some(isJobName);
-      // An effect from an unknown worker also ends the wait. It may be this worker's, whose next command would acknowledge the job.
+      // Also stop stepping at a side effect from an unknown worker. It may be this worker's, whose next command would acknowledge the job.
       const isDone = () =>
         isSeen ? Math.max(activity.workedNs(worker), activity.workedNs(0)) > sinceNs : hasEffect(held, sinceNs);
-      const tripMs = 2 * profile.jobMs + OUTPUT_DELAY_MS;
+      const tripMs = 2 * profile.jobMs + MAX_STDOUT_LAG_MS;
       await requests.close();
       if (claims) await statements?.close();
       await replies.open();
       for (let trips = 1; ; trips++) {
         const limitMs = (tripMs + (isSeen || trips > 1 ? 0 : EXTRA_EFFECT_WAIT_MS)) * testbed.clock.slowdown();
         if (await stepUntil(isDone, limitMs)) break;
-        if (trips === (isSeen || isNamed ? MAX_ROUND_TRIPS : 1) || !(await passUnless(isDone))) break;
+        if (trips === (isSeen || isNamed ? MAX_ROUND_TRIPS_PER_JOB : 1) || !(await passUnless(isDone))) break;
       }
-      // The effect may have come from another worker, so wait for this worker's own.
+      // The side effect that ended the stepping may have come from another worker, so wait for this worker's own.
       const isOwn = () => activity.workedNs(worker) > sinceNs || hasEffect(held, sinceNs);
       const waitMs = (tripMs + EXTRA_EFFECT_WAIT_MS) * testbed.clock.slowdown();
       if (isSeen && isDone() && !(await stepUntil(isOwn, waitMs)))
@@ -269,7 +273,7 @@ export async function armTargetedFaults(
       return isDone();
     }
 
-    async function fire(aim: TrialFault): Promise<InjectedFault> {
+    async function fire(aim: FaultWithTrialIndex): Promise<InjectedFault> {
       const fault = parseFault(testbed, aim.fault(worker));
       const isKill = fault.name === "worker-kill";
       // A worker has a job if the reply that delivers it is paused, or if the worker has had no effect since that reply.
@@ -280,9 +284,10 @@ export async function armTargetedFaults(
       const isAfterEffect = aim.at === "effect";
       if (isAfterEffect) {
         inJob = await untilEffect();
-      } else if (aim.at === "in the job" && profile.jobMs > OUTPUT_DELAY_MS) {
+      } else if (aim.at === "in the job" && profile.jobMs > MAX_STDOUT_LAG_MS) {
         // Pause the worker's requests, so that it cannot take another job if a short one finishes before the signal arrives.
-        if (profile.jobMs < LONG_JOB_MS) await Promise.all([requests.close(), claims?.isQueue && statements?.close()]);
+        if (profile.jobMs < LONG_JOB_THRESHOLD_MS)
+          await Promise.all([requests.close(), claims?.isQueue && statements?.close()]);
         await replies.open();
         await sleepUnlessAborted(Math.min(profile.jobMs / 4, 1_000), testbed.signal);
       } else if (isKill && typeof aim.at === "string")
@@ -314,7 +319,7 @@ export async function armTargetedFaults(
 
     const stopListening = observation.onRequest((request) => {
       if (isStatement(request) && !holdsStatements) return;
-      // Collect only replies that are really paused. The proxy may report an earlier one late, after the worker has received it.
+      // Collect only the replies that the proxy is still holding back. It may report an older reply late, after the worker has already received it.
       if (request.worker === worker && request.value !== "error" && request.atNs > heldSinceNs) held.push(request);
     });
     try {
@@ -343,14 +348,14 @@ export async function armTargetedFaults(
           // Give a resumed worker time to act on its stale read before the next fault hits it.
           if (aim.at === "last read" && own().length > 0)
             await sleepUnlessAborted(
-              Math.min(2 * profile.jobMs + OUTPUT_DELAY_MS, LONG_JOB_MS) * testbed.clock.slowdown(),
+              Math.min(2 * profile.jobMs + MAX_STDOUT_LAG_MS, LONG_JOB_THRESHOLD_MS) * testbed.clock.slowdown(),
               ending,
             );
           freeNs = journal.now();
         }
-        // Keep replies paused until a worker has claimed the queued jobs, or the claim's reply could slip through unnoticed.
-        const awaitsClaim = hasBacklog && held.length === 0 && journal.now() - startedNs < MAX_IDLE_MS * 1e6;
-        if (!awaitsClaim || journal.now() - heldSinceNs > CLAIM_TIMEOUT_MS * 1e6) await pass();
+        // Keep holding the worker's replies until it claims the queued jobs. If they were released now, the claim could complete before the fault is injected.
+        const awaitsClaim = hasBacklog && held.length === 0 && journal.now() - startedNs < INJECT_ANYWAY_AFTER_MS * 1e6;
+        if (!awaitsClaim || journal.now() - heldSinceNs > JOB_CLAIM_TIMEOUT_MS * 1e6) await pass();
       }
     } finally {
       stopListening();
@@ -359,7 +364,7 @@ export async function armTargetedFaults(
   }
 
   const heldNodes = holdsStatements ? [...redisNodes, postgres.node] : redisNodes;
-  const gates = workers.all.map((_, index) => trafficGate(testbed, index + 1, "replies", heldNodes));
+  const gates = workers.all.map((_, index) => createTrafficGate(testbed, index + 1, "replies", heldNodes));
   const closedNs = await Promise.all(gates.map((each) => each.close()));
   const watching = Promise.all(gates.map((each, index) => aimAtWorker(index + 1, each, closedNs[index] ?? 0)));
   // Stop waiting for a job to hit once all jobs are done and no more can be added.
@@ -369,7 +374,7 @@ export async function armTargetedFaults(
     load.pending() === 0 &&
     plan.effects !== undefined &&
     !testbed.ledger().some(lacksEffect) &&
-    isQuiet(testbed, 0, profile.paceMs);
+    areWorkersIdle(testbed, 0, profile.paceMs);
   until(ending, isUsedUp, Number.POSITIVE_INFINITY).then(
     () => noMore.abort(),
     () => {},

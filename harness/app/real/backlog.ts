@@ -1,7 +1,7 @@
 // Queues several jobs before a SIGTERM, to catch workers that claim a batch and drop the rest of it at shutdown.
 import { listWorkers } from "../../program/plan.ts";
 import type { Profile } from "../infer/profile.ts";
-import { trafficGate } from "./aim.ts";
+import { createTrafficGate } from "./aim.ts";
 import { type ProfiledTestbed, until } from "./testbed.ts";
 
 const MAX_BACKLOG_JOBS = 4;
@@ -31,7 +31,7 @@ export async function withBacklog<Aimed>(
   // Build a backlog only if jobs are enqueued without going through the workers, because the workers are paused while it builds up.
   const addsSingleJobs = "command" in plan.work && "perSecond" in plan.work && !load.isClient();
   if (!size || !postgres || !addsSingleJobs) return await aim(false);
-  const gates = listWorkers(plan).map((worker) => trafficGate(testbed, worker, "requests", [postgres.node]));
+  const gates = listWorkers(plan).map((worker) => createTrafficGate(testbed, worker, "requests", [postgres.node]));
   try {
     await Promise.all(gates.map((each) => each.close()));
     await load.add(size.jobs, { isBurst: true });

@@ -6,29 +6,29 @@ import { listAnswers } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { capital } from "../../results/causes.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
-import { nameActor } from "../record/evidence.ts";
+import { formatWorkerName } from "../record/evidence.ts";
 import { waitForLateJobs } from "../trial/late-jobs.ts";
 import { verifyCronSchedule } from "../trial/other-timetable.ts";
-import { holdsJobLock, isQuiet, readQueueSizes, sum } from "../trial/progress.ts";
+import { areWorkersIdle, holdsJobLock, readQueueSizes, sum } from "../trial/progress.ts";
 import { hasConnected, wrongRedisError } from "./start.ts";
 import { type RealTestbed, type RoundSpec, until } from "./testbed.ts";
-import { playBaselineTicks } from "./tick-baseline.ts";
+import { runCronBaseline } from "./tick-baseline.ts";
 
-/** If nothing happens for this time, in ms, the round ends, even if work is left. */
+/** The fault-free run stops waiting for its remaining jobs after this long without any progress. */
 const NO_PROGRESS_TIMEOUT_MS = 15_000;
-/** The timeout for a job that is known to be unfinished, because a worker holds its lock or its effect is missing. */
+/** The longer timeout for a job that is evidently unfinished, because a worker holds its lock or its side effect is missing. */
 const JOB_TIMEOUT_MS = 50_000;
 /** How long the first job may take on an idle machine, in ms. */
 const FIRST_JOB_TIMEOUT_MS = 30_000;
-/** The length of the baseline for a program that finds its own work. */
+/** How long to observe a program without faults if it generates its own jobs, as a scheduler does, and so never finishes. */
 const BASELINE_DURATION_MS = 8_000;
 /** How long a submitted job may take to reach a worker: one that waits in Redis, or one that may be polling a database. */
-const DELIVERY_MS = { redis: 1_000, other: 10_000 };
+const JOB_DELIVERY_TIMEOUT_MS = { redis: 1_000, other: 10_000 };
 
-/** The baseline observes this many complete ticks, to check that the program follows the schedule in `--due`. */
-const MIN_TICKS = 3;
+/** The number of cron runs to observe without faults, to verify that the program follows the cron schedule given in `--due`. */
+const MIN_OBSERVED_CRON_RUNS = 3;
 
-/** The round without faults. It shows that the program can be tested, and how it works. */
+/** Defines the initial fault-free run, which verifies that the program works and measures its behavior. */
 export const baselineRound = (jobs: number, isFollowed: boolean): RoundSpec => ({
   name: "calm",
   lastsMs: BASELINE_DURATION_MS,
@@ -37,18 +37,18 @@ export const baselineRound = (jobs: number, isFollowed: boolean): RoundSpec => (
     // Add one job first, so that a misconfigured producer sends only one job to the wrong Redis.
     if ("command" in plan.work) await verifyFirstJobArrives(testbed, plan.work.command);
     if (plan.work.from !== "command") await load.add(jobs - load.calls);
-    if (testbed.movedTicks) await playBaselineTicks(testbed, testbed.movedTicks);
+    if (testbed.movedTicks) await runCronBaseline(testbed, testbed.movedTicks);
     else if (await waitForAllJobs(testbed)) await servers.stored.noteAllDone();
     if (testbed.ticker && !testbed.movedTicks) {
-      await until(testbed.signal, () => testbed.ledger().length > MIN_TICKS, Number.POSITIVE_INFINITY);
+      await until(testbed.signal, () => testbed.ledger().length > MIN_OBSERVED_CRON_RUNS, Number.POSITIVE_INFINITY);
       await testbed.catchUp();
       verifyCronSchedule(plan, testbed.ticker, testbed.recorder.events);
     }
-    // Reject a cron job that avoided duplicates without connecting to the run's servers. Its lock must be elsewhere, where faults cannot reach it.
+    // Stop if a cron job ran exactly once per due time without using the test's Redis or PostgreSQL. Its lock must be on another server, which faults cannot reach.
     if (testbed.ticker && !hasConnected(testbed) && !testbed.ledger().some(isRepeated)) throw wrongRedisError(testbed);
     return { isHealthy: true };
   },
-  /** Runs `--start` again, to learn whether it can add new jobs for the recovery probes. */
+  /** Runs the producer (`--start`) a second time, to learn whether it can supply new jobs for checking recovery after a fault. */
   async afterwards(testbed) {
     const { plan, activity, load, journal, signal } = testbed;
     if (plan.work.from !== "command" || !isFollowed || !plan.effects || activity.done.size === 0) return;
@@ -59,13 +59,16 @@ export const baselineRound = (jobs: number, isFollowed: boolean): RoundSpec => (
     await until(
       signal,
       () => activity.workedNs() > addedNs,
-      load.isClient() ? 0 : DELIVERY_MS.redis * testbed.clock.slowdown(),
+      load.isClient() ? 0 : JOB_DELIVERY_TIMEOUT_MS.redis * testbed.clock.slowdown(),
     );
     await waitForAllJobs(testbed);
   },
 });
 
-/** @throws UsageError if neither Redis nor a worker gets anything from the producer */
+/**
+ * Submits one job, and throws a UsageError if neither Redis nor a worker receives anything from the producer.
+ * @throws UsageError if neither Redis nor a worker gets anything from the producer
+ */
 async function verifyFirstJobArrives(testbed: RealTestbed, command: string): Promise<void> {
   const { plan, load, observation, signal } = testbed;
   await load.add(1);
@@ -75,7 +78,14 @@ async function verifyFirstJobArrives(testbed: RealTestbed, command: string): Pro
   };
   await until(signal, async () => load.pending() === 0 || (await hasArrived()), Number.POSITIVE_INFINITY);
   const waitsInRedis = observation.idleKinds.size > 0 && !servesHttp(plan);
-  if (await until(signal, hasArrived, DELIVERY_MS[waitsInRedis ? "redis" : "other"] * testbed.clock.slowdown())) return;
+  if (
+    await until(
+      signal,
+      hasArrived,
+      JOB_DELIVERY_TIMEOUT_MS[waitsInRedis ? "redis" : "other"] * testbed.clock.slowdown(),
+    )
+  )
+    return;
   throw new UsageError(
     `Neither the Redis of this run nor a worker received anything from "${command}". If it has added jobs, they are in another Redis. ` +
       `The address is in REDIS_URL${plan.http ? ", and that of the workers in APP_URL" : ""}. If the command reads another variable: --env 'NAME={url}'.`,
@@ -83,7 +93,7 @@ async function verifyFirstJobArrives(testbed: RealTestbed, command: string): Pro
   );
 }
 
-/** Waits until the baseline's jobs are done. Resolves with false if Redis Cluster rejected the program's commands with CROSSSLOT. */
+/** Waits until the jobs of the fault-free run are done. Resolves with false if Redis Cluster rejected the program's commands with CROSSSLOT. */
 async function waitForAllJobs(testbed: RealTestbed): Promise<boolean> {
   const firstWorkMs = Math.max(FIRST_JOB_TIMEOUT_MS * testbed.clock.slowdown(), testbed.plan.startWithinMs ?? 0);
   const { plan, servers, activity, load, journal, observation, signal } = testbed;
@@ -102,10 +112,10 @@ async function waitForAllJobs(testbed: RealTestbed): Promise<boolean> {
       const idleMs = msSince(Math.max(movedNs, plan.effects || plan.http || depth === 0 ? workedNs : 0));
       if (workedNs === 0 || (plan.effects && activity.done.size === 0)) {
         if (isRefused()) return msSince(startedNs) > BASELINE_DURATION_MS / 2;
-        // All requests have finished, and none succeeded.
+        // Fail without further waiting if all HTTP requests have finished and none succeeded.
         const isAnswered = workedNs === 0 && plan.work.from === "requests" && load.pending() === 0;
         if (isAnswered || (msSince(startedNs) > firstWorkMs && !holdsJobLock(testbed)))
-          throw explainNoWork(testbed, depth);
+          throw explainWhyNoJobRan(testbed, depth);
         return false;
       }
       const untaken = await observation.sharedKeys?.describeUntaken(() => readQueueSizes(testbed, false));
@@ -115,10 +125,10 @@ async function waitForAllJobs(testbed: RealTestbed): Promise<boolean> {
       if (load.pending() > 0) return false;
       const missing = plan.effects && "jobs" in plan.work ? testbed.ledger().filter(lacksEffect).length : undefined;
       const isDrained = missing === undefined ? depth === 0 && (servers.node.owned || load.isClient()) : missing === 0;
-      // Without locks, a running job is invisible in Redis, so look for dequeued jobs without an effect.
+      // Without locks, a running job is invisible in Redis, so look for jobs that were dequeued but have produced no side effect yet.
       const isInProgress =
         missing === undefined && depth === 0 && idleMs > 2 * longestGapMs && observation.undone().length > 0;
-      if (isDrained && !isInProgress && isQuiet(testbed, movedNs, longestGapMs)) return true;
+      if (isDrained && !isInProgress && areWorkersIdle(testbed, movedNs, longestGapMs)) return true;
       const mayBeLong = holdsJobLock(testbed) || isInProgress || (missing ?? 0) > 0;
       return idleMs > (mayBeLong ? JOB_TIMEOUT_MS : NO_PROGRESS_TIMEOUT_MS);
     },
@@ -132,7 +142,7 @@ async function waitForAllJobs(testbed: RealTestbed): Promise<boolean> {
   return true;
 }
 
-function explainNoWork({ plan, servers, workers, observation, recorder }: RealTestbed, depth: number): UsageError {
+function explainWhyNoJobRan({ plan, servers, workers, observation, recorder }: RealTestbed, depth: number): UsageError {
   const { effects, work } = plan;
   const lines = workers.lastLines();
   const heldBack =
@@ -142,7 +152,7 @@ function explainNoWork({ plan, servers, workers, observation, recorder }: RealTe
   const away = servers.connected.has(0)
     ? []
     : listRoles(plan).filter((role) => !role.workers.some((one) => servers.connected.has(one)));
-  const names = away.flatMap(({ name, workers }) => workers.map((worker) => nameActor({ worker, role: name })));
+  const names = away.flatMap(({ name, workers }) => workers.map((worker) => formatWorkerName({ worker, role: name })));
   const absent =
     names.length > 0
       ? ` ${capital(names.join(" and "))} ${names.length === 1 ? "has" : "have"} not connected to Redis. If a start takes longer: --start-within.`
@@ -166,9 +176,9 @@ function describeMissingEffects({ effects, http }: RealTestbed["plan"]): string 
     case undefined:
       return http
         ? "No request to APP_URL succeeded."
-        : "No worker wrote to Redis. Say what shows that a job was done: --effect 'sent invoice (\\S+)'.";
+        : "No worker wrote to Redis. Specify the output line that marks a finished job: --effect 'sent invoice (\\S+)'.";
     case "requests":
-      return "No request came. The variable EFFECTS_URL has the address. If the program reads another variable, set it: --env 'NAME={effects}'.";
+      return "No request arrived. The endpoint's address is in EFFECTS_URL. If the program reads another variable, set it: --env 'NAME={effects}'.";
     case "command":
       return `${effects.command} printed no new line that matches ${effects.pattern}. Each job must add a line that an earlier run has not.`;
     case "sql":

@@ -15,10 +15,10 @@ import { createsOwnJobs } from "../trial/testbed.ts";
 import type { TargetedFault } from "./aim.ts";
 import { isSentinelOrCluster } from "./servers.ts";
 import type { PlannedTrial } from "./steps.ts";
-import { PAST_CLIENT_TIMEOUT_MS, RECEIVER_HANG } from "./testbed.ts";
-import { listSkippedCronFaults, listTickTrials } from "./tick-trials.ts";
+import { LONGER_THAN_CLIENT_TIMEOUT_MS, RECEIVER_HANG_FAULT_NAME } from "./testbed.ts";
+import { listCronFaultTrials, listSkippedCronFaults } from "./tick-trials.ts";
 
-interface TrialContext {
+interface FaultPlanInput {
   plan: AppPlan;
   profile: Profile;
   topology: TopologyName;
@@ -34,7 +34,7 @@ interface TrialContext {
 
 /** The duration of a simulated outage. Google documents this as the average for a Memorystore failover that is caused by a repair. */
 const OUTAGE_MS = 30_000;
-/** The PostgreSQL restart is short, because the `refuse` fault already tests a long outage. */
+/** The simulated PostgreSQL restart is short, because a long outage is already tested by refusing connections. */
 const POSTGRES_RESTART_MS = 5_000;
 const CLOCK_OFFSET_MS = 2_000;
 
@@ -44,15 +44,15 @@ const MAX_KILLED_WRITES = 8;
 const formatMs = (ms: number) => formatDurationMs(Math.ceil(ms));
 
 /**
- * Plans the trials of each round, and lists the faults that are skipped.
+ * Plans which default faults to test, grouped into rounds that each get fresh workers, and lists the skipped faults.
  * @throws UsageError if a fault of `--only-faults` does not apply
  */
-export function planDefaultTrials(context: TrialContext): { rounds: PlannedTrial[][]; leftOut: string[] } {
+export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTrial[][]; leftOut: string[] } {
   const { plan, profile, skipped, only } = context;
   const roles = listRoles(plan);
   const clocks = profile.ticks ? [] : roles.map((role) => clockSkewTrial(role, context));
   const trials = profile.ticks
-    ? listTickTrials(plan, profile, context.hasPostgres)
+    ? listCronFaultTrials(plan, profile, context.hasPostgres)
     : [
         ...listConnectionTrials(context),
         ...clocks.filter((clock) => typeof clock === "object"),
@@ -90,10 +90,10 @@ export function planDefaultTrials(context: TrialContext): { rounds: PlannedTrial
 /** Whether the trial's fault interrupts a running job, which is then redelivered only after the program's timeouts. */
 const interruptsJob = ({ aims, graceful }: PlannedTrial): boolean => aims !== undefined && !graceful;
 
-/** Each trial has its own round. But if the program's timeouts are long, the trials that wait for them do so in parallel, in one round. */
-function groupIntoRounds(trials: readonly PlannedTrial[], context: TrialContext): PlannedTrial[][] {
+/** Normally gives each fault its own round with fresh workers. Faults that must wait out a long queue timeout are combined, so that they share that wait. */
+function groupIntoRounds(trials: readonly PlannedTrial[], context: FaultPlanInput): PlannedTrial[][] {
   const { profile, topology } = context;
-  // A Redis pause can share a round with other faults, except under Sentinel. There it causes a failover, whose lost writes would mask their failures.
+  // A Redis pause can be combined with other faults, except under Sentinel. There it causes a failover, whose lost writes would mask their failures.
   const endsLeases = ({ fault }: PlannedTrial) => fault === "redis-pause" && topology !== "sentinel";
   const canSkipWaits =
     context.clock &&
@@ -102,7 +102,7 @@ function groupIntoRounds(trials: readonly PlannedTrial[], context: TrialContext)
     !profile.reusesNames &&
     profile.canRepeat &&
     !createsOwnJobs(context);
-  const isWaitLong = !canSkipWaits && profile.timeoutsMs > PAST_CLIENT_TIMEOUT_MS && trials.some(interruptsJob);
+  const isWaitLong = !canSkipWaits && profile.timeoutsMs > LONGER_THAN_CLIENT_TIMEOUT_MS && trials.some(interruptsJob);
   const together = isWaitLong ? trials.filter((trial) => interruptsJob(trial) || endsLeases(trial)) : [];
   return trials.flatMap((trial) => {
     if (together.includes(trial)) return trial === together[0] ? [together] : [];
@@ -111,14 +111,14 @@ function groupIntoRounds(trials: readonly PlannedTrial[], context: TrialContext)
 }
 
 /** Times a Redis pause to start while a worker holds a job's lock, which random timing would often miss. */
-function triggerWhileLockHeld(trial: PlannedTrial, { plan, profile }: TrialContext): PlannedTrial {
+function triggerWhileLockHeld(trial: PlannedTrial, { plan, profile }: FaultPlanInput): PlannedTrial {
   const { text, ...rest } = trial;
   if (text === undefined || !profile.jobLocks.some(({ isLeaderLock }) => !isLeaderLock)) return trial;
   return { ...rest, aimed: true, aims: [{ at: "take", workers: listWorkers(plan), fault: () => text }] };
 }
 
 /** Builds the `target=` fault parameter that selects all workers' connections, but not those of the producer or `--check`. */
-const targetWorkers = (plan: AppPlan): string =>
+const formatAllWorkersTarget = (plan: AppPlan): string =>
   `target=${listWorkers(plan)
     .map((worker) => `client:${worker}`)
     .join("+")}`;
@@ -130,33 +130,33 @@ const makeTrial = (fault: string, parameters: string, lastsMs: number, timing: P
   text: `${fault.split("(")[0]}(${parameters})`,
 });
 
-/** Lists the trials with connection faults. Connection faults start between jobs, so that their trials need not wait for a lease to expire. */
-function listConnectionTrials({ plan, profile, topology }: TrialContext): PlannedTrial[] {
-  const target = targetWorkers(plan);
+/** Lists the tests of connection faults. These faults start between jobs, so that the tests need not wait for a job's lock to expire. */
+function listConnectionTrials({ plan, profile, topology }: FaultPlanInput): PlannedTrial[] {
+  const target = formatAllWorkersTarget(plan);
   const { lateWrite, isProducerProxied } = profile;
   const write = lateWrite && `command=${quoteIfNeeded(lateWrite.command)}, key=${quoteIfNeeded(lateWrite.key)}`;
-  // Refuse connections for the whole server if possible, because only that closes its port. Otherwise target just the workers.
+  // Refusing connections closes the server's port only if it applies to all clients. If other clients, such as the producer, must stay connected, target just the workers.
   const ofWorkers = isProducerProxied || topology !== "single" ? `, ${target}` : "";
   return [
     makeTrial("refuse", `for=${formatMs(OUTAGE_MS)}${ofWorkers}`, OUTAGE_MS),
     makeTrial("reset-handshake", `for=2s, ${target}`, 2_000),
-    // Keep running after the restart: a script that only a timer uses fails with NOSCRIPT long after the probe.
+    // Keep the workers running after Redis restarts, because a Lua script that only a timer calls may fail with NOSCRIPT much later.
     topology !== "external" && {
-      ...makeTrial("redis-restart", "emptied=no, target=node:1", PAST_CLIENT_TIMEOUT_MS, "idle"),
-      keepRunningMs: PAST_CLIENT_TIMEOUT_MS,
+      ...makeTrial("redis-restart", "emptied=no, target=node:1", LONGER_THAN_CLIENT_TIMEOUT_MS, "idle"),
+      keepRunningMs: LONGER_THAN_CLIENT_TIMEOUT_MS,
     },
     makeTrial("drop-idle", `idle=1s, for=2s, ${target}`, 2_000, "idle"),
     write !== undefined && makeTrial("delay-request", `${write}, delay=700ms, for=5s, ${target}`, 5_000),
-    plan.effects?.in === "requests" && makeTrial(RECEIVER_HANG, "", PAST_CLIENT_TIMEOUT_MS),
+    plan.effects?.in === "requests" && makeTrial(RECEIVER_HANG_FAULT_NAME, "", LONGER_THAN_CLIENT_TIMEOUT_MS),
   ].filter((trial) => trial !== false);
 }
 
-function listServerTrials({ plan, profile, topology, hasPostgres }: TrialContext): PlannedTrial[] {
-  const target = targetWorkers(plan);
-  const awayMs = (profile.leaseMs ?? PAST_CLIENT_TIMEOUT_MS - 1_000) + 1_000;
+function listServerTrials({ plan, profile, topology, hasPostgres }: FaultPlanInput): PlannedTrial[] {
+  const target = formatAllWorkersTarget(plan);
+  const awayMs = (profile.leaseMs ?? LONGER_THAN_CLIENT_TIMEOUT_MS - 1_000) + 1_000;
   const away =
     topology === "sentinel"
-      ? makeTrial("redis-pause", "for=1h, target=node:1", PAST_CLIENT_TIMEOUT_MS, "until replaced")
+      ? makeTrial("redis-pause", "for=1h, target=node:1", LONGER_THAN_CLIENT_TIMEOUT_MS, "until replaced")
       : makeTrial("redis-pause", `for=${formatMs(awayMs)}`, awayMs, "amid");
   const isPausable = topology !== "external" && topology !== "cluster";
   const isManaged = !isSentinelOrCluster(topology);
@@ -167,7 +167,7 @@ function listServerTrials({ plan, profile, topology, hasPostgres }: TrialContext
     isManaged && makeTrial("managed-failover", target, OUTAGE_MS, "idle"),
     topology === "cluster" && makeTrial("redis-reshard", "slots=16", 2_000, "amid"),
     !isManaged && { ...makeTrial("redis-failover", "for=5s", 5_000, "amid"), losesWrites: true },
-    // This trial lasts longer, because clients may wait before they reconnect, and jobs wait for their leases to expire.
+    // Killing Redis takes longer to test, because clients may wait before they reconnect, and jobs wait for their locks to expire.
     topology !== "external" && makeTrial("redis-kill", "for=500ms, target=node:1", 6_000 + awayMs, "amid"),
   ].filter((trial) => trial !== false);
 }
@@ -179,15 +179,15 @@ function listSkippedKills({ jobWrites }: Profile): string[] {
     : [];
 }
 
-function listWorkerTrials({ name: role, workers }: Role, { plan, profile }: TrialContext): PlannedTrial[] {
+function listWorkerTrials({ name: role, workers }: Role, { plan, profile }: FaultPlanInput): PlannedTrial[] {
   const { timeoutsMs, paceMs, leaseMs, lateWrite, consumerWorkers } = profile;
-  // A role that takes no jobs from Redis, such as an API or a scheduler, is hit at any of its commands.
+  // Faults normally target a point within a job. A process type that consumes no jobs, such as an API or a scheduler, is hit at any command instead.
   const takesJobs = role === undefined || workers.some((worker) => consumerWorkers.includes(worker));
   const aimed = (fault: string, parameters: string, ...moments: Pick<TargetedFault, "at" | "endsWhenTakenOver">[]) => ({
     fault,
     role,
     aimed: true,
-    lastsMs: Math.max(fault === "partition" ? PAST_CLIENT_TIMEOUT_MS : 0, 0.7 * timeoutsMs) + 2 * paceMs,
+    lastsMs: Math.max(fault === "partition" ? LONGER_THAN_CLIENT_TIMEOUT_MS : 0, 0.7 * timeoutsMs) + 2 * paceMs,
     aims: (takesJobs ? moments : [{ at: "any command" } as const]).map((moment) => ({
       ...moment,
       workers,
@@ -201,15 +201,15 @@ function listWorkerTrials({ name: role, workers }: Role, { plan, profile }: Tria
     "target=worker",
     { at: "effect" },
     ...writes.filter((write) => write.workers.some((one) => workers.includes(one))).map((at) => ({ at })),
-    // Kill a worker between writing a key and setting its TTL, unless it uses job locks: the kill at acquire already covers that gap.
+    // Test a crash between writing a key and setting its TTL. With job locks this is unnecessary, because the crash right after acquiring the lock covers it.
     ...(profile.withoutTtl.size > 0 && !hasJobLock ? [{ at: "before the TTL" } as const] : []),
     { at: "take" },
   );
-  // The longest time for which a worker is paused. It allows for kills in the same round, each of which can block a shared key for one lease.
+  // The longest pause of a worker, during which others should take over its job. It allows for concurrent kills, each of which can block a shared key for one TTL.
   const pauseMs =
-    PAST_CLIENT_TIMEOUT_MS + (takesJobs ? timeoutsMs + 2 * paceMs + (lateWrite ? 2 * (leaseMs ?? 0) : 0) : 0);
+    LONGER_THAN_CLIENT_TIMEOUT_MS + (takesJobs ? timeoutsMs + 2 * paceMs + (lateWrite ? 2 * (leaseMs ?? 0) : 0) : 0);
   const stop = `grace=${formatMs(STOP_GRACE_MS)}, target=worker`;
-  // Subscribers and directly addressed servers cannot be drained before SIGTERM, so they are stopped between jobs.
+  // Pub/Sub subscribers and servers without a load balancer keep receiving work after SIGTERM, so they are shut down between jobs instead of during one.
   const getsWorkUnasked = (servesHttp(plan) && !plan.http && profile.jobLocks.length === 0) || !profile.usesKeys;
   return [
     {
@@ -222,7 +222,9 @@ function listWorkerTrials({ name: role, workers }: Role, { plan, profile }: Tria
       aimed("worker-stop", `for=${formatMs(pauseMs)}, target=worker`, { at: "last read", endsWhenTakenOver: true }),
     kills,
     aimed("reset", "for=1ms, target=client", { at: "take" }),
-    aimed("partition", `direction=replies, for=${formatMs(PAST_CLIENT_TIMEOUT_MS)}, target=client`, { at: "take" }),
+    aimed("partition", `direction=replies, for=${formatMs(LONGER_THAN_CLIENT_TIMEOUT_MS)}, target=client`, {
+      at: "take",
+    }),
   ].filter((trial) => trial !== false);
 }
 
@@ -238,8 +240,11 @@ export function describeTimeouts(plan: Pick<AppPlan, "recoverWithinMs">, profile
   return `${lease}${waits}Work must resume within ${formatMs(soonMs)} after a fault${late} (--recover-within).`;
 }
 
-/** The trial in which the wall clock of one process is ahead from its start, or the reason why there is none. */
-function clockSkewTrial({ name: role, command, workers: [first] }: Role, context: TrialContext): PlannedTrial | string {
+/** Builds the test in which one worker's clock runs ahead of the others. Returns a string with the reason if that cannot be tested. */
+function clockSkewTrial(
+  { name: role, command, workers: [first] }: Role,
+  context: FaultPlanInput,
+): PlannedTrial | string {
   const { plan, temporaryFolder, environment } = context;
   if (plan.workers === 1) return "it needs two workers";
   const timetable = findTimetable(plan);

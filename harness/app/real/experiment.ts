@@ -10,15 +10,15 @@ import { scriptNames } from "../infer/script-names.ts";
 import { baselineRound } from "./baseline.ts";
 import { describeTimeouts, planDefaultTrials } from "./default-faults.ts";
 import { monitorResourceUsage, type ResourceUsage } from "./footprint.ts";
-import { describeLongRun, FAILED_RUN_TIME_LIMIT_MS, forecastMs, orderRounds } from "./forecast.ts";
+import { describeLongRun, estimateRemainingMs, FAILED_RUN_TIME_LIMIT_MS, orderRounds } from "./forecast.ts";
 import { judgeRound } from "./judge-round.ts";
 import { chooseParallelism, type Parallelism } from "./lane-count.ts";
 import { type ServerSet, type ServerSetOptions, ServerSetPool } from "./lanes.ts";
 import { listWorkerPids } from "./machine.ts";
 import { ProducerThrottle } from "./producer-turns.ts";
 import { playRound, type RoundOptions, type RoundPhase } from "./round.ts";
-import { describeInterference, RoundQueue } from "./round-queue.ts";
-import { DEFAULT_PORT } from "./servers.ts";
+import { explainSequentialRerun, RoundQueue } from "./round-queue.ts";
+import { DEFAULT_REDIS_PORT } from "./servers.ts";
 import { makeFaultRound, userFaultsRound } from "./steps.ts";
 import type { RoundSpec } from "./testbed.ts";
 
@@ -28,18 +28,17 @@ export interface ExperimentOptions
   skipped: readonly string[];
   /** The faults selected with `--only-faults`. If empty, all default faults run. */
   only: readonly string[];
-  /** Whether `worker-kill` has been tested step by step, and needs no timed trial. */
+  /** True if worker kills were already tested after each command of a job, so that this run can skip its less precise kills. */
   hasTestedKills: boolean;
   /** True if the first new violation ends the run. */
   bail: boolean;
   /** The highest job id that is already used. New ids start after it. */
   usedIds?: number | undefined;
-  /** Known findings, which do not stop the run. */
+  /** The failures in the user's known-findings file, which do not stop the run. */
   known?: readonly FindingKey[] | undefined;
-  /** Called after the round without faults. It may abort `signal`. */
+  /** Called when the initial fault-free run has finished. The callback may abort `signal` to skip the faults. */
   afterBaseline?(): void;
   tell(sentence: string): void;
-  /** Receives a function that reports the run's current progress. */
   onProgress(read: () => ExperimentProgress): void;
 }
 
@@ -50,21 +49,21 @@ export interface ExperimentProgress {
   violations: number;
 }
 
-/** How many jobs the baseline has, if the run adds them one by one. */
-const BASELINE_JOBS = 20;
+/** The number of jobs in the fault-free run, if Holdfast submits them one at a time. */
+const BASELINE_JOB_COUNT = 20;
 
 type SharedRoundOptions = ExperimentOptions &
   Pick<RoundOptions, "nextId" | "runSequentially" | "producers" | "nameOfScript">;
 type Outcome = Pick<AppResult, "faultsReason" | "leftOut">;
 
-interface ProfiledBaseline {
+interface BaselineMeasurements {
   profile: Profile;
   footprint: ResourceUsage;
-  /** False if the baseline had a known finding or an inconclusive result. */
+  /** False if the fault-free run was inconclusive, or had a failure that the user has listed as known. */
   wasHealthy: boolean;
 }
 
-/** Plays a round without faults, which shows how the program works, and then rounds with faults. Events are written to each round's journal file. */
+/** Runs the program once without faults to measure it, and then with each fault. The events of each such round are written to a log file. */
 export async function runAppExperiment(options: ExperimentOptions): Promise<Outcome> {
   const { folder } = options;
   const startedMs = performance.now();
@@ -87,25 +86,25 @@ export async function runAppExperiment(options: ExperimentOptions): Promise<Outc
   };
   const lanes = new ServerSetPool(options);
   try {
-    const baseline = await lanes.use((lane) => playBaseline(common, lane));
+    const baseline = await lanes.use((lane) => runBaseline(common, lane));
     if ("leftOut" in baseline) return { faultsReason: null, leftOut: baseline.leftOut };
-    return await playFaults(common, lanes, baseline, startedMs);
+    return await runFaultTests(common, lanes, baseline, startedMs);
   } finally {
     await lanes.close();
   }
 }
 
-/** Resolves with what the baseline shows of the program, or with the reason why no faults follow. */
-async function playBaseline(
+/** Runs the program without faults. Resolves with its measured behavior, or with the reason why no faults will be tested. */
+async function runBaseline(
   options: SharedRoundOptions,
   lane: ServerSet,
-): Promise<ProfiledBaseline | { leftOut: string[] }> {
+): Promise<BaselineMeasurements | { leftOut: string[] }> {
   const { plan, given, signal } = options;
   const hasNoFaults = given?.faults.length === 0;
   const isLastRound = hasNoFaults || (options.hasTestedKills && options.only.join() === "worker-kill");
   const jobs = hasNoFaults
     ? jobsOf(plan.work)
-    : Math.min(jobsOf(plan.work), isLastRound ? plan.workers : BASELINE_JOBS);
+    : Math.min(jobsOf(plan.work), isLastRound ? plan.workers : BASELINE_JOB_COUNT);
   const profiler = createProfiler();
   const onPhase = (phase: RoundPhase) =>
     options.onProgress(() => ({ phases: [phase], leftMs: undefined, violations: 0 }));
@@ -116,7 +115,7 @@ async function playBaseline(
       listPids: () => listWorkerPids(testbed),
       supervisorPid: lane.supervisor.pid,
       givenPorts: lane.freePorts,
-      fixedPorts: [DEFAULT_PORT, options.listen ?? DEFAULT_PORT],
+      fixedPorts: [DEFAULT_REDIS_PORT, options.listen ?? DEFAULT_REDIS_PORT],
     });
     return await step.play(testbed).finally(async () => {
       footprint = await finishFootprint();
@@ -143,10 +142,10 @@ async function playBaseline(
   };
 }
 
-async function playFaults(
+async function runFaultTests(
   options: SharedRoundOptions,
   lanes: ServerSetPool,
-  profiled: ProfiledBaseline,
+  profiled: BaselineMeasurements,
   startedMs: number,
 ): Promise<Outcome> {
   const { plan, folder, bail, tell, signal } = options;
@@ -181,7 +180,7 @@ async function playFaults(
   });
   options.onProgress(() => {
     const phases = [...running.values()];
-    const leftMs = forecastMs([...phases, ...queue.waiting], queue.disturbed ? { ...pace, lanes: 1 } : pace);
+    const leftMs = estimateRemainingMs([...phases, ...queue.waiting], queue.disturbed ? { ...pace, lanes: 1 } : pace);
     return { phases, leftMs, violations: queue.violations };
   });
   await queue.playAll(width.lanes);
@@ -190,7 +189,7 @@ async function playFaults(
     const why = bail ? "--bail" : "the run was long and had failed; --only-faults runs them";
     leftOut.push(`${queue.waiting.map(({ step }) => step.name).join(", ")} (${why})`);
   }
-  const howPlayed = queue.disturbed ? describeInterference(queue.disturbed) : width.reason;
+  const howPlayed = queue.disturbed ? explainSequentialRerun(queue.disturbed) : width.reason;
   const unconfirmed = queue.unconfirmed.map(
     (name) => `With ${name}, work was missing or late once, but not when the trial ran again alone.`,
   );
@@ -200,7 +199,7 @@ async function playFaults(
 /** Plans the rounds with faults, in order, and how many of them may run in parallel. */
 function planRounds(
   options: ExperimentOptions,
-  profiled: ProfiledBaseline,
+  profiled: BaselineMeasurements,
 ): Parallelism & { steps: RoundSpec[]; leftOut: string[] } {
   const { given } = options;
   if (given) return { steps: [userFaultsRound(given.faults, given.lastsMs)], leftOut: [], lanes: 1 };

@@ -1,4 +1,4 @@
-// Detects files, ports and sockets that the workers share outside the run's servers. Any of them rules out parallel trials.
+// Detects files, ports and sockets that the workers use besides the test's own servers. Parallel copies of the program would conflict over them.
 import { execFile } from "node:child_process";
 import { listOpenFiles, listTcpSockets, readProcFile } from "../../core/open-files.ts";
 import { processorTimeMs } from "../../core/process-state.ts";
@@ -8,13 +8,13 @@ import { listProcessTree, readResidentKb } from "./machine.ts";
 export interface ResourceUsage {
   /** A file, port or socket that two copies of the program would share, as a phrase such as `writes or locks /tmp/jobs.db`. Undefined if none was seen. */
   shared: string | undefined;
-  /** The resident size of the workers and their servers. */
+  /** The resident memory of the workers and their Redis and PostgreSQL servers. */
   memoryMb: number;
   /** How many cores the workers kept busy. */
   cores: number;
 }
 
-interface MonitorOptions {
+interface ResourceMonitorOptions {
   /** Lists the workers' processes. */
   listPids(): number[];
   supervisorPid: number;
@@ -23,13 +23,13 @@ interface MonitorOptions {
   fixedPorts: readonly number[];
 }
 
-/** A file or connection that is open for less than this interval may be missed. */
+/** How often the workers' open files and sockets are sampled. One that is open for a shorter time may be missed. */
 const POLL_INTERVAL_MS = 50;
 /** Matches files that hold no shared state: devices, /proc, deleted files and Python's bytecode cache. */
-const STATELESS_FILES = /^\/(dev\/(?!shm\/)|proc\/)| \(deleted\)$|\/__pycache__\//;
+const IGNORED_FILE_PATTERN = /^\/(dev\/(?!shm\/)|proc\/)| \(deleted\)$|\/__pycache__\//;
 
 /** Starts sampling the workers' files, sockets and resource usage, and resolves with a function that stops it and returns the result. Works only on Linux. */
-export async function monitorResourceUsage(watched: MonitorOptions): Promise<() => Promise<ResourceUsage>> {
+export async function monitorResourceUsage(watched: ResourceMonitorOptions): Promise<() => Promise<ResourceUsage>> {
   const { listPids } = watched;
   const measure = async () => ({
     atMs: performance.now(),
@@ -47,7 +47,7 @@ export async function monitorResourceUsage(watched: MonitorOptions): Promise<() 
   function findShared(): string | undefined {
     const files = listPids().flatMap((pid) => listOpenFiles(pid).map((file) => ({ ...file, pid })));
     const changed = files.find(
-      (file) => file.name.startsWith("/") && !STATELESS_FILES.test(file.name) && isWritableOrLocked(file),
+      (file) => file.name.startsWith("/") && !IGNORED_FILE_PATTERN.test(file.name) && isWritableOrLocked(file),
     );
     if (changed) return `writes or locks ${changed.name}`;
     const sockets = files
@@ -63,7 +63,7 @@ export async function monitorResourceUsage(watched: MonitorOptions): Promise<() 
   return async () => {
     clearInterval(timer);
     poll();
-    shared ??= await findUnixServer(seenSockets);
+    shared ??= await findSharedUnixSocket(seenSockets);
     const after = await measure();
     const started = listProcessTree(process.pid).filter((pid) => pid !== process.pid && pid !== watched.supervisorPid);
     return {
@@ -78,7 +78,7 @@ export async function monitorResourceUsage(watched: MonitorOptions): Promise<() 
 const readWrittenBytes = (pid: number): number =>
   Number(/^write_bytes: (\d+)/m.exec(readProcFile(`${pid}/io`))?.[1] ?? 0);
 
-/** Whether a process has a deleted file open, such as gunicorn's heartbeat. Such a file is not shared, but its writes inflate the process's byte count. */
+/** Whether a process has a deleted file open, such as gunicorn's heartbeat file. Its disk writes are then not evidence that it shares files with other processes. */
 const hasDeletedFileOpen = (pid: number): boolean =>
   listOpenFiles(pid).some(({ name }) => /^\/(?!dev\/|memfd:).* \(deleted\)$/.test(name));
 
@@ -86,7 +86,10 @@ const hasDeletedFileOpen = (pid: number): boolean =>
 const isWritableOrLocked = ({ pid, descriptor }: { pid: number; descriptor: string }): boolean =>
   /^flags:\s*\d*[12]$|^lock:/m.test(readProcFile(`${pid}/fdinfo/${descriptor}`));
 
-function findSharedPort(names: readonly string[], { givenPorts, fixedPorts }: MonitorOptions): string | undefined {
+function findSharedPort(
+  names: readonly string[],
+  { givenPorts, fixedPorts }: ResourceMonitorOptions,
+): string | undefined {
   const open = listProcessTree(process.pid).flatMap(listOpenFiles);
   const ofRun = new Set(open.map(({ name }) => name));
   const tcp = [...listTcpSockets("tcp"), ...listTcpSockets("tcp6")];
@@ -101,7 +104,7 @@ function findSharedPort(names: readonly string[], { givenPorts, fixedPorts }: Mo
 }
 
 /** Finds a named Unix socket that the workers use. It needs `ss` from iproute2, because /proc does not show a socket's peer. */
-async function findUnixServer(ofWorkers: ReadonlySet<string>): Promise<string | undefined> {
+async function findSharedUnixSocket(ofWorkers: ReadonlySet<string>): Promise<string | undefined> {
   const table = await new Promise<string>((resolve) => execFile("ss", ["--unix", "--all"], (_, text) => resolve(text)));
   const named = [...table.matchAll(/^u_\S+ +\S+ +\d+ +\d+ +([^*\s].*?) (\d+) +\* (\d+)/gm)];
   const used = named.find(([, , ...inodes]) => inodes.some((inode) => ofWorkers.has(`socket:[${inode}]`)));

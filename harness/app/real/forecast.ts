@@ -34,7 +34,7 @@ interface DurationEstimateInputs {
  * Estimates the remaining time for these rounds, given how many run in parallel.
  * @param rounds `beganMs` is a `performance.now()` time, and absent if the round has not begun
  */
-export function forecastMs(
+export function estimateRemainingMs(
   rounds: readonly { step: RoundSpec; beganMs?: number }[],
   { lanes, batchMs }: DurationEstimateInputs,
 ): number {
@@ -51,8 +51,8 @@ export function forecastMs(
 export function describeLongRun(steps: readonly RoundSpec[], pace: DurationEstimateInputs): string | undefined {
   const { batchMs } = pace;
   const rounds = steps.map((step) => ({ step }));
-  if (steps.length <= 1 || forecastMs(rounds, { ...pace, lanes: 1 }) <= LONG_RUN_WARNING_MS) return undefined;
-  const totalMs = forecastMs(rounds, pace);
+  if (steps.length <= 1 || estimateRemainingMs(rounds, { ...pace, lanes: 1 }) <= LONG_RUN_WARNING_MS) return undefined;
+  const totalMs = estimateRemainingMs(rounds, pace);
   if (totalMs <= FAILED_RUN_TIME_LIMIT_MS) return undefined;
   const isBatchSlow = PRODUCER_RUNS_PER_FAULT_TEST * batchMs > 10 * WORKER_STARTUP_MS;
   const cause = isBatchSlow

@@ -3,16 +3,16 @@ import { groupBy } from "../../core/collections.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import type { CommandEvent } from "../../program/record/events.ts";
 import { isScript } from "../../redis/commands.ts";
-import { findJobRows, type JobRows, textAndWords } from "../infer/job-rows.ts";
+import { findJobRows, type JobRows, listTextAndItsWords } from "../infer/job-rows.ts";
 import { splitKey } from "../infer/locks.ts";
 import { sha1 } from "../infer/script-names.ts";
 import { kindOf, onlyReads, type Request, wordsOf } from "../record/redis-commands.ts";
 import { isStatement, type SentStatement } from "../record/statements.ts";
 
-/** Remembers the commands of a round, so that those of one job can be shown as evidence. */
+/** Stores the workers' database commands, so that a report can show those that concern a lost or duplicated job. */
 interface JobCommandLog {
   note(request: Request): void;
-  /** Returns the commands that mention these jobs, as history events. `effects` are used to learn how job names appear in Redis. */
+  /** Returns the commands that mention these jobs, as events. The side effects of finished jobs (`effects`) show how job ids appear in Redis. */
   follow(jobs: readonly TrackedJob[], effects: readonly HistoryEvent[]): HistoryEvent[];
   /** Returns the workers' successful writes in a period. They stand for a cron tick's commands, none of which contains its name. */
   listWrites(
@@ -21,22 +21,22 @@ interface JobCommandLog {
     toNs: number,
     deliversJob: (request: Request) => boolean,
   ): HistoryEvent[];
-  /** Lists the jobs that were enqueued or dequeued, but have none of these effects. */
+  /** Lists the jobs that were seen being enqueued or dequeued, but produced none of the given side effects. */
   undone(effects: readonly HistoryEvent[]): string[];
-  /** The names of the jobs that workers fetched from tables, as the rows and as the effects spell them. */
+  /** Lists the ids of the jobs that workers fetched from tables, in both spellings: that of the row (`7`) and that of the side effect (`/letters/7`). */
   fetchedAsRows(effects: readonly HistoryEvent[]): string[];
 }
 
 export type TrackedJob = Pick<HistoryEvent, "round" | "arm"> & { job: string };
 
 /** The size limit for the stored commands. Above it, the older half is dropped. */
-const MAX_CHARACTERS = 50e6;
+const MAX_COMMAND_LOG_CHARACTERS = 50e6;
 /** The maximum number of commands shown for one job. If it has more, the middle ones are dropped. */
-const MAX_COMMANDS = 60;
-/** How many effects are sampled to learn how job names appear in Redis. */
-const SAMPLED_EFFECTS = 50;
+const MAX_COMMANDS_SHOWN_PER_JOB = 60;
+/** The number of finished jobs that are sampled to learn how job ids appear in Redis commands. */
+const JOB_ID_SAMPLE_SIZE = 50;
 
-/** @param nameOfScript the name of the script with this SHA-1, if it is known */
+/** Creates an empty command log. `nameOfScript` resolves a Lua script's SHA-1 to a readable name, if one is known. */
 export function createJobCommandLog(
   nameOfScript: (hash: string) => string | undefined = () => undefined,
 ): JobCommandLog {
@@ -46,7 +46,7 @@ export function createJobCommandLog(
   const redisOnly = () => noted.filter((request) => !isStatement(request));
   return {
     fetchedAsRows(effects) {
-      const { fetched, nameOf } = readRows(noted.filter(isStatement), effects);
+      const { fetched, nameOf } = indexJobRows(noted.filter(isStatement), effects);
       const names = new Set(fetched);
       return [...fetched, ...effects.map(({ job }) => `${job}`).filter((job) => names.has(nameOf(job)))];
     },
@@ -57,7 +57,7 @@ export function createJobCommandLog(
       const texts = [...request.commands.flatMap(({ args }) => args), ...request.texts];
       if (isStatement(request)) texts.push(request.sql, ...request.commands.flatMap(({ values }) => values));
       characters += 100 + texts.reduce((sum, { length }) => sum + length, 0);
-      if (characters <= MAX_CHARACTERS) return;
+      if (characters <= MAX_COMMAND_LOG_CHARACTERS) return;
       noted = noted.slice(noted.length / 2);
       characters /= 2;
     },
@@ -65,9 +65,9 @@ export function createJobCommandLog(
       byWord ??= indexByWord(redisOnly());
       const index = byWord;
       const withWord = (word: string) => index.get(word) ?? [];
-      const done = new Set(effects.slice(0, SAMPLED_EFFECTS).map(({ job }) => toStoredJobName(`${job}`, index)));
+      const done = new Set(effects.slice(0, JOB_ID_SAMPLE_SIZE).map(({ job }) => toStoredJobName(`${job}`, index)));
       const label = findJobIdField([...done], withWord);
-      const rows = readRows(noted.filter(isStatement), effects);
+      const rows = indexJobRows(noted.filter(isStatement), effects);
       return jobs.flatMap((job) => {
         const name = toStoredJobName(job.job, index);
         const names = listJobAliases(name, label, withWord(name));
@@ -78,36 +78,36 @@ export function createJobCommandLog(
             rows.about(rows.nameOf(job.job)).map(({ statement, gets }) => ({ request: statement, deliversJob: gets })),
           )
           .sort((a, b) => a.request.atNs - b.request.atNs);
-        about.splice(MAX_COMMANDS / 2, about.length - MAX_COMMANDS);
+        about.splice(MAX_COMMANDS_SHOWN_PER_JOB / 2, about.length - MAX_COMMANDS_SHOWN_PER_JOB);
         return about.map(({ request, deliversJob }) => toHistoryEvent(job, request, deliversJob, nameOfScript));
       });
     },
     listWrites: (tick, fromNs, toNs, deliversJob) =>
       noted
         .filter((one) => one.atNs >= fromNs && one.atNs <= toNs && storesOrMovesData(one) && one.value !== "null")
-        .slice(0, MAX_COMMANDS)
+        .slice(0, MAX_COMMANDS_SHOWN_PER_JOB)
         .map((request) => toHistoryEvent(tick, request, deliversJob(request), nameOfScript)),
     undone(effects) {
       byWord ??= indexByWord(redisOnly());
       const index = byWord;
       const done = new Set(effects.map(({ job }) => toStoredJobName(`${job}`, index)));
-      const fetches = [...redisOnly().filter(isDequeue), ...noted.filter(isEnqueue).map(argsAsReply)];
+      const fetches = [...redisOnly().filter(isDequeue), ...noted.filter(isEnqueue).map(treatArgumentsAsReply)];
       const kinds = groupBy(fetches, (each) => `${each.worker === 0} ${kindOf(each)}`);
       const names = [...kinds.values()].flatMap((all) => readJobNamesAt(findJobNamePosition(all, done), all));
       if (names.length > 0) return [...new Set(names)].filter((name) => !done.has(name));
-      const { fetched, nameOf } = readRows(noted.filter(isStatement), effects);
+      const { fetched, nameOf } = indexJobRows(noted.filter(isStatement), effects);
       const doneRows = new Set(effects.map(({ job }) => nameOf(`${job}`)));
       return fetched.filter((name) => !doneRows.has(name));
     },
   };
 }
 
-function readRows(
+function indexJobRows(
   statements: readonly SentStatement[],
   effects: readonly HistoryEvent[],
 ): JobRows & { nameOf(job: string): string } {
   const texts = statements.flatMap(({ commands, texts }) => [...texts, ...commands.flatMap(({ values }) => values)]);
-  const words = new Set(texts.flatMap(textAndWords));
+  const words = new Set(texts.flatMap(listTextAndItsWords));
   const nameOf = (job: string) => toStoredJobName(job, words);
   return { ...findJobRows(statements, new Map(effects.map((effect) => [nameOf(`${effect.job}`), effect]))), nameOf };
 }
@@ -123,37 +123,40 @@ const isDequeue = (request: Request): boolean =>
   request.worker > 0 && request.texts.length > 0 && storesOrMovesData(request);
 const isEnqueue = (request: Request): boolean => request.worker === 0 && storesOrMovesData(request);
 
-/** Treats the values of an enqueue command as its reply, so that job names are found in it as they are in a dequeue. */
-const argsAsReply = (added: Request): Request => ({ ...added, texts: added.commands.flatMap(({ values }) => values) });
+/** Presents an enqueue command's arguments as if they were its reply, so that the code that finds job ids in dequeue replies works for it too. */
+const treatArgumentsAsReply = (added: Request): Request => ({
+  ...added,
+  texts: added.commands.flatMap(({ values }) => values),
+});
 
 /** The longest suffix of a job's name that occurs in a command. For example, `/invoices/7` may be `7` in Redis. */
 function toStoredJobName(job: string, byWord: Pick<ReadonlySet<string>, "has">): string {
   const starts = [...job.matchAll(/[\p{L}\p{N}]+/gu)].map(({ index }) => index);
-  // Never strip a prefix that contains a number, since the number may identify the job.
+  // When shortening a job's name to find it in Redis, never drop a part that contains a number, because that number may be the job id.
   const parts = starts.filter((start) => !/(^|\P{L})\d/u.test(job.slice(0, start))).map((start) => job.slice(start));
   return [job, ...parts].find((part) => byWord.has(part)) ?? job;
 }
 
 /** The position of a job's name in a reply: the index of the text, and of the word in it. Word -1: the whole text. */
-type WordPosition = readonly [text: number, word: number];
+type JobIdPosition = readonly [text: number, word: number];
 
-/** The position at which these replies contain the most names of done jobs. */
-function findJobNamePosition(fetches: readonly Request[], done: ReadonlySet<string>): WordPosition | undefined {
+/** Finds where the job id is in dequeue replies: at the position that most often holds the id of a finished job. */
+function findJobNamePosition(fetches: readonly Request[], done: ReadonlySet<string>): JobIdPosition | undefined {
   const named = fetches.flatMap(({ texts }) =>
     texts.flatMap((text, at) =>
-      [text, ...wordsOf(text)].flatMap((word, index): { word: string; place: WordPosition }[] =>
+      [text, ...wordsOf(text)].flatMap((word, index): { word: string; place: JobIdPosition }[] =>
         done.has(word) ? [{ word, place: [at, index - 1] }] : [],
       ),
     ),
   );
   const places = [...groupBy(named, ({ place }) => String(place)).values()];
-  // Count only distinct words at each position. Other numbers can look like job names too, but they repeat.
+  // Score each position by its distinct values. Other numbers in a reply, such as an attempt count, can look like job ids too, but they repeat.
   const different = (all: typeof named) => new Set(all.map(({ word }) => word)).size;
   const most = places.toSorted((a, b) => different(b) - different(a))[0] ?? [];
   return 2 * different(most) > fetches.length ? most[0]?.place : undefined;
 }
 
-const readJobNamesAt = (place: WordPosition | undefined, fetches: readonly Request[]): string[] =>
+const readJobNamesAt = (place: JobIdPosition | undefined, fetches: readonly Request[]): string[] =>
   place === undefined
     ? []
     : fetches.flatMap(({ texts }) => {
@@ -176,12 +179,12 @@ function indexByWord(noted: readonly Request[]): Map<string, Request[]> {
   return byWord;
 }
 
-/** Stands in for the field name when a job's name is the whole value, and not a field within it. */
-const NO_FIELD_NAME = "=";
+/** A placeholder for the field name of a job id that is the entire Redis value, such as `7`, unlike `invoice` in `{"invoice":7}`. */
+const UNNAMED_FIELD_PLACEHOLDER = "=";
 
 /** Lists the field names that precede a job's name in a text, such as `invoice` in `{"invoice":7}`. */
-function fieldNamesBefore(text: string, name: string): string[] {
-  if (text === name) return [NO_FIELD_NAME];
+function listFieldNamesOfValue(text: string, name: string): string[] {
+  if (text === name) return [UNNAMED_FIELD_PLACEHOLDER];
   const words = wordsOf(text);
   return words.flatMap((word, at) => (word === name ? [(words[at - 1] ?? "").replace(/.*\d.*/, "#")] : []));
 }
@@ -189,11 +192,11 @@ function fieldNamesBefore(text: string, name: string): string[] {
 /** The field name that precedes most of these job names in Redis replies, if there is one. */
 function findJobIdField(names: readonly string[], withWord: (word: string) => readonly Request[]): string | undefined {
   const labels = names.flatMap((name) => [
-    ...new Set(withWord(name).flatMap(({ texts }) => texts.flatMap((text) => fieldNamesBefore(text, name)))),
+    ...new Set(withWord(name).flatMap(({ texts }) => texts.flatMap((text) => listFieldNamesOfValue(text, name)))),
   ]);
-  // Give less weight to matches without a field name, because a bare number may be a count or another job's id.
+  // Trust a bare number less than a named field such as `invoice: 7`, because it may be a count or another job's id.
   const weight = ([label, { length }]: readonly [string, readonly string[]]) =>
-    (label === NO_FIELD_NAME ? 0.8 : 1) * length;
+    (label === UNNAMED_FIELD_PLACEHOLDER ? 0.8 : 1) * length;
   const [best] = [...groupBy(labels, (label) => label)].sort((a, b) => weight(b) - weight(a));
   return best && 2 * best[1].length >= names.length ? best[0] : undefined;
 }
@@ -203,7 +206,7 @@ function findJobIdField(names: readonly string[], withWord: (word: string) => re
  * of the hash that stores it.
  */
 function listJobAliases(job: string, label: string | undefined, requests: readonly Request[]): Set<string> {
-  const carries = (text: string) => label !== undefined && fieldNamesBefore(text, job).includes(label);
+  const carries = (text: string) => label !== undefined && listFieldNamesOfValue(text, job).includes(label);
   const names = requests.flatMap(({ texts, commands }) => {
     const sent = commands.flatMap(({ values }) => values.filter(carries));
     const index = texts.findIndex(carries);
@@ -218,13 +221,13 @@ function listJobAliases(job: string, label: string | undefined, requests: readon
     );
     return [...sent, texts[index] ?? "", ...(entry === undefined ? [] : [entry]), ...asked];
   });
-  // A name that is not a bare number is unique enough to match anywhere.
+  // A job id such as `order-7` is distinctive enough to search for in any command. A bare number is used only if no field name for it is known.
   return new Set([...names, ...(label === undefined || !/^\d+$/.test(job) ? [job] : [])]);
 }
 
 const replyHasJob = ({ texts }: Request, names: ReadonlySet<string>): boolean => texts.some((text) => names.has(text));
 
-/** Whether a request concerns this job. A script's keys do not match by name, because the queue's own ids can look like job names. */
+/** Whether a Redis command or its reply mentions this job. A Lua script's keys are not searched for the job's number, as the queue's internal ids look the same. */
 const mentionsJob = (request: Request, job: string, names: ReadonlySet<string>): boolean =>
   replyHasJob(request, names) ||
   request.commands.some(
@@ -234,10 +237,10 @@ const mentionsJob = (request: Request, job: string, names: ReadonlySet<string>):
   );
 
 const MAX_ARGUMENT_LENGTH = 60;
-const MAX_ARGUMENTS = 12;
+const MAX_ARGUMENTS_SHOWN = 12;
 
 /** The name of the script or function that a command calls, or the beginning of its hash. */
-export function nameScript(
+export function getLuaScriptName(
   command: string,
   [source = ""]: readonly string[],
   nameOfScript: (hash: string) => string | undefined,
@@ -256,10 +259,10 @@ function toHistoryEvent(
   const main = commands.find(({ does }) => does === "moves") ?? commands.find(({ does }) => does === "removes");
   const { name = "", args = [], does = "reads" } = main ?? commands[0] ?? {};
   const keys = [...new Set(commands.flatMap((command) => command.keys))];
-  const script = isScript(name) ? nameScript(name, args, nameOfScript) : undefined;
+  const script = isScript(name) ? getLuaScriptName(name, args, nameOfScript) : undefined;
   const shown =
     script === undefined
-      ? args.slice(0, isStatement(request) ? undefined : MAX_ARGUMENTS)
+      ? args.slice(0, isStatement(request) ? undefined : MAX_ARGUMENTS_SHOWN)
       : [script, ...keys.slice(0, 1)];
   const reply = deliversJob
     ? "the job"

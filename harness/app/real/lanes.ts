@@ -3,9 +3,9 @@ import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { reservePort } from "../../core/ports.ts";
 import { makeOwnedFolder, type Supervisor } from "../../core/supervisor/parent.ts";
 import { findTimetable } from "../../program/plan.ts";
-import type { BaselineKeys } from "../infer/stored-work.ts";
+import type { KeysLeftByBaseline } from "../infer/stored-work.ts";
 import type { RoundOptions } from "./round.ts";
-import { type AppServerOptions, DEFAULT_PORT, openAppServers } from "./servers.ts";
+import { type AppServerOptions, DEFAULT_REDIS_PORT, openAppServers } from "./servers.ts";
 
 /** The PostgreSQL and fake clock that belong to one set of servers, and the environment variables that point to them. */
 export type ServerEnvironment = Pick<RoundOptions, "plan" | "environment" | "database"> &
@@ -36,7 +36,7 @@ export class ServerSetPool {
   private readonly options: ServerSetOptions;
   private readonly all: RunningServerSet[] = [];
   private areFixedPortsFree = true;
-  private readonly baselineKeys: BaselineKeys = {};
+  private readonly baselineKeys: KeysLeftByBaseline = {};
   private readonly busy = new Set<ServerSet>();
   private readonly closers: (() => Promise<unknown>)[][] = [];
 
@@ -100,7 +100,8 @@ export class ServerSetPool {
     closers.push(servers.close);
     if (hasFixedPorts) {
       if (listen) await servers.serveAt(listen);
-      if (listen === undefined || (isInPrivateNetwork() && listen !== DEFAULT_PORT)) await servers.serveUsualPort();
+      if (listen === undefined || (isInPrivateNetwork() && listen !== DEFAULT_REDIS_PORT))
+        await servers.serveUsualPort();
     }
     const freePorts = await Promise.all(Array.from({ length: plan.workers }, takePort));
     const lane = { ...own, servers, freePorts, closers, hasFixedPorts };

@@ -6,7 +6,7 @@ import type { Recorder } from "../../program/record/recorder.ts";
 import { isScript } from "../../redis/commands.ts";
 import { type Command, isBlocking, type Request } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
-import { isIdlePoll, nameScript } from "./job-trail.ts";
+import { getLuaScriptName, isIdlePoll } from "./job-trail.ts";
 
 interface LastCommandTracker {
   note(request: Request): void;
@@ -18,7 +18,7 @@ interface LastCommandTracker {
 
 const MAX_COMMAND_LENGTH = 160;
 
-export function watchLastCommands(
+export function trackLastCommands(
   recorder: Pick<Recorder, "events" | "noteWorker">,
   nameOfScript: (hash: string) => string | undefined,
 ): LastCommandTracker {
@@ -26,7 +26,7 @@ export function watchLastCommands(
   const repliesNs = new Map<number, number>();
   // Format a command without its values, because they may be the user's data.
   const showCommand = ({ name, args, keys }: Command) =>
-    [name, ...(isScript(name) ? [nameScript(name, args, nameOfScript)] : []), ...keys.slice(0, 1)].join(" ");
+    [name, ...(isScript(name) ? [getLuaScriptName(name, args, nameOfScript)] : []), ...keys.slice(0, 1)].join(" ");
   return {
     repliedNs: (worker) => repliesNs.get(worker) ?? 0,
     note(request) {

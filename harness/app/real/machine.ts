@@ -9,8 +9,8 @@ import type { Recorder } from "../../program/record/recorder.ts";
 import type { Workers } from "../../program/workers.ts";
 import type { AppServers } from "./servers.ts";
 
-const POLL_INTERVAL_MS = 100;
-const MIN_STALL_MS = 250;
+const STALL_POLL_MS = 100;
+const MIN_LOOP_STALL_MS = 250;
 
 interface MonitoredWorker {
   pid: number | undefined;
@@ -28,13 +28,13 @@ export function monitorCpuStalls(
   let stalledMs = 0;
   let lastNs = journal.now();
   const stalls = setInterval(() => {
-    const loopDelayMaxMs = (journal.now() - lastNs) / 1e6 - POLL_INTERVAL_MS;
+    const loopDelayMaxMs = (journal.now() - lastNs) / 1e6 - STALL_POLL_MS;
     lastNs = journal.now();
     stalledMs += Math.max(0, loopDelayMaxMs);
-    if (loopDelayMaxMs > MIN_STALL_MS) journal.record({ op: "sample", phase: "info", detail: { loopDelayMaxMs } });
-  }, POLL_INTERVAL_MS);
+    if (loopDelayMaxMs > MIN_LOOP_STALL_MS) journal.record({ op: "sample", phase: "info", detail: { loopDelayMaxMs } });
+  }, STALL_POLL_MS);
 
-  // Include Holdfast's own process, which relays requests and SQL, but not the processes of parallel rounds.
+  // Monitor this test's processes and Holdfast itself, which proxies their HTTP and SQL. Skip the processes of tests that run in parallel.
   const listOwn = () => listProcessTree(process.pid).filter((pid) => (groupOf(pid, runId) ?? group) === group);
   const readWaits = () => new Map(listOwn().map((pid) => [pid, waitedForProcessorMs(pid)]));
   let before = process.platform === "linux" ? readWaits() : new Map<number, number>();
@@ -57,7 +57,7 @@ export function monitorCpuStalls(
   return { stalledMs: () => stalledMs, stop: () => [stalls, waits].forEach(clearInterval) };
 }
 
-export async function measureWorkers(testbed: {
+export async function measureWorkerResourceUsage(testbed: {
   servers: AppServers;
   workers: Workers;
   recorder: Recorder;

@@ -1,4 +1,4 @@
-// Tests a cron job whose ticks are too far apart to wait for. Before each tick, it stops the workers, advances the clocks, and starts new workers.
+// Tests a cron job whose scheduled runs (ticks) are too far apart to wait for. Before each, it stops the workers, advances a fake clock, and restarts them.
 
 import { hasRunnableThread } from "../../core/process-state.ts";
 import { measureSlowdown, waitUntil } from "../../program/clock.ts";
@@ -10,7 +10,7 @@ import { type Tick, Ticker } from "../../program/ticker.ts";
 import { findNextTick } from "../../program/timetable.ts";
 import type { Workers } from "../../program/workers.ts";
 import { listLockHolds } from "../infer/locks.ts";
-import type { TickProfile } from "../infer/tick-profile.ts";
+import type { CronJobProfile } from "../infer/tick-profile.ts";
 import { kindOf, type Request } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
 import { holdsJobLock, MISSING_JOB_WAIT_MS } from "../trial/progress.ts";
@@ -20,54 +20,58 @@ import { listWorkerPids } from "./machine.ts";
 const MIN_STARTUP_MS = 3_000;
 const MAX_STARTUP_MS = 48_000;
 const STARTUP_BACKOFF_FACTOR = 4;
-/** Workers must be ready this long before a tick, which is also when the tick's faults start. */
-const READY_BEFORE_TICK_MS = 700;
-/** An effect may precede its tick by this much, to allow for timers that fire early. */
+/** Workers must be ready this long before the cron job is due. Faults are injected from that moment on. */
+const READY_BEFORE_CRON_DUE_MS = 700;
+/** A cron job may run this much before its scheduled time and still count, to allow for timers that fire early. */
 const EARLY_TIMER_SLACK_MS = 50;
-/** How long to wait for a duplicate effect after a tick, in addition to the job's duration. */
-const DUPLICATE_WAIT_MS = 1_500;
-/** How long a worker may keep its lock after the effect. */
+/** After a cron job has run, how long to wait for another worker to run it again, in addition to the job's duration. */
+const WAIT_FOR_DUPLICATE_RUN_MS = 1_500;
+/** How long to wait for a worker to release its lock after the cron job's side effect. */
 const LOCK_RELEASE_TIMEOUT_MS = 50_000;
 /** Workers are idle if none of their threads was runnable in this many consecutive polls. */
-const POLLS_UNTIL_IDLE = 3;
+const REQUIRED_IDLE_POLLS = 3;
 
-interface TickTestbed extends Testbed {
+interface CronTestbed extends Testbed {
   recorder: Recorder;
   workers: Pick<Workers, "pidOf">;
   observation: { onRequest(listener: (request: Request) => void): unknown };
 }
 
-export interface TickResult {
+export interface CronRunResult {
   tick: Tick;
   effects: EffectEvent[];
-  /** The commands that the workers have sent since the previous tick finished. */
+  /** The database commands that the workers have sent since the previous cron run finished. */
   requests: Request[];
 }
 
-/** Advances the clock to shortly before a tick, and returns the ms left until it. Call this before a round's workers start. */
-export function moveToFirstTick(plan: AppPlan, clock: MovedClock, tickProfile: TickProfile | undefined): number {
+/** Advances the fake clock to shortly before the cron job is due, and returns the ms that remain. Call this before the workers start. */
+export function moveToFirstTick(plan: AppPlan, clock: MovedClock, tickProfile: CronJobProfile | undefined): number {
   const leadMs = tickProfile?.leadMs ?? plan.startWithinMs ?? MIN_STARTUP_MS * measureSlowdown();
   const tickMs = findNextTick(findTimetable(plan)!, Math.max(clock.nowMs(), tickProfile?.endMs ?? 0) + leadMs);
   clock.advance(tickMs - leadMs - clock.nowMs());
   return leadMs;
 }
 
-/** Runs a cron job's ticks on a fake clock. Call `approach` and then `finish` for each tick, and inject faults in between. */
+/** Drives a cron job through its scheduled runs (ticks) on a fake clock. For each, call `approach`, inject any faults, and call `finish`. */
 export class TickRunner {
   readonly ticker: Ticker;
-  /** The cron job's timing, as measured in the baseline. The time allowed for start-up grows if the machine slows down. */
-  readonly tickProfile: TickProfile;
-  private readonly testbed: TickTestbed;
+  /** The cron job's timing, as measured without faults. The time allowed for worker start-up grows if the machine slows down. */
+  readonly tickProfile: CronJobProfile;
+  private readonly testbed: CronTestbed;
   private readonly clock: MovedClock;
   private readonly requests: Request[] = [];
   private startedNs: number;
 
-  constructor(testbed: TickTestbed, clock: MovedClock, known: Partial<TickProfile> & Pick<TickProfile, "leadMs">) {
+  constructor(
+    testbed: CronTestbed,
+    clock: MovedClock,
+    known: Partial<CronJobProfile> & Pick<CronJobProfile, "leadMs">,
+  ) {
     this.testbed = testbed;
     this.clock = clock;
     this.tickProfile = { runMs: 0, claims: [], endMs: 0, ...known };
     this.startedNs = testbed.recorder.now();
-    // Ticks that occur while the workers are starting are not required to have an effect.
+    // Skip the cron runs that are due while the workers are still starting, because missing those is not a failure.
     const moved = { nowMs: clock.nowMs(), earlyMs: EARLY_TIMER_SLACK_MS, skipsMs: known.leadMs - MIN_STARTUP_MS };
     this.ticker = new Ticker(findTimetable(testbed.plan)!, testbed.recorder, moved);
     testbed.observation.onRequest((request) => {
@@ -76,18 +80,18 @@ export class TickRunner {
     });
   }
 
-  /** Resolves just before a tick for which the workers have started in time. */
+  /** Waits until just before the cron job is next due. If the workers did not start in time for that run, moves on to a later one. */
   async approach(): Promise<Tick> {
     const { testbed, ticker, tickProfile } = this;
     for (;;) {
       await this.skipWait();
       const tick = ticker.next;
       testbed.show("waiting for the tick");
-      const readyByNs = tick.dueNs - msToNs(READY_BEFORE_TICK_MS);
+      const readyByNs = tick.dueNs - msToNs(READY_BEFORE_CRON_DUE_MS);
       const becameIdle = await this.waitUntilIdle(readyByNs);
       const hasHadLead = nsToMs(tick.dueNs - this.startedNs) > tickProfile.leadMs - MIN_STARTUP_MS;
       await testbed.clock.sleep(Math.max(0, nsToMs(readyByNs - testbed.recorder.now())));
-      // Use this tick if the workers became idle in time. Also use it if they had the maximum start-up time, because some programs are never idle.
+      // Test this cron run if the workers finished starting (became idle) in time, or already had the maximum start-up time, since some programs are never idle.
       if (hasHadLead && (becameIdle || !this.lengthenLead())) return tick;
       await this.waitUntilIdle(Math.min(readyByNs + msToNs(tickProfile.leadMs), this.findLastNs(tick)));
       await this.finish(tick, 0);
@@ -95,8 +99,8 @@ export class TickRunner {
     }
   }
 
-  /** Waits for the tick's effect, for any duplicates, and for the job to finish. */
-  async finish(tick: Tick, maxWaitMs = this.maxWaitMs): Promise<TickResult> {
+  /** Waits for a scheduled cron run to produce its side effect, for any duplicates, and for the job to finish. */
+  async finish(tick: Tick, maxWaitMs = this.maxWaitMs): Promise<CronRunResult> {
     const { testbed, ticker, tickProfile } = this;
     const { clock, recorder, activity } = testbed;
     await waitUntil(clock, () => ticker.next.wallMs > tick.wallMs);
@@ -105,7 +109,7 @@ export class TickRunner {
       waitUntil(clock, holds, Math.min(limitMs, nsToMs(lastNs - recorder.now())));
     testbed.show("waiting for the effect of the tick");
     await wait(() => activity.workedNs() >= tick.opensNs, maxWaitMs);
-    await wait(() => false, (DUPLICATE_WAIT_MS + tickProfile.runMs) * clock.slowdown());
+    await wait(() => false, (WAIT_FOR_DUPLICATE_RUN_MS + tickProfile.runMs) * clock.slowdown());
     await this.waitUntilIdle(Math.min(lastNs, recorder.now() + msToNs(this.maxWaitMs)));
     await wait(() => !this.hasOpenLock(tick), LOCK_RELEASE_TIMEOUT_MS);
     await testbed.catchUp();
@@ -113,8 +117,8 @@ export class TickRunner {
     return { tick, effects, requests: this.requests.splice(0) };
   }
 
-  /** Runs one tick without faults. If no worker reacts, they may have started too late, so it retries at another tick with more start-up time. */
-  async play(): Promise<TickResult> {
+  /** Lets the cron job run once without faults. If no worker reacts, they may have started too late, so it tries a later run with more start-up time. */
+  async play(): Promise<CronRunResult> {
     for (;;) {
       const played = await this.finish(await this.approach());
       const counts = played.effects.length > 0 || this.wasAwake(played) || !this.lengthenLead();
@@ -123,12 +127,12 @@ export class TickRunner {
     }
   }
 
-  /** @param counts false if the tick is excluded from the verdict */
+  /** Records that a scheduled cron run is over. If `counts` is false, the run is excluded from the verdict. */
   close({ dueNs }: Tick, counts: boolean): void {
     this.testbed.recorder.mark("tick-over", { dueNs, counts });
   }
 
-  /** Gives the workers more time to start before a tick. Returns false if they already have the maximum. */
+  /** Starts the workers earlier before future cron runs. Returns false if they already get the maximum start-up time. */
   lengthenLead(): boolean {
     if (this.tickProfile.leadMs >= MAX_STARTUP_MS) return false;
     this.tickProfile.leadMs = Math.min(STARTUP_BACKOFF_FACTOR * this.tickProfile.leadMs, MAX_STARTUP_MS);
@@ -139,10 +143,10 @@ export class TickRunner {
     return (MISSING_JOB_WAIT_MS + 2 * this.tickProfile.runMs) * this.testbed.clock.slowdown();
   }
 
-  /** The latest time until which to wait for a tick's work, so that the next tick is not missed. */
+  /** The deadline for waiting on one cron run, which leaves enough time to prepare for the next scheduled run. */
   private findLastNs({ wallMs, dueNs }: Tick): number {
     const gapMs = findNextTick(this.ticker.timetable, wallMs) - wallMs;
-    return dueNs + msToNs(gapMs - Math.min(2 * READY_BEFORE_TICK_MS, gapMs / 2));
+    return dueNs + msToNs(gapMs - Math.min(2 * READY_BEFORE_CRON_DUE_MS, gapMs / 2));
   }
 
   private async skipWait(): Promise<void> {
@@ -153,7 +157,7 @@ export class TickRunner {
     const before = ticker.next;
     await testbed.restartWorkers(async () => {
       await testbed.catchUp();
-      // Exclude from the verdict any tick that passed while the workers were shutting down.
+      // Exclude from the verdict any cron run that became due while Holdfast was shutting the workers down.
       for (const { tick } of testbed.ledger())
         if (tick && tick.dueNs >= before.dueNs) this.close({ ...before, dueNs: tick.dueNs }, false);
       ticker.skip(clock.advance(spareMs()));
@@ -167,18 +171,18 @@ export class TickRunner {
     let idlePolls = 0;
     const isIdle = () => {
       idlePolls = listWorkerPids(this.testbed).some(hasRunnableThread) ? 0 : idlePolls + 1;
-      return idlePolls >= POLLS_UNTIL_IDLE;
+      return idlePolls >= REQUIRED_IDLE_POLLS;
     };
     return waitUntil(clock, isIdle, nsToMs(endNs - recorder.now()));
   }
 
-  /** Whether a worker has tried to claim the tick. */
-  private wasAwake({ tick, requests }: TickResult): boolean {
+  /** Whether any worker tried to claim this scheduled cron run, which proves that its scheduler had started. */
+  private wasAwake({ tick, requests }: CronRunResult): boolean {
     const isTry = (request: Request) => this.tickProfile.claims.some(({ kind }) => kind === kindOf(request));
     return requests.some((request) => request.atNs >= tick.opensNs && isTry(request));
   }
 
-  /** Whether a restart now would leave a lock that blocks the next tick. A key with a multi-digit number is assumed to be per tick. */
+  /** Whether restarting the workers now would leave a lock that blocks the next cron run. A key with a multi-digit number is assumed to be for one run only. */
   private hasOpenLock({ opensNs }: Tick): boolean {
     const { testbed, ticker } = this;
     const open = listLockHolds(testbed.recorder.events).filter(

@@ -10,43 +10,43 @@ import { listAnswers, listEffects, type WorkerDetail, type WorkerEventName } fro
 import { ARM, type Recorder } from "../../program/record/recorder.ts";
 import { quotable, type Shell } from "../../program/shell.ts";
 import { StoredPayloads } from "../infer/payloads.ts";
-import { type PeriodicCommands, watchPeriodicCommands } from "../infer/periodic-commands.ts";
+import { type PeriodicCommands, trackPeriodicCommands } from "../infer/periodic-commands.ts";
 import { PersistentKeys } from "../infer/persistent-keys.ts";
 import type { Profile, Profiler } from "../infer/profile.ts";
-import { needsQueueKeyCheck, QueueKeyCheck } from "../infer/shared-keys.ts";
+import { needsQueueMismatchCheck, QueueMismatchDetector } from "../infer/shared-keys.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import { readJobs } from "../record/ledger.ts";
 import { type Command, isBlocking, kindOf, onlyReads, type Request, readCommands } from "../record/redis-commands.ts";
-import { isStatement, matchesRows } from "../record/statements.ts";
+import { hasMatchedRows, isStatement } from "../record/statements.ts";
 import type { FaultTriggers } from "./fault-triggers.ts";
 import { createJobCommandLog } from "./job-trail.ts";
-import { watchLastCommands } from "./last-commands.ts";
+import { trackLastCommands } from "./last-commands.ts";
 import { detectStoppedPolling } from "./listening.ts";
 import { observeStatements } from "./observe-statements.ts";
 import type { AppServers } from "./servers.ts";
-import { watchTraffic } from "./traffic.ts";
+import { monitorRedisCommands } from "./traffic.ts";
 
 /** How many commands from non-worker clients are kept. They show how jobs were enqueued. */
 const MAX_PRODUCER_COMMANDS = 100_000;
-/** Commands are recorded for this many jobs of the baseline. */
+/** The number of jobs in the fault-free run whose commands are stored, to learn how the program dequeues a job. */
 const MAX_TRACED_BASELINE_JOBS = 50;
-const MAX_NO_TTL_KEYS = 500;
-const SAMPLE_INTERVAL_NS = 500e6;
+const MAX_RECORDED_KEYS_WITHOUT_TTL = 500;
+const EVENT_THROTTLE_NS = 500e6;
 /** Matches the first line of an error message. Indented lines are continuations, such as stack frames. */
 const ERROR_LINE = /^(?!\s).{0,400}?([Ee]rror|ERROR|Exception|ECONN|[Tt]imed out|READONLY|NOSCRIPT)/;
 /** After a refused SENTINEL or CLUSTER command, a client gets this long to fall back to plain Redis. */
 const TOPOLOGY_FALLBACK_WAIT_MS = 3_000;
 
-/** What is seen of the workers from outside: their output, their effects, their answers, and their commands and statements. */
+/** Observes the workers from outside: their output, job side effects, HTTP responses, Redis commands and SQL statements. */
 export interface Observation {
   effects: EffectObserver;
   periodicCommands: PeriodicCommands;
-  /** Checks that workers use the producer's keys. Set only in the baseline, and only if the run sees neither effects nor responses. */
-  sharedKeys: QueueKeyCheck | undefined;
+  /** Verifies that the workers read the queue that the producer writes. Set only in the fault-free run, if no side effects or responses can prove that. */
+  sharedKeys: QueueMismatchDetector | undefined;
   readLine(worker: number, line: string): void;
-  /** Starts counting effects. Earlier ones come from jobs that a previous run left in a database. */
+  /** Marks the start of job submission. Side effects before this call are ignored, because they come from jobs that a previous run left in a database. */
   startAdding(): void;
-  /** The kinds of commands that workers sent before any job was submitted. */
+  /** The Redis commands, by name and key pattern, that workers sent before any job was submitted. */
   readonly idleKinds: ReadonlySet<string>;
   /** Whether a reply hands a job to its worker: it has a stored payload, or a row of the queue's table. */
   deliversJob(request: Request): boolean;
@@ -62,11 +62,11 @@ export interface Observation {
   onRequest(listener: (request: Request) => void): () => void;
   /** Waits until all commands that Redis has executed so far are read. */
   caughtUp(): Promise<void>;
-  /** Marks the workers that wait in a blocking command as ready, even though they send nothing. */
+  /** Marks workers that are waiting in a blocking read, such as BLPOP, as ready for jobs. They send nothing meanwhile, so they would otherwise look stuck. */
   noteBlocked(): Promise<void>;
-  /** The jobs that were seen in Redis, and had no effect. */
+  /** Lists the jobs that were seen in Redis, but never produced their side effect. */
   undone(): string[];
-  /** Records the commands of these jobs, which were done twice or never. */
+  /** Writes the commands that concern these lost or duplicated jobs to the event log, as evidence for the report. */
   recordJobs(wrong: readonly string[]): void;
   /** Lists the pids of the servers and proxies that a worker may have waited for since `sinceNs`. */
   listServing(worker: number, sinceNs: number): number[];
@@ -82,7 +82,7 @@ export interface ObservationOptions {
   round: number;
   servers: AppServers;
   startedAtMonotonicNs: string;
-  /** Collects the program's commands during the baseline. Later rounds get the resulting `profile` instead. */
+  /** Learns the program's behavior from its commands. Set only in the fault-free run; tests with faults get the resulting `profile` instead. */
   profiler: Profiler | undefined;
   profile: Profile | undefined;
   nameOfScript(hash: string): string | undefined;
@@ -99,15 +99,15 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
   const { incarnationOf } = recorder;
   const startNs = BigInt(observed.startedAtMonotonicNs);
   const trail = createJobCommandLog(observed.nameOfScript);
-  const lastCommands = watchLastCommands(recorder, observed.nameOfScript);
+  const lastCommands = trackLastCommands(recorder, observed.nameOfScript);
   const persistentKeys = new PersistentKeys();
   const payloads = new StoredPayloads();
   const receivers = new Set<number>();
   const listeners = new Set<(request: Request) => void>([lastCommands.note]);
   const noteListening = detectStoppedPolling(recorder);
   const idleKinds = new Set<string>();
-  const periodicCommands = watchPeriodicCommands(plan, journal.now, incarnationOf);
-  const sharedKeys = !profile && needsQueueKeyCheck(plan) ? new QueueKeyCheck() : undefined;
+  const periodicCommands = trackPeriodicCommands(plan, journal.now, incarnationOf);
+  const sharedKeys = !profile && needsQueueMismatchCheck(plan) ? new QueueMismatchDetector() : undefined;
   const foreign: (Request & { client: string })[] = [];
   const blocking = new Map<string, readonly Command[]>();
   const recordedNs = new Map<string, number>();
@@ -120,17 +120,17 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
   let otherTopology: NodeJS.Timeout | undefined;
   const { broken, breakWith } = createFailureChannel();
 
-  /** Records a frequent kind of event at most twice a second for each worker. */
+  /** Records a worker event that can be very frequent, such as an error line, at most twice a second per worker, to keep the event log small. */
   function sample<Name extends WorkerEventName>(worker: number, name: Name, detail: () => WorkerDetail<Name>): void {
     const [kind, nowNs] = [`${worker} ${name}`, journal.now()];
-    if (nowNs < (recordedNs.get(kind) ?? 0) + SAMPLE_INTERVAL_NS) return;
+    if (nowNs < (recordedNs.get(kind) ?? 0) + EVENT_THROTTLE_NS) return;
     recordedNs.set(kind, nowNs);
     recorder.noteWorker(worker, name, detail());
   }
 
   function deliversJob(request: Request): boolean {
     const isDequeue = profile?.dequeueCommands.has(kindOf(request)) === true;
-    if (isStatement(request)) return isDequeue && matchesRows(request);
+    if (isStatement(request)) return isDequeue && hasMatchedRows(request);
     return (isDequeue || !onlyReads(request)) && payloads.isInReply(request);
   }
 
@@ -139,7 +139,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     if (!isAdding || statements.isLeftOver(effect.identity)) return;
     recorder.noteEffect(effect, worker);
     profiler?.noteEffect(worker);
-    // Notify every worker's fault triggers if the effect's worker is unknown, as for a line in a file.
+    // Fire the faults that wait for this worker's side effect. If the worker is unknown (0), as for a line in a file, notify all workers' triggers.
     for (let one = 1; one <= plan.workers; one++) if (worker === 0 || worker === one) moments.notify(one, "effect");
   }
 
@@ -217,7 +217,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     onEffect: noteEffect,
   });
   const stopListening = servers.onReply(noteExchange);
-  const traffic = await watchTraffic(servers, journal.now, {
+  const traffic = await monitorRedisCommands(servers, journal.now, {
     onStep(step, atNs) {
       const incarnation = incarnationOf(step.worker);
       activity.noteLockStep(step, incarnation);
@@ -229,7 +229,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
       if (isAdding) payloads.note(command.words);
     },
     onCommand(words, { worker, client, atNs }) {
-      // Of a worker's commands, handle only blocking reads here. The proxy reports the others with their replies, but a blocking read may never get one.
+      // From MONITOR, take only a worker's blocking reads. The proxy reports all other commands when their reply arrives, but a blocking read may never get one.
       if (worker > 0 && !/^(b|xread)/i.test(words[0] ?? "")) return;
       const commands = readCommands([words], worker);
       if (commands.some(isBlocking)) {
@@ -299,7 +299,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
       for (const { name: job = "", offeredNs, effects } of units.filter((unit) => unit.tick && isRepeated(unit)))
         for (const event of trail.listWrites({ round, arm: ARM, job }, offeredNs, effects.at(-1)!.atNs, deliversJob))
           journal.record(event);
-      // In the baseline, also trace some successful jobs, to learn which commands dequeue a job.
+      // In the fault-free run, also store the commands of some successful jobs, to learn which commands dequeue a job.
       const jobs = [
         ...new Set([...seen.slice(0, profiler ? MAX_TRACED_BASELINE_JOBS : 0).map(({ job }) => job), ...wrong]),
       ];
@@ -311,7 +311,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
         journal.record(event);
     },
     listServing(worker, sinceNs) {
-      // SQL and HTTP are relayed by this process, which can therefore delay a worker. Redis commands are not.
+      // Holdfast's own process proxies SQL and HTTP, so it can delay a worker that uses them. Redis commands go through a separate proxy process.
       const isRelayed = servers.isPostgresUsed || plan.effects?.in === "requests";
       const own = isRelayed || activity.workedNs(worker) > sinceNs ? [process.pid] : [];
       if (!isRelayed && lastCommands.repliedNs(worker) <= sinceNs) return own;
@@ -321,10 +321,13 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
     },
     async recordRemains() {
       lastCommands.record();
-      const listed = persistentKeys.list().slice(0, MAX_NO_TTL_KEYS);
+      const listed = persistentKeys.list().slice(0, MAX_RECORDED_KEYS_WITHOUT_TTL);
       const confirmed = await servers.stored.withoutTtl(listed.map(({ key }) => key)).catch((): string[] => []);
       const keys = listed.filter(({ key }) => confirmed.includes(key));
-      recorder.mark("lasting-keys", { keys, temporary: [...persistentKeys.temporary].slice(0, MAX_NO_TTL_KEYS) });
+      recorder.mark("lasting-keys", {
+        keys,
+        temporary: [...persistentKeys.temporary].slice(0, MAX_RECORDED_KEYS_WITHOUT_TTL),
+      });
     },
     async close() {
       clearTimeout(otherTopology);

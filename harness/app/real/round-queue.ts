@@ -1,48 +1,48 @@
-// Decides when each round with faults is played, and whether it must be played again alone.
+// Schedules the rounds of a run, each of which tests faults on fresh workers. Rounds run in parallel, and are rerun alone if that may have affected them.
 import { HarnessError } from "../../core/errors.ts";
-import type { JudgedRound } from "./judge-round.ts";
+import type { RoundVerdict } from "./judge-round.ts";
 import type { RoundSpec } from "./testbed.ts";
 
 export interface PlannedRound {
-  /** The round's number, starting at 2 because the baseline is 1. A round that is rerun alone keeps its number. */
+  /** The number of this fault test, from 2, because 1 is the fault-free run. A test that is rerun in isolation keeps its number. */
   round: number;
   step: RoundSpec;
-  /** The attempt number, from 1. A round is retried if its faults did not hit a running job. */
+  /** The attempt number, from 1. A fault test is retried if its fault did not interrupt a running job. */
   tries: number;
   /** A parallel round with both an observed failure and missing work, which this round repeats alone. */
   confirms?: number;
 }
 
-export type RoundOutcome = Pick<JudgedRound, "newViolations" | "showsSharing" | "dependsOnLoad" | "hasMissingWork"> & {
+export type RoundOutcome = Pick<RoundVerdict, "newViolations" | "showsSharing" | "dependsOnLoad" | "hasMissingWork"> & {
   again: RoundSpec | undefined;
 };
 
 export interface RoundQueueOptions {
-  /** Runs a round on a free set of servers, and judges it. It calls `onStarted` when the workers are ready. */
+  /** Runs one fault test on a free set of servers, and returns its verdict. Calls `onStarted` when the workers are ready. */
   play(planned: PlannedRound, signal: AbortSignal, onStarted: () => void): Promise<RoundOutcome>;
   discard(round: number): void;
-  /** True if the first violation also ends the rounds that are in progress. */
+  /** The `--bail` option: stop at the first violation, and abort any fault tests that are still running in parallel. */
   bail: boolean;
-  /** Whether the run has taken so long that no further round should start after a violation. */
+  /** Whether the run has taken so long that the remaining faults should be skipped once a violation is found. */
   isOverdue(): boolean;
   tell(sentence: string): void;
   signal: AbortSignal;
 }
 
-/** The maximum number of attempts for a round whose faults did not hit a running job. */
-const MAX_TRIES = 3;
+/** The maximum number of attempts to make a fault interrupt a running job. */
+const MAX_FAULT_ATTEMPTS = 3;
 
 export class RoundQueue {
   waiting: PlannedRound[];
   violations = 0;
-  /** The names of the rounds that failed in parallel with others, and passed alone. */
+  /** The names of the fault tests that failed when run in parallel with others, but passed when rerun alone. */
   readonly unconfirmed: string[] = [];
   private readonly suspects = new Set<RoundSpec>();
-  /** The name of a round whose failure suggests that parallel rounds interfere with each other, if any. */
+  /** The name of a fault test whose failure suggests that parallel copies of the program interfere with each other, if any. */
   disturbed: string | undefined;
   private readonly options: RoundQueueOptions;
   private lastRound = 1;
-  /** The rounds to rerun alone, after all parallel rounds have finished. */
+  /** The fault tests to rerun one at a time, after all parallel tests have finished. */
   private alone: PlannedRound[] = [];
 
   constructor(steps: readonly RoundSpec[], options: RoundQueueOptions) {
@@ -50,7 +50,7 @@ export class RoundQueue {
     this.waiting = steps.map((step) => ({ round: ++this.lastRound, step, tries: 1 }));
   }
 
-  /** Plays the rounds. Any that remain in `waiting` afterwards were skipped. */
+  /** Runs all fault tests, up to `lanes` in parallel. Any that remain in `waiting` afterwards were skipped. */
   async playAll(lanes: number): Promise<void> {
     const { play, signal } = this.options;
     if (lanes > 1) await this.playInParallel(lanes);
@@ -65,13 +65,13 @@ export class RoundQueue {
     return this.waiting.length > 0 && !signal.aborted && !(this.violations > 0 && (bail || isOverdue()));
   }
 
-  /** Counts the violations of a round. Returns its next try, if it needs one. */
+  /** Adds a finished fault test's violations to the total. Returns a retry of the test if its fault did not interrupt a job. */
   private keep({ step, tries, confirms }: PlannedRound, { newViolations, again }: RoundOutcome): PlannedRound[] {
     // The parallel round stays if this one passes, because its observed failure is a fact.
     if (confirms === undefined) this.violations += newViolations;
     else if (newViolations > 0) this.options.discard(confirms);
     if (this.suspects.has(step) && newViolations === 0) this.unconfirmed.push(step.name);
-    if (again === undefined || tries === MAX_TRIES) return [];
+    if (again === undefined || tries === MAX_FAULT_ATTEMPTS) return [];
     this.options.tell("Some faults did not hit a running job, and will be retried.");
     return [{ round: ++this.lastRound, step: again, tries: tries + 1 }];
   }
@@ -87,7 +87,7 @@ export class RoundQueue {
         await Promise.race(running);
         continue;
       }
-      // The start of workers costs most of a round's processor time, so only one round starts at a time.
+      // Start only one test's workers at a time, because worker start-up takes most of a test's CPU time.
       await new Promise<void>((onStarted) => {
         const playing = this.playInLane(this.waiting.shift()!, ending, onStarted)
           .catch((error: unknown) => {
@@ -105,8 +105,8 @@ export class RoundQueue {
     this.waiting.unshift(...this.alone.sort((a, b) => a.round - b.round));
     if (this.disturbed === undefined || this.options.signal.aborted) return;
 
-    // Discard all parallel rounds, even those that passed, because shared state can also hide a bug.
-    this.options.tell(describeInterference(this.disturbed));
+    // Discard the results of all parallel tests, even those that passed, because state that they shared can also hide a bug.
+    this.options.tell(explainSequentialRerun(this.disturbed));
     for (let round = 2; round <= this.lastRound; round++) this.options.discard(round);
     this.waiting = all;
     this.violations = 0;
@@ -115,7 +115,7 @@ export class RoundQueue {
   private async playInLane(planned: PlannedRound, ending: AbortController, onStarted: () => void): Promise<void> {
     const { play, discard, tell, bail, signal } = this.options;
     const { name } = planned.step;
-    // Treat a usage error as interference between parallel rounds. If it is genuine, it recurs when the round runs alone.
+    // Treat a usage error as interference between parallel tests. If the error is genuine, it recurs when the test is rerun alone.
     const outcome = await play(planned, AbortSignal.any([signal, ending.signal]), onStarted).catch((error: unknown) =>
       error instanceof HarnessError ? undefined : Promise.reject(error),
     );
@@ -130,7 +130,7 @@ export class RoundQueue {
       if (outcome.newViolations > 0) this.suspects.add(planned.step);
     } else {
       for (const next of this.keep(planned, outcome))
-        (next.tries < MAX_TRIES ? this.waiting : this.alone).unshift(next);
+        (next.tries < MAX_FAULT_ATTEMPTS ? this.waiting : this.alone).unshift(next);
       if (outcome.hasMissingWork && !bail) {
         this.alone.push({ ...planned, round: ++this.lastRound, confirms: planned.round });
         this.suspects.add(planned.step);
@@ -140,5 +140,5 @@ export class RoundQueue {
   }
 }
 
-export const describeInterference = (name: string): string =>
+export const explainSequentialRerun = (name: string): string =>
   `While other trials were running, ${name} failed in a way that its fault does not explain. Copies of the program may share state, or overload this machine. So all trials run again, one at a time.`;

@@ -20,7 +20,7 @@ import { connectExternal } from "../../redis/topologies/external.ts";
 import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import { unplannedEnd } from "../../redis/topologies/topology.ts";
-import { type BaselineKeys, inspectQueues, type QueueInspector } from "../infer/stored-work.ts";
+import { inspectQueues, type KeysLeftByBaseline, type QueueInspector } from "../infer/stored-work.ts";
 import { type ProxiedPostgres, proxyPostgres } from "./postgres.ts";
 import { makeRedisClockEnv } from "./ticks.ts";
 
@@ -36,7 +36,7 @@ export interface AppServerOptions {
   gateway: Gateway | undefined;
   /** The fake wall clock for these servers and their workers. If undefined, they use the system clock. */
   clock: MovedClock | undefined;
-  baselineKeys: BaselineKeys;
+  baselineKeys: KeysLeftByBaseline;
   /** Called with each address at which the program can reach Redis. */
   onListen(address: { host: string; port: number }): void;
   /** Reserves a port, so that nobody else takes it while a fault has closed its listener. */
@@ -51,7 +51,6 @@ export interface AppServerOptions {
 /** The servers of a run, and a fault proxy that knows which worker each connection belongs to. */
 export interface AppServers {
   topology: RunningTopology;
-  /** The Redis node to which clients connect first. */
   node: RedisNodeHandle;
   monitoredNodes: readonly RedisNodeHandle[];
   proxy: FaultProxy;
@@ -71,11 +70,11 @@ export interface AppServers {
    */
   serveUsualPort(): Promise<void>;
   readonly isUsualPortTaken: boolean;
-  /** The worker whose connection has this client address at the server. 0: not known. */
+  /** Identifies the worker behind a client address that Redis reports. Returns 0 if it is unknown. */
   workerAt(address: string): number;
-  /** The workers that have connected to Redis in this round. 0 means the producer, or a client that could not be identified. */
+  /** The workers that have connected to Redis in the current test. 0 means the producer, or a client that could not be identified. */
   connected: ReadonlySet<number>;
-  /** Whether a worker has connected to PostgreSQL in this round. */
+  /** Whether any worker has connected to PostgreSQL in the current test. */
   readonly isPostgresUsed: boolean;
   /** Calls back for each command of a worker, when the server has replied. Returns a function that stops this. */
   onReply(onExchange: (worker: number, exchange: Exchange) => void): () => void;
@@ -139,7 +138,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
   });
   const { broken: died, breakWith } = createFailureChannel();
   proxy.once("died", (cause) => {
-    const message = `${messageOf(cause)}. Something outside of the run ended the fault proxy. Start the run again.`;
+    const message = `${messageOf(cause)}. The fault proxy was killed externally. Start the run again.`;
     breakWith(new UnavailableError(message, { code: "PROXY_DIED", cause }));
   });
   let isUsualPortTaken = false;
@@ -156,7 +155,7 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       throw error;
     }
   };
-  // Redlock sends the same commands to all nodes, so monitoring one is enough.
+  // Choose the Redis nodes to observe with MONITOR. Redlock sends the same commands to all nodes, so one is enough.
   const monitoredNodes = options.topology === "redlock" ? [node] : nodes;
   return {
     topology,
@@ -195,17 +194,17 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
     },
     async serveAt(port) {
       if (await listenAt(port)) return;
-      throw new UnavailableError(`Port ${port} is taken. End the Redis that listens there, or leave --listen out.`, {
+      throw new UnavailableError(`Port ${port} is taken. Stop the Redis server on that port, or omit --listen.`, {
         code: "PORT_TAKEN",
       });
     },
     async serveUsualPort() {
-      if (isAtDefaultPort(node) || (await listenAt(DEFAULT_PORT))) return;
+      if (isAtDefaultPort(node) || (await listenAt(DEFAULT_REDIS_PORT))) return;
       isUsualPortTaken = true;
-      if (!(await hasKeys(DEFAULT_PORT))) return;
+      if (!(await hasRedisDataAtPort(DEFAULT_REDIS_PORT))) return;
       throw new UsageError(
-        `A Redis with data runs at port ${DEFAULT_PORT}. If your program always uses this port, it would do the jobs there. ` +
-          "End this Redis for the test, or add --network private. Or, if your program takes the address of Redis from REDIS_URL or from --env, add --listen 0.",
+        `A Redis with data runs at port ${DEFAULT_REDIS_PORT}. If your program always uses this port, it would run the jobs in that Redis. ` +
+          "Stop that Redis during the test, or add --network private. Or, if your program takes the address of Redis from REDIS_URL or from --env, add --listen 0.",
         { code: "PORT_IN_USE" },
       );
     },
@@ -277,25 +276,27 @@ function urlOf({ host, port, username, password, db }: NodeAddress): string {
 }
 
 async function primariesOf(nodes: readonly RedisNodeHandle[]): Promise<Redis[]> {
-  // Skip a paused server only if it has peers, because a replica may have replaced it.
+  // Do not query a paused Redis node if there are others, because a replica may have replaced it. A paused single node is queried, and answers when it resumes.
   const answers = ({ server }: RedisNodeHandle) => server?.alive && !(server.isPaused && nodes.length > 1);
   const running = nodes.filter(answers).map(({ admin }) => admin);
   const roles = nodes.length === 1 ? ["master"] : await Promise.all(running.map(roleOf));
   return running.filter((_, index) => roles[index] === "master");
 }
 
-export const DEFAULT_PORT = 6_379;
+export const DEFAULT_REDIS_PORT = 6_379;
 
-/** Whether `--redis` names port 6379 of this machine. Then the program is allowed to do the jobs there. */
+/** Whether the user's `--redis` server is localhost:6379. If so, a program with that hard-coded address is already using the intended server. */
 function isAtDefaultPort({ owned, direct }: RedisNodeHandle): boolean {
-  return !owned && direct.port === DEFAULT_PORT && /^(localhost|127\..*|::1)$/.test(direct.host);
+  return !owned && direct.port === DEFAULT_REDIS_PORT && /^(localhost|127\..*|::1)$/.test(direct.host);
 }
 
 /** Port 6379, or 0 for no extra port if a server without data has taken it. A server with data must stop the run, as in `serveUsualPort`. */
 export const chooseExtraPort = async (): Promise<number> =>
-  (await isFree("127.0.0.1", DEFAULT_PORT)) || (await hasKeys(DEFAULT_PORT)) ? DEFAULT_PORT : 0;
+  (await isFree("127.0.0.1", DEFAULT_REDIS_PORT)) || (await hasRedisDataAtPort(DEFAULT_REDIS_PORT))
+    ? DEFAULT_REDIS_PORT
+    : 0;
 
-async function hasKeys(port: number): Promise<boolean> {
+async function hasRedisDataAtPort(port: number): Promise<boolean> {
   const client = adminClient({ port, commandTimeout: 1_000, maxRetriesPerRequest: 0 });
   try {
     return /^db\d+:keys=/m.test(await client.info("keyspace"));

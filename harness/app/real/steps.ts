@@ -1,4 +1,4 @@
-// Defines the rounds with faults of a real run. All use the same trial procedure, and differ in how they inject their faults.
+// Defines the fault tests for real processes. All warm up, inject a fault and check recovery, and they differ in how the fault is timed.
 import { setMaxListeners } from "node:events";
 import type { PlannedFault } from "../../contracts/fault.ts";
 import { UsageError } from "../../core/errors.ts";
@@ -7,23 +7,23 @@ import { GIVEN_STEP, jobsOf } from "../../program/plan.ts";
 import type { Usage } from "../../program/record/events.ts";
 import { quotedLines } from "../../program/shell.ts";
 import type { TrialKind } from "../judge/record.ts";
-import { isQuiet, MISSING_JOB_WAIT_MS, readQueueSizes } from "../trial/progress.ts";
+import { areWorkersIdle, MISSING_JOB_WAIT_MS, readQueueSizes } from "../trial/progress.ts";
 import { playTrial } from "../trial/trial.ts";
 import { armTargetedFaults, type TargetedFault } from "./aim.ts";
 import { withBacklog } from "./backlog.ts";
-import { measureWorkers } from "./machine.ts";
+import { measureWorkerResourceUsage } from "./machine.ts";
 import type { TickRunner } from "./moved-ticks.ts";
 import {
+  createFaultDriver,
   type InjectedFault,
   inject,
-  makeDriver,
   type ProfiledTestbed,
   parseFault,
   type RoundSpec,
   until,
 } from "./testbed.ts";
 
-/** A trial of one default fault. It either targets points within a job (`aims`), or is given in `--faults` syntax (`text`). */
+/** The plan for testing one default fault. The fault either targets points within a job (`aims`), or is given in `--faults` syntax (`text`). */
 export interface PlannedTrial extends TrialKind, Pick<RoundSpec, "clockBehindS" | "environmentOf"> {
   fault: string;
   /** About how long the fault and the wait for its jobs take, in ms. */
@@ -39,22 +39,22 @@ export interface PlannedTrial extends TrialKind, Pick<RoundSpec, "clockBehindS" 
   keepRunningMs?: number;
 }
 
-/** The estimated duration of a trial, excluding its fault. */
+/** The estimated time that testing a fault takes, in addition to the fault's own duration. */
 const TRIAL_OVERHEAD_MS = 3_000;
-/** Once a fault has lasted this long, jobs are submitted at most twice a second. */
-const THROTTLE_AFTER_MS = 12_000;
+/** Once a fault has lasted this long, Holdfast slows down to at most two new jobs a second. */
+const THROTTLE_SUBMISSIONS_AFTER_MS = 12_000;
 
-/** The reason given for a trial whose warm-up jobs failed. */
-export const WARMUP_FAILED = "was skipped, because jobs failed before it was injected";
+/** The report's explanation for a fault that was not tested, because the warm-up jobs before it failed. */
+export const WARMUP_FAILED_MESSAGE = "was skipped, because jobs failed before it was injected";
 
-const MAX_STOPPED_COMMANDS = 20;
+const MAX_STOPPED_TIMERS_REPORTED = 20;
 
 /**
  * Runs one round's trials. Resolves with true if the program recovered.
  * @param injectFaults resolves when the faults have healed
  * @param warms whether warm-up jobs run before the faults
  */
-async function playTrials(
+async function runTrials(
   testbed: ProfiledTestbed,
   trials: readonly (TrialKind & Pick<PlannedTrial, "keepRunningMs">)[],
   injectFaults: () => Promise<void>,
@@ -65,10 +65,10 @@ async function playTrials(
   const isTolerated = trials.some(({ tolerated }) => tolerated);
   let before: Usage[] = [];
   let keepRunningUntilNs = 0;
-  // Skip a cron job's warm-up run, which costs a worker restart, unless rows from an earlier round could block the job.
+  // Skip a cron job's warm-up run, which costs a worker restart, unless rows from an earlier test could block the job.
   const skipsTick = testbed.movedTicks && !testbed.servers.postgres;
   const outcome = await playTrial(testbed, {
-    // If `--start` can run only once, skip the warm-up and save its jobs for the fault.
+    // Skip the warm-up jobs if the producer (`--start`) can run only once, because its jobs are needed while the fault is active.
     usualMs: warms && !skipsTick && profile.canRepeat ? undefined : profile.paceMs + 1_000,
     isTolerated,
     interruptsJob: trials.some(({ aimed, graceful, fault }) => (aimed || fault === "worker-kill") && !graceful),
@@ -76,29 +76,29 @@ async function playTrials(
       ({ graceful, losesWrites }) => losesWrites || (plan.guarantee === "at-most-once" && !graceful),
     ),
     async inject() {
-      before = await measureWorkers(testbed);
+      before = await measureWorkerResourceUsage(testbed);
       recorder.mark("faults-begin", {});
-      await (testbed.movedTicks ? injectAtTick(testbed, testbed.movedTicks, injectFaults) : injectFaults());
+      await (testbed.movedTicks ? injectWhenCronIsDue(testbed, testbed.movedTicks, injectFaults) : injectFaults());
       keepRunningUntilNs = recorder.now() + Math.max(0, ...trials.map(({ keepRunningMs = 0 }) => keepRunningMs)) * 1e6;
     },
     async afterFirstAttempt(healedNs, isHealthy) {
-      // Look for periodic commands that have stopped. If recovery already failed, that is useful only to show which role is stuck.
-      if (!isTolerated && (isHealthy || plan.roles)) await noteStoppedCommands(testbed, healedNs);
+      // Look for periodic commands that have stopped. If recovery already failed, that is useful only to show which type of process is stuck.
+      if (!isTolerated && (isHealthy || plan.roles)) await recordStoppedPeriodicCommands(testbed, healedNs);
     },
   });
   if (outcome === "failed before") {
-    for (const trial of trials.keys()) recorder.mark("missed", { trial, why: WARMUP_FAILED });
+    for (const trial of trials.keys()) recorder.mark("missed", { trial, why: WARMUP_FAILED_MESSAGE });
     return false;
   }
   await throwIfJobsDeduplicated(testbed);
   if (outcome === "well")
     await until(testbed.signal, () => recorder.now() >= keepRunningUntilNs, Number.POSITIVE_INFINITY);
-  recorder.mark("usage", { before, after: await measureWorkers(testbed) });
+  recorder.mark("usage", { before, after: await measureWorkerResourceUsage(testbed) });
   return outcome === "well";
 }
 
-/** Injects the faults just before a tick. Their planned times count from that moment. */
-async function injectAtTick(
+/** Injects the faults just before the cron job is next due. The faults' start times are relative to that moment. */
+async function injectWhenCronIsDue(
   testbed: ProfiledTestbed,
   ticks: TickRunner,
   injectFaults: () => Promise<void>,
@@ -106,12 +106,12 @@ async function injectAtTick(
   const tick = await ticks.approach();
   testbed.loadStartNs = testbed.recorder.now();
   await injectFaults();
-  // Wait now for a dead worker's job to be redelivered, because duplicates are not counted once the clock has jumped to the next tick.
+  // Wait now for a dead worker's job to be redelivered, because duplicates are not counted once the clock has jumped to the next cron run.
   const { timeoutsMs, leaseMs } = testbed.profile;
   const isReleased = () => testbed.activity.heldLocks().every((lock) => lock.sinceNs < tick.opensNs);
   await testbed.observation.caughtUp();
   if (timeoutsMs > (leaseMs ?? 0)) await until(testbed.signal, isReleased, timeoutsMs);
-  // Wait only for the job's usual duration. If the effect comes later, the recovery phase waits for it.
+  // Wait only for the cron job's usual duration. If its side effect comes later, the recovery check waits for it.
   await ticks.finish(tick, ticks.tickProfile.runMs);
 }
 
@@ -120,7 +120,7 @@ function pickTrialKind({ fault, role, nth, aimed, graceful, tolerated, losesWrit
 }
 
 /** Waits for a few periods of the program's timers, and records the periodic commands that have not resumed. */
-async function noteStoppedCommands(testbed: ProfiledTestbed, healedNs: number): Promise<void> {
+async function recordStoppedPeriodicCommands(testbed: ProfiledTestbed, healedNs: number): Promise<void> {
   const { profile, observation, recorder, clock, signal } = testbed;
   const findStopped = async () => {
     await observation.noteBlocked();
@@ -129,11 +129,14 @@ async function noteStoppedCommands(testbed: ProfiledTestbed, healedNs: number): 
   const periodMs = Math.max(0, ...(await findStopped()).map(({ kind }) => profile.periodicCommands.get(kind) ?? 0));
   const limitMs = (MISSING_JOB_WAIT_MS + 2 * periodMs) * clock.slowdown();
   await until(signal, async () => (await findStopped()).length === 0, limitMs, 250);
-  const stopped = (await findStopped()).slice(0, MAX_STOPPED_COMMANDS);
+  const stopped = (await findStopped()).slice(0, MAX_STOPPED_TIMERS_REPORTED);
   if (stopped.length > 0) recorder.mark("stopped", { habits: stopped, silentMs: (recorder.now() - healedNs) / 1e6 });
 }
 
-/** @throws UsageError if the workers take the jobs of a later round, and skip all of them */
+/**
+ * Throws a UsageError if the workers dequeued all jobs but executed none, which means that they remember the job ids from an earlier test.
+ * @throws UsageError if the workers take the jobs of a later round, and skip all of them
+ */
 async function throwIfJobsDeduplicated(testbed: ProfiledTestbed): Promise<void> {
   const { profile, activity, workers, servers } = testbed;
   if (!profile.skipsKnownJobs || activity.done.size > 0 || !servers.node.owned) return;
@@ -156,14 +159,14 @@ async function addJobsUntil(testbed: ProfiledTestbed, end: Promise<unknown>, nee
   const ending = end.finally(() => over.abort());
   ending.catch(() => {});
   const startedNs = journal.now();
-  // Do not throttle HTTP requests: they are cheap, and their responses are what is measured.
+  // Limit the job rate to what the workers can handle. HTTP requests are not limited, because they are cheap and their responses are what is measured.
   const leastMs = work.from === "requests" ? 0 : Math.max(work.from === "bullmq" ? 100 : 250, profile.jobMs / workers);
   const everyMs = "perSecond" in work ? Math.max(1000 / work.perSecond, leastMs, 1) : 300;
   for (let offeredNs = 0; !signal.aborted; ) {
     const isQueueDrained = async () =>
       needsMore() &&
       activity.workedNs() > offeredNs &&
-      isQuiet(testbed, offeredNs, 0) &&
+      areWorkersIdle(testbed, offeredNs, 0) &&
       !(profile.reusesNames && (await readQueueSizes(testbed, false)).size > 0);
     const isDue =
       work.from === "command"
@@ -174,7 +177,7 @@ async function addJobsUntil(testbed: ProfiledTestbed, end: Promise<unknown>, nee
       await load.add(1);
     }
     await sleepUnlessAborted(
-      journal.now() - startedNs > THROTTLE_AFTER_MS * 1e6 ? Math.max(everyMs, 500) : everyMs,
+      journal.now() - startedNs > THROTTLE_SUBMISSIONS_AFTER_MS * 1e6 ? Math.max(everyMs, 500) : everyMs,
       signal,
     );
   }
@@ -193,7 +196,6 @@ async function submitBatchDuring(testbed: ProfiledTestbed, fault: Promise<void>)
   if (!isOver && testbed.load.canAdd()) await testbed.load.add(1);
 }
 
-/** How long sentinels may take to agree on a new primary, in ms. */
 const FAILOVER_TIMEOUT_MS = 30_000;
 
 /** Resolves once the workers have started on newly submitted jobs. */
@@ -205,7 +207,11 @@ function untilJobsRun({ plan, activity, load, recorder, signal, profile }: Profi
 }
 
 /** Freezes the Redis primary, and resolves once Sentinel has replaced it. It stays frozen until `release` aborts, to catch clients that never leave a hung server. */
-async function hangPrimary(testbed: ProfiledTestbed, text: string, release: AbortController): Promise<InjectedFault> {
+async function freezeRedisPrimary(
+  testbed: ProfiledTestbed,
+  text: string,
+  release: AbortController,
+): Promise<InjectedFault> {
   const { servers, recorder, clock, signal } = testbed;
   const isReplaced = async () => (await servers.topology.sentinelGroup?.primary().catch(() => 0)) !== 0;
   const hanging = untilJobsRun(testbed).then(async () => {
@@ -235,7 +241,7 @@ async function injectUntargetedFault(
   await (timing === "idle" ? over : addJobsUntil(testbed, over));
 }
 
-/** Builds a round from default trials. Several share a round if they would wait for the same long timeouts; faults that target a job are then injected first. */
+/** Builds a round: one start of the workers, on which these faults are tested. If there are several, those that must interrupt a job are injected first. */
 export function makeFaultRound(trials: readonly PlannedTrial[]): RoundSpec {
   const [first] = trials as [PlannedTrial];
   const aims = trials.flatMap(({ aims = [] }, trial) => aims.map((aim) => ({ ...aim, trial })));
@@ -273,9 +279,9 @@ export function makeFaultRound(trials: readonly PlannedTrial[]): RoundSpec {
       }
       const release = new AbortController();
       let lasting: InjectedFault | undefined;
-      const isHealthy = await playTrials(testbed, trials, async () => {
+      const isHealthy = await runTrials(testbed, trials, async () => {
         if (aims.length > 0) await injectAimed();
-        else if (first.timing === "until replaced") lasting = await hangPrimary(testbed, first.text!, release);
+        else if (first.timing === "until replaced") lasting = await freezeRedisPrimary(testbed, first.text!, release);
         else await injectUntargetedFault(testbed, first, 0);
       }).finally(() => release.abort());
       await lasting?.over;
@@ -284,7 +290,7 @@ export function makeFaultRound(trials: readonly PlannedTrial[]): RoundSpec {
   };
 }
 
-/** Builds the round for the user's `--faults`. It has no warm-up, because the faults' times count from the first job. */
+/** Builds the test of the user's own `--faults` plan. It has no warm-up jobs, because the plan's times count from the first job. */
 export function userFaultsRound(faults: readonly PlannedFault[], roundMs: number): RoundSpec {
   const trials = [...new Set(faults.map(({ name }) => name))].map((fault) => ({
     fault,
@@ -295,7 +301,7 @@ export function userFaultsRound(faults: readonly PlannedFault[], roundMs: number
     const workDone = new AbortController();
     const signal = AbortSignal.any([testbed.signal, workDone.signal]);
     setMaxListeners(0, signal);
-    const driver = makeDriver(testbed, { faults, roundMs, signal });
+    const driver = createFaultDriver(testbed, { faults, roundMs, signal });
     try {
       await driver.injectInitial();
       moments.arm(
@@ -304,7 +310,7 @@ export function userFaultsRound(faults: readonly PlannedFault[], roundMs: number
       );
       driver.start(loadStartNs);
       await load.add(jobsOf(plan.work));
-      // End the round once all jobs are done and all timed faults are due, because a fault that waits for another job would never fire.
+      // End the test once all jobs are done and all timed faults are due, because a fault that waits for another job would never fire.
       const timedMs = faults.map(({ trigger }) => (trigger.kind === "at" ? trigger.atMs : 0));
       let busyNs = Math.max(journal.now(), loadStartNs + Math.max(...timedMs) * 1e6);
       let isOver = false;
@@ -314,7 +320,9 @@ export function userFaultsRound(faults: readonly PlannedFault[], roundMs: number
       const isIdle = () => {
         if (driver.active().length > 0 || load.pending() > 0 || activity.workedNs() === 0)
           busyNs = Math.max(busyNs, journal.now());
-        return plan.work.from !== "program" && isQuiet(testbed, busyNs + TRIAL_OVERHEAD_MS * 1e6, profile.paceMs);
+        return (
+          plan.work.from !== "program" && areWorkersIdle(testbed, busyNs + TRIAL_OVERHEAD_MS * 1e6, profile.paceMs)
+        );
       };
       await until(testbed.signal, () => isOver || isIdle(), Number.POSITIVE_INFINITY);
       workDone.abort();
@@ -327,7 +335,7 @@ export function userFaultsRound(faults: readonly PlannedFault[], roundMs: number
     name: GIVEN_STEP,
     lastsMs: roundMs,
     play: async (testbed) => ({
-      isHealthy: await playTrials(
+      isHealthy: await runTrials(
         testbed as ProfiledTestbed,
         trials,
         () => injectGiven(testbed as ProfiledTestbed),

@@ -80,15 +80,15 @@ export async function until(
 const DAY_MS = 86_400_000;
 
 export function parseFault({ plan, topology, servers }: RealTestbed, text: string): PlannedFault {
-  if (text.startsWith(RECEIVER_HANG)) {
+  if (text.startsWith(RECEIVER_HANG_FAULT_NAME)) {
     const trigger = { kind: "at", atMs: 0 } as const;
     return {
       id: "",
-      name: RECEIVER_HANG,
+      name: RECEIVER_HANG_FAULT_NAME,
       targets: ["receiver"],
       parameters: {},
       trigger,
-      forMs: PAST_CLIENT_TIMEOUT_MS,
+      forMs: LONGER_THAN_CLIENT_TIMEOUT_MS,
     };
   }
   // Clock skew normally needs Holdfast's built-in workers. Allow it here, because the offset is set through the user's environment variables at start-up.
@@ -107,7 +107,7 @@ export function parseFault({ plan, topology, servers }: RealTestbed, text: strin
 
 type FaultDriverOptions = Pick<Parameters<typeof driveFaults>[0], "faults" | "roundMs" | "signal" | "fulfilled">;
 
-export function makeDriver(testbed: RealTestbed, options: FaultDriverOptions): ReturnType<typeof driveFaults> {
+export function createFaultDriver(testbed: RealTestbed, options: FaultDriverOptions): ReturnType<typeof driveFaults> {
   const { servers, workers, journal, observation } = testbed;
   const { topology, proxy, postgres } = servers;
   const ownFaults = [effectEndpointHangFault(observation), postgres?.restart];
@@ -135,7 +135,7 @@ export function inject(testbed: RealTestbed, fault: PlannedFault, trial: number,
   const id = `f${testbed.faults.length + 1}`;
   testbed.recorder.mark("strike", { trial, fault: id });
   const trigger = { kind: "at", atMs: Math.floor((journal.now() - loadStartNs) / 1e6) } as const;
-  const driver = makeDriver(testbed, {
+  const driver = createFaultDriver(testbed, {
     faults: [{ ...fault, id, trigger }],
     roundMs: DAY_MS,
     signal,
@@ -150,13 +150,13 @@ export function inject(testbed: RealTestbed, fault: PlannedFault, trial: number,
   return { id, begun, over };
 }
 
-export const RECEIVER_HANG = "receiver-hang";
+export const RECEIVER_HANG_FAULT_NAME = "receiver-hang";
 /** A fault duration that exceeds the 10 s timeout of many clients. */
-export const PAST_CLIENT_TIMEOUT_MS = 11_000;
+export const LONGER_THAN_CLIENT_TIMEOUT_MS = 11_000;
 
 /** The fault in which the `--effect-http` endpoint accepts requests but never responds. It is not in the shared registry, because only that option has such an endpoint. */
 const effectEndpointHangFault = ({ effects }: Observation): FaultDefinition => ({
-  name: RECEIVER_HANG,
+  name: RECEIVER_HANG_FAULT_NAME,
   summary: "The HTTP endpoint for effects executes requests, but does not respond",
   group: "worker",
   parameters: {},

@@ -15,7 +15,7 @@ const MAX_KILL_POINTS = 3;
 const SKIPPED_FAULTS_NOTE =
   "failovers, restarts and pauses of Redis, partitions, idle timeouts and long outages (they need ticks at most 10 s apart)";
 
-export function listTickTrials(plan: AppPlan, profile: Profile, hasPostgres: boolean): PlannedTrial[] {
+export function listCronFaultTrials(plan: AppPlan, profile: Profile, hasPostgres: boolean): PlannedTrial[] {
   const { leadMs, runMs, claims } = profile.ticks!;
   const lastsMs = 2 * (leadMs + runMs) + FAULT_DURATION_MS;
   const across = `for=${FAULT_DURATION_MS}ms`;

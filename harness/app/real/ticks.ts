@@ -12,7 +12,8 @@ const MAX_CRON_INTERVAL_ON_REAL_CLOCK_MS = 10_000;
 const MAX_CLOCK_REWIND = { ticks: 100, longestMs: 40 * 365 * 86_400_000 };
 
 /** The advice for users whose program cannot run on a fake clock: make the cron job frequent enough to test in real time. */
-export const SHORT_PERIOD_HINT = "let the job run every 10s or more often in the test, and give that period to --due";
+export const SHORTEN_CRON_PERIOD_HINT =
+  "let the job run every 10s or more often in the test, and give that period to --due";
 
 export const describeClockError = (why: string): string =>
   `--due: a real run cannot move the clocks to the next tick, because ${why}.`;
@@ -62,7 +63,9 @@ export async function makeRedisClockEnv(clock: MovedClock, redis: RedisInstallat
 }
 
 const noFakeClockError = (why: string, remedy: string): UnavailableError =>
-  new UnavailableError(`${describeClockError(why)} ${remedy}, or ${SHORT_PERIOD_HINT}.`, { code: "NO_FAKETIME" });
+  new UnavailableError(`${describeClockError(why)} ${remedy}, or ${SHORTEN_CRON_PERIOD_HINT}.`, {
+    code: "NO_FAKETIME",
+  });
 
 /** Returns how long to delay the workers' start, so that a job on a `setInterval` of 10 s, for example, runs at :00, :10 and :20, as a cron job would. */
 export function findStartDelayMs(plan: AppPlan): number {

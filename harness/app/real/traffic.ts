@@ -28,7 +28,7 @@ const MAX_MONITOR_LAG_MS = 2_000;
  * Reads the commands of the servers with MONITOR, which also shows the commands of scripts.
  * @throws UnavailableError if a server does not allow it
  */
-export async function watchTraffic(
+export async function monitorRedisCommands(
   { monitoredNodes, workerAt }: AppServers,
   now: () => number,
   listeners: TrafficListeners,

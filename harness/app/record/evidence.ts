@@ -29,12 +29,12 @@ export function formatJobList(count: number, names: readonly string[]): string {
 }
 
 /** Names a worker: `worker 2`, or `api 2` if the program has roles. */
-export const nameActor = ({ worker, role = "worker" }: Actor): string =>
+export const formatWorkerName = ({ worker, role = "worker" }: Actor): string =>
   worker === 0 ? "a worker" : `${role} ${worker}`;
 
 /** Describes a fault as a clause, such as `the test paused worker 1 for 31 s`. */
 export function describeFault({ name, effects, workers, role, startNs, endNs }: AppFault): string {
-  const worker = nameActor({ worker: workers[0] ?? 0, role });
+  const worker = formatWorkerName({ worker: workers[0] ?? 0, role });
   const lasted = duration(endNs - startNs);
   if (effects.worker === "stopped") return `the test paused ${worker} for ${lasted}`;
   if (effects.worker === "killed") return `the test killed ${worker}`;
@@ -61,7 +61,10 @@ export const findLastCommand = (events: readonly AppEvent[], death: AppEvent): s
   listWorkerEvents(events, "last-command").find((event) => processOf(event) === processOf(death))?.detail.command;
 
 /** Describes a process's exit as a clause, such as `the test killed worker 2`. */
-export function describeExit(end: WorkerEvent<"killed" | "stopping" | "crashed">, name = nameActor(end)): string {
+export function describeExit(
+  end: WorkerEvent<"killed" | "stopping" | "crashed">,
+  name = formatWorkerName(end),
+): string {
   if (end.outcome === "killed") return `the test killed ${name}`;
   if (end.outcome === "stopping") return `the test told ${name} to end`;
   return `${name} ended by itself (${end.detail.signal ?? `exit code ${end.detail.code}`})`;
@@ -153,7 +156,7 @@ export function listLockEvents({ key, grant, renewal, release, leaseEndNs, next 
       ? [
           {
             ...release,
-            note: release.worker === grant.worker ? undefined : `deletes the lock of ${nameActor(grant)}`,
+            note: release.worker === grant.worker ? undefined : `deletes the lock of ${formatWorkerName(grant)}`,
           },
         ]
       : []),

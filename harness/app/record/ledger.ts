@@ -11,14 +11,14 @@ import {
   sentNs,
 } from "../../program/record/events.ts";
 import type { Guess } from "../infer/guess.ts";
-import { chooseEffectMatcher, type EffectToJobMatcher, type JobNames, learnJobNames } from "../infer/job-names.ts";
+import { chooseEffectMatcher, type EffectToJobMatcher, type JobIdFormat, learnJobNames } from "../infer/job-names.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { type Downtime, matchEffectsToCronRuns } from "./tick-ledger.ts";
 
 export interface ReadJobsOptions {
   /** How job ids appear in side effects, as learned from the fault-free run. If absent, this is inferred from the given events. */
-  names?: JobNames | undefined;
+  names?: JobIdFormat | undefined;
   trial?: number;
   /** The jobs that the same workers finished before these events. Another side effect of such a job counts as a duplicate. */
   earlier?: readonly JobRecord[];

@@ -5,13 +5,13 @@ import { listStops } from "../../program/stops.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { capital } from "../../results/causes.ts";
 import type { Guess } from "../infer/guess.ts";
-import { type JobNames, learnJobNames } from "../infer/job-names.ts";
-import { describeLockGuess, listLockHolds } from "../infer/locks.ts";
-import { describePeriodicGuess, isDeclaredNotPeriodic } from "../infer/periodic-locks.ts";
+import { type JobIdFormat, learnJobNames } from "../infer/job-names.ts";
+import { listLockHolds, makeJobLockAssumption } from "../infer/locks.ts";
+import { isDeclaredNotPeriodic, makePeriodicLockAssumption } from "../infer/periodic-locks.ts";
 import { blameSlowRecoveryOnCpuLoad, findMachineStalls } from "../infer/stalls.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import type { AppRecord, JobRecord, Recovery, RecoveryCheck, Trial } from "../judge/record.ts";
-import { diagnose } from "../result/diagnosis.ts";
+import { diagnoseJob } from "../result/diagnosis.ts";
 import { formatJobList } from "./evidence.ts";
 import { findViolations, type ViolationReport } from "./incidents.ts";
 import { readJobs } from "./ledger.ts";
@@ -36,10 +36,10 @@ interface RoundRecord {
   guesses: (Guess | undefined)[];
 }
 
-/** The maximum number of failed jobs per round whose commands are recorded and diagnosed. */
+/** The maximum number of lost or duplicated jobs per fault test whose commands are stored and analyzed for a cause. */
 export const MAX_DIAGNOSED_JOBS = 50;
 
-/** Reads the jobs, trials and violating events from a history. */
+/** Builds the input for the verdict from a run's event log: the jobs, the tested faults, and violations such as crashes. */
 export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRecord {
   const rounds = indexRounds(plan, parsed);
   const names = learnJobNames(plan, parsed[0]?.events ?? []);
@@ -49,7 +49,7 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
     trials.push(...part.trials);
     return part;
   });
-  // A trial whose fault hit no job is retried, so take its `missed` status from the last attempt.
+  // A fault is retried if it did not interrupt a running job. Report it as untested only if its last attempt missed too.
   for (const trial of trials) {
     const again = trials.findLast(
       (one) => one.aimed && one.fault === trial.fault && one.role === trial.role && one.nth === trial.nth,
@@ -71,7 +71,7 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
     rounds,
     guesses: [
       ...parts.flatMap(({ guesses }) => guesses.flatMap((guess) => guess ?? [])),
-      ...listLockGuesses(plan, rounds),
+      ...listJobLockAssumptions(plan, rounds),
       ...ofIncidents,
     ],
     incidentProperties,
@@ -79,12 +79,12 @@ export function readRecord(plan: AppPlan, parsed: readonly ParsedRound[]): RunRe
   };
 }
 
-/** The guesses about job locks that can change the verdict: those about locks that another worker deleted. */
-function listLockGuesses(plan: AppPlan, rounds: readonly IndexedRound[]): Guess[] {
+/** Lists the assumptions about which keys are job locks. Only keys that another worker deleted are included, because only those affect the verdict. */
+function listJobLockAssumptions(plan: AppPlan, rounds: readonly IndexedRound[]): Guess[] {
   const stolen = rounds.flatMap(({ events }) => listLockHolds(events)).filter(({ isStolen }) => isStolen);
   const patterns = new Set(stolen.map(({ key }) => keyPattern(key)));
   const locks = patterns.size === 0 ? [] : [...readLocks(plan, rounds.slice(0, 1)), ...readLocks(plan, rounds)];
-  return locks.filter(({ name }) => patterns.has(name)).map(describeLockGuess);
+  return locks.filter(({ name }) => patterns.has(name)).map(makeJobLockAssumption);
 }
 
 const hasOwnRecoveryPhase = ({ sharesWith }: Trial): boolean => sharesWith === undefined;
@@ -92,19 +92,19 @@ const hasOwnRecoveryPhase = ({ sharesWith }: Trial): boolean => sharesWith === u
 const hasUserFaults = ({ marks }: IndexedRound): boolean =>
   marks("step").every(({ detail }) => detail.name === GIVEN_STEP);
 
-function describeRound(plan: AppPlan, round: IndexedRound) {
+function readCommonTrialFields(plan: AppPlan, round: IndexedRound) {
   const { stalls, guess } = findMachineStalls(round.events, round.holds, plan.assume);
   const common = { round: round.round, events: round, stalls, isComplete: round.marks("drained").length > 0 };
   return { common, stallGuess: guess };
 }
 
-/** The jobs that were seen in Redis, and had no effect. */
+/** Lists the jobs that were seen in Redis, but never produced their side effect. */
 const listLostJobs = (round: IndexedRound): readonly string[] => round.marks("copies-ended")[0]?.detail.undone ?? [];
 
 function readBaseline(plan: AppPlan, round: IndexedRound): RoundRecord {
   const { units, guess } = readJobs(plan, round.events);
-  const { common, stallGuess } = describeRound(plan, round);
-  // Detect losses in the baseline's batch from the jobs seen in Redis. Effects alone cannot show them, because the batch's size is unknown.
+  const { common, stallGuess } = readCommonTrialFields(plan, round);
+  // To find lost jobs in the fault-free run, use the jobs seen in Redis. Side effects cannot show a loss, because the producer's batch size is unknown.
   const undone = plan.work.from === "command" && !units.some(lacksEffect) ? listLostJobs(round) : [];
   const missed =
     undone.length > 0
@@ -118,10 +118,10 @@ function readBaseline(plan: AppPlan, round: IndexedRound): RoundRecord {
   };
 }
 
-function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId: number): RoundRecord {
+function readTrials(plan: AppPlan, round: IndexedRound, names: JobIdFormat, firstId: number): RoundRecord {
   const planned = round.marks("trials")[0]?.detail.trials ?? [];
   const isGiven = hasUserFaults(round);
-  const { common, stallGuess } = describeRound(plan, round);
+  const { common, stallGuess } = readCommonTrialFields(plan, round);
   const starved = blameSlowRecoveryOnCpuLoad(round.events, plan.assume);
   const lead = Math.max(
     0,
@@ -165,7 +165,7 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId
       // Writes can also be lost in a failover that Sentinel started by itself.
       losesWrites:
         kind.losesWrites ||
-        round.faults.some(({ injected }) => injected?.outcome === "observed" && !hasRequestedDataLoss(round)),
+        round.faults.some(({ injected }) => injected?.outcome === "observed" && !hasUserRequestedDataLossFault(round)),
       startNs: round.faults.find(isOwn)?.startNs,
       missed: why === undefined ? undefined : capital(`the fault ${name} ${why}.`),
       ...(index === lead ? { healing: readRecovery(plan, round.events), late } : { sharesWith: firstId + lead }),
@@ -173,10 +173,10 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobNames, firstId
   });
   const wrong = trials.length > 1 ? units.filter((unit) => isRepeated(unit) || lacksEffect(unit)) : [];
   for (const [index, unit] of wrong.entries())
-    unit.trial = findTrial(unit, trials, index < MAX_DIAGNOSED_JOBS)?.id ?? unit.trial;
+    unit.trial = findTrialThatBrokeJob(unit, trials, index < MAX_DIAGNOSED_JOBS)?.id ?? unit.trial;
   for (const trial of trials) if (trial.aimed) trial.faultsInJob = countFaultsInJob(trial, units);
   const silentLocks = round.marks("attempt").flatMap(({ detail }) => detail.probe?.silentLocks ?? []);
-  return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(describePeriodicGuess)] };
+  return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(makePeriodicLockAssumption)] };
 }
 
 /** Counts the trial's faults that hit a worker during a job or request. A lost or duplicated job proves that at least one did. */
@@ -196,7 +196,7 @@ function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: r
   return Math.max(missesLoss ? 0 : inJob.length, hasHarm && faults.length > 0 ? 1 : 0);
 }
 
-/** For histories before 0.6: marks the missing jobs that may still wait in a table. */
+/** Marks the unfinished jobs that may still be waiting in a table. Only event logs from before version 0.6 need this. */
 function markJobsLeftInTables(round: IndexedRound, units: readonly JobRecord[]): void {
   const claims = round.marks("claims")[0]?.detail;
   if (!claims) return;
@@ -206,29 +206,33 @@ function markJobsLeftInTables(round: IndexedRound, units: readonly JobRecord[]):
     if (lacksEffect(unit) && !unit.tick && (claims.isQueue || wroteRow(unit))) unit.inRow = claims;
 }
 
-/** When workers could not work: during faults other than clock skew, and during machine stalls. */
+/** Lists the periods in which workers could not work: during faults other than clock skew, and during machine stalls. */
 const listDowntimes = ({ faults }: IndexedRound, stalls: Trial["stalls"]): Downtime[] => [
   ...faults.filter(({ name, healed }) => healed && name !== "worker-clock"),
   ...stalls.map((stall) => ({ ...stall, workers: [] })),
 ];
 
-const hasRequestedDataLoss = (round: IndexedRound): boolean =>
+const hasUserRequestedDataLossFault = (round: IndexedRound): boolean =>
   hasUserFaults(round) &&
   round.faults.some(({ effects, injected }) => effects.takesKeys && injected?.outcome !== "observed");
 
-/** Attributes a failed job to one of several overlapping trials. Only an effect during a shutdown attributes it to a graceful one. */
-function findTrial(unit: JobRecord, trials: readonly RecordedTrial[], mayDiagnose: boolean): RecordedTrial | undefined {
+/** Attributes a lost or duplicated job to one of several concurrent faults. A graceful shutdown is blamed only if the job's side effect came during it. */
+function findTrialThatBrokeJob(
+  unit: JobRecord,
+  trials: readonly RecordedTrial[],
+  mayDiagnose: boolean,
+): RecordedTrial | undefined {
   const isEnding = ({ process, startNs }: AppFault) =>
     unit.effects.some((effect) => processOf(effect) === process && effect.atNs > startNs);
-  const fault = mayDiagnose ? diagnose(trials[0]!.events, unit).fault : undefined;
+  const fault = mayDiagnose ? diagnoseJob(trials[0]!.events, unit).fault : undefined;
   return (
     trials.find(({ graceful, faults }) => graceful && faults.some(isEnding)) ??
     trials.find(({ graceful, faults }) => !graceful && fault && faults.includes(fault))
   );
 }
 
-/** A worker counts as busy during a fault if it did work within this time of it. */
-const BUSY_MARGIN_NS = 1e9;
+/** A fault counts as having hit a busy worker if that worker did work within this margin before or after the fault. */
+const FAULT_OVERLAP_MARGIN_NS = 1e9;
 
 /** Whether a fault from `--faults` overlapped any work. An instantaneous server fault counts, since it affects later work. */
 function faultOverlapsWork(
@@ -239,12 +243,13 @@ function faultOverlapsWork(
 ): boolean {
   const { process, startNs, endNs } = fault;
   if (units.some((unit) => isRepeated(unit) || lacksEffect(unit))) return true;
-  const isNear = ({ atNs }: AppEvent) => atNs > startNs - BUSY_MARGIN_NS && atNs < endNs + BUSY_MARGIN_NS;
-  // Extend a worker fault by a margin, because a worker that is killed just before a cron job is due is still down when it is due.
-  const awayNs = process === undefined ? 0 : BUSY_MARGIN_NS;
+  const isNear = ({ atNs }: AppEvent) =>
+    atNs > startNs - FAULT_OVERLAP_MARGIN_NS && atNs < endNs + FAULT_OVERLAP_MARGIN_NS;
+  // Extend a worker fault by a margin, because a worker that is killed just before a cron job is due is still restarting at the due time.
+  const awayNs = process === undefined ? 0 : FAULT_OVERLAP_MARGIN_NS;
   if (listMarks(events, "tick-over").length > 0)
     return units.some(({ offeredNs, effects }) =>
-      intersects(fault, offeredNs - awayNs, effects[0]!.atNs + BUSY_MARGIN_NS),
+      intersects(fault, offeredNs - awayNs, effects[0]!.atNs + FAULT_OVERLAP_MARGIN_NS),
     );
   if (process === undefined) {
     if (!fault.healed || plan.work.from === "program") return true;
@@ -260,7 +265,7 @@ function faultOverlapsWork(
   );
 }
 
-/** Reads a trial's recovery phase from its events. Returns undefined if that phase never began. */
+/** Reads from the event log how the program recovered after a fault. Returns undefined if the test ended before recovery was checked. */
 export function readRecovery({ assume, recoverWithinMs }: AppPlan, events: readonly AppEvent[]): Recovery | undefined {
   const [healing] = listMarks(events, "healing");
   const attempts = listMarks(events, "attempt").map(({ detail: { after, probe, waiting } }): RecoveryCheck => {

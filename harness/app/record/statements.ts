@@ -19,7 +19,7 @@ export type SentStatement = Statement & Request;
 
 export const isStatement = (request: Request): request is SentStatement => "sql" in request;
 
-export const matchesRows = ({ value }: Statement): boolean => typeof value === "number";
+export const hasMatchedRows = ({ value }: Statement): boolean => typeof value === "number";
 
 export const tablesOf = ({ commands }: Statement): string[] => [...new Set(commands.flatMap(({ keys }) => keys))];
 
@@ -41,7 +41,7 @@ export function createStatementReader(): (batch: AnsweredBatch) => Statement | u
   let open: Statement[] = [];
   return (batch) => {
     const statement = readStatement(batch);
-    if (statement && matchesRows(statement) && open.length < MAX_TRANSACTION_STATEMENTS) open.push(statement);
+    if (statement && hasMatchedRows(statement) && open.length < MAX_TRANSACTION_STATEMENTS) open.push(statement);
     if (batch.isInTransaction) return statement;
     const parts = open;
     open = [];

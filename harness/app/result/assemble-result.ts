@@ -10,43 +10,43 @@ import type { AppResult, TrialRow } from "../../results/app-schema.ts";
 import { sentence, tagOf } from "../../results/causes.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
-import { countedEffects, isMissing, isRepeated, missedAllJobs } from "../judge/guarantee.ts";
-import { judgeApp } from "../judge/judge.ts";
+import { isMissing, isRepeated, listUndeduplicatedEffects, missedAllJobs } from "../judge/guarantee.ts";
+import { computeVerdict } from "../judge/judge.ts";
 import type { Failure } from "../judge/record.ts";
 import { type RecordedTrial, type RunRecord, readRecord } from "../record/read-record.ts";
 import { type IndexedRound, parseRounds, readLocks } from "../record/read-round.ts";
 import { findAssumptions } from "./assumptions.ts";
-import { keepWorstProperties, reportCrashSteps } from "./crash-steps.ts";
-import { describeTolerated, explain, findFix } from "./explain.ts";
+import { keepWorstResultPerProperty, reportCrashSteps } from "./crash-steps.ts";
+import { describeToleratedFailures, explainFailure, findSuggestedFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
-import { makeOutcomes, makeTrialRow } from "./trial-rows.ts";
-import { findWarnings, warnOfExpiredLease, warnOfPossibleLock } from "./warnings.ts";
+import { makeTrialRow, summarizeFaultOutcomes } from "./trial-rows.ts";
+import { findWarnings, warnOfExpiredLease, warnOfUnrecognizedLock } from "./warnings.ts";
 
-type MetadataKey = "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment";
+type RunMetaKey = "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment";
 
-interface AppRun {
+interface ResultInput {
   plan: AppPlan;
   armRounds: readonly ArmRound[];
-  /** The parts of a result that are neither in the plan nor in the history. `interrupted` is the reason why the run was interrupted. */
+  /** The result's metadata, such as its id and command line, which cannot be derived from the events. `interrupted` says why the run was interrupted. */
   meta: Pick<
     AppResult,
-    MetadataKey | "replayAll" | "faults" | "faultsReason" | "leftOut" | "redelivery" | "crashSteps"
+    RunMetaKey | "replayAll" | "faults" | "faultsReason" | "leftOut" | "redelivery" | "crashSteps"
   > & {
     interrupted?: string | undefined;
   };
 }
 
-const SKIPPED_TIME_NOTE =
+const FAKE_CLOCK_LIMITATION_NOTE =
   "the time between two ticks, and a process that is stuck at its next tick (the run moved the clocks, and started new workers for each tick)";
 
-/** Makes the result of `harness app` from the plan and the history. A pure function. */
-export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult {
+/** Computes the result of `harness app` from the run's configuration and event log. This is a pure function. */
+export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppResult {
   const { interrupted, ...envelope } = meta;
   const rounds = parseRounds(plan, armRounds);
   const record = readRecord(plan, rounds);
   const eventsOf = (trial: number) => record.trials[trial]!.events.events;
   const assumptions = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
-  const { harms, refusals, ...judgement } = judgeApp(record);
+  const { harms, refusals, ...judgement } = computeVerdict(record);
   // List the failures in the user's own code before known defects of the queue library.
   const rank = (harm: Failure) => (findLibraryDefect(harm, record) ? 1 : 0);
   const violations = harms.filter(({ excuse }) => !excuse).sort((a, b) => rank(a) - rank(b));
@@ -59,7 +59,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
       makeRerunCommand([{ fault: "worker-kill" }], record, meta),
     );
   const timedFindings = violations.map((harm) => {
-    const { suspects, evidence, ...explained } = explain(harm, record);
+    const { suspects, evidence, ...explained } = explainFailure(harm, record);
     return {
       ...explained,
       arm: "app",
@@ -72,7 +72,7 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
     };
   });
   const findings = [...(crashes?.findings ?? []), ...timedFindings];
-  const ofTrials = keepWorstProperties([...judgement.properties, ...(crashes?.properties ?? [])]).map(
+  const ofTrials = keepWorstResultPerProperty([...judgement.properties, ...(crashes?.properties ?? [])]).map(
     (property): Property => {
       if (property.state !== "violated") return property;
       const own = findings.filter((finding) => finding.property === property.name);
@@ -93,16 +93,16 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
   const jobs = countJobs(record, crashes?.row);
   const missed = interrupted === undefined ? meta.faults.filter(({ error }) => error !== undefined) : [];
   const hasMovedClocks = record.rounds.some(({ marks }) => marks("tick-over").length > 0);
-  const notTested = hasMovedClocks ? [SKIPPED_TIME_NOTE] : listFaultsOutsideJobs(record);
+  const notTested = hasMovedClocks ? [FAKE_CLOCK_LIMITATION_NOTE] : listFaultsOutsideJobs(record);
   const hasLostLock = findings.some((finding) => /^lock (deleted|removed)/.test(finding.class));
   const untested = properties.flatMap((one) => (one.state === "not tested" ? one.message : []));
-  const inconclusiveReasons = [...new Set(untested), ...(refusals ? quoteRejections(record.rounds[0]!) : [])];
+  const inconclusiveReasons = [...new Set(untested), ...(refusals ? quoteRejectedRequests(record.rounds[0]!) : [])];
   const redeliveryHarm = ofRedelivery.flatMap((one) => (one.state === "violated" ? one.message : [])).join(" ");
   const reason =
     joinFirstMessagePerCheck(findings) ||
     redeliveryHarm ||
     inconclusiveReasons.join(" ") ||
-    describePass(record, trials, jobs);
+    describePassingRun(record, trials, jobs);
   return {
     schema: "harness.result/1",
     kind: "app",
@@ -123,20 +123,20 @@ export function assembleAppResult({ plan, armRounds, meta }: AppRun): AppResult 
       ...(crashes?.limits ?? []),
       ...[...excused.values()].map((same) => ({
         property: same[0]!.property,
-        message: describeTolerated(same, record),
+        message: describeToleratedFailures(same, record),
       })),
       ...(meta.redelivery?.limits ?? []),
     ],
-    outcomes: record.trials.flatMap((trial) => makeOutcomes(trial, trials[trial.id]!)),
+    outcomes: record.trials.flatMap((trial) => summarizeFaultOutcomes(trial, trials[trial.id]!)),
     takeOvers: record.rounds.flatMap(({ holds }) => holds).filter(({ next, release }) => next && !release).length,
-    help: findFix(findings[0]?.class ?? "", record.rounds) ?? null,
+    help: findSuggestedFix(findings[0]?.class ?? "", record.rounds) ?? null,
     locks: locks.map(({ unguarded: _, isLeaderLock: __, ...lock }) => lock),
     ...makeTimeSeries(record, violations[0]?.trial.round),
     output: [...new Set(record.rounds.flatMap(({ marks }) => marks("load-start")[0]?.detail.output ?? []))],
     warnings: [
       ...missed.map(({ name, target, error }) => sentence(`The fault ${name} on ${target} ${error}`)),
       ...warnOfExpiredLease(record.rounds, plan.assume),
-      ...warnOfPossibleLock(record.rounds, plan.assume),
+      ...warnOfUnrecognizedLock(record.rounds, plan.assume),
       ...findWarnings(rounds, record.trials, hasLostLock ? [] : locks),
     ],
   };
@@ -157,7 +157,7 @@ const joinFirstMessagePerCheck = (findings: readonly { check: string; message: s
   [...groupBy(findings, ({ check }) => check).values()].map(([first]) => first!.message).join(" ");
 
 /** Quotes the first two rejected requests with their times, which show whether the service rejected them from the start. */
-function quoteRejections({ events, nameWorker }: IndexedRound): string[] {
+function quoteRejectedRequests({ events, nameWorker }: IndexedRound): string[] {
   const answers = listAnswers(events);
   const refusals = answers.filter(({ phase }) => phase === "fail").slice(0, 2);
   const firstNs = answers.reduce((leastNs, answer) => Math.min(leastNs, sentNs(answer)), Number.POSITIVE_INFINITY);
@@ -168,11 +168,11 @@ function quoteRejections({ events, nameWorker }: IndexedRound): string[] {
   return quoted.length > 0 ? [`${quoted.join("; ")}.`] : [];
 }
 
-/** Builds the command line that reruns only these trials. If the user gave `--faults`, it repeats the original command. */
+/** Builds the command line that retests only these faults. If the user gave `--faults`, it repeats the original command. */
 function makeRerunCommand(
   trials: readonly Pick<RecordedTrial, "fault">[],
   { rounds }: RunRecord,
-  { replay, replayAll }: AppRun["meta"],
+  { replay, replayAll }: ResultInput["meta"],
 ): string {
   const isGiven = rounds.some(({ marks }) => marks("step")[0]?.detail.name === GIVEN_STEP);
   if (replayAll === undefined || isGiven) return replay;
@@ -181,7 +181,7 @@ function makeRerunCommand(
   return replayAll.replace("harness app", () => `harness app ${flag}`);
 }
 
-/** Counts the done, lost and duplicated jobs in the rounds with faults, or in the baseline if it is the only round. Each crash point counts as one job. */
+/** Counts the finished, lost and duplicated jobs under faults, or in the fault-free run if there were none. Each tested crash point counts as one job. */
 function countJobs(
   { ledger, trials, guarantee }: RunRecord,
   crashes = { offered: 0, lost: 0, twice: 0 },
@@ -197,14 +197,17 @@ function countJobs(
     expected: done.filter(({ owesEffect }) => owesEffect).length + undone.length + crashes.offered || null,
     done: done.length + crashes.offered - crashes.lost,
     twice: done.filter(isRepeated).length + crashes.twice,
-    most: done.reduce((most, unit) => Math.max(most, countedEffects(unit).length), crashes.twice > 0 ? 2 : 0),
-    harmless: done.reduce((sum, unit) => sum + unit.effects.length - countedEffects(unit).length, 0),
+    most: done.reduce(
+      (most, unit) => Math.max(most, listUndeduplicatedEffects(unit).length),
+      crashes.twice > 0 ? 2 : 0,
+    ),
+    harmless: done.reduce((sum, unit) => sum + unit.effects.length - listUndeduplicatedEffects(unit).length, 0),
     lost: undone.length - unfinished + crashes.lost,
     unfinished,
   };
 }
 
-function describePass(
+function describePassingRun(
   { guarantee }: RunRecord,
   trials: readonly TrialRow[],
   { harmless, expected }: AppResult["jobs"],
@@ -229,9 +232,9 @@ const describeFaults = (faults: readonly string[]): string =>
   faults.length <= 3 ? `Injected faults: ${faults.join(", ")}.` : "The table of trials lists the injected faults.";
 
 const TIME_SERIES_POINTS = 60;
-const NO_LATENCIES = { acquireP50Ms: null, acquireP90Ms: null, acquireP99Ms: null, acquireMaxMs: null };
+const NULL_LATENCY_FIELDS = { acquireP50Ms: null, acquireP90Ms: null, acquireP99Ms: null, acquireMaxMs: null };
 
-/** Builds the time series of effects for one round, by default the last. */
+/** Builds the report's chart of finished and duplicated jobs over time, for one fault test (by default the last). */
 function makeTimeSeries({ rounds, ledger, trials }: RunRecord, round = rounds.at(-1)?.round ?? 1) {
   const events = rounds.find((one) => one.round === round)?.events ?? [];
   const loadStartNs = events.find(({ op, outcome }) => op === "round" && outcome === "load-start")?.atNs ?? 0;
@@ -244,10 +247,10 @@ function makeTimeSeries({ rounds, ledger, trials }: RunRecord, round = rounds.at
     offered: 0,
     achieved: 0,
     duplicates: 0,
-    ...NO_LATENCIES,
+    ...NULL_LATENCY_FIELDS,
   }));
   for (const unit of ledger.filter(({ trial }) => trials[trial]!.round === round))
-    for (const [index, { atNs }] of countedEffects(unit).entries())
+    for (const [index, { atNs }] of listUndeduplicatedEffects(unit).entries())
       series[stepOf(atNs)]![index === 0 ? "achieved" : "duplicates"] += 1;
   return { series, seriesStepMs, loadStartNs };
 }

@@ -6,7 +6,7 @@ import type { AppPlan } from "../../program/plan.ts";
 import { type AppEvent, listMarks } from "../../program/record/events.ts";
 import type { Assumption } from "../../verdict/property.ts";
 import type { Guess } from "../infer/guess.ts";
-import { judgeApp } from "../judge/judge.ts";
+import { computeVerdict } from "../judge/judge.ts";
 import type { AppRecord, ViolationEvent } from "../judge/record.ts";
 import { listRoundJobs, measureRecovery } from "../judge/recovery.ts";
 
@@ -43,7 +43,7 @@ export function findAssumptions(
 /** For histories before 0.6 only: reports the assumption that a job still waiting in a table was lost. Those versions could not advance the clocks to check. */
 function listLegacyLostRowAssumptions(record: AppRecord): Assumption[] {
   if (record.hasOwnBound || !record.ledger.some(({ inRow }) => inRow)) return [];
-  const losses = judgeApp(record).harms.filter(({ kind, excuse }) => kind === "lost" && !excuse);
+  const losses = computeVerdict(record).harms.filter(({ kind, excuse }) => kind === "lost" && !excuse);
   const unit = losses.flatMap(({ units }) => units).find(({ inRow }) => inRow);
   if (!unit?.inRow) return [];
   const { id, sharesWith = id } = record.trials[unit.trial]!;
@@ -61,7 +61,8 @@ const WHAT_IF_PHRASE_BY_VERDICT = {
 
 /** Describes which checks would have another result if an assumption were negated. A passing check that merely appears or disappears is ignored. */
 function listVerdictChanges(record: AppRecord, opposite: AppRecord): string[] {
-  const readStates = (read: AppRecord) => new Map(judgeApp(read).properties.map(({ name, state }) => [name, state]));
+  const readStates = (read: AppRecord) =>
+    new Map(computeVerdict(read).properties.map(({ name, state }) => [name, state]));
   const [now, otherwise] = [readStates(record), readStates(opposite)];
   return [...new Set([...now.keys(), ...otherwise.keys()])].flatMap((name) => {
     const state = otherwise.get(name);

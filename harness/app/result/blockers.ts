@@ -9,11 +9,11 @@ import type { IndexedRound } from "../record/read-round.ts";
 
 const MAX_LISTED_KEYS = 3;
 
-/** The end of the first recovery attempt. Later worker deaths come from our own restarts, and are not causes. */
+/** Returns when the first recovery check after a fault ended. Workers that died later were restarted by Holdfast, so they cannot have caused the failure. */
 const findEndOfTrialNs = ({ marks }: IndexedRound): number =>
   (marks("attempt")[0] ?? marks("healed")[0])?.atNs ?? Infinity;
 
-function listDeaths(round: IndexedRound, untilNs = Infinity) {
+function listWorkerDeaths(round: IndexedRound, untilNs = Infinity) {
   const crashes = round.workerEvents("crashed").filter(({ detail }) => detail.code !== 0);
   const endNs = Math.min(untilNs, findEndOfTrialNs(round));
   return [...round.workerEvents("killed"), ...crashes].filter(({ atNs }) => atNs < endNs);
@@ -23,11 +23,13 @@ function listDeaths(round: IndexedRound, untilNs = Infinity) {
  * Describes a worker's death, as in "Worker 2 was killed after SETNX lock:report." Several deaths are not listed, since most are unrelated.
  * @param process limits it to one process
  */
-export function describeDeaths(
+export function describeWorkerDeaths(
   round: IndexedRound,
   { process, untilNs }: { process?: string; untilNs?: number } = {},
 ): string {
-  const deaths = listDeaths(round, untilNs).filter((death) => process === undefined || processOf(death) === process);
+  const deaths = listWorkerDeaths(round, untilNs).filter(
+    (death) => process === undefined || processOf(death) === process,
+  );
   const sentences = deaths.flatMap((death) => {
     const command = findLastCommand(round.events, death);
     const died = death.outcome === "killed" ? "was killed" : "crashed";
@@ -49,7 +51,7 @@ export function findBlockingKeys(
 ): PersistentKey[] {
   const temporary = new Set([baseline, round].flatMap(({ marks }) => marks("lasting-keys")[0]?.detail.temporary ?? []));
   const jobs = new Set(failed.map(({ name }) => name));
-  const deaths = listDeaths(round);
+  const deaths = listWorkerDeaths(round);
   const healedNs = round.marks("healing")[0]?.atNs ?? 0;
   const hasDeadWriter = (key: PersistentKey) =>
     deaths.some((death) => processOf(death) === processOf(key) && death.atNs < key.askedNs);
@@ -66,13 +68,13 @@ export function findBlockingKeys(
 
 /** Describes the keys that may be blocking jobs, and how the first key's writer died. */
 export function describeBlockingKeys(round: IndexedRound, [first, ...others]: readonly PersistentKey[]): string {
-  if (!first) return describeDeaths(round);
+  if (!first) return describeWorkerDeaths(round);
   const { key, command, worker, wasRefused } = first;
   const writer = worker === 0 ? "the producer" : round.nameWorker(worker);
   const later = wasRefused ? "later tries to set it were refused" : "later commands still found it";
   const more = others.slice(0, MAX_LISTED_KEYS).map((other) => other.key);
   return [
-    describeDeaths(round, { process: processOf(first) }) || describeDeaths(round),
+    describeWorkerDeaths(round, { process: processOf(first) }) || describeWorkerDeaths(round),
     `The key ${key} was left without a TTL: ${writer} wrote it with ${command}, and ${later}.`,
     more.length > 0 && `Further keys without a TTL: ${more.join(", ")}.`,
   ]

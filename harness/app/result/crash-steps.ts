@@ -105,7 +105,7 @@ function describeCrashDetails(
 const SEVERITY_BY_STATE = { held: 0, "not tested": 1, violated: 2 };
 
 /** Merges the results of checks with the same name, keeping the worst. "Not tested" beats a pass, as passing without faults says nothing about a crash. */
-export function keepWorstProperties(properties: readonly Property[]): Property[] {
+export function keepWorstResultPerProperty(properties: readonly Property[]): Property[] {
   return [...groupBy(properties, ({ name }) => name).values()].map((same) => {
     const worst = same.toSorted((a, b) => SEVERITY_BY_STATE[b.state] - SEVERITY_BY_STATE[a.state])[0]!;
     const evidence = same.map((one) => one.state === "held" && one.tested);

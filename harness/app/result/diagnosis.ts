@@ -12,9 +12,15 @@ import {
 } from "../../program/record/events.ts";
 import { capital } from "../../results/causes.ts";
 import { type LockHold, listLockHolds } from "../infer/locks.ts";
-import { countedEffects } from "../judge/guarantee.ts";
+import { listUndeduplicatedEffects } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
-import { buildJobTimeline, describeExit, describeFault, findJobLockHolds, nameActor } from "../record/evidence.ts";
+import {
+  buildJobTimeline,
+  describeExit,
+  describeFault,
+  findJobLockHolds,
+  formatWorkerName,
+} from "../record/evidence.ts";
 import type { AppFault, IndexedRound } from "../record/read-round.ts";
 
 /** Why one job was lost or duplicated. `message` states only recorded facts, and `class` names a cause only if those facts prove it. */
@@ -22,7 +28,7 @@ export interface JobDiagnosis {
   class: string;
   message: string;
   evidence: readonly Evidence[];
-  /** The fault that took the job from its worker. */
+  /** The injected fault that interrupted the job, if known. */
   fault?: AppFault | undefined;
   /** The process that ended while it had the job. */
   process?: string;
@@ -30,19 +36,19 @@ export interface JobDiagnosis {
 
 type Cause = Omit<JobDiagnosis, "evidence">;
 
-const textOf = (event: CommandEvent): string => {
+const formatCommand = (event: CommandEvent): string => {
   const { command, args, keys } = event.detail;
   return commandText({ command, args, physicalKey: keys[0] ?? "" });
 };
 
-/** Explains why a job had no effect, or more than one. */
-export function diagnose(whole: IndexedRound, unit: JobRecord): JobDiagnosis {
+/** Explains why a job was lost or executed more than once. */
+export function diagnoseJob(whole: IndexedRound, unit: JobRecord): JobDiagnosis {
   const { name, offeredNs, effects: seen } = unit;
   if (name === undefined) return { class: "no effect", message: "", evidence: [] };
-  if (unit.tick) return diagnoseTick(whole, unit, name);
+  if (unit.tick) return diagnoseCronRun(whole, unit, name);
   const ignored = whole.workerEvents("shared-key").find(({ detail }) => detail.job === name);
-  if (ignored && seen.length === 0) return diagnoseKeyReuse(whole, ignored);
-  // If batches reuse job names, the duplicate may belong to an earlier batch that a fault hit.
+  if (ignored && seen.length === 0) return diagnoseIdempotencyKeyReuse(whole, ignored);
+  // Check whether the producer used this job id in several batches. If so, the duplicate may come from an earlier batch, which the fault interrupted.
   const isReused = whole.events.some(
     ({ op, job, atNs }) => op === "effect" && job === name && !seen.some((one) => one.atNs === atNs),
   );
@@ -57,15 +63,15 @@ export function diagnose(whole: IndexedRound, unit: JobRecord): JobDiagnosis {
   const commands = new Map([[name, (whole.commands.get(name) ?? []).filter(belongsToUnit)]]);
   const round = { ...whole, commands, holds: whole.holds.filter(({ grant }) => belongsToUnit(grant)) };
   if (seen.length === 0) return diagnoseLoss(round, name);
-  const times = new Set(countedEffects(unit).map(({ atNs }) => atNs));
+  const times = new Set(listUndeduplicatedEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(whole.events).filter(({ job, atNs }) => job === name && times.has(atNs));
   return diagnoseDuplicate(round, effects);
 }
 
-/** Diagnoses a missed or duplicated tick. Its effects are selected by time, because they do not contain the tick's name. */
-function diagnoseTick(round: IndexedRound, unit: JobRecord, name: string): JobDiagnosis {
+/** Explains a missed or duplicated cron run. Its side effects are selected by time, because they contain no id for the run. */
+function diagnoseCronRun(round: IndexedRound, unit: JobRecord, name: string): JobDiagnosis {
   if (unit.effects.length === 0) return { class: "no effect", message: "", evidence: [] };
-  const times = new Set(countedEffects(unit).map(({ atNs }) => atNs));
+  const times = new Set(listUndeduplicatedEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(round.events).filter(({ atNs }) => times.has(atNs));
   // A lock that always expires too early is never released, so it is not among the round's job locks.
   const expired = listLockHolds(round.events).filter(
@@ -77,13 +83,13 @@ function diagnoseTick(round: IndexedRound, unit: JobRecord, name: string): JobDi
   );
 }
 
-export const describeKeyReuse = ({ detail }: WorkerEvent<"shared-key">, name: string): string =>
-  `Different jobs share one Idempotency-Key: ${name} sent "${detail.key}" for ${detail.job}, after it had been used for ${detail.firstJob}. A receiver carries out only the first of these requests.`;
+export const describeIdempotencyKeyReuse = ({ detail }: WorkerEvent<"shared-key">, name: string): string =>
+  `Different jobs share one Idempotency-Key: ${name} sent "${detail.key}" for ${detail.job}, after it had been used for ${detail.firstJob}. A receiver executes only the first of these requests.`;
 
-function diagnoseKeyReuse({ events }: IndexedRound, ignored: WorkerEvent<"shared-key">): JobDiagnosis {
+function diagnoseIdempotencyKeyReuse({ events }: IndexedRound, ignored: WorkerEvent<"shared-key">): JobDiagnosis {
   const first = listEffects(events).filter(({ detail }) => detail.key === ignored.detail.key);
   const evidence = [...first.slice(0, 1), { ...ignored, note: "the same key, so the receiver ignores it" }];
-  return { class: "shared key", message: describeKeyReuse(ignored, nameActor(ignored)), evidence };
+  return { class: "shared key", message: describeIdempotencyKeyReuse(ignored, formatWorkerName(ignored)), evidence };
 }
 
 function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[]): JobDiagnosis {
@@ -104,8 +110,8 @@ function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[])
   const again =
     first.worker === second.worker && first.worker > 0
       ? "again"
-      : `${first.worker > 0 ? "and" : "and then"} ${nameActor(second)} did it again`;
-  const twice = `${capital(nameActor(first))} did job ${job}, ${again === "again" ? "and did it again" : again} ${duration(second.atNs - first.atNs)} later.`;
+      : `${first.worker > 0 ? "and" : "and then"} ${formatWorkerName(second)} did it again`;
+  const twice = `${capital(formatWorkerName(first))} did job ${job}, ${again === "again" ? "and did it again" : again} ${duration(second.atNs - first.atNs)} later.`;
   const noted = effects.map((effect, index) => (index === 0 ? effect : { ...effect, note: "the same job again" }));
   const isFaultFree = !round.faults.some(({ startNs }) => startNs < second.atNs);
   return {
@@ -115,7 +121,7 @@ function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[])
       twice,
       taken?.message,
       ...mistakes.map((cause) => cause?.message),
-      !taken && describeClaims(commands),
+      !taken && describeDoubleDequeue(commands),
       isFaultFree ? "There was no fault." : causes.length === 0 && "The recorded events show no cause.",
     ]
       .filter(Boolean)
@@ -125,12 +131,12 @@ function diagnoseDuplicate(round: IndexedRound, effects: readonly EffectEvent[])
 }
 
 /** Names the commands that gave the job to a worker, if there were two. */
-function describeClaims(commands: readonly CommandEvent[]): string | undefined {
+function describeDoubleDequeue(commands: readonly CommandEvent[]): string | undefined {
   const [first, second] = commands.filter(({ worker, detail }) => worker > 0 && detail.gets && detail.does !== "reads");
   return (
     first &&
     second &&
-    `${capital(nameActor(first))} claimed it with ${textOf(first)}, and ${nameActor(second)} with ${textOf(second)}.`
+    `${capital(formatWorkerName(first))} claimed it with ${formatCommand(first)}, and ${formatWorkerName(second)} with ${formatCommand(second)}.`
   );
 }
 
@@ -140,11 +146,11 @@ function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: Lo
   const next = (lost.next as LockHold).grant;
   const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${duration(leaseEndNs - renewal.atNs)})` : ""}`;
   if (release) {
-    const message = `${capital(nameActor(release))} deleted the ${lock} of ${nameActor(lost.grant)}, and ${nameActor(next)} got it.`;
+    const message = `${capital(formatWorkerName(release))} deleted the ${lock} of ${formatWorkerName(lost.grant)}, and ${formatWorkerName(next)} got it.`;
     return { class: "lock removed by another", message };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
-  // Blame the fault that lasted closest to the expiry, since earlier ones left time to renew the lock.
+  // If several faults occurred, blame the lock's expiry on the one that ended last. After the earlier ones, the worker still had time to renew the lock.
   const during = faults
     .filter((one) => isInterruption(one) && one.startNs < endNs && one.endNs >= renewal.atNs)
     .sort((a, b) => Math.min(b.endNs, endNs) - Math.min(a.endNs, endNs));
@@ -155,7 +161,7 @@ function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: Lo
     ? own.find(({ effects }) => effects.worker !== "stopped")
     : (during.find((one) => own.includes(one)) ??
       during.find((one) => one.process === undefined && reachesWorker(one, lost.worker)));
-  const handOver = `The ${lock} of ${nameActor(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "ran out"}, and ${nameActor(next)} got it.`;
+  const handOver = `The ${lock} of ${formatWorkerName(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "ran out"}, and ${formatWorkerName(next)} got it.`;
   const exit = workerEvents("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
     const message = `${capital(describeExit(ended))}. It continued its job, but stopped renewing the lock while it shut down. ${handOver}`;
@@ -199,7 +205,7 @@ function explainRedelivery(
       (one) => one.process === process && one.endNs >= last.atNs && one.startNs < next.atNs,
     );
     if (!fault || (fault.effects.worker === "stopped" && fault.endNs < next.atNs)) continue;
-    const message = `${capital(describeFault(fault))} while it had the job, and ${nameActor(next)} got it (${textOf(next)}).`;
+    const message = `${capital(describeFault(fault))} while it had the job, and ${formatWorkerName(next)} got it (${formatCommand(next)}).`;
     return { class: fault.effects.worker === "stopped" ? "worker stood still" : "worker ended", message, fault };
   }
   return undefined;
@@ -228,18 +234,21 @@ function findDoubleEnqueue(commands: readonly CommandEvent[], holds: readonly Lo
   const second = adds.find((one, index) => adds.slice(0, index).some((other) => placeOf(other) === placeOf(one)));
   const first = adds.find((one) => second && placeOf(one) === placeOf(second));
   if (!first || !second) return undefined;
-  // The second enqueue came from a repeated job only if both processes held the job's lock. Otherwise it may be a retried API request.
+  // If both enqueuing processes held a job lock, a parent job ran twice and enqueued this one twice. Otherwise the cause may be a retried API request.
   const isFromJob = [first, second].every((add) =>
     holds.some(({ grant }) => processOf(grant) === processOf(add) && grant.atNs < add.atNs),
   );
-  const adders = first.worker === second.worker ? nameActor(first) : `${nameActor(first)} and ${nameActor(second)}`;
+  const adders =
+    first.worker === second.worker
+      ? formatWorkerName(first)
+      : `${formatWorkerName(first)} and ${formatWorkerName(second)}`;
   const by =
     first.worker === 0
       ? "The producer added the job twice"
       : isFromJob
-        ? `So the job ran again: ${nameActor(first)} and ${nameActor(second)} each added a second job for it`
+        ? `So the job ran again: ${formatWorkerName(first)} and ${formatWorkerName(second)} each added a second job for it`
         : `${capital(adders)} added the job twice`;
-  return { class: "added twice", message: `${by} (${textOf(second)}).` };
+  return { class: "added twice", message: `${by} (${formatCommand(second)}).` };
 }
 
 function findChangedIdempotencyKey(first: EffectEvent, second: EffectEvent): Cause | undefined {
@@ -254,14 +263,14 @@ function findCheckThenActRace(effects: readonly EffectEvent[], commands: readonl
   const [one, other] = effects.map((effect) =>
     misses.filter((miss) => processOf(miss) === processOf(effect) && miss.atNs < effect.atNs),
   );
-  const miss = one?.find((each) => other?.some((same) => same !== each && textOf(same) === textOf(each)));
+  const miss = one?.find((each) => other?.some((same) => same !== each && formatCommand(same) === formatCommand(each)));
   const writes = commands.filter(
     (each) => miss && each.detail.does === "moves" && each.detail.keys[0] === miss.detail.keys[0],
   );
   if (!miss || writes.length === 0) return undefined;
   return {
     class: "check then act",
-    message: `Both times, ${textOf(miss)} had found nothing: this key was written only afterwards.`,
+    message: `Both times, ${formatCommand(miss)} had found nothing: this key was written only afterwards.`,
   };
 }
 
@@ -280,12 +289,11 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
     const knewOfIt = ofWorkers.some((one) => processOf(one) === process && one.atNs < (heldSinceNs ?? end.atNs));
     const later = ofWorkers.findLast((one) => one.atNs > command.atNs && processOf(one) !== process);
     const then = later
-      ? `Later, ${nameActor(later)} sent ${textOf(later)}, and had no effect.`
+      ? `Later, ${formatWorkerName(later)} sent ${formatCommand(later)}, and had no effect.`
       : "No other worker got it.";
-    const message = `${capital(nameActor(command))} sent ${textOf(command)} for job ${job}. ${capital(describeExit(end))}. ${then}`;
+    const message = `${capital(formatWorkerName(command))} sent ${formatCommand(command)} for job ${job}. ${capital(describeExit(end))}. ${then}`;
     const { gets, does } = command.detail;
-    // The queue dropped the job if the worker died right after dequeuing it, or before it got the reply to removing it. The worker cannot have
-    // chosen to skip it then.
+    // Blame the queue for the lost job if the worker died right after dequeuing it, or before seeing the reply. The job's own code cannot have skipped it then.
     const isForgotten = gets || (does === "removes" && command.atNs > (heldSinceNs ?? Infinity));
     const unseen =
       round.hasSelfReportedEffects && knewOfIt && (later !== undefined || !gets)
@@ -301,7 +309,7 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
   }
   const last = ofWorkers.at(-1);
   const message = last
-    ? `The last command about job ${job} came from ${nameActor(last)}: ${textOf(last)}.`
+    ? `The last command about job ${job} came from ${formatWorkerName(last)}: ${formatCommand(last)}.`
     : `No command of a worker names job ${job}.`;
   return { class: "no effect", message, evidence };
 }

@@ -4,19 +4,19 @@ import { count, duration } from "../../core/words.ts";
 import { type AppEvent, isWork, listAnswers, listMarks, processOf } from "../../program/record/events.ts";
 import { capital } from "../../results/causes.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
-import type { JudgedFailure } from "../judge/judge.ts";
+import type { FailureWithEvents } from "../judge/judge.ts";
 import type { Recovery } from "../judge/record.ts";
 import { listRecoveryCheckJobs, listRoundJobs, measureRecovery } from "../judge/recovery.ts";
-import { describeFaults, eventsOfFault, formatJobList, listLockEvents, nameActor } from "../record/evidence.ts";
+import { describeFaults, eventsOfFault, formatJobList, formatWorkerName, listLockEvents } from "../record/evidence.ts";
 import type { ViolationReport } from "../record/incidents.ts";
 import { MAX_DIAGNOSED_JOBS, type RecordedTrial, type RunRecord } from "../record/read-record.ts";
 import type { IndexedRound } from "../record/read-round.ts";
-import { describeBlockingKeys, describeDeaths, findBlockingKeys } from "./blockers.ts";
-import { diagnose, type JobDiagnosis } from "./diagnosis.ts";
+import { describeBlockingKeys, describeWorkerDeaths, findBlockingKeys } from "./blockers.ts";
+import { diagnoseJob, type JobDiagnosis } from "./diagnosis.ts";
 import { appFindingTexts } from "./finding-texts.ts";
 import { findLibraryDefect } from "./library-defect.ts";
 
-export type Failure = JudgedFailure<ViolationReport>;
+export type Failure = FailureWithEvents<ViolationReport>;
 
 export interface Explanation extends Pick<JobDiagnosis, "class" | "message" | "evidence"> {
   check: string;
@@ -25,7 +25,7 @@ export interface Explanation extends Pick<JobDiagnosis, "class" | "message" | "e
   suspects: readonly RecordedTrial[];
 }
 
-export function explain(harm: Failure, record: RunRecord): Explanation {
+export function explainFailure(harm: Failure, record: RunRecord): Explanation {
   const trial = record.trials[harm.trial.id]!;
   const together = record.trials.filter(({ id, sharesWith }) => id === trial.id || sharesWith === trial.id);
   if (harm.incidents) return { ...explainViolations(harm.incidents, trial), suspects: together };
@@ -39,14 +39,14 @@ export function explain(harm: Failure, record: RunRecord): Explanation {
   // Choose one failed job to explain in the report. Prefer one whose cause is known, and then the shortest timeline that involves two workers.
   const [best] = units
     .slice(0, MAX_DIAGNOSED_JOBS)
-    .map((unit) => diagnose(trial.events, unit))
+    .map((unit) => diagnoseJob(trial.events, unit))
     .sort((a, b) => Number(hasCause(b)) - Number(hasCause(a)) || length(a) - length(b)) as [JobDiagnosis];
   const names = units.flatMap(({ name }) => name ?? []);
   const storedIn = trial.events.marks("waited-longer")[0]?.detail.storedIn ?? [];
   const givenUp = trial.events.marks("drained")[0]?.detail.givenUp ?? [];
   const keys = kind === "lost" ? findBlockingKeys(trial.events, record.rounds[0]!, units) : [];
   const process = best.process ?? best.fault?.process;
-  const death = process && describeDeaths(trial.events, { process });
+  const death = process && describeWorkerDeaths(trial.events, { process });
   const loss = [
     `${capital(formatJobList(units.length, names))} ${units.length === 1 ? "was" : "were"} ${units[0]!.tick ? "due" : "accepted"} and never done${trial.startNs === undefined ? ", without any fault" : ""}.`,
     best.message,
@@ -68,7 +68,7 @@ export function explain(harm: Failure, record: RunRecord): Explanation {
 function describeUnknownCause({ events }: RecordedTrial, diagnosis: JobDiagnosis): string {
   if (diagnosis.class !== "no effect" || events.faults.length === 0) return "";
   return events.faults.length === 1
-    ? describeDeaths(events)
+    ? describeWorkerDeaths(events)
     : "The recorded events do not show which fault caused this.";
 }
 
@@ -82,7 +82,7 @@ function explainViolations(incidents: readonly ViolationReport[], { events }: Re
   const faults = events.faults.filter(({ startNs }) => startNs <= first.atNs).slice(-6);
   const when = faults.length === 0 ? "There was no fault." : `Before that, ${describeFaults(faults)}.`;
   // Describe earlier worker deaths, unless this finding is a crash, whose message already includes the last command.
-  const deaths = first.check === "crashes" ? "" : describeDeaths(events, { untilNs: first.atNs });
+  const deaths = first.check === "crashes" ? "" : describeWorkerDeaths(events, { untilNs: first.atNs });
   return {
     check: first.check,
     class: first.class,
@@ -160,16 +160,17 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
   const defect = findLibraryDefect(harm, record);
   function findCause(): [name: string, ...sentences: (string | undefined)[]] {
     if (defect) return [defect.class, defect.message];
-    if (kind === "stuck process") return [ofProcess, RESTART_OUTCOME_MESSAGES[kind], describeDeaths(round)];
+    if (kind === "stuck process") return [ofProcess, RESTART_OUTCOME_MESSAGES[kind], describeWorkerDeaths(round)];
     if (endless) {
-      const lock = `${capital(nameActor(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`;
-      return ["locked for ever", describeDeaths(round, { process: processOf(endless) }), lock];
+      const lock = `${capital(formatWorkerName(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`;
+      return ["locked for ever", describeWorkerDeaths(round, { process: processOf(endless) }), lock];
     }
     const keys = findBlockingKeys(round, record.rounds[0]!, stuck);
     const [longest] = holds.toSorted((a, b) => b.leaseEndNs - a.leaseEndNs);
     const lease = longest && duration(longest.leaseEndNs - (longest.renewal ?? longest.grant).atNs);
     const lock =
-      longest && `${capital(nameActor(longest.grant))} ended with the lock ${longest.key}, whose TTL is ${lease}.`;
+      longest &&
+      `${capital(formatWorkerName(longest.grant))} ended with the lock ${longest.key}, whose TTL is ${lease}.`;
     return [
       keys.length > 0 ? "key without a TTL" : kind,
       RESTART_OUTCOME_MESSAGES[kind],
@@ -189,7 +190,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
       .filter(Boolean)
       .join(" "),
     evidence: sortEvents([
-      ...(kind === "stuck process" || !stuck[0] ? [] : diagnose(round, stuck[0]).evidence),
+      ...(kind === "stuck process" || !stuck[0] ? [] : diagnoseJob(round, stuck[0]).evidence),
       ...faults,
       ...holds.slice(0, 3).flatMap((hold) => listLockEvents(hold).filter(({ op }) => op !== "trace")),
       ...lastSaid,
@@ -212,7 +213,7 @@ export const MISSED_CRON_RUN_MESSAGE =
   "A tick at which no server could run, as in an outage or a deploy of all servers, was not run later.";
 
 /** Describes tolerated failures that have the same reason, in one message. */
-export function describeTolerated(harms: readonly Failure[], record: RunRecord): string {
+export function describeToleratedFailures(harms: readonly Failure[], record: RunRecord): string {
   const [harm] = harms as [Failure];
   const { kind, excuse, trial, property } = harm;
   const times = harms.reduce((sum, { units, incidents }) => sum + (incidents ?? units).length, 0);
@@ -225,12 +226,13 @@ export function describeTolerated(harms: readonly Failure[], record: RunRecord):
     return `${kind === "incident" ? "The check failed" : jobs} after Redis had lost writes in a failover.`;
   if (excuse === "long timeout")
     return describeLateRedelivery(trial.healing!.boundMs * 1e6, record.trials[trial.id]!.events.events);
-  const explained = explain(harm, record);
+  const explained = explainFailure(harm, record);
   const wentOn =
     typeof measureRecovery(trial.healing ?? EMPTY_RECOVERY_RECORD, listRoundJobs(record, trial)) === "number";
   const what =
     kind === "lost" && wentOn ? `${jobs}: only stored jobs were lost, and the program recovered.` : explained.message;
-  const fix = property === "recovery" || kind === "incident" ? findFix(explained.class, record.rounds) : undefined;
+  const fix =
+    property === "recovery" || kind === "incident" ? findSuggestedFix(explained.class, record.rounds) : undefined;
   return [
     `With ${trial.fault}:`,
     what,
@@ -251,7 +253,7 @@ export function describeLateRedelivery(waitedNs: number, events: readonly AppEve
 }
 
 /** Returns the suggested fix for a class of findings. It mentions an ioredis option only if the program identified its client as ioredis. */
-export function findFix(name: string, [baseline]: readonly IndexedRound[]): string | undefined {
+export function findSuggestedFix(name: string, [baseline]: readonly IndexedRound[]): string | undefined {
   const fix = appFindingTexts[name]?.fix;
   const usesIoredis = baseline?.workerEvents("library").some(({ detail }) => detail.name?.startsWith("ioredis"));
   return name === "stays on the replica" && usesIoredis

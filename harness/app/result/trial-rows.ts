@@ -33,7 +33,10 @@ export function makeTrialRow(trial: RecordedTrial, { ledger, trials }: RunRecord
 }
 
 /** Summarises how the program behaved under each of a trial's faults: it crashed, returned errors, hung or continued. */
-export function makeOutcomes({ faults, events: round }: RecordedTrial, { recoveredAfterMs }: TrialRow): FaultOutcome[] {
+export function summarizeFaultOutcomes(
+  { faults, events: round }: RecordedTrial,
+  { recoveredAfterMs }: TrialRow,
+): FaultOutcome[] {
   const overNs = round.marks("attempt")[0]?.atNs ?? Number.POSITIVE_INFINITY;
   return faults.map((fault) => {
     const { id, name, target, startNs, endNs } = fault;

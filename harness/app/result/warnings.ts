@@ -27,7 +27,7 @@ export function findWarnings(
 }
 
 /** Warns of the first key that expired before its writer deleted it, but was not classified as a lock. */
-export function warnOfPossibleLock(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
+export function warnOfUnrecognizedLock(rounds: readonly IndexedRound[], stated: UserAssumptions): string[] {
   const ended = rounds.flatMap((round) => readExpiredLeases(round, stated)).find(({ cause }) => cause === "design");
   if (!ended) return [];
   return [

@@ -9,7 +9,7 @@ import { probePassed } from "../judge/recovery.ts";
 import { waitForLateJobs } from "./late-jobs.ts";
 import { canGetNewJobs, probeInactiveWorkers, submitJobsUntilRecovered } from "./probe.ts";
 import {
-  isQuiet,
+  areWorkersIdle,
   type JobWaitResult,
   LAST_OUTPUT_WAIT_MS,
   MISSING_JOB_WAIT_MS,
@@ -292,7 +292,7 @@ async function waitForRemainingJobs(
   }
   function isOver(): boolean {
     if (!works || recorder.now() > endNs) return true;
-    return !mayJobReturn() && (createsOwnJobs(testbed) || isQuiet(testbed, 0, expected.paceMs));
+    return !mayJobReturn() && (createsOwnJobs(testbed) || areWorkersIdle(testbed, 0, expected.paceMs));
   }
   const goneMs = missingJobTimeoutMs(testbed, missingJobWaitMs(testbed));
   return (await waitForJobs(testbed, { offeredNs: probeNs, stuckMs: () => maxWaitMs, goneMs, isOver })).waiting;

@@ -1,4 +1,4 @@
-// Distinguishes late jobs from lost ones. Before a real trial reports a loss, it restarts the workers with the clocks further and further ahead.
+// Distinguishes late jobs from lost ones. Before a job is reported as lost, the workers are restarted with their clocks further and further ahead.
 
 import { waitUntil } from "../../program/clock.ts";
 import { JUMPS_MS, MAX_REAL_WAIT_MS, planRecovery, RETRY_JUMP_MS, SWEEPER_WAIT_MS } from "../../program/clock-jumps.ts";
@@ -8,9 +8,9 @@ import { msToNs, nsToMs, type Testbed, type TimeControl } from "./testbed.ts";
 
 interface LateJobOptions {
   healedNs: number;
-  /** Whether a finished job may be delivered again from a place that the run cannot see. */
+  /** Whether a finished job may still be redelivered, because Holdfast cannot see whether the queue got its acknowledgement. */
   mayRepeat?: boolean;
-  /** Whether new jobs fail too, as they do behind a dead worker's lock. Time then moves even if no job is missing. */
+  /** Whether new jobs are blocked too, for example by a dead worker's lock. The clocks are then advanced even if no older job is missing. */
   isBlocked?: boolean;
   /** Ages the TTLs and delayed jobs in Redis. It is the fallback if the clocks cannot be advanced. */
   ageRedisData?(): Promise<unknown>;
@@ -42,7 +42,7 @@ export async function waitForLateJobs(testbed: Testbed, time: TimeControl, optio
     });
     const startNs = recorder.now();
     const isIdle = () => recorder.now() - Math.max(startNs, activity.workedNs()) > msToNs(periodMs);
-    // Let the workers finish starting. Until then, they have no SIGTERM handler and cannot do jobs.
+    // Give the restarted workers time to boot. Until then, they cannot run jobs, and have no SIGTERM handler for the next restart.
     await clock.sleep(expected.startupMs);
     await waitUntil(clock, async () => isIdle() || (await isSettled()), periodMs + SWEEPER_WAIT_MS);
   }
@@ -62,7 +62,7 @@ export async function waitForLateJobs(testbed: Testbed, time: TimeControl, optio
   }
   const mayReturn = (await listStored()).length > 0 && !(plan.guarantee === "at-least-once" && !isMissing());
   if (mayReturn || (obstacle && options.mayRepeat)) {
-    testbed.show("waiting for a sweeper to give the job back");
+    testbed.show("waiting for the job to be redelivered");
     const waitMs = Math.min(plan.recoverWithinMs ?? SWEEPER_WAIT_MS, obstacle ? Infinity : MAX_REAL_WAIT_MS);
     if (!(await waitUntil(clock, isSettled, waitMs)) && !obstacle) await jumpTo(elapsedMs() + RETRY_JUMP_MS);
   }

@@ -29,7 +29,7 @@ export function holdsJobLock(testbed: Testbed): boolean {
 }
 
 /** Whether nothing has happened for so long that no job can be in progress. Programs without job locks need a longer wait, because their running jobs are invisible. */
-export function isQuiet(testbed: Testbed, sinceNs: number, paceMs: number): boolean {
+export function areWorkersIdle(testbed: Testbed, sinceNs: number, paceMs: number): boolean {
   const settleMs = LAST_OUTPUT_WAIT_MS + (testbed.expected.locks === "none" ? 2 * paceMs : 0);
   const lastNs = Math.max(sinceNs, testbed.activity.workedNs());
   return testbed.recorder.now() - lastNs > msToNs(settleMs) && !holdsJobLock(testbed);

@@ -13,11 +13,11 @@ import {
 import type { Service } from "../../program/virtual/service.ts";
 import type { Violation } from "../../search/properties.ts";
 import type { Crash } from "../../simulation/scene/scene.ts";
-import { countedEffects, isMissing } from "../judge/guarantee.ts";
+import { isMissing, listUndeduplicatedEffects } from "../judge/guarantee.ts";
 import type { AppRecord } from "../judge/record.ts";
 import { listRecoveryCheckJobs } from "../judge/recovery.ts";
 import { describeShutdown } from "../result/deploys.ts";
-import { describeKeyReuse } from "../result/diagnosis.ts";
+import { describeIdempotencyKeyReuse } from "../result/diagnosis.ts";
 import type { Failure } from "../result/explain.ts";
 import { describeLateRedelivery, MISSED_CRON_RUN_MESSAGE, RESTART_OUTCOME_MESSAGES } from "../result/explain.ts";
 import { listFaultedServers } from "./causes.ts";
@@ -87,7 +87,7 @@ function describeLateness({ units }: Failure): string {
 }
 
 /** Describes a tolerated failure for the report's "Not guaranteed" list. Returns undefined for failures that are not listed there. */
-export function describeTolerated(
+export function describeToleratedFailure(
   { recorder, ticker, place }: Service,
   { guarantee }: AppRecord,
   harm: Failure,
@@ -203,7 +203,7 @@ function describeLoss(service: Service, record: AppRecord, harm: Failure): strin
   const ignored = listWorkerEvents(recorder.events, "shared-key").find(
     ({ detail }) => detail.job === harm.units[0]!.name,
   );
-  if (ignored) return [lost, describeKeyReuse(ignored, nameWorker(ignored.worker))];
+  if (ignored) return [lost, describeIdempotencyKeyReuse(ignored, nameWorker(ignored.worker))];
   const keys = harm.trial.healing?.attempts[0]?.waiting ?? [];
   if (keys.length > 0) return [`${lost} Work still waits in ${keys.join(", ")}.`];
   return [
@@ -221,7 +221,7 @@ const wasPausedWhenCronWasDue = ({ place }: Service): boolean =>
 
 function describeDuplicate(service: Service, record: AppRecord, harm: Failure): string[] {
   const { nameWorker } = service;
-  const effects = countedEffects(harm.units[0]!);
+  const effects = listUndeduplicatedEffects(harm.units[0]!);
   const stop = findShutdownBeforeDuplicate(service, harm.units[0]!);
   const cause =
     describeExpiredLease(service, effects) ?? (wasPausedWhenCronWasDue(service) && CRON_FIRED_AFTER_PAUSE_ADVICE);

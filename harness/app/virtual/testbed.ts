@@ -4,7 +4,7 @@ import { listRoles, listWorkers } from "../../program/plan.ts";
 import type { Inventory } from "../../program/virtual/inventory.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import { TEST } from "../../simulation/scene/traffic.ts";
-import type { JobNames } from "../infer/job-names.ts";
+import type { JobIdFormat } from "../infer/job-names.ts";
 import { inspectQueues, type QueueInspector } from "../infer/stored-work.ts";
 import { extraTimeForLockExpiry } from "../infer/timeouts.ts";
 import type { JobRecord } from "../judge/record.ts";
@@ -21,7 +21,7 @@ export interface Baseline {
   /** The number of events recorded in the fault-free phase, which is the index at which the events of the fault phase start. */
   events: number;
   units: readonly JobRecord[];
-  names: JobNames;
+  names: JobIdFormat;
   inventory: Inventory;
 }
 

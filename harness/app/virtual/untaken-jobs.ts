@@ -1,7 +1,7 @@
 import { waitUntil } from "../../program/clock.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import { findKeys } from "../../redis/commands.ts";
-import { needsQueueKeyCheck, QueueKeyCheck } from "../infer/shared-keys.ts";
+import { needsQueueMismatchCheck, QueueMismatchDetector } from "../infer/shared-keys.ts";
 import type { QueueInspector } from "../infer/stored-work.ts";
 import { NO_PROGRESS_TIMEOUT_MS } from "./testbed.ts";
 
@@ -10,9 +10,9 @@ export function createUnconsumedQueueCheck(
   { plan, place, clock }: Service,
   stored: QueueInspector,
 ): () => Promise<string | undefined> {
-  if (!needsQueueKeyCheck(plan)) return async () => undefined;
+  if (!needsQueueMismatchCheck(plan)) return async () => undefined;
   const { traffic } = place.scene;
-  const sharedKeys = new QueueKeyCheck();
+  const sharedKeys = new QueueMismatchDetector();
   traffic.onRequest = ({ actor, request }) => {
     const [name, ...args] = request?.words ?? [];
     if (name) sharedKeys.note(actor && !actor.isSpared ? "worker" : "producer", findKeys(name.toUpperCase(), args));

@@ -8,8 +8,8 @@ import type { Service } from "../../program/virtual/service.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import type { Violation } from "../../search/properties.ts";
 import { covers } from "../../verdict/finding-key.ts";
-import { countedEffects } from "../judge/guarantee.ts";
-import { judgeApp } from "../judge/judge.ts";
+import { listUndeduplicatedEffects } from "../judge/guarantee.ts";
+import { computeVerdict } from "../judge/judge.ts";
 import type { Failure, JobRecord, Trial } from "../judge/record.ts";
 import { findViolations, type ViolationReport } from "../record/incidents.ts";
 import { readJobs } from "../record/ledger.ts";
@@ -24,7 +24,7 @@ import {
   describeBaselineErrors,
   describeFailure,
   describeInconclusiveBaseline,
-  describeTolerated,
+  describeToleratedFailure,
   listJobIdentifiers,
 } from "./messages.ts";
 import type { Baseline } from "./testbed.ts";
@@ -50,7 +50,7 @@ const SEVERITY_RANK: Record<Failure["kind"], number> = {
 export function judgeBaseline(service: Service, baseline: Baseline): "over" | "goes on" {
   // Check the fault-free phase without the user's `--check` command, which runs only at the end of the test.
   const readRecord = (plan: AppPlan) => makeRecord(service, { ...plan, check: undefined }, baseline, undefined);
-  const { hasBaselineFailed, harms } = judgeApp(readRecord(service.plan));
+  const { hasBaselineFailed, harms } = computeVerdict(readRecord(service.plan));
   if (!hasBaselineFailed) return "goes on";
   reportVerdict(service, readRecord);
   // Continue to the faults if the only failures so far are ones that have already been reported or listed as known.
@@ -65,7 +65,9 @@ export function judgeTrial(service: Service, baseline: Baseline): void {
 /** Whether this run would report a new lost-job bug if it ended now. A bug that was already reported is not worth simulating hours of waiting. */
 export function hasUnreportedJobLoss(service: Service, baseline: Baseline): boolean {
   const { passesOver = [] } = service.place.scene.order.schedule;
-  const { harms } = judgeApp(makeRecord(service, { ...service.plan, check: undefined }, baseline, readTrial(service)));
+  const { harms } = computeVerdict(
+    makeRecord(service, { ...service.plan, check: undefined }, baseline, readTrial(service)),
+  );
   return harms.some((harm) => {
     if (harm.kind !== "lost" || harm.excuse || !shouldReport(service, harm)) return false;
     const found = { property: harm.property, kind: nameHarmKind(harm.kind), causes: findCauses(service, harm) };
@@ -141,7 +143,7 @@ function blameDuplicatesOnRestarts(service: Service, trial: Trial, units: readon
   const restarts = new Map<string, Trial>();
   for (const unit of units) {
     const stop = findShutdownBeforeDuplicate(service, unit);
-    if (!stop || (trial.startNs !== undefined && trial.startNs < countedEffects(unit)[1]!.atNs)) continue;
+    if (!stop || (trial.startNs !== undefined && trial.startNs < listUndeduplicatedEffects(unit)[1]!.atNs)) continue;
     const { startNs, wasKilled } = stop;
     const id = trial.id + 1 + restarts.size;
     const makeTrial = (): Trial => ({
@@ -175,13 +177,13 @@ function reportVerdict(service: Service, readRecord: (plan: AppPlan) => VirtualR
   const { plan, recorder, place } = service;
   const { scene } = place;
   const record = readRecord(plan);
-  const { properties, harms } = judgeApp(record);
+  const { properties, harms } = computeVerdict(record);
   const wasStruck = scene.traffic.struck.length > 0;
   const inconclusiveReason = properties.find((one) => one.state === "not tested")?.message;
   const violations = harms.filter((harm) => !harm.excuse && shouldReport(service, harm));
   scene.remarks.assumptions.push(...findAssumptions(plan, record, readRecord));
   for (const harm of harms) {
-    const message = describeTolerated(service, record, harm);
+    const message = describeToleratedFailure(service, record, harm);
     if (message)
       scene.remarks.limits.push({ property: harm.property, message, needsExample: harm.excuse === "guarantee" });
   }

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { VirtualEvent } from "../../simulation/time/virtual-time.ts";
 import { isPromise } from "../task.ts";
-import type { Request } from "./network.ts";
+import type { ApiRequest } from "./network.ts";
 import { MAX_MICROTASK_DELAY } from "./steps.ts";
 import type { ReplicaProcess } from "./time.ts";
 
@@ -38,7 +38,7 @@ export class Device {
   view: unknown;
   hasView = false;
   readonly calls: ApplicationCall[] = [];
-  readonly requests: Request[] = [];
+  readonly requests: ApiRequest[] = [];
   /** The number of this replica's requests that failed because the request or the response was lost. */
   lostRequests = 0;
   answeredRequests = 0;

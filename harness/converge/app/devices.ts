@@ -12,7 +12,7 @@ import type { Application } from "./application.ts";
 import { copyMessage } from "./copy.ts";
 import { definitionError } from "./definition.ts";
 import { type ApplicationCall, Device, type DeviceObserver } from "./device.ts";
-import { type MessagePayload, Network, NetworkError, type Request } from "./network.ts";
+import { type ApiRequest, type MessagePayload, Network, NetworkError } from "./network.ts";
 import type { StepLog } from "./step-log.ts";
 import { ReplicaProcess, ReplicaVirtualTime } from "./time.ts";
 
@@ -236,7 +236,7 @@ export class DeviceCluster implements DeviceObserver {
     };
   }
 
-  failRequest(device: Device, request: Request): void {
+  failRequest(device: Device, request: ApiRequest): void {
     device.lostRequests++;
     device.start({
       name: "api",
@@ -257,7 +257,7 @@ export class DeviceCluster implements DeviceObserver {
     return true;
   }
 
-  private prepareRequest(client: Device, request: Request, args: unknown[]): ApplicationCall {
+  private prepareRequest(client: Device, request: ApiRequest, args: unknown[]): ApplicationCall {
     const name = request.path.join(".");
     const owner = request.path.slice(0, -1).reduce<unknown>((part, key) => Object(part)[key], this.all[0]!.app);
     const method: unknown = name === "" ? owner : Object(owner)[request.path.at(-1)!];
@@ -335,7 +335,7 @@ export class DeviceCluster implements DeviceObserver {
     const call = (...args: unknown[]) =>
       new Promise((resolve, reject) => {
         const body = copyMessage(args);
-        const request: Request = {
+        const request: ApiRequest = {
           path,
           settle(isError, result) {
             request.settle = undefined;

@@ -6,7 +6,7 @@ import type { World } from "../world/world.ts";
 import type { MessageId } from "./steps.ts";
 
 /** A client's call to a server method through the `api` proxy. */
-export interface Request {
+export interface ApiRequest {
   /** The property path of the server method: `["notes", "push"]` for `api.notes.push()`. */
   path: readonly string[];
   /** Resolves or rejects the client's promise. Undefined once it is settled, or the client has restarted. */
@@ -17,7 +17,7 @@ export interface Request {
 export interface MessagePayload {
   kind: "state" | "message" | "request" | "answer" | "error";
   body: unknown;
-  request?: Request | undefined;
+  request?: ApiRequest | undefined;
   /** The value that failure reports show in place of `body`, if `body` is binary. */
   shown?: unknown;
 }

@@ -114,8 +114,8 @@ export function findDifferences(
       const written = new Set(expected.slice(0, baseline[table]?.rows.length ?? 0).map(({ text }) => text));
       const about = { table, source, host };
       return [
-        ...subtract(expected, rows).map((row) => ({ ...about, ...row, isExtra: false })),
-        ...subtract(rows, expected).map((row) => ({
+        ...subtractMultiset(expected, rows).map((row) => ({ ...about, ...row, isExtra: false })),
+        ...subtractMultiset(rows, expected).map((row) => ({
           ...about,
           ...row,
           isExtra: true,
@@ -128,7 +128,10 @@ export function findDifferences(
   return [];
 }
 
-export function subtract<Item extends { text: string }>(items: readonly Item[], others: readonly Item[]): Item[] {
+export function subtractMultiset<Item extends { text: string }>(
+  items: readonly Item[],
+  others: readonly Item[],
+): Item[] {
   const left = new Map<string, number>();
   for (const { text } of others) left.set(text, (left.get(text) ?? 0) + 1);
   return items.filter(({ text }) => left.set(text, (left.get(text) ?? 0) - 1).get(text)! < 0);

@@ -1,7 +1,13 @@
 // Decides whether a run with races or faults left the same result as some sequential run of the same requests. This module does no I/O.
 
 import { type Answer, isAccepted, isServerError, type Outcome, showStatus } from "../outcome.ts";
-import { type FieldMasks, findDifferences, formatMaskedValue, type RowDifference, subtract } from "./compare.ts";
+import {
+  type FieldMasks,
+  findDifferences,
+  formatMaskedValue,
+  type RowDifference,
+  subtractMultiset,
+} from "./compare.ts";
 import { isHarmlessDoubleSuccess } from "./double-success.ts";
 import { findTimeFields, findVolatileFields, toResponseFieldName } from "./noise.ts";
 import type { ActionOrder } from "./orders.ts";
@@ -122,5 +128,5 @@ export function diffResponses(
       (answer): RowDifference => ({ table: "answer", source: "answers", text: describe(answer), cells: {}, isExtra }),
     );
   const [seen, expected] = [list(answers, true), list(baseline.answers, false)];
-  return [...subtract(expected, seen), ...subtract(seen, expected)];
+  return [...subtractMultiset(expected, seen), ...subtractMultiset(seen, expected)];
 }

@@ -1,6 +1,6 @@
 // Compares future timestamps, such as expiry dates, by their distance from the end of the run. Ignoring them would hide an expiry that was extended twice.
 import type { Outcome } from "../outcome.ts";
-import { type FieldMasks, formatRowCells, isTableIgnored, type RowDifference, subtract } from "./compare.ts";
+import { type FieldMasks, formatRowCells, isTableIgnored, type RowDifference, subtractMultiset } from "./compare.ts";
 import { collectValuesByField, parseTimestampMs, TIMESTAMP_SLACK_MS } from "./noise.ts";
 
 /** If a future timestamp already varies between sequential runs, because of jitter or month lengths, the tested run may deviate by this multiple of that spread. */
@@ -53,8 +53,8 @@ function compareTimeFields(own: Outcome, other: Outcome, { noise }: FieldMasks):
   for (const field of noise) {
     const [ownTimes, otherTimes] = [parseTimestamps(ownValues.get(field)), parseTimestamps(otherValues.get(field))];
     if (ownTimes.length !== otherTimes.length) continue;
-    const otherDistances = listFutureOffsetsMs(subtract(otherTimes, ownTimes), other);
-    for (const [index, ownMs] of listFutureOffsetsMs(subtract(ownTimes, otherTimes), own).entries()) {
+    const otherDistances = listFutureOffsetsMs(subtractMultiset(otherTimes, ownTimes), other);
+    for (const [index, ownMs] of listFutureOffsetsMs(subtractMultiset(ownTimes, otherTimes), own).entries()) {
       const gap = { ownMs, otherMs: otherDistances[index]! };
       if (deltaMs(gap) > Math.max(slackMs, deltaMs(gaps.get(field)))) gaps.set(field, gap);
     }

@@ -11,7 +11,7 @@ import type { ComparisonRules, RunVerdict } from "../judge/judge.ts";
 import { findVolatileFields } from "../judge/noise.ts";
 import type { ActionOrder } from "../judge/orders.ts";
 import { findTimeDifferences, formatDuration } from "../judge/times.ts";
-import { type Answer, type IdleObservation, isAccepted, type Outcome, type Row } from "../outcome.ts";
+import { type Answer, type IdleServiceSnapshots, isAccepted, type Outcome, type Row } from "../outcome.ts";
 import { type ActionTiming, NO_HINTS, type PlayHints } from "../play/testbed.ts";
 import type { Mode, ScenarioOutline, Schedule } from "../trial.ts";
 import {
@@ -52,7 +52,7 @@ export interface ActionProfile {
   hasCallback: boolean;
 }
 
-export interface IdleServiceBehaviour extends Pick<IdleObservation, "refusals" | "catalog"> {
+export interface IdleServiceBehaviour extends Pick<IdleServiceSnapshots, "refusals" | "catalog"> {
   kinds: string[];
   activity: IdleActivity;
 }

@@ -1,4 +1,4 @@
-// Reads what a request has stored in Redis, as tables that the judge can compare.
+// Reads the Redis keys that a request changed, in the same format as table rows, so that both can be compared in the same way.
 
 import type { Redis } from "ioredis";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";

@@ -1,13 +1,13 @@
-// Compares the data and effects after a recovery with those of the undisturbed job. Pure functions of snapshots.
+// Compares the data and side effects after a crash and recovery with those of the same job without a crash. This module does no I/O.
 import { JUMPS_MS } from "../../../program/clock-jumps.ts";
 import { hasRole } from "../../../program/queues.ts";
-import { type FieldMasks, findDifferences, subtract } from "../../judge/compare.ts";
+import { type FieldMasks, findDifferences, subtractMultiset } from "../../judge/compare.ts";
 import { findVolatileFields } from "../../judge/noise.ts";
 import { type Tables, toKeyTableName } from "../../outcome.ts";
 import type { JobRecording } from "./record.ts";
 import { isSameItem, type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 
-/** The effects and tables in which a recovered job did less, or more, than the undisturbed one. */
+/** The side effects and table writes that a job omitted or repeated after a crash, compared with a run without a crash. */
 export interface EffectMismatch {
   missing: string[];
   repeated: string[];
@@ -32,16 +32,16 @@ export function listResultKeys(recording: JobRecording, end: Snapshot): string[]
     .filter((key) => !isQueueData(recording, key) && !STATISTICS_KEY.test(key));
 }
 
-export class CrashJudge {
+export class RecoveryChecker {
   private readonly recording: JobRecording;
   private readonly masks: FieldMasks;
   private readonly comparedKeyTables: string[];
   /** Keys that are written before the job's effect. Every attempt may rightly change them, as it does a fencing token or a retry counter. */
   private readonly attemptKeyTables: string[];
-  /** False if an effect's name changes from run to run, as a generated id does. Effects are then only counted. */
+  /** False if the id in the job's side effect changes from run to run, as a generated id does. Side effects are then only counted. */
   private readonly hasStableNames: boolean;
 
-  /** @param control the end of a second undisturbed run. What differs between the two runs is not compared */
+  /** @param control the final state of a second run without a crash. Data that differs between the two runs, such as ids, is not compared */
   constructor(recording: JobRecording, control: Snapshot, ignored: readonly string[]) {
     const { finished, queued, states } = recording;
     // A key whose name differs between the runs may belong to a worker, and not to the job.
@@ -64,7 +64,7 @@ export class CrashJudge {
     this.hasStableNames = listNames(finished) === listNames(control);
   }
 
-  /** @param earlier the effects from before the crash */
+  /** Finds what the job omitted or repeated, given its side effects before the crash (`earlier`) and the state after recovery. */
   compare(earlier: readonly JobEffect[], recovered: Snapshot): EffectMismatch {
     const { finished } = this.recording;
     // Drop effects that repeat an earlier idempotency key, because the receiver would ignore them.
@@ -72,8 +72,8 @@ export class CrashJudge {
     const describe = (effects: readonly JobEffect[]) =>
       effects.map(({ identity }) => ({ text: this.hasStableNames ? `the effect "${identity}"` : "the effect" }));
     const [seen, expected] = [describe([...earlier, ...later]), describe(finished.effects)];
-    const missing = subtract(expected, seen).map(({ text }) => text);
-    const repeated = subtract(seen, expected).map(({ text }) => text);
+    const missing = subtractMultiset(expected, seen).map(({ text }) => text);
+    const repeated = subtractMultiset(seen, expected).map(({ text }) => text);
     for (const table of this.listDifferentTables(recovered, finished)) {
       if (countRows(this.selectData(finished), table) === 0) continue;
       if (this.isUnfinished(table, recovered)) missing.push(`the write to ${table}`);
@@ -82,7 +82,7 @@ export class CrashJudge {
     return { missing: [...new Set(missing)], repeated: [...new Set(repeated)] };
   }
 
-  /** A table is unfinished if it still looks as it did at some earlier step of the job. */
+  /** Whether the job's writes to a table are incomplete, meaning that the table still matches a snapshot from partway through the job. */
   private isUnfinished(table: string, recovered: Snapshot): boolean {
     return this.recording.states.some(({ snapshot }) => !this.listDifferentTables(recovered, snapshot).includes(table));
   }
@@ -105,7 +105,7 @@ export class CrashJudge {
 const countRows = ({ tables }: Pick<Snapshot, "tables">, name: string): number =>
   (tables[name]?.rows.length ?? 0) + (tables[name]?.before?.length ?? 0);
 
-/** The keys and tables from which the job could still come back. Doubtful ones are included, because that only prolongs the wait. */
+/** Lists the keys and tables that may still hold the job for redelivery. Uncertain ones are included, because that only prolongs the wait. */
 export function listJobLocations({ empty, finished, library }: JobRecording, now: Snapshot): string[] {
   const isBookkeeping = (id: string, place: string) =>
     library?.owns(place) && (hasRole("noJobs", place) || isSameItem(id, now, finished));
@@ -122,7 +122,7 @@ export function listCrashLeftovers({ empty, finished }: JobRecording, crash: Sna
 }
 
 /** Whether a job loss is the queue library's fault: the gap lasts one round trip, and the library closes it before the job has had any effect. */
-export function isLostByLibrary(
+export function isLossCausedByQueueLibrary(
   { states, library }: Pick<JobRecording, "states" | "library">,
   index: number,
   isLost: readonly boolean[],

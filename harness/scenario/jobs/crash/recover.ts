@@ -1,4 +1,4 @@
-// Restores a crash state, and starts new workers at later and later times until the job's fate is known.
+// Restores the data that a crash would leave, and starts new workers with the clock further and further ahead, until the job finishes or is clearly lost.
 import {
   JUMPS_MS,
   MAX_REAL_WAIT_MS,
@@ -11,19 +11,19 @@ import { type AppPlan, CRASH_IDS } from "../../../program/plan.ts";
 import { keyPattern } from "../../../redis/commands.ts";
 import { addJob } from "../producer.ts";
 import { UntestableJob } from "../source.ts";
-import { CrashJudge, listCrashLeftovers, listJobLocations, listResultKeys } from "./judge.ts";
+import { listCrashLeftovers, listJobLocations, listResultKeys, RecoveryChecker } from "./judge.ts";
 import type { CrashState, JobRecording } from "./record.ts";
 import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
 export interface Recovery {
-  /** The data and the new workers' effects at the end of each period. */
+  /** The data and the new workers' side effects, captured each time the workers have run after a clock jump. */
   snapshots: Snapshot[];
-  /** An upper bound of the time from the crash until new workers did the job. Absent: they did not. */
+  /** An upper bound on the time from the crash until a new worker finished the job. Absent if none did. */
   backAfterMs?: number | undefined;
   /** Whether the job was still unfinished at the deadline of `--recover-within`. */
   isLate?: boolean;
-  /** Whether a job that was added after the recovery had no effect. */
+  /** True if the crash blocked the queue, so that even a newly added job was never executed. */
   blocksQueue?: boolean;
 }
 
@@ -31,12 +31,12 @@ export interface Recovery {
 const POLL_INTERVAL_MS = { min: 40, max: 1_000 };
 /** How long idle workers get to take a job that is ready. */
 const DEQUEUE_TIMEOUT_MS = 15_000;
-const IDLE_MARGIN_MS = 400;
-/** Extra clock jumps for the run that confirms a failure, so that the failure does not depend on one coarse jump. */
+const IDLE_TIMEOUT_MARGIN_MS = 400;
+/** Additional points in time to which the clock is advanced when a failure is confirmed, in case one large jump skipped the moment of redelivery. */
 const EXTRA_CLOCK_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
 
 export class CrashRecovery {
-  judge!: CrashJudge;
+  judge!: RecoveryChecker;
   private readonly testbed: CrashTestbed;
   private readonly recording: JobRecording;
   readonly plan: AppPlan;
@@ -44,7 +44,7 @@ export class CrashRecovery {
   private idleLimitMs = 0;
   /** How long new workers take to start and to do a job that is ready. */
   private jobMs = 0;
-  /** How long after their start workers run their slowest timer. That timer may requeue abandoned jobs. Undefined until measured. */
+  /** The interval of the workers' slowest timer, which may be the one that requeues a dead worker's jobs. Undefined until it has been measured. */
   private sweeperMs: number | undefined;
 
   constructor(testbed: CrashTestbed, recording: JobRecording) {
@@ -53,24 +53,24 @@ export class CrashRecovery {
     this.plan = testbed.deployment.options.plan;
   }
 
-  /** Runs the job again from its saved state. That proves that a restore works, and shows what varies between runs. @throws UntestableJob */
+  /** Reruns the job from a snapshot without a crash, to verify that restoring works and to learn which data varies between runs. @throws UntestableJob */
   async runControl(ignored: readonly string[]): Promise<void> {
     const { queued, finished, longestIdleMs } = this.recording;
     await this.testbed.restartAt(queued.timeMs + JUMPS_MS[0]!, queued);
     const isDone = ({ effects }: Snapshot) => effects.length >= finished.effects.length;
     const run = await this.runWorkers({ idleLimitMs: longestIdleMs + DEQUEUE_TIMEOUT_MS, isDone });
     this.jobMs = run.elapsedMs;
-    this.idleLimitMs = 1.2 * Math.max(longestIdleMs, run.longestIdleMs) + IDLE_MARGIN_MS;
+    this.idleLimitMs = 1.2 * Math.max(longestIdleMs, run.longestIdleMs) + IDLE_TIMEOUT_MARGIN_MS;
     const comparesData = finished.journals.size + listResultKeys(this.recording, finished).length > 0;
     const { snapshot } = comparesData ? await this.runWorkers({}) : run;
     if (snapshot.effects.length !== finished.effects.length)
       throw new UntestableJob(
         "The job behaved differently on restored data, so it may keep state outside Redis and PostgreSQL.",
       );
-    this.judge = new CrashJudge(this.recording, snapshot, ignored);
+    this.judge = new RecoveryChecker(this.recording, snapshot, ignored);
   }
 
-  /** Whether the job could still come back and change the verdict. */
+  /** Whether the crashed job could still be redelivered, and so turn out to be finished or duplicated after all. */
   isPending(state: CrashState, { snapshots }: Recovery): boolean {
     const now = snapshots.at(-1) ?? state.snapshot;
     if (!snapshots.some((one) => this.isComplete(state, one))) return listJobLocations(this.recording, now).length > 0;
@@ -79,7 +79,7 @@ export class CrashRecovery {
     );
   }
 
-  /** @param earlier a failed recovery, which this one confirms with more jumps and longer waits */
+  /** Tests recovery from a crash at one point in the job. If an `earlier` attempt failed, this one confirms it with more clock jumps and longer waits. */
   async recover(state: CrashState, earlier?: Recovery): Promise<Recovery> {
     const { testbed, plan } = this;
     const crash = state.snapshot;
@@ -149,7 +149,7 @@ export class CrashRecovery {
     return Math.min(waitMs, MAX_REAL_WAIT_MS, 2 * (this.sweeperMs ?? waitMs)) + this.jobMs;
   }
 
-  /** Estimates the workers' slowest timer from the last new kind of command, so that later crash states need not wait longer than that. */
+  /** Estimates the workers' slowest timer from when they last sent a new type of command, so that later crash tests need not wait any longer for a redelivery. */
   private noteSweeper(resolvedAfterMs: number): void {
     const { commands } = this.testbed.deployment.traffic.log;
     const firstSentMs = new Map(commands.toReversed().map(({ kind, atMs = 0 }) => [kind, atMs]));
@@ -161,7 +161,7 @@ export class CrashRecovery {
     const { testbed, recording } = this;
     const before = await testbed.takeSnapshot();
     const leftovers = listCrashLeftovers(recording, crash, before).filter((place) => !recording.library?.owns(place));
-    // A producer without {id} would add the same job again, which the program may rightly skip.
+    // Skip this check if the producer takes no `{id}`. It would enqueue the same job again, which the program may rightly ignore as a duplicate.
     if (leftovers.length === 0 || this.plan.work.from === "command") return false;
     await addJob(testbed.deployment, CRASH_IDS.probe);
     const isDone = ({ effects }: Snapshot) => effects.length > before.effects.length;

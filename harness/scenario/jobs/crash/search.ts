@@ -1,7 +1,7 @@
 // Tests a worker crash after every command of one job: records the job, checks recovery from each snapshot, and confirms the failures.
 import type { AppPlan } from "../../../program/plan.ts";
 import { type CrashStep, type CrashSteps, isCrashFailure } from "../../../results/app-schema.ts";
-import { isLostByLibrary, listCrashLeftovers, listJobLocations } from "./judge.ts";
+import { isLossCausedByQueueLibrary, listCrashLeftovers, listJobLocations } from "./judge.ts";
 import { type CrashState, type JobRecording, recordJob } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
 import type { CrashTestbed } from "./testbed.ts";
@@ -47,7 +47,7 @@ export async function killAtEachStep(
   for (const state of states) results.push(await test(state));
   function listWithExcuses(index: number): CrashStep[] {
     const isLost = results.map(([first]) => first?.outcome === "lost");
-    const isGap = isLost[index] && isLostByLibrary(recording, index, isLost);
+    const isGap = isLost[index] && isLossCausedByQueueLibrary(recording, index, isLost);
     return results[index]!.map((step) => {
       if (ALLOWED_FAILURES_BY_GUARANTEE[plan.guarantee ?? "exactly-once"].includes(step.outcome))
         return { ...step, excuse: "guarantee" };

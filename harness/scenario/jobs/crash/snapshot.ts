@@ -1,4 +1,4 @@
-// The data and effects at one moment of a job, and how two such moments differ.
+// Snapshots of the data and side effects at one point in a job, and functions that compare two snapshots.
 import type { SeenEffect } from "../../../program/effects.ts";
 import type { KeyCopies } from "../../../redis/key-copies.ts";
 import type { Tables } from "../../outcome.ts";
@@ -16,7 +16,7 @@ export interface Snapshot {
   tables: Tables;
   /** The values of the changed Redis keys, in the same form. */
   keyTables: Tables;
-  /** The keys and rows in one form, by a unique id. `place` is the name of the key or table. */
+  /** All Redis keys and changed rows, serialized for comparison and indexed by a unique id. `place` is the name of the key or table. */
   items: ReadonlyMap<string, { place: string; content: string }>;
   effects: JobEffect[];
 }
@@ -42,7 +42,6 @@ export function listChangedData(before: KeysAndRows, after: KeysAndRows): string
   return [...new Set(changed.map(([, { place }]) => place))].sort();
 }
 
-/** Returns a function that counts how often it has been given each text. */
 export function createCounter(): (text: string) => number {
   const counts = new Map<string, number>();
   return (text) => counts.set(text, (counts.get(text) ?? 0) + 1).get(text)!;

@@ -1,4 +1,4 @@
-// Saves and restores the data of a deployment, and runs new workers on it at a chosen time.
+// Saves and restores the service's Redis and PostgreSQL data, and restarts its workers with the fake clock at a chosen time.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { groupBy } from "../../../core/collections.ts";
@@ -7,7 +7,7 @@ import { jobIn } from "../../../program/effects.ts";
 import { explainFixedProcesses } from "../../../program/fixed-clock.ts";
 import type { MovedClock } from "../../../program/moved-clock.ts";
 import { listKeyCopies } from "../../../redis/key-copies.ts";
-import { subtract } from "../../judge/compare.ts";
+import { subtractMultiset } from "../../judge/compare.ts";
 import { ANY_KEY } from "../../search/access.ts";
 import type { Checkpoint } from "../../warm/data.ts";
 import type { Deployment } from "../../warm/deployment.ts";
@@ -16,11 +16,11 @@ import { indexKeysAndRows, type JobEffect, type Snapshot } from "./snapshot.ts";
 
 const DISCONNECT_TIMEOUT_MS = 2_000;
 /** The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would never end. */
-const BUSY_TIME_WEIGHT = 0.1;
+const BUSY_FRACTION_COUNTED_AS_IDLE = 0.1;
 
 export class CrashTestbed {
   readonly deployment: Deployment;
-  /** Why the clocks cannot be advanced for this program, as part of a sentence. Undefined if they can. */
+  /** The reason why this program's clock cannot be faked, for the report. Undefined if it can. */
   fixedClockReason: string | undefined;
   private readonly effectQuery: ReturnType<typeof listRows> | undefined;
   private initialEffectRows: { text: string }[] = [];
@@ -56,7 +56,7 @@ export class CrashTestbed {
 
   async takeSnapshot(): Promise<Snapshot> {
     const { data } = this.deployment;
-    // Read the effects first, so that the snapshot's data is never older than its effects.
+    // Read the job's side effects before the data, so that the snapshot never has a side effect without the writes that preceded it.
     const effects = await this.listEffects();
     const keys = await listKeyCopies(data.redis);
     const journals = new Map(
@@ -67,11 +67,11 @@ export class CrashTestbed {
     return { timeMs: this.nowMs(), keys, journals, items, effects, keyTables, tables: await data.readChanges() };
   }
 
-  /** The effects since the last restore. Those of `--effect-sql` are rows, so they include the restored ones. */
+  /** Lists the job's side effects since the data was last restored. With `--effect-sql` they are table rows, so restored ones are included. */
   private async listEffects(): Promise<JobEffect[]> {
     const { effects } = this.deployment.options.plan;
     if (effects?.in !== "sql") return await this.deployment.effects.list();
-    return subtract(await this.readEffectRows(), this.initialEffectRows)
+    return subtractMultiset(await this.readEffectRows(), this.initialEffectRows)
       .flatMap(({ text }) => jobIn(text, new RegExp(effects.pattern)) ?? [])
       .map((identity) => ({ identity }));
   }
@@ -113,7 +113,7 @@ export class CrashTestbed {
     let polledMs = performance.now();
     return async (sleepMs) => {
       await sleep(sleepMs, undefined, { signal });
-      const weight = (await processes.isIdle()) ? 1 : BUSY_TIME_WEIGHT;
+      const weight = (await processes.isIdle()) ? 1 : BUSY_FRACTION_COUNTED_AS_IDLE;
       const elapsedMs = performance.now() - polledMs;
       polledMs += elapsedMs;
       return weight * elapsedMs;

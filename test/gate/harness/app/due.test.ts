@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { judgeGuarantee } from "../../../../harness/app/judge/guarantee.ts";
+import { checkDeliveryGuarantee } from "../../../../harness/app/judge/guarantee.ts";
 import { findLongCronIntervalMs } from "../../../../harness/app/real/ticks.ts";
 import { matchEffectsToCronRuns } from "../../../../harness/app/record/tick-ledger.ts";
 import { findNextTick, formatTime, listClockChanges, parseTimetable } from "../../../../harness/program/timetable.ts";
@@ -79,7 +79,7 @@ describe("the ledger of ticks", () => {
   ])("with the workers %j down until %i, a missed tick is excused as %s", (workers, endNs, excuse) => {
     const ledger = readUnits({ 100: "x" }, [{ workers, startNs: 150, endNs }]);
     const trials = [{ id: 1, fault: "worker-kill", startNs: 150, isComplete: true, stalls: [] }];
-    expect(judgeGuarantee({ ledger, trials }, "exactly-once").harms).toMatchObject([
+    expect(checkDeliveryGuarantee({ ledger, trials }, "exactly-once").harms).toMatchObject([
       { kind: "lost", units: [{ name: "200" }], excuse },
     ]);
   });

@@ -2,8 +2,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { findTickClaims } from "../../../../harness/app/infer/tick-profile.ts";
-import { isMissing, judgeGuarantee } from "../../../../harness/app/judge/guarantee.ts";
+import { findCronClaimWrites } from "../../../../harness/app/infer/tick-profile.ts";
+import { checkDeliveryGuarantee, isMissing } from "../../../../harness/app/judge/guarantee.ts";
 import { chooseClockStartMs } from "../../../../harness/app/real/ticks.ts";
 import { readCommands } from "../../../../harness/app/record/redis-commands.ts";
 import { matchEffectsToCronRuns } from "../../../../harness/app/record/tick-ledger.ts";
@@ -83,9 +83,9 @@ test("the last tick is missed once it is over", () => {
 
 test("the same line twice from one command is a repeat, and two different lines are a doubt", () => {
   const record = { ledger: readUnits([100, 101, 200, 201]), trials: [{ id: 0, fault: null, stalls: [] }] };
-  expect(judgeGuarantee(record, "at-most-once").harms).toMatchObject([{ kind: "twice" }]);
+  expect(checkDeliveryGuarantee(record, "at-most-once").harms).toMatchObject([{ kind: "twice" }]);
   for (const { effects } of record.ledger) effects[0].text = "sending";
-  expect(judgeGuarantee(record, "at-most-once").harms).toEqual([]);
+  expect(checkDeliveryGuarantee(record, "at-most-once").harms).toEqual([]);
 });
 
 test("a claim is the winner's write between the tick and the effect, and no heartbeat", () => {
@@ -105,7 +105,7 @@ test("a claim is the winner's write between the tick and the effect, and no hear
     send(103, 2, "SET alive x"),
     send(120, 2, "DEL report", 1),
   ];
-  expect(findTickClaims(requests, 100, { atNs: 110, worker: 2 })).toEqual([
+  expect(findCronClaimWrites(requests, 100, { atNs: 110, worker: 2 })).toEqual([
     { worker: 2, kind: "SETNX report", isEmpty: false, hasTexts: false },
   ]);
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { judgeApp } from "../../../../harness/app/judge/judge.ts";
+import { computeVerdict } from "../../../../harness/app/judge/judge.ts";
 import { measureRecovery } from "../../../../harness/app/judge/recovery.ts";
 import { readJobs } from "../../../../harness/app/record/ledger.ts";
 import { readRecovery } from "../../../../harness/app/record/read-record.ts";
@@ -113,7 +113,7 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false,
   });
   const healing = readRecovery(plan, recorder.events);
   const common = { isComplete: true, stalls: [] };
-  const { harms, properties } = judgeApp({
+  const { harms, properties } = computeVerdict({
     guarantee: "exactly-once",
     hasOwnBound: plan.recoverWithinMs !== undefined,
     ledger: testbed.ledger(),

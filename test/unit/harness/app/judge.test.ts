@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { judgeApp } from "../../../../harness/app/judge/judge.ts";
+import { computeVerdict } from "../../../../harness/app/judge/judge.ts";
 import { measureRecovery } from "../../../../harness/app/judge/recovery.ts";
 
 // Times are in ms. The fault begins at 100 and heals at 200. The probe lasts from 300 to 400.
@@ -45,7 +45,7 @@ const kill = {
 };
 
 function judge({ units = [], trial = {}, ofCalm = {}, ...record } = {}) {
-  const judgement = judgeApp({
+  const judgement = computeVerdict({
     ...{ guarantee: "exactly-once", hasOwnBound: false, incidentProperties: [], incidents: [] },
     ledger: [calmUnit([2]), ...units],
     trials: [
@@ -516,7 +516,7 @@ describe("the other properties", () => {
       incidentProperties: [],
       incidents: [],
     };
-    expect(judgeApp(record).harms.map(({ trial }) => trial.id)).toEqual([2, 1]);
+    expect(computeVerdict(record).harms.map(({ trial }) => trial.id)).toEqual([2, 1]);
   });
 });
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { watchPeriodicCommands } from "../../../../harness/app/infer/periodic-commands.ts";
+import { trackPeriodicCommands } from "../../../../harness/app/infer/periodic-commands.ts";
 
 const roles = [
   { name: "worker", command: ["w"], processes: 2 },
@@ -10,7 +10,7 @@ const roles = [
 function watch(requests, incarnations = {}) {
   let nowMs = 0;
   const current = {};
-  const commands = watchPeriodicCommands(
+  const commands = trackPeriodicCommands(
     { roles, workers: 3 },
     () => nowMs * 1e6,
     (worker) => current[worker] ?? 1,

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { QueueKeyCheck } from "../../../../harness/app/infer/shared-keys.ts";
+import { QueueMismatchDetector } from "../../../../harness/app/infer/shared-keys.ts";
 
 test("a heartbeat that was first taken for the producer's does not show that the worker serves its queue", async () => {
-  const keys = new QueueKeyCheck();
+  const keys = new QueueMismatchDetector();
   const readOpen = async () => new Map([["waiting", 40]]);
   let isKnownWorker = false;
   keys.note("producer", ["alive"], () => !isKnownWorker);

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { describeLongRun, forecastMs, orderRounds } from "../../../../harness/app/real/forecast.ts";
+import { describeLongRun, estimateRemainingMs, orderRounds } from "../../../../harness/app/real/forecast.ts";
 import { chooseParallelism } from "../../../../harness/app/real/lane-count.ts";
 import { ProducerThrottle } from "../../../../harness/app/real/producer-turns.ts";
 import { RoundQueue } from "../../../../harness/app/real/round-queue.ts";
@@ -131,7 +131,7 @@ test("kills and stops come first, then the outage, and side by side then the lon
 
 test("no number of lanes makes the forecast shorter than the longest round", () => {
   const rounds = [58_000, 8_000, 8_000].map((lastsMs) => ({ step: { lastsMs } }));
-  expect([1, 8].map((lanes) => forecastMs(rounds, { lanes, batchMs: 0 }))).toEqual([80_000, 60_000]);
+  expect([1, 8].map((lanes) => estimateRemainingMs(rounds, { lanes, batchMs: 0 }))).toEqual([80_000, 60_000]);
 });
 
 test("a slow producer makes a long run, also if lanes bring it under ten minutes", () => {

@@ -2,10 +2,10 @@ import { expect, test } from "vitest";
 import { planRecovery } from "../../../../harness/program/clock-jumps.ts";
 import { findLibrary, hasRole } from "../../../../harness/program/queues.ts";
 import {
-  CrashJudge,
-  isLostByLibrary,
+  isLossCausedByQueueLibrary,
   listCrashLeftovers,
   listJobLocations,
+  RecoveryChecker,
 } from "../../../../harness/scenario/jobs/crash/judge.ts";
 
 const snapshot = (places, effects = []) => ({
@@ -31,7 +31,7 @@ test.each([
   ["the same idempotency key", [{ ...mail, key: "a" }], done([3], [{ ...mail, key: "a" }]), [], []],
   ["a new idempotency key", [{ ...mail, key: "a" }], done([3], [{ ...mail, key: "b" }]), [], ['the effect "7"']],
 ])("a recovery with %s", (_, earlier, recovered, missing, repeated) => {
-  expect(new CrashJudge(recording, done([2]), []).compare(earlier, recovered)).toEqual({ missing, repeated });
+  expect(new RecoveryChecker(recording, done([2]), []).compare(earlier, recovered)).toEqual({ missing, repeated });
 });
 
 /** Judges a job that sets one key to 1, and whose recovery leaves `value` in it. */
@@ -48,7 +48,7 @@ function judgeKey({ key = "total", ttlMs = -1, value, effectsBefore = [mail], co
     { snapshot: finished, changed: [key], effectsBefore },
   ];
   const job = { empty: before, queued: before, finished, states: steps, library: findLibrary([key]) };
-  const mismatch = new CrashJudge(job, withKey(controlKey, 1), ignored).compare([], withKey(key, value));
+  const mismatch = new RecoveryChecker(job, withKey(controlKey, 1), ignored).compare([], withKey(key, value));
   return Object.keys(mismatch)
     .filter((kind) => mismatch[kind].includes(`the write to Redis ${key}`))
     .join();
@@ -76,8 +76,11 @@ test("a library's gap of two round trips is not excused", () => {
     states: [1, 2, 3, 4].map(() => ({ changed: ["rq:wip"], effectsBefore: [] })),
     library: findLibrary(["rq:wip"]),
   };
-  expect([0, 1].map((index) => isLostByLibrary(job, index, [true, true, false, false]))).toEqual([false, false]);
-  expect(isLostByLibrary(job, 1, [false, true, false, false])).toBe(true);
+  expect([0, 1].map((index) => isLossCausedByQueueLibrary(job, index, [true, true, false, false]))).toEqual([
+    false,
+    false,
+  ]);
+  expect(isLossCausedByQueueLibrary(job, 1, [false, true, false, false])).toBe(true);
 });
 
 test.each([
@@ -105,7 +108,9 @@ test.each([
   ["only a name resembles the library's", "unacked", "unacked", [], false],
 ])("whose gap it is if %s", (_, key, closedBy, effectsBefore, expected) => {
   const steps = [{}, { changed: [closedBy], effectsBefore }, {}];
-  expect(isLostByLibrary({ states: steps, library: findLibrary([key]) }, 0, [true, false, false])).toBe(expected);
+  expect(isLossCausedByQueueLibrary({ states: steps, library: findLibrary([key]) }, 0, [true, false, false])).toBe(
+    expected,
+  );
 });
 
 test("prefixed keys, metrics and scheduled jobs are recognised", () => {

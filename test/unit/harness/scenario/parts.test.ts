@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from "vitest";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
-import { parseExactly } from "../../../../harness/scenario/exact-json.ts";
+import { parseJsonLossless } from "../../../../harness/scenario/exact-json.ts";
 import { createClient } from "../../../../harness/scenario/play/client.ts";
 import { findFieldsWrittenByGets, summariseChanges } from "../../../../harness/scenario/recorded/changes.ts";
 import {
@@ -166,7 +166,7 @@ test.each([
   ["[0.10000000000000000001, 1.50000000000000000000, 0.30000000000000004]", ["0.10000000000000000001", 1.5, 0.1 + 0.2]],
   [String.raw`["\"9007199254740993", 1${"0".repeat(160)}1]`, ['"9007199254740993', `1${"0".repeat(160)}1`]],
 ])("no number of JSON is rounded (%#)", (json, values) => {
-  expect(parseExactly(json)).toEqual(values);
+  expect(parseJsonLossless(json)).toEqual(values);
 });
 
 test("a function that has changed nothing once is looked at again", () => {
