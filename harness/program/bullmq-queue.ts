@@ -27,12 +27,15 @@ interface Ioredis {
 export interface QueueAccess {
   cwd: string;
   jobOptions: object | undefined;
+  /** The Redis databases that the workers' variables name. */
+  databases: readonly number[];
   /** Evaluates a file of a package. Default: Node does. */
   require?(file: string): unknown;
   connect(ioredis: Ioredis): Redis | Cluster;
 }
 
 const RETRY_MS = 200;
+const WORKER_CONNECTS_WITHIN_MS = 10_000;
 export const SENDS_ONCE = { maxRetriesPerRequest: 0, autoResendUnfulfilledCommands: false };
 
 export function connectToServers(
@@ -69,10 +72,15 @@ export function openQueue(name: string, access: QueueAccess, isFaultFree: () => 
   queue.on("error", () => {});
   const givenUp = new Promise<never>((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
   givenUp.catch(() => {});
+  let needsSelect = access.databases.some((database) => database > 0);
   return {
     async add(data: unknown): Promise<boolean> {
       while (!signal.aborted) {
         try {
+          if (connection.status === "ready" && needsSelect) {
+            await connection.select((await findWorkersDatabase(connection, name, signal)) ?? access.databases[0] ?? 0);
+            needsSelect = false;
+          }
           if (connection.status === "ready")
             return Boolean(await Promise.race([queue.add(name, data, access.jobOptions), givenUp]));
         } catch (error) {
@@ -88,6 +96,22 @@ export function openQueue(name: string, access: QueueAccess, isFaultFree: () => 
     },
     close: () => connection.disconnect(),
   };
+}
+
+/** Finds the database in which a worker waits for this queue. BullMQ names that connection `bull:` plus the queue's name in Base64. */
+async function findWorkersDatabase(
+  connection: Redis | Cluster,
+  queue: string,
+  signal: AbortSignal,
+): Promise<number | undefined> {
+  const wanted = Buffer.from(queue).toString("base64");
+  for (let waitedMs = 0; waitedMs < WORKER_CONNECTS_WITHIN_MS && !signal.aborted; waitedMs += RETRY_MS) {
+    const clients = String(await connection.client("LIST")).matchAll(/ name=bull:([^\s:]+).*? db=(\d+)/g);
+    const worker = [...clients].find(([, name]) => name === wanted);
+    if (worker) return Number(worker[2]);
+    await sleepUnlessAborted(RETRY_MS, signal);
+  }
+  return undefined;
 }
 
 /** BullMQ, and the version of ioredis that it uses. */

@@ -1,10 +1,12 @@
 // What the commands of a real run find around them: a private PostgreSQL, and variables that lead away from the user's own servers.
+
 import type { ServerSetOptions } from "../../app/real/lanes.ts";
 import { openMovedClock } from "../../app/real/ticks.ts";
 import { learnProjectSecrets } from "../../core/env-files.ts";
 import { UsageError } from "../../core/errors.ts";
 import { nameAddress } from "../../core/host-names.ts";
 import type { PrivateServer, Variables } from "../../core/own-servers/addresses.ts";
+import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
 import { type Guard, openGuard } from "../../core/own-servers/guard.ts";
 import {
   checkOwnAddresses,
@@ -91,8 +93,19 @@ export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, 
   const supervisor = await run.supervisor();
   const guard = openGuard({ project, kinds, addresses, refusesOutside, supervisor, onRefusal: fail });
   const hooks = { fail, onListen: guard.allow, scheme: findDatabaseScheme(addresses) };
-  // A cluster has only database 0, an external server only the given one, and `--bullmq` adds its jobs to the default one.
-  const keepsDatabase = wanted.topology !== "cluster" && !externalServer && plan.work.from !== "bullmq";
+  // A cluster has only database 0, and on an external server the run may touch only the given one.
+  const keepsDatabase = wanted.topology !== "cluster" && !externalServer;
+  const databases = listRedisDatabases(
+    Object.fromEntries(
+      addresses
+        .filter(({ isInUse }) => isInUse)
+        .map(({ variable, file }) => [variable, (file?.variables ?? environment)[variable]]),
+    ),
+  );
+  if (!keepsDatabase && databases.length > 1)
+    progress.note(
+      `Your variables name the Redis databases ${databases.join(", ")}. With --redis or a cluster, they all share one database.`,
+    );
   const redis: PrivateServer = { ...REDIS_PLACES, password: externalServer?.password, keepsDatabase };
   async function openForLane(owner: Supervisor, shown: CommandIo) {
     const clock = wanted.movesClock

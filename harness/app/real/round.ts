@@ -4,6 +4,7 @@ import { join } from "node:path";
 import type { TopologyName } from "../../contracts/fault.ts";
 import type { FaultDetail } from "../../contracts/history.ts";
 import { UsageError } from "../../core/errors.ts";
+import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
 import { endForeign, type Supervisor } from "../../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
@@ -196,7 +197,12 @@ export async function playRound(options: RoundOptions, step: RoundSpec): Promise
       recorder,
       signal,
       isClient: () => servesHttp(plan) && !(profile ? profile.producerUsesRedis : seen.producedNs() > 0),
-      bullmq: { cwd, jobOptions: chooseJobOptions(plan), connect: (ioredis) => connectToServers(ioredis, servers) },
+      bullmq: {
+        cwd,
+        jobOptions: chooseJobOptions(plan),
+        databases: servers.topology.cluster || !servers.node.owned ? [] : listRedisDatabases(programOf(0).env),
+        connect: (ioredis) => connectToServers(ioredis, servers),
+      },
       work: "data" in plan.work ? { ...plan.work, data: programOf(0).fill(plan.work.data) } : plan.work,
       runProducer: (command, signal) =>
         options.producers.run(round, signal, () =>

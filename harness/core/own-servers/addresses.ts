@@ -110,8 +110,17 @@ function readUrls(variable: string, value: string): Address[] {
   });
 }
 
+const readRedisDatabase = (path: string, query: string): string | undefined =>
+  /[?&]db=(\d+)/.exec(query)?.[1] ?? /^\/(\d+)\/?$/.exec(path)?.[1];
+
+/** The distinct database numbers of the Redis URLs in these variables. */
+export function listRedisDatabases(variables: Variables): number[] {
+  const urls = [...Object.values(variables).join(" ").matchAll(URLS.redis)];
+  return [...new Set(urls.map(([, , , , path = "", query = ""]) => Number(readRedisDatabase(path, query) ?? 0)))];
+}
+
 function makeRedisUrl(path: string, query: string, { url, keepsDatabase }: PrivateServer): string {
-  const database = /[?&]db=(\d+)/.exec(query)?.[1] ?? /^\/(\d+)\/?$/.exec(path)?.[1];
+  const database = readRedisDatabase(path, query);
   return keepsDatabase && database ? `${url}/${database}` : url;
 }
 

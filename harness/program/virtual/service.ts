@@ -3,6 +3,7 @@ import { dirname, join } from "node:path";
 import type { Sim } from "../../contracts/simulation.ts";
 import { onDisk } from "../../core/disk.ts";
 import { UsageError } from "../../core/errors.ts";
+import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
 import { findOwnAddresses, redirectAddresses } from "../../core/own-servers/own-servers.ts";
 import { remembered } from "../../core/remembered.ts";
 import { MAIN_DATABASE, SUPERUSER } from "../../postgres/address.ts";
@@ -20,7 +21,7 @@ import { makeEnvironment } from "../environment.ts";
 import { type Balancer, connectTo, startBalancer } from "../http.ts";
 import { chooseJobOptions } from "../job-options.ts";
 import { createLoad, type Load } from "../load.ts";
-import { type AppPlan, listRoles, servesHttp } from "../plan.ts";
+import { type AppPlan, listCommands, listRoles, servesHttp } from "../plan.ts";
 import { LINE_END, plainLine } from "../program.ts";
 import { Activity } from "../record/activity.ts";
 import { Recorder } from "../record/recorder.ts";
@@ -148,6 +149,10 @@ export class Service {
       bullmq: {
         cwd: dirname(file),
         jobOptions: chooseJobOptions(plan),
+        databases:
+          plan.work.from === "bullmq"
+            ? listRedisDatabases(onDisk(() => this.redirectRedis(listCommands(plan), this.makeEnvironment(0).env)))
+            : [],
         require: (
           (loader) => (path: string) =>
             loader.require(path, file)
@@ -268,8 +273,7 @@ export class Service {
     const { scene, file: from } = this.place;
     const { env: given, fill } = this.makeEnvironment(worker);
     const [words, variables] = [command.map(fill), { ...given, ...more }];
-    const read = () =>
-      onDisk(() => readNodeCommand(words, dirname(from), { ...this.redirectRedis(words, variables), ...variables }));
+    const read = () => onDisk(() => readNodeCommand(words, dirname(from), this.redirectRedis(words, variables)));
     const { file, args, preloads, env, cwd } = remembered(commands, JSON.stringify([words, variables, from]), read);
     spawn(
       scene,
@@ -286,12 +290,17 @@ export class Service {
     return actor;
   }
 
-  /** As in a real run, each address of Redis in the user's variables leads to the one server. */
-  private redirectRedis(command: readonly string[], given: Environment): Environment {
+  /** Adds the user's variables that contain a Redis address. As in a real run, each leads to the one server and keeps its database number. */
+  private redirectRedis(command: readonly string[], variables: Environment): Environment {
+    const { REDIS_URL: _, ...others } = variables;
+    const given = "REDIS_URL" in this.plan.env ? variables : others;
     const { scene, file } = this.place;
     const { REDIS_URL: url = "", REDIS_HOST: host = "", REDIS_PORT: port = "" } = listVariables(scene.stage);
-    const project = { cwd: dirname(file), environment: process.env, commands: [command.join(" ")], given };
-    return redirectAddresses(findOwnAddresses(project), { redis: { url, host, port } });
+    const project = { cwd: dirname(file), environment: scene.stage.inherited, commands: [command.join(" ")], given };
+    const redirected = redirectAddresses(findOwnAddresses(project), {
+      redis: { url, host, port, keepsDatabase: true },
+    });
+    return { ...variables, ...redirected, ...given };
   }
 
   private findPort(worker: number): number {

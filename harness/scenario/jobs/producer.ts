@@ -1,5 +1,6 @@
 // Adds one job, as the user's `--start` or `--bullmq` says.
 import { UsageError } from "../../core/errors.ts";
+import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
 import { openQueue, type QueueAccess, SENDS_ONCE } from "../../program/bullmq-queue.ts";
 import { measureSlowdown } from "../../program/clock.ts";
 import { fillIds } from "../../program/http.ts";
@@ -19,7 +20,7 @@ export async function addJob(deployment: Deployment, number = REDELIVERED_ID): P
     const connect: QueueAccess["connect"] = (ioredis) => new ioredis.default(env.REDIS_URL!, SENDS_ONCE);
     const queue = openQueue(
       work.queue,
-      { cwd, jobOptions: chooseJobOptions(plan), connect },
+      { cwd, jobOptions: chooseJobOptions(plan), databases: listRedisDatabases(env), connect },
       () => true,
       deployment.signal,
     );

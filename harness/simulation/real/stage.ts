@@ -170,6 +170,7 @@ function takeCall(socket: net.Socket, { switchboard }: Scene): void {
 }
 
 class RealStage implements SimulationStage {
+  readonly inherited = { ...process.env };
   scene: Scene | undefined;
   readonly layout: RedisLayout;
   postgres: SimulationStage["postgres"];

@@ -74,6 +74,8 @@ export interface StagedPostgres {
 
 /** Where a simulation takes place: in virtual time, or on real processes and a real Redis. Everything in this folder works on both. */
 export interface SimulationStage {
+  /** The user's environment, without the addresses of the simulated servers. */
+  readonly inherited: NodeJS.ProcessEnv;
   /** Each `server` below is an index into its servers. */
   readonly layout: RedisLayout;
   /** Undefined: the simulation has none. */

@@ -111,7 +111,7 @@ export class VirtualStage implements SimulationStage {
   private readonly usedPorts = new Set<number>();
   /** The last native addon that has failed to load in this run. */
   private leftOutAddon: string | undefined;
-  private readonly inherited = process.env;
+  readonly inherited = process.env;
 
   constructor(order: RunOrder, file: string, { redis = ONE_SERVER, start, injects = false, cluster }: Setup) {
     const { time } = this;
