@@ -26,8 +26,8 @@ const ONLY = ["--only-faults", "redeliver"];
 const WORKER = ["--start", "node depot.mjs add {id}", "--", "node", "depot.mjs"];
 const ROLES = ["--role", "api=node depot.mjs api", "--role", "worker:2=node depot.mjs"];
 
-async function run(variables, flags = [...ONLY, ...WORKER]) {
-  const cwd = project(FILES, ["pg", "bullmq"]);
+async function run(variables, flags = [...ONLY, ...WORKER], moreSql = "") {
+  const cwd = project({ ...FILES, "schema.sql": FILES["schema.sql"] + moreSql }, ["pg", "bullmq"]);
   const env = variables.split(" ").flatMap((variable) => ["--env", variable]);
   const { exitCode, stdout, stderr } = await startHarness(
     ["app", "--json", "--postgres", "schema.sql", ...env, ...flags],
@@ -73,6 +73,17 @@ describe("a job of --start", () => {
   ])("passes with %s, within its limits", async (variables, expected) => {
     const { exitCode, said, limits } = await run(variables);
     expect([exitCode, limits], said).toEqual([0, expected]);
+  });
+
+  test.each([
+    ["is the queue's event log if it starts at the enqueue", "insert or update", 0],
+    ["is an effect if only the finished job writes it", "delete", 1],
+  ])("a table that the queue's trigger fills %s", async (_, events, expected) => {
+    const trigger = `create table history (event text);
+create function note() returns trigger language plpgsql as $$ begin insert into history values (tg_op); return null; end $$;
+create trigger note after ${events} on jobs for each row execute function note();`;
+    const { exitCode, said } = await run("QUEUE=table STYLE=claim", undefined, trigger);
+    expect(exitCode, said).toBe(expected);
   });
 
   const PIPELINED = [...ONLY, "--start", "node pipelined.mjs {id}", "--", "node", "pipelined.mjs"];

@@ -52,8 +52,9 @@ export class JobSource implements ActionSource {
 
   /** The limitations of testing this job, for the report's "Not tested" list. */
   get leftOut(): string[] {
+    const { sources = [], tables = [] } = this.facts ?? {};
     return [
-      `data assumed to belong to the queue (${this.facts?.sources.join(", ")})`,
+      `data assumed to belong to the queue (${[...new Set([...sources, ...tables])].join(", ")})`,
       ...(this.hosts.length === 0 ? ["calls to external services, which need stubs (--scenario)"] : []),
     ];
   }
@@ -99,7 +100,7 @@ export class JobSource implements ActionSource {
     const job = added.narrowTo(sources);
     const seemsBusy = deliveries.completion.trackWorker(job);
     await deliveries.freeWorkers();
-    const facts = await deliveries.describe(job, sources, waitedMs);
+    const facts = await deliveries.describe(added, sources, waitedMs);
     const knownMs = this.longestIdleMs;
     const idleMs = await deliveries.completion.wait(
       facts,

@@ -155,14 +155,15 @@ export class Deliveries implements JobDelivery {
     this.parts.traffic.gate.open();
   }
 
-  async describe(job: QueuedJob, sources: string[], waitedMs: number): Promise<DequeuedJob> {
+  async describe(added: QueuedJob, sources: string[], waitedMs: number): Promise<DequeuedJob> {
+    const job = added.narrowTo(sources);
     const { processes } = this.parts;
     const present = await this.parts.data.listKeyNames();
     const tables = job.tables.map(({ name }) => name);
     return {
       sources,
       keys: job.keys.map(({ name }) => name),
-      tables,
+      tables: [...new Set([...tables, ...(await added.listEventLogs(sources))])],
       library: (tables.length > 0 ? tables : [...sources, ...present])
         .map((name) => queueWith("deliversAgain", name))
         .find(Boolean),
@@ -199,7 +200,7 @@ export class Deliveries implements JobDelivery {
     await this.freeWorkers();
     if (!hasStored) await this.testbed.observe("background");
     if (!added || sources.length === 0) return { answer, answeredMs, job: undefined };
-    const job = await this.describe(added.narrowTo(sources), sources, waitedMs);
+    const job = await this.describe(added, sources, waitedMs);
     await this.completion.wait(job, backgroundWindowMs);
     return { answer, answeredMs, job };
   }

@@ -136,6 +136,12 @@ export class JournaledDatabase {
     );
   }
 
+  /** The source code of the functions that this table's triggers call. */
+  async readTriggerSources(table: string): Promise<string[]> {
+    const text = "select prosrc from pg_trigger join pg_proc p on p.oid = tgfoid where tgrelid = $1::regclass";
+    return (await this.connection.query(text, [table])).rows.map(({ prosrc }) => prosrc);
+  }
+
   async prepareRowPause(afterRows: number): Promise<void> {
     await this.queryDespiteLocks({ text: prepareRowPause(afterRows) });
   }

@@ -109,6 +109,18 @@ export class QueuedJob {
     );
   }
 
+  /** The tables that a trigger on the queue's table (`sources`) filled when the job was enqueued. They log the queue's events, such as each delivery. */
+  async listEventLogs(sources: readonly string[]): Promise<string[]> {
+    const queues = this.tables.filter(({ name }) => sources.includes(name));
+    const code = await Promise.all(queues.map(({ database, rows }) => database.readTriggerSources(rows[0]!.table)));
+    const inserts = code
+      .join("\n")
+      .replaceAll('"', "")
+      .matchAll(/\binsert\s+into\s+(?:\w+\.)?(\w+)/gi);
+    const targets = [...inserts].map(([, table]) => table);
+    return this.tables.map(({ name }) => name).filter((name) => targets.includes(name.split(".").at(-1)));
+  }
+
   /** Returns a function that detects a dequeue, by listing the job's Redis keys that shrank and tables that were touched. Expiring keys are ignored. */
   async trackRemoval(): Promise<() => Promise<string[]>> {
     const lasting = this.keys.filter(({ ttlMs }) => ttlMs < 0);
