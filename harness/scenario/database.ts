@@ -18,6 +18,8 @@ const LIST_TABLES_SQL = `SELECT coalesce(json_agg(found ORDER BY name), '[]') AS
     FROM pg_constraint JOIN pg_attribute own ON (own.attrelid, own.attnum) = (conrelid, conkey[1])
     JOIN pg_attribute other ON (other.attrelid, other.attnum) = (confrelid, confkey[1])
     WHERE conrelid = c.oid AND contype = 'f' AND cardinality(conkey) = 1) AS links,
+  ARRAY(SELECT json_agg(attname) FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = ANY(indkey)
+    WHERE indrelid = c.oid AND indisunique AND indpred IS NULL AND indexprs IS NULL GROUP BY indexrelid) AS "uniqueKeys",
   EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'holdfast_rows') AS "hasJournal"
   FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relkind IN ('r', 'p') AND NOT relispartition AND ${IN_USER_SCHEMA}) found`;
@@ -40,6 +42,8 @@ export interface TableSchema {
   generated: string[];
   key: string | null;
   links: Table["links"] | null;
+  /** The columns of each unique index. */
+  uniqueKeys: string[][];
   hasJournal: boolean;
 }
 
@@ -56,7 +60,7 @@ export const listTables = async (client: Client): Promise<TableSchema[]> =>
 export async function readCatalog(client: Client): Promise<Catalog> {
   const tables = (await listTables(client)).map((table) => [
     unquoteIdentifier(table.name),
-    { ...pickTableMetadata(table), columns: table.columns },
+    { ...pickTableMetadata(table), columns: table.columns, uniqueKeys: table.uniqueKeys },
   ]);
   const { rows } = await client.query<{ names: string[] }>(LIST_VIEWS_AND_FUNCTIONS);
   return { tables: Object.fromEntries(tables), opaque: rows[0]!.names };

@@ -94,7 +94,7 @@ export interface IdleServiceSnapshots {
 }
 
 export interface Catalog {
-  tables: Record<string, Pick<Table, "generated" | "key" | "links"> & { columns: string[] }>;
+  tables: Record<string, Pick<Table, "generated" | "key" | "links"> & { columns: string[]; uniqueKeys?: string[][] }>;
   /** Views, functions, and tables with triggers or policies. A statement that names one may touch any table. */
   opaque: string[];
 }

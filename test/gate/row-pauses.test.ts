@@ -22,14 +22,15 @@ const makeBins = (statement) =>
 import pg from "pg";
 const pool = new pg.Pool();
 createServer(async ({ url, method }, response) => {
-  const ids = url === "/up" ? [1, 2, 3] : [4, 3, 2];
+  const ids = url.endsWith("up") ? [1, 2, 3] : [4, 3, 2];
   if (process.env.FIXED) ids.sort();
   if (method === "POST") await pool.query("${STATEMENTS[statement]}", [ids]).catch(() => (response.statusCode = 500));
   response.end();
 }).listen(process.env.PORT);`,
     "scenarios.mjs": `const post = (path) => ({ client }) => client()(path, { method: "POST" });
 export const bins = { actions: { up: post("/up"), down: post("/down") } };`,
-    "tests.mjs": 'for (const path of ["/up", "/down"]) await fetch(process.env.BASE_URL + path, { method: "POST" });',
+    "tests.mjs":
+      'for (const path of process.argv.slice(2)) await fetch(process.env.BASE_URL + path, { method: "POST" });',
   });
 
 const BOTH_STATEMENTS = /Deadlock: (?=.*\{"?1)(?=.*\{"?4).* waited for each other/;
@@ -46,7 +47,11 @@ test.each([
   expect(await play("bins", ...mode, ...NO_FAULTS, ...FIXED)).toMatchObject({ exitCode: 0, warnings: [] });
 });
 
-test("--tests reports the deadlock of two routes", async () => {
-  const { warnings, said } = await makeBins("upsert").run("--tests", "node tests.mjs", ...NO_FAULTS);
+test.each([
+  ["two routes", "upsert", "/up /down"],
+  ["two requests of one route", "upsert", "/bins?up /bins?up /bins?down"],
+  ["two inserts of one route", "insert", "/bins?up /bins?down"],
+])("--tests reports the deadlock of %s", async (_, statement, paths) => {
+  const { warnings, said } = await makeBins(statement).run("--tests", `node tests.mjs ${paths}`, ...NO_FAULTS);
   expect(warnings, said).toContainEqual(expect.stringMatching(BOTH_STATEMENTS));
 });

@@ -181,7 +181,7 @@ export class DistinctRequests {
 const toRouteOutcomeKey = (exchange: HttpExchange): string => `${exchange.route} ${isFailed(exchange)}`;
 const toWriteSignature = (exchange: HttpExchange): string =>
   JSON.stringify([toRouteOutcomeKey(exchange), ...exchange.writes]);
-const nameByPosition = ({ route, place }: HttpExchange): string => `${route} (request ${place.inRoute})`;
+export const nameByPosition = ({ route, place }: HttpExchange): string => `${route} (request ${place.inRoute})`;
 
 /** Describes which test request is behind a numbered name such as `POST /orders (2)`. Returns undefined for unnumbered names. */
 export function describeOrigin({ name, route, method, url, body, place, fields }: RecordedRequest): string | undefined {
@@ -193,7 +193,8 @@ export function describeOrigin({ name, route, method, url, body, place, fields }
   const { method: procedure } = Object(body?.[0] === "{".charCodeAt(0) && parseBody(body.toString()));
   const call = typeof procedure === "string" ? ` with the method ${cut(procedure, 40)}` : "";
   const changes = fields.length > 0 ? `, which changes ${cut(fields.join(", "), 100)}` : "";
-  return blankSecrets(`It is request ${place.inTests} of the tests: ${method} ${path}${call}${changes}.`);
+  const reason = name.includes(" (before refusal ") ? " It was the last to succeed before one was rejected." : "";
+  return blankSecrets(`It is request ${place.inTests} of the tests: ${method} ${path}${call}${changes}.${reason}`);
 }
 
 /** Reads a GraphQL request's operation name, which tells such requests apart, since they all share one route. */

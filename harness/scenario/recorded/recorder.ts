@@ -1,4 +1,5 @@
 // Records the requests of the user's tests and what each one changes, without serializing concurrent requests.
+
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Readable } from "node:stream";
 import { remembered } from "../../core/remembered.ts";
@@ -22,6 +23,7 @@ import {
   SIZE_LIMITS,
 } from "./distinct.ts";
 import { LastSuccesses, MAX_BODY_BYTES } from "./last-successes.ts";
+import { OppositeOrders } from "./opposite-orders.ts";
 import type { RouteNames } from "./route-names.ts";
 
 interface InFlightRequest {
@@ -61,6 +63,7 @@ export class Recorder {
   readonly writingStatuses = new Set<number>();
   /** The first requests of different routes that got 404 without causing a write. */
   readonly notFound: HttpExchange[] = [];
+  readonly oppositeOrders = new OppositeOrders();
   private readonly lastSuccesses = new LastSuccesses();
   private readonly deployment: Deployment;
   private readonly routes: RouteNames;
@@ -196,6 +199,11 @@ export class Recorder {
     if (status === 404 && inRoute === 1 && sent.writes.length === 0 && this.notFound.length < MAX_404_SAMPLES)
       this.notFound.push(exchange);
     this.lastSuccesses.note(exchange, parseBody(String(readAnswer?.() ?? "")));
+    if (!tracked.isOverlapped)
+      this.oppositeOrders.note(
+        exchange,
+        commands.filter((command) => this.mayWrite(command)),
+      );
     if (!this.isNew(exchange, commands)) return this.hooks.onAdded();
     if (tracked.isOverlapped) requests.addOverlapped(exchange);
     else await this.enqueue(() => this.add(exchange));
@@ -290,7 +298,7 @@ export class Recorder {
       mayHideWrites: commands.some((command) => this.mayWrite(command)),
       wroteElsewhere: writes.some(({ sql }) => sql === undefined),
       rewrittenKeys: listReadThenWrittenKeys(commands),
-      hasUnguardedWrite: writes.length > 0 && listUnguardedWrites(commands).length > 0,
+      hasUnguardedWrite: writes.length > 0 && listUnguardedWrites(commands, this.catalog).length > 0,
     };
   }
 

@@ -31,7 +31,7 @@ import {
   type TestFacts,
   TestStatements,
 } from "./diagnosis.ts";
-import { describeOrigin, isRead } from "./distinct.ts";
+import { describeOrigin, isRead, type RecordedRequest } from "./distinct.ts";
 import { listInstalledFrameworks } from "./frameworks.ts";
 import { prepareForwarding } from "./own-process.ts";
 import { addPrefix, findPathPrefix } from "./path-prefix.ts";
@@ -152,34 +152,36 @@ export class TestRequests implements ActionSource {
     const common = { idempotent: [], ignore, hosts: Object.keys(this.additions.services ?? {}) };
     const outlines: ScenarioOutline[] = [];
     const checkpoints = new Map<string, Checkpoint>();
-    for (const [index, request] of requests.entries()) {
-      const { name, status, checkpoint, fields, wroteElsewhere } = request;
+    /** Adds the scenario of one request, or of a pair. It starts with the data from before the first request. */
+    const addScenario = (request: RecordedRequest, rival?: RecordedRequest) => {
+      const { status, checkpoint, fields, wroteElsewhere } = request;
+      const played = rival ? [request, rival] : [request];
+      const actions = played.map(({ name }) => name);
+      const name = actions.join(PAIR_SEPARATOR);
+      if (checkpoints.has(name)) return;
       const recorded = {
         status,
-        origin: describeOrigin(request),
+        origin: rival ? undefined : describeOrigin(request),
         hasWritten: wroteElsewhere || fields.some(counts),
         priority: { isLikelyToRace: request.hasUnguardedWrite, commands: request.statements.length },
       };
-      const later = requests.slice(index + 1).filter((other) => kept.includes(other));
       // If a request writes rows, compare only the Redis keys that it reads and rewrites. Others usually belong to queues or sessions.
       const comparedKeys = wroteElsewhere && !fields.some(counts) ? [ANY_KEY] : request.rewrittenKeys;
-      const own: ScenarioOutline[] = [{ ...common, name, actions: [name], recorded, comparedKeys }];
+      outlines.push({ ...common, name, actions, recorded, ...(rival ? { isPairOnly: true } : { comparedKeys }) });
+      checkpoints.set(name, checkpoint);
+      for (const one of played)
+        this.actions[one.name] = (tools) => (tools as ScenarioTools).client()(one.url, toRequestInit(one));
+    };
+    for (const [index, request] of requests.entries()) {
+      addScenario(request);
+      const later = requests.slice(index + 1).filter((other) => kept.includes(other));
       const isCounted = (row: string) =>
-        fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
+        request.fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
       // Race each request against its successors if they change the same row: the next request, and the next that is not a mere variant of an earlier one.
-      for (const next of new Set([later[0], later.find(({ isVariant }) => !isVariant)]))
-        if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row)))
-          own.push({
-            ...common,
-            name: name + PAIR_SEPARATOR + next.name,
-            actions: [name, next.name],
-            recorded: { ...recorded, origin: undefined },
-            isPairOnly: true,
-          });
-      this.actions[name] = (tools) => (tools as ScenarioTools).client()(request.url, toRequestInit(request));
-      outlines.push(...own);
-      for (const outline of own) checkpoints.set(outline.name, checkpoint);
+      for (const next of [later[0], later.find(({ isVariant }) => !isVariant)])
+        if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row))) addScenario(request, next);
     }
+    for (const pair of recorder.oppositeOrders.listPairs(requests)) addScenario(...pair);
     if (!isFirst) return checkpoints;
     const last = requests.at(-1);
     if (last && (await deployment.testbed.reset(last.checkpoint)).tables.length > 0) {

@@ -1,14 +1,17 @@
 // Guesses where a race condition is most likely, so that those places are tested first. The guess never affects the verdict.
 
 import type { SeenCommand } from "../../search/strategy.ts";
-import { NO_CATALOG } from "../outcome.ts";
+import { type Catalog, NO_CATALOG } from "../outcome.ts";
 import { PAUSE, type ScenarioOutline } from "../trial.ts";
-import { LOCKING_READ, overlap, readAccess } from "./access.ts";
+import { LOCKING_READ, overlap, readAccess, toTableId } from "./access.ts";
 import { findLock } from "./job.ts";
 import type { SearchTask } from "./schedules.ts";
 
-/** The writes to a table or key that the same request has read before, outside a lock or a serializable transaction. */
-export function listUnguardedWrites<Command extends SeenCommand>(commands: readonly Command[]): Command[] {
+/** The writes to a table or key that the same request has read before, unless a lock, a serializable transaction or a unique index protects them. */
+export function listUnguardedWrites<Command extends SeenCommand>(
+  commands: readonly Command[],
+  catalog = NO_CATALOG,
+): Command[] {
   const lock = findLock(commands);
   const unguardedReads: string[] = [];
   const found: Command[] = [];
@@ -20,10 +23,29 @@ export function listUnguardedWrites<Command extends SeenCommand>(commands: reado
     const isLocked = holdsRowLock || (lock !== undefined && index >= lock.takenAt && index <= lock.releasedAt);
     // A Redis DEL after a read is usually cache invalidation, so it does not count as a read-modify-write.
     const isInvalidation = /^(del|unlink)$/i.test(command.words?.[0] ?? "");
-    if (overlap(writes, unguardedReads) && !isInvalidation) found.push(command);
+    if (
+      overlap(writes, unguardedReads) &&
+      !isInvalidation &&
+      !insertsCheckedUniqueKey(command, commands.slice(0, index), catalog)
+    )
+      found.push(command);
     if (!isWrite && !isLocked && !command.isSerializable) unguardedReads.push(...reads);
   }
   return found;
+}
+
+/** Whether a plain INSERT follows only lookups of its table by a unique key. In a race, PostgreSQL then rejects the second row, and the data stays correct. */
+function insertsCheckedUniqueKey(insert: SeenCommand, earlier: readonly SeenCommand[], { tables }: Catalog): boolean {
+  if (!/^\s*INSERT\b(?!.*\bON\s+CONFLICT\b)/is.test(insert.sql ?? "")) return false;
+  const { writes } = readAccess(insert, NO_CATALOG);
+  const keys = Object.entries(tables).flatMap(([name, { uniqueKeys = [] }]) =>
+    writes.includes(toTableId(name)) ? uniqueKeys : [],
+  );
+  const lookups = earlier.filter((command) => overlap(readAccess(command, NO_CATALOG).reads, writes));
+  return lookups.every(({ sql = "" }) => {
+    const comparedColumns = [...sql.matchAll(/\b(\w+)"?\s*=/g)].map(([, column]) => column);
+    return keys.some((key) => key.every((column) => comparedColumns.includes(column)));
+  });
 }
 
 /** Sorts scenarios so that likely races come first, and single requests before pairs. Within a rank, routes alternate, so that a slow one does not delay the others. */
@@ -51,5 +73,5 @@ export function isLikelyRace({ profiler, trial, faults: [pause, ...others], phas
   )
     return false;
   const { commands = [] } = profiler.profiles.get(trial.actions[0] ?? "") ?? {};
-  return listUnguardedWrites(commands).some(({ at }) => at === pause.at);
+  return listUnguardedWrites(commands, profiler.idle.catalog).some(({ at }) => at === pause.at);
 }

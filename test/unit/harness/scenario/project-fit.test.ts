@@ -83,6 +83,18 @@ test.each([
   expect(listUnguardedWrites(statements.map((sql) => ({ sql, ...more })))).toHaveLength(expected);
 });
 
+test.each([
+  ["x = 1 AND y = 2", "", 0],
+  ["x = 1", "", 1],
+  ["x = 1 AND y = 2", "ON CONFLICT (x, y) DO UPDATE SET n = 3", 1],
+])(
+  "with a unique index on x and y, a lookup of %s and an INSERT %s are %i unguarded writes",
+  (where, end, expected) => {
+    const commands = [{ sql: `SELECT n FROM a WHERE ${where}` }, { sql: `INSERT INTO a VALUES (1, 2, 3) ${end}` }];
+    expect(listUnguardedWrites(commands, { tables: { a: { uniqueKeys: [["x", "y"]] } } })).toHaveLength(expected);
+  },
+);
+
 test("likely races come first, and neither variants nor a costly route delay other routes", () => {
   const outlines = ["safe", "costly", "a", "a (2)", "b"].map((name) => ({
     name,
