@@ -19,6 +19,14 @@ export function listTcpSockets(protocol: "tcp" | "tcp6"): TcpSocket[] {
   );
 }
 
+/** The TCP ports on which these processes listen. */
+export function listListeningPorts(pids: readonly number[]): number[] {
+  const open = new Set(pids.flatMap((pid) => listOpenFiles(pid).map(({ name }) => name)));
+  const sockets = [...listTcpSockets("tcp"), ...listTcpSockets("tcp6")];
+  const listening = sockets.filter(({ name, remotePort }) => remotePort === 0 && open.has(name));
+  return [...new Set(listening.map(({ localPort }) => localPort))];
+}
+
 /** The `name` of each is a path, or has a form such as `socket:[1234]`. */
 export const listOpenFiles = (pid: number | string): { descriptor: string; name: string }[] =>
   (unlessGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).flatMap((descriptor) => {

@@ -37,14 +37,14 @@ export class Tally {
   }
 
   /** Each limit once, with its example if it has one. */
-  get limits(): Limit[] {
+  get limits(): readonly Limit[] {
     return this.seenLimits.map(({ limit, example }) => {
       const faults = example.map((fault) => describeFault(fault)).join(" ");
       return faults ? { ...limit, message: `${limit.message} Shortest example: ${faults}` } : limit;
     });
   }
 
-  private noteLimit(limit: Limit, example: readonly CommandFault[]): void {
+  noteLimit(limit: Limit, example: readonly CommandFault[] = []): void {
     const known = this.seenLimits.find((one) => isSameLimit(one.limit, limit));
     const sumMs = (faults: readonly CommandFault[]) => faults.reduce((sum, { ms = 0 }) => sum + ms, 0);
     if (!known) this.seenLimits.push({ limit, example });

@@ -56,7 +56,7 @@ test("a late answer repeats a call, which --guarantee at-least-once allows", asy
   expect(text).toMatch(/\+ POST pay\.example\/charges.*came \d+ s late/);
   expect(exitCode).toBe(1);
   const allowed = await run(files, ["--guarantee", "at-least-once"]);
-  expect(allowed.text).toContain("act repeats POST pay.example/charges");
+  expect(allowed.text).toMatch(/act repeats POST pay.example.charges.* Shortest example: .* late/);
   expect(allowed.exitCode).toBe(0);
 });
 

@@ -102,12 +102,18 @@ export class Findings {
     return settled.some((other) => covers(pickKey(other), key));
   }
 
-  /** Records a violation, and resolves with true if it is confirmed as a new finding. */
+  /** Whether the user has accepted this violation, or is accepting all of them in this run. It then needs no confirmation. */
+  isKnown(violation: Violation, schedule: Schedule): boolean {
+    return this.options.collects === true || this.known.some((key) => covers(key, toFindingKey(violation, schedule)));
+  }
+
+  /** Records a violation, and resolves with true if it is confirmed as a new finding. @param repairWaitMs replaces the full recovery time */
   async addViolation(
     profiler: Profiler,
     judged: JudgedRun,
     violation: Violation,
     foundAfter: number,
+    repairWaitMs?: number,
   ): Promise<boolean> {
     const { schedule } = judged;
     if (this.options.collects && !this.known.some((key) => covers(key, toFindingKey(violation, schedule))))
@@ -133,7 +139,7 @@ export class Findings {
       this.noteUnrepeated(profiler, judged, violation);
     else same?.alike.push(occurrence);
     if (same || this.repaired.has(toViolationKey(violation, schedule))) return false;
-    const shown = await this.confirm(profiler, judged, violation);
+    const shown = await this.confirm(profiler, judged, violation, repairWaitMs);
     if (!shown) return false;
     // The new finding absorbs earlier ones that it explains, such as wrong responses caused by the same statements.
     const lesser = this.found.filter((other) => explains(occurrence, other));
@@ -143,13 +149,18 @@ export class Findings {
     return true;
   }
 
-  private async confirm(profiler: Profiler, judged: JudgedRun, violation: Violation): Promise<Confirmed | undefined> {
+  private async confirm(
+    profiler: Profiler,
+    judged: JudgedRun,
+    violation: Violation,
+    repairWaitMs: number | undefined,
+  ): Promise<Confirmed | undefined> {
     const { schedule } = judged;
     const { warm } = profiler.runner;
     const shown = await reproduceViolation(profiler, schedule, violation, warm ? REQUIRED_REPRODUCTIONS : 1);
     if (!shown) return void this.noteUnrepeated(profiler, judged, violation);
     if (!warm || !mayStillRecover(profiler, judged) || !judged.ruling) return shown;
-    if (findViolation(profiler, await judgeAfterRecovery(profiler, judged))) return shown;
+    if (findViolation(profiler, await judgeAfterRecovery(profiler, judged, repairWaitMs))) return shown;
     this.repaired.add(toViolationKey(violation, schedule));
     return undefined;
   }

@@ -96,7 +96,7 @@ export class JobSearch {
       harms.set(classifyRedelivery(task), excuse && `It breaks ${excuse.condition}: ${harm}`),
     );
     if (!excuse) return false;
-    this.tally.limits.push({
+    this.tally.noteLimit({
       property: IDEMPOTENT,
       message: `"${IDEMPOTENT}" breaks ${excuse.condition}: ${harm} ${excuse.advice}`.trim(),
     });

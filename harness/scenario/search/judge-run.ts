@@ -115,10 +115,14 @@ export function mayStillRecover(profiler: Profiler, { schedule: { trial }, run }
 }
 
 /** Replays a schedule with the full recovery time. That wait is real, so it is spent only on runs that left partial work. */
-export function judgeAfterRecovery(profiler: Profiler, { schedule, run, judgeAgain }: JudgedRun): Promise<JudgedRun> {
+export function judgeAfterRecovery(
+  profiler: Profiler,
+  { schedule, run, judgeAgain }: JudgedRun,
+  repairWaitMs?: number,
+): Promise<JudgedRun> {
   const isRepaired = (outcome: Outcome) =>
     !isViolation(judgeAgain!({ ...dropIdleCalls(outcome, profiler.idle.activity), answers: run.outcome!.answers }));
-  return playAndJudge(profiler, schedule, { isForReport: true, isRepaired });
+  return playAndJudge(profiler, schedule, { isForReport: true, isRepaired, repairWaitMs });
 }
 
 export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run): Promise<JudgedRun> {

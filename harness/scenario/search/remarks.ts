@@ -34,7 +34,7 @@ export function collectWarnings({ outline, idle }: Profiler, { schedule: { trial
     remarks.warnings[`${outline.name} ${subject}`] = `${text} ${describeSource(outline, routes)}`.trim();
   };
   const noteLimit = (text: string) =>
-    remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.` });
+    remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.`, needsExample: true });
   // Report only the fields that were masked because they varied between runs. Masking generated columns and timestamps needs no explanation.
   const generated = Object.entries(idle.catalog.tables).flatMap(([name, table]) =>
     (table.generated ?? []).map((column) => `${name}.${column}`),

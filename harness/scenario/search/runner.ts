@@ -28,6 +28,8 @@ export interface PlayOptions {
   isForReport?: boolean | undefined;
   /** If set, real processes get the full recovery time, or until this returns true. */
   isRepaired?: ((outcome: Outcome) => boolean) | undefined;
+  /** Shortens that recovery time. */
+  repairWaitMs?: number | undefined;
 }
 
 /** The scenarios under test, and the user's options that affect the verdict. */
@@ -65,6 +67,8 @@ export interface ProcessControl {
   stop(): Promise<void>;
   /** Whether the running processes have never seen the setup or the tests, because they were restarted afterwards. */
   readonly hasSkippedSetup: boolean;
+  /** Waits for `ms`, and resolves with true if the service sent no command. Resolves with false as soon as it sends one. */
+  staysSilent(ms: number): Promise<boolean>;
   /** Resolves once a full second has passed since `sinceMs`. */
   awaitNextSecond(sinceMs: number): Promise<void>;
 }

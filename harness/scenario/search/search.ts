@@ -22,10 +22,11 @@ import { Coverage, nameActions, selectShardTasks } from "./coverage.ts";
 import { findTestedProperty, findViolation } from "./finding.ts";
 import { Findings } from "./findings.ts";
 import { type JobOptions, JobSearch } from "./job-search.ts";
-import { type JudgedRun, playAndJudge, playSchedule, prepareBaselines } from "./judge-run.ts";
+import { type JudgedRun, mayStillRecover, playAndJudge, playSchedule, prepareBaselines } from "./judge-run.ts";
 import { isLikelyRace, sortByLikelihood } from "./likely-races.ts";
 import { BaselineFailedError, FlakyRunError, NoResponseError, Profiler, profileIdleService } from "./profiler.ts";
 import { collectWarnings, listScenarioWarnings, listUncomparedData } from "./remarks.ts";
+import { RepairWaits } from "./repair-waits.ts";
 import { describeTooFewRoutes, listPendingRoutes, listRoutes, warnOfServerErrors } from "./routes.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
 import { listTasks, listTwoPauseSchedules, type SearchTask, sortTasks } from "./schedules.ts";
@@ -52,6 +53,8 @@ export class ScenarioSearch {
   private readonly faults: readonly CommandFaultName[];
   private readonly coverage = new Coverage();
   private readonly jobs: JobSearch;
+  private readonly repairWaits: RepairWaits;
+  private postponesRepairWaits = false;
   private readonly profilers: Profiler[] = [];
   private readonly errors = new Map<Profiler, string>();
   private readonly restarts = new Map<string, number>();
@@ -73,6 +76,7 @@ export class ScenarioSearch {
     this.faults = options.faults ?? options.defaultFaults ?? COMMAND_FAULTS;
     this.findings = new Findings(options);
     this.jobs = new JobSearch(options, this.coverage, tally);
+    this.repairWaits = new RepairWaits(runner);
     this.unprofiled = new Set(runner.subject.outlines);
   }
 
@@ -99,7 +103,9 @@ export class ScenarioSearch {
     const listed: SearchTask[] = [];
     // Recorded requests are many, so each one's likeliest races run as soon as it is profiled. A shard first needs the whole list to pick its part.
     const startsEarly = outlines[0]?.recorded !== undefined && !options.shard;
-    for await (const profiler of this.profileActions(startsEarly ? sortByLikelihood(outlines) : outlines)) {
+    const ordered = startsEarly ? sortByLikelihood(outlines) : outlines;
+    let waiting: SearchTask[] = [];
+    for await (const profiler of this.profileActions(ordered)) {
       const own = [
         ...this.jobs.listTasks(profiler),
         ...(profiler.outline.isJob ? [] : listTasks(profiler, this.faults)),
@@ -108,11 +114,19 @@ export class ScenarioSearch {
       listed.push(...own);
       if (!startsEarly) continue;
       this.plan(own);
-      await this.playAll(own.filter(isLikelyRace), () => this.isBudgetSpent());
+      // Confirming a race needs a baseline from an earlier second. Profiling the next likely route uses that second instead of sleeping.
+      const likely = own.filter(isLikelyRace);
+      await prepareBaselines(likely.filter((task) => !this.isRedundant(task)));
+      await this.playAll(waiting, () => this.isBudgetSpent());
+      waiting = likely;
+      if (!ordered[profilers.length]?.recorded?.priority?.isLikelyToRace)
+        await this.playAll(waiting, () => this.isBudgetSpent());
     }
     if (!startsEarly) this.plan(selectShardTasks(sortTasks(listed), options.shard));
     const tasks = sortTasks([...pending.firstPass]);
     if (!options.isTimeGiven) await prepareBaselines(tasks.filter(({ profiler }) => profiler.outline.sharesStart));
+    if (outlines[0]?.recorded && options.goesOn && options.schedules === undefined)
+      await this.playWithRepairWaitsLast(tasks);
     await this.playAll(tasks, () => this.isBudgetSpent());
     if (pending.firstPass.size > 0) return;
     // A shard cannot tell that an action never succeeds, because the pair in which it does may belong to another shard.
@@ -125,6 +139,16 @@ export class ScenarioSearch {
     const further = [...pending.further].filter(({ profiler }) => profilers.includes(profiler));
     further.sort((a, b) => b.faults.length - a.faults.length);
     await this.playAll(sortTasks(further), () => (isBounded ? this.isBudgetSpent() : isDefaultSpent()));
+  }
+
+  /** Plays and removes `tasks`. It stops early if the time limit would otherwise leave no room for the postponed waits. */
+  private async playWithRepairWaitsLast(tasks: SearchTask[]): Promise<void> {
+    const { repairWaits } = this;
+    const isTimeShort = () => this.isBudgetSpent(2 * repairWaits.fullMs);
+    this.postponesRepairWaits = true;
+    await this.playAll(tasks, isTimeShort);
+    this.postponesRepairWaits = false;
+    await this.playAll(await repairWaits.release(), () => this.isBudgetSpent());
   }
 
   private plan(tasks: readonly SearchTask[]): void {
@@ -166,10 +190,12 @@ export class ScenarioSearch {
     return schedules === undefined ? Number.POSITIVE_INFINITY : countShare(schedules, shard);
   }
 
-  private isBudgetSpent(): boolean {
+  private isBudgetSpent(reserveMs = 0): boolean {
     const { isTimeGiven, timeMs, schedules } = this.options;
     const defaultMs = this.runner.warm || schedules !== undefined ? Number.POSITIVE_INFINITY : MAX_FIRST_PASS_MS;
-    return this.tally.schedules >= this.maxSchedules || this.runner.spentMs >= (isTimeGiven ? timeMs : defaultMs);
+    return (
+      this.tally.schedules >= this.maxSchedules || this.runner.spentMs + reserveMs >= (isTimeGiven ? timeMs : defaultMs)
+    );
   }
 
   private async playAll(tasks: SearchTask[], isOver: () => boolean): Promise<void> {
@@ -187,7 +213,7 @@ export class ScenarioSearch {
       consume: async (task: SearchTask, run: Run | undefined) => {
         if (this.isEnded || this.tally.schedules >= this.maxSchedules) return true;
         await this.judgeWithRestarts(task, run);
-        close(task);
+        if (!this.repairWaits.tasks.includes(task)) close(task);
         inFlight -= 1;
         this.showProgress("searching");
         return this.isEnded;
@@ -238,6 +264,14 @@ export class ScenarioSearch {
       for (const action of new Set(trial.actions))
         await profiler.findBaselines({ mode: "serial", actions: [action] }, "one more");
     const violation = findViolation(profiler, judged);
+    if (
+      violation &&
+      ruling &&
+      this.postponesRepairWaits &&
+      mayStillRecover(profiler, judged) &&
+      !this.findings.isKnown(violation, task)
+    )
+      return this.repairWaits.postpone(task, judged);
     const checked = this.coverage.noteRun(task, run) ? [...run.checked, findTestedProperty(trial)] : run.checked;
     this.tally.add({ ...run, checked, remarks: collectWarnings(profiler, judged) });
     if (this.runner.warm && run.violation && trial.actions.length === 2) this.crashed.add(nameActions(task));
@@ -246,15 +280,16 @@ export class ScenarioSearch {
     if (ruling?.grade === "only an error")
       this.errors.set(profiler, run.outcome!.answers.map(({ status }) => status || "no answer").join(" and "));
     if (violation) {
-      if (!this.jobs.tolerate(task, judged, violation))
-        await this.report(profiler, judged, violation, nameActions(task));
+      if (!this.jobs.tolerate(task, judged, violation)) await this.report(task, judged, violation);
       return;
     }
     const seconds = run.struck.length > 0 ? listTwoPauseSchedules(task, run.commands) : [];
     for (const next of [...this.jobs.listFollowUpTasks(task, judged), ...seconds]) this.pending.further.add(next);
   }
 
-  private async report(profiler: Profiler, judged: JudgedRun, violation: Violation, target: string): Promise<void> {
+  private async report(task: SearchTask, judged: JudgedRun, violation: Violation): Promise<void> {
+    const target = nameActions(task);
+    const repairWaitMs = this.repairWaits.shortenedMs.get(task);
     const { tally, options } = this;
     const { run } = judged;
     const { property, message } = violation;
@@ -267,9 +302,9 @@ export class ScenarioSearch {
         message.split("\n", 1)[0],
       ];
       if (hasLeaseExpired) sentences.push(`With --only-faults ${LONG_PAUSE}, this fails the run.`);
-      if (!this.toleratedTargets.has(target)) tally.limits.push({ property, message: sentences.join(" ") });
+      if (!this.toleratedTargets.has(target)) tally.noteLimit({ property, message: sentences.join(" ") });
       this.toleratedTargets.add(target);
-    } else if (await this.findings.addViolation(profiler, judged, violation, tally.schedules)) {
+    } else if (await this.findings.addViolation(task.profiler, judged, violation, tally.schedules, repairWaitMs)) {
       options.onConfirmed?.(this.findings.confirmed);
       // In virtual time, stop after a crash or busy loop, because most further schedules would hit it too.
       this.isEnded ||= !options.goesOn || (!run.outcome && !this.runner.warm);
@@ -376,7 +411,7 @@ export class ScenarioSearch {
         )
         .filter(({ state }) => !isCutOff || state === "violated"),
       leftOut: [...(isCutOff ? tally.nameUnfinished(confirmed.violation) : this.listLeftOut()), ...otherShards],
-      limits: tally.limits,
+      limits: [...tally.limits],
       warnings: [
         ...new Set([
           ...profilers.flatMap(listScenarioWarnings),

@@ -49,6 +49,8 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
   redis: RedisInstallation;
   /** An additional port on which Redis is reachable. Defaults to 6379 in a private network. */
   listen: number | undefined;
+  /** The port of a service that ignores PORT. */
+  fixedPort?: number | undefined;
   backgroundWindowMs: number;
   redisEnv?: Record<string, string> | undefined;
   openSurroundings(): Promise<IsolatedEnvironment>;
@@ -182,7 +184,12 @@ export class Deployment {
     const { plan, environment } = this.surroundings;
     const { variables: stubVariables, redirects } = await this.outside.open(member, { ...environment, ...plan.env });
     const placesPort = await this.ports.listen((socket) => this.places.add(member.name, socket));
-    const own = { ...variables, ...stubVariables, ...(await this.openServers(member)), PORT: String(await freePort()) };
+    const own = {
+      ...variables,
+      ...stubVariables,
+      ...(await this.openServers(member)),
+      PORT: String(this.options.fixedPort ?? (await freePort())),
+    };
     const { env, fill } = makeEnvironment(plan, member.worker, own, environment);
     const preload = {
       [SETTINGS_VARIABLE]: JSON.stringify({ redirects, placesPort } satisfies PreloadSettings),

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { groupBy } from "../../core/collections.ts";
 import { TIMEOUT_WORDS, UsageError } from "../../core/errors.ts";
+import { listListeningPorts } from "../../core/open-files.ts";
 import { hasProc, hasRunnableThread, isTreeRunnable, processorTimeMs } from "../../core/process-state.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { descendantsOf, identify } from "../../core/supervisor/process-identity.ts";
@@ -50,7 +51,20 @@ type LaunchOptions = Pick<ProgramOptions, "command" | "env">;
 /** Thrown if the service's start command fails the second time, for example because it also seeds the database. */
 export class CannotRestart extends UsageError {}
 
+/** Thrown if the service ignores PORT, and listens on a port of its own. */
+export class FixedPortError extends UsageError {
+  readonly port: number;
+
+  constructor(port: number) {
+    super(`The service listens on port ${port} instead of the one in PORT.`, { code: "NEVER_CONNECTED" });
+    this.port = port;
+  }
+}
+
 const STARTUP_TIMEOUT_MS = 60_000;
+/** How long a service must be idle on another port before that port is used. It may be a metrics port that opens before the real one. */
+const IDLE_ON_OTHER_PORT_MS = 15_000;
+const OTHER_PORT_POLL_MS = 1_000;
 /** How long a process must be idle to count as started. One that does not listen on a port needs longer. */
 const IDLE_TIME_UNTIL_READY_MS = { listening: 100, silent: 1_500 };
 /** The maximum wait for idleness, because a service that polls in a tight loop never becomes idle. */
@@ -168,11 +182,13 @@ export class Processes {
     const mayBeSilent = () =>
       !plan.http || (this.servers.length > 0 && this.servers.every(({ group }) => group !== member.group));
     const quote = () => quotedLines(member.runner!.lastLines());
+    const checkOtherPort = this.watchForFixedPort(member);
     for (let hasBeenIdle = false; ; await sleep(10, undefined, { signal })) {
       const socket = member.runner!.isEnding(1) ? undefined : await connectTo(member.port);
       if (socket) member.host = socket.remoteAddress;
       socket?.destroy();
       if (socket || hasBeenIdle) break;
+      await checkOtherPort();
       if (member.ends > 1)
         throw new CannotRestart(
           `${member.name} failed to restart. Its start command must work more than once.${quote()}`,
@@ -195,6 +211,22 @@ export class Processes {
     // Wait until the process is idle, because many servers listen before they have loaded their code or run their migrations.
     await this.waitUntilIdleFor(IDLE_TIME_UNTIL_READY_MS.listening, endMs);
     Object.assign(member, { isUp: true, ends: 0, pids: this.listPids([member]) });
+  }
+
+  /** Returns a check to call while a process starts. It throws a FixedPortError once the process has settled on one port that is not PORT. */
+  private watchForFixedPort(member: ServiceProcess): () => Promise<void> {
+    const { http, roles, env, startWithinMs } = this.options.plan;
+    const canAdapt = http && !roles && !("PORT" in env) && !this.hasStarted;
+    let idleMs = 0;
+    let polledAtMs = performance.now();
+    return async () => {
+      if (!canAdapt || performance.now() < polledAtMs + OTHER_PORT_POLL_MS) return;
+      polledAtMs = performance.now();
+      const [port, ...others] = listListeningPorts(this.listPids([member]));
+      if (port === undefined || port === member.port || others.length > 0 || !(await this.isIdle())) return;
+      idleMs += OTHER_PORT_POLL_MS;
+      if (idleMs >= Math.max(IDLE_ON_OTHER_PORT_MS, (startWithinMs ?? 0) / 2)) throw new FixedPortError(port);
+    };
   }
 
   /** Waits until the service is idle at two moments `idleMs` apart. */

@@ -16,7 +16,7 @@ import type { PlayOptions, ProcessControl, Run, ScenarioRunner, SearchSubject } 
 import { PAUSE, type ScenarioOutline, type Schedule, serializeTrial } from "../trial.ts";
 import type { Checkpoint } from "./data.ts";
 import { Deployment, type DeploymentOptions } from "./deployment.ts";
-import { CannotRestart } from "./processes.ts";
+import { CannotRestart, FixedPortError } from "./processes.ts";
 
 /** Where the actions come from: a scenario file, or the user's tests. */
 export interface ActionSource {
@@ -67,6 +67,8 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
   private readonly usualStatuses = new Map<string, string>();
   /** False once the service has shown that it needs state in memory from the tests, such as sessions. */
   private canSkipSetup = true;
+  /** The port of a service that ignores PORT. */
+  private fixedPort: number | undefined;
   private whyNoKills: string | undefined;
 
   constructor(source: ActionSource, options: RealTimeOptions) {
@@ -90,6 +92,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       this.options.plan.http
         ? `background work more than ${formatDuration(this.backgroundWindowMs)} after the response (--background-within)`
         : `what the job does after being idle for more than ${formatDuration(this.backgroundWindowMs)} (--background-within)`,
+      ...(this.fixedPort ? [`races between processes, because the service has the fixed port ${this.fixedPort}`] : []),
       ...(this.unstubbedHosts.size > 0
         ? [`calls to hosts without a stub, which were refused (${[...this.unstubbedHosts].join(", ")})`]
         : []),
@@ -108,10 +111,11 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     if (scenario !== undefined) await this.verifyAfterRestart(scenario);
     if (this.running && (scenario === undefined || this.running.checkpoints.has(scenario))) return;
     await this.stop();
-    const { source, options, backgroundWindowMs } = this;
+    const { source, options, backgroundWindowMs, fixedPort } = this;
+    const plan = fixedPort ? { ...options.plan, workers: 1 } : options.plan;
     const onUnstubbedHost = (host: string) => this.unstubbedHosts.add(host);
     const deployment = await Deployment.open(
-      { ...options, backgroundWindowMs, onUnstubbedHost },
+      { ...options, plan, fixedPort, backgroundWindowMs, onUnstubbedHost },
       await source.load(scenario),
     );
     try {
@@ -123,7 +127,10 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       this.running = { deployment, checkpoints, restoreCookies };
     } catch (error) {
       await deployment.close();
-      throw error;
+      if (!(error instanceof FixedPortError) || fixedPort) throw error;
+      this.fixedPort = error.port;
+      options.tell(`${error.message} Holdfast assumes that this port is fixed, and starts only one process.`);
+      return await this.prepare(scenario);
     }
     if (scenario !== undefined && !this.running.checkpoints.has(scenario))
       throw new FlakyRunError("was not sent again when the tests ran a second time");
@@ -179,6 +186,18 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     await running?.deployment.close();
   }
 
+  async staysSilent(ms: number): Promise<boolean> {
+    if (!this.running) return false;
+    const { deployment } = this.running;
+    const startMs = performance.now();
+    this.options.tell(
+      `Several requests left inconsistent state after a fault. Waiting ${formatDuration(ms)} to see if the service repairs any of them (shorten the wait with --recover-within).`,
+    );
+    const isSilent = await deployment.runUntilAborted(() => deployment.testbed.staysSilent(ms));
+    this.spentMs += performance.now() - startMs;
+    return isSilent;
+  }
+
   awaitNextSecond(sinceMs: number): Promise<void> {
     return sleep(Math.max(0, sinceMs + JUST_OVER_A_SECOND_MS - Date.now()));
   }
@@ -187,7 +206,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     await this.prepare(schedule.trial.scenario);
     const running = this.running!;
     const startMs = performance.now();
-    if (options.isRepaired && !hints.waitsForLockExpiry)
+    if (options.isRepaired && options.repairWaitMs === undefined && !hints.waitsForLockExpiry)
       this.options.tell(
         `${schedule.trial.actions[0]} left inconsistent state after a fault. Waiting to see if the service repairs it (shorten the wait with --recover-within).`,
       );
@@ -212,13 +231,14 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     running: RunningService,
     schedule: Schedule,
     hints: PlayHints,
-    { isForReport, isRepaired }: PlayOptions,
+    { isForReport, isRepaired, repairWaitMs }: PlayOptions,
   ): Promise<Run> {
     const { deployment, checkpoints, restoreCookies } = running;
     const { testbed, traffic, processes, places } = deployment;
     const { trial, faults, variant } = schedule;
     const player = deployment.playersByScenario.get(trial.scenario) ?? deployment.player;
     testbed.shortWindowMs = hints.backgroundWindowMs;
+    testbed.repairWaitMs = repairWaitMs;
     const unrestored = await testbed.reset(
       checkpoints.get(trial.scenario)!,
       isRepaired && (async () => isRepaired(await player.readOutcome([]))),

@@ -35,6 +35,8 @@ export class RealTimeTestbed implements Testbed {
   comparedKeys: readonly string[] = [];
   /** If set, shortens the wait for an action's background work. */
   shortWindowMs: number | undefined;
+  /** If set, shortens the wait for a repair of half-done work. */
+  repairWaitMs: number | undefined;
   /** If set before the service starts, its PostgreSQL connections can be moved to another database without a restart. */
   movableSessions: MovableSessions | undefined;
   /** The longest time that a restart for a change of database has taken. */
@@ -244,11 +246,22 @@ export class RealTimeTestbed implements Testbed {
   async awaitRecovery(backgroundMs: number): Promise<void> {
     await this.awaitReconnect();
     await this.waitForBackgroundWork(backgroundMs);
-    const endMs = performance.now() + (this.parts.recoverWithinMs ?? RECOVERY_MS);
+    const endMs = performance.now() + (this.repairWaitMs ?? this.parts.recoverWithinMs ?? RECOVERY_MS);
     while (this.isRepaired && performance.now() < endMs && !(await this.isRepaired())) {
       await this.sleep(RECOVERY_POLL_MS);
       await this.waitForBackgroundWork(0);
     }
+  }
+
+  async staysSilent(ms: number): Promise<boolean> {
+    const { traffic, processes } = this.parts;
+    const endMs = performance.now() + ms;
+    const isSilent = () => traffic.log.commands.length === 0 && processes.crashes.length === 0;
+    traffic.begin([], []);
+    traffic.isRecording = true;
+    while (isSilent() && performance.now() < endMs) await this.sleep(RECOVERY_POLL_MS);
+    await processes.waitUntilIdle();
+    return isSilent();
   }
 
   /** Waits only until the service is back. A realistic back-off in every schedule would take hours. */

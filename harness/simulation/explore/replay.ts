@@ -89,7 +89,7 @@ export function judgeReplay(
   return {
     properties: tally.properties(violation),
     leftOut: violation ? tally.nameUnfinished(violation) : ["all other schedules"],
-    limits: tally.limits,
+    limits: [...tally.limits],
     ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
     warnings: tally.warnings(),
     schedules: 1,
