@@ -94,7 +94,7 @@ export const QUEUES: readonly KnownQueue[] = [
       // A worker that starts also waits with BRPOP for the greetings of the others, in a pidbox.
       listens: /^(BRPOP (?!.*\.pidbox)|PSUBSCRIBE )/,
       advice:
-        "It came with kombu 5.2.3, and kombu 5.4.0 has a first fix: https://github.com/celery/celery/issues/8030. Upgrade Celery and kombu, or start the workers with --without-mingle --without-gossip --without-heartbeat.",
+        "The defect was introduced in kombu 5.2.3, and kombu 5.4.0 has a first fix: https://github.com/celery/celery/issues/8030. Upgrade Celery and kombu, or start the workers with --without-mingle --without-gossip --without-heartbeat.",
     },
   },
   {

@@ -50,7 +50,7 @@ test.each([
 test("a worker that ends after each job is started again", async () => {
   const code = 'console.log("done", (await redis.blpop("jobs", 0))[1]); process.exit(0);';
   const { exitCode, result } = await runProgram(code, ...queue, ...effect, ...calm);
-  expect([exitCode, result.warnings]).toEqual([0, [expect.stringContaining("ended by itself with code 0")]]);
+  expect([exitCode, result.warnings]).toEqual([0, [expect.stringContaining("exited with code 0")]]);
 });
 
 test("a worker that ends with code 0 before any work stays down, and the others do the jobs", async () => {

@@ -152,8 +152,8 @@ const BYPASSES_ROW_SECURITY_WARNING =
   `To use one of your own roles, add --env 'DATABASE_URL=postgres://ROLE@127.0.0.1:${POSTGRES_PORT_PLACE}/${MAIN_DATABASE}'.`;
 
 const POSTGRES_UNUSED_MESSAGE =
-  "In its round without faults, the program never connected to the private PostgreSQL. So it uses another one, or none, and the run was stopped. " +
-  "Let it take its address from DATABASE_URL, or from PGHOST and PGPORT. If it needs no database, leave --postgres out.";
+  "In the baseline run without faults, the program never connected to the private PostgreSQL. It may be using another database, so the run was stopped. " +
+  "Make the program read the address from DATABASE_URL, or from PGHOST and PGPORT. If it needs no database, remove --postgres.";
 
 /** The addresses of the user's servers for which this run has a private one. */
 function listProtectedAddresses(wanted: SurroundingsOptions, project: Project, { progress }: CommandIo): OwnAddress[] {

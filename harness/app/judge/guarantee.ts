@@ -70,7 +70,7 @@ export function checkDeliveryGuarantee(record: AppRecord, guarantee: string): In
     if (stalled.length > 0)
       inconclusiveReasons.push("A job ran again while this machine stalled. Run it on a quieter machine.");
     if (mayCome && undone.length > 0)
-      inconclusiveReasons.push(`${count(undone.length, "job")} still waited at the end.`);
+      inconclusiveReasons.push(`${count(undone.length, "job")} remained in the queue when the test ended.`);
     if (trial.missed && (trial.aimed || trial.fault === null)) inconclusiveReasons.push(trial.missed);
   }
   const jobs = ledger.filter(({ effects }) => effects.length > 0).length;

@@ -108,7 +108,7 @@ function readBaseline(plan: AppPlan, round: IndexedRound): RoundRecord {
   const undone = plan.work.from === "command" && !units.some(lacksEffect) ? listLostJobs(round) : [];
   const missed =
     undone.length > 0
-      ? `No effect was seen of ${formatJobList(undone.length, undone)}, even without faults. If each job has an effect, the program loses these: look in its output for errors. If some jobs have none, do not add them in the test.`
+      ? `No effect was seen for ${formatJobList(undone.length, undone)}, even without faults. The program may be losing jobs, so check its output for errors. If some jobs are meant to have no effect, do not add them in the test.`
       : undefined;
   const stillStored = describeStoredJobs(plan, round.events);
   return {

@@ -39,8 +39,7 @@ const DATABASE_HOST = "holdfast-database";
 /** Statements that follow each other within this time are read as one change. */
 const CHANGE_MS = 5;
 
-const RESTARTED =
-  "A worker ended by itself with code 0, and was started again. Make sure that your supervisor does that too.";
+const RESTARTED = "A worker exited with code 0, and was restarted. Make sure that your supervisor also restarts it.";
 
 const commands = new Map<string, NodeCommand>();
 

@@ -94,7 +94,7 @@ export function listScenarioWarnings(profiler: Profiler): string[] {
       blankSecrets(`${describeFailure(answer)} ${describeSource(outline, answer.route ? [answer.route] : [])}`.trim()),
     ),
     ...(listFailedReadStatuses(profiler).includes(404)
-      ? [`A read of observe always gets 404. Check its path. ${describeSource(outline, [])}`.trim()]
+      ? [`A request in observe always gets 404. Check its path. ${describeSource(outline, [])}`.trim()]
       : []),
     ...outline.ignore
       .filter((entry) => !isIgnoreEntryUsed(entry, profiler))

@@ -425,7 +425,7 @@ describe("recovery", () => {
     const waits = { ofHealing: { longTimeoutMs: 300_000 }, guarantee: "exactly-once", units: [unit(50, [])] };
     expect(judgeAttempts(attempts, waits)).toMatchObject({
       harms: [],
-      guarantee: { state: "not tested", message: "1 job still waited at the end." },
+      guarantee: { state: "not tested", message: "1 job remained in the queue when the test ended." },
       recovery: { state: "not tested", message: expect.stringContaining("a timeout of 5 min") },
     });
     expect(judgeAttempts(attempts, { ...waits, units: [] }).guarantee.state).toBe("held");

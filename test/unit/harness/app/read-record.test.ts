@@ -37,7 +37,7 @@ test("a round that ended while its workers started is left out, and one without 
 });
 
 test.each([
-  ["command", '{"undone":["b"]}', expect.stringMatching(/^No effect was seen of .*\bb\b/)],
+  ["command", '{"undone":["b"]}', expect.stringMatching(/^No effect was seen for .*\bb\b/)],
   ["command", '{"undone":[]}', undefined],
   ["program", '{"undone":["b"]}', undefined],
 ])("work from a %s whose baseline ends with %s has the doubt %j", (from, detail, missed) => {
