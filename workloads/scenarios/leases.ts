@@ -202,7 +202,7 @@ export const shortLease: Scenario = {
   name: "short-lease",
   summary:
     "With a TTL of 1 s, one worker is paused until another has taken over its lock, one is killed while it acquires, and one is killed while it holds a lock; other jobs need their keys",
-  correctLock: "No late holder deletes the lock of the next one, and no key stays after its TTL",
+  correctLock: "No late holder deletes the lock of the next one, and a dead holder's key expires",
   notApplicable: firstOf(needsOwnAcquire, needsTtl),
   plan: (lock) => ({
     ...quick,

@@ -249,7 +249,7 @@ function unite(parts: readonly MatrixPart[], cells: readonly Cell[]): Map<string
       const other = ranIn.get(cell.id);
       if (other) {
         throw new UsageError(
-          `The cell ${cell.id} appears in two shards, ${other.source} and ${part.source}. Merge only the shards of one run.`,
+          `The matrix cell ${cell.id} appears in two shards, ${other.source} and ${part.source}. Merge only the shards of one run.`,
           { code: "BAD_SHARDS" },
         );
       }

@@ -32,7 +32,7 @@ const SEEN: Readonly<Record<string, LikelyCause>> = {
   },
   "REJECT-MUTATED": {
     cause: "receive() changed the replica before it refused the message.",
-    fix: "Check the whole message before you change anything, or work on a copy.",
+    fix: "Make receive() validate the whole message before it changes the replica, or apply the message to a copy of the state.",
   },
   "INPUT-MUTATED": {
     cause: "A replica mutated an object that belongs to a message or an operation.",

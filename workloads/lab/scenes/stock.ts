@@ -103,7 +103,7 @@ export const escrow: Scene<BoundedCounter> = {
       ({ state }, sent) => mergeBoundedCounters(state, sent),
       "Frankfurt gave up the right when it sent the transfer, and Cairo now has it. In transit, neither could use it.",
     ),
-    at("fra", "A customer comes to Frankfurt, which has no rights left.", sell("fra")),
+    at("fra", "A customer comes to Frankfurt, which has no quota left to sell.", sell("fra")),
     at("cai", "Cairo sells the last mug.", sell("cai")),
     cross("The regions exchange counters again.", ({ state }, sent) => mergeBoundedCounters(state, sent)),
   ],
