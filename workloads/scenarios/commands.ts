@@ -17,7 +17,7 @@ import { ACQUIRE, DELETE, jobsOfOneKey, MINT, quick, steadyJobs, takeoverWaitMs,
 export const lateReplies: Scenario = {
   name: "late-replies",
   summary: "Every reply arrives 400 ms late, under a TTL of 300 ms",
-  correctLock: "No lock is granted after its TTL, and every job is done when replies are in time again",
+  correctLock: "An acquire that takes longer than the TTL fails, and every job is done once the delay ends",
   notApplicable: firstOf(needsOwnAcquire, needsRedis),
   plan: () => ({
     workers: 2,

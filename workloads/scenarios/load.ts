@@ -106,7 +106,7 @@ export const sameKey: Scenario = {
 export const ownRedelivery: Scenario = {
   name: "own-redelivery",
   summary: "The queue delivers a running job once more, to the worker that already runs it",
-  correctLock: "The second delivery is refused, although it is in the same process",
+  correctLock: "The lock refuses the second delivery, even though it runs in the holder's process",
   notApplicable: needsOwnAcquire,
   plan: () => ({
     workers: 1,

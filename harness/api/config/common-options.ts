@@ -37,7 +37,7 @@ export const knownOptions = {
     group,
     type: text("FILE"),
     whenAbsent: `${KNOWN_FILE}, if the working folder has it`,
-    summary: "File of known findings, which do not fail the run. With none, every finding fails the run",
+    summary: "File of known findings, which do not fail the run. With --known none, every finding fails the run",
   }),
 } as const;
 
