@@ -63,7 +63,6 @@ export function coverageOf(facts: AdapterFacts, coverage: Coverage) {
   } satisfies Partial<ConvergeCrdt>;
 }
 
-/** What the runs of all CRDTs have in common. */
 export interface RunContext {
   plan: DecidedPlan;
   startThread: StartThread;

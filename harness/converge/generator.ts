@@ -8,7 +8,6 @@ export const hasSequentialBaseline = (generator = GENERATOR): boolean => generat
 /** The first generator whose schedules can leave an application's short timers pending from one step to the next. */
 const FIRST_PENDING_TIMERS_GENERATOR = 6;
 export const hasPendingTimers = (generator = GENERATOR): boolean => generator >= FIRST_PENDING_TIMERS_GENERATOR;
-/** The oldest generator that this version supports. */
 export const OLDEST_GENERATOR = 2;
 
 /** @throws UsageError if this version of Holdfast cannot make the schedules of the seed */

@@ -97,7 +97,6 @@ function sibling(system: FindSystem, server: string, program: string): string | 
   return onPath(system, `redis-${program}`) ?? onPath(system, `valkey-${program}`);
 }
 
-/** The oldest server that the harness works with. */
 export const OLDEST_VERSION = "6.2.0";
 
 interface ServerVersion {

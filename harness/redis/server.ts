@@ -192,7 +192,6 @@ export interface RedisServerOptions {
   afterRestart?(admin: Redis): Promise<void>;
 }
 
-/** What may change when a server is restarted. */
 interface RestartChanges {
   /** Further directives, from then on. */
   config?: Directives;

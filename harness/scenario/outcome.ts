@@ -53,7 +53,7 @@ export interface Outcome {
   /** When the request was sent and answered, and whether it caused a webhook or a job. Set only by the run that measures the action alone. */
   profiling?: { sentMs: number; answeredMs: number; hasCallback: boolean; job?: DequeuedJob | undefined } | undefined;
   /** How the second worker handled a job that was delivered twice. Undefined in runs that do not test this. */
-  redelivery?: Redelivery | undefined;
+  redelivery?: RedeliveryResult | undefined;
   idle?: IdleServiceSnapshots | undefined;
 }
 
@@ -81,7 +81,7 @@ export interface DequeuedJob {
  * - `locked`: it could not get the job, because the first worker's transaction locks the job's row.
  * - `needless`: nothing was redelivered, because the schedule tests lease expiry and the job has no lease.
  */
-export type Redelivery = "ended" | "waited" | "locked" | "not taken" | "needless";
+export type RedeliveryResult = "ended" | "waited" | "locked" | "not taken" | "needless";
 
 /** The data at the start and in the middle of a run without requests. A change that occurs in both halves of that run is periodic background activity. */
 export interface IdleServiceSnapshots {
@@ -112,7 +112,7 @@ export function hasErrorInBody(answer: Pick<Answer, "status" | "body">): boolean
 
 export const isAccepted = (answer: Answer): boolean => isSuccess(answer) && !hasErrorInBody(answer);
 
-export const showStatus = (answer: Answer): string =>
+export const formatStatus = (answer: Answer): string =>
   `${answer.status || "no answer"}${hasErrorInBody(answer) ? " with an error" : ""}`;
 
 /** Parses a JSON or form body, so that it can be compared by value. Any other body stays text. */
@@ -125,5 +125,5 @@ export function parseBody(text: string, contentType?: string | null): unknown {
   }
 }
 
-/** The name of the table that holds the values of all Redis keys with this key's pattern. */
+/** Redis values are compared as if they were table rows. Returns the pseudo-table for all keys with this key's pattern, such as "Redis user:*". */
 export const toKeyTableName = (key: string): string => `Redis ${withoutIds(key)}`;

@@ -88,12 +88,12 @@ export const PAUSE = "delay-request";
 /** The name of the fault that pauses a real process until its Redis locks have expired. */
 export const LONG_PAUSE = "worker-stop";
 
-export const isRetried = ({ mode }: Trial): boolean => mode === "retried" || mode === "refused";
+export const testsClientRetry = ({ mode }: Trial): boolean => mode === "retried" || mode === "refused";
 
 export const isRedelivered = ({ mode }: Pick<Trial, "mode">): boolean => mode.startsWith("redelivered");
 
 /** The report's name for the job that an action enqueues. */
-export const nameJob = (action: string, { isJob }: Pick<ScenarioOutline, "isJob">): string =>
+export const formatJobLabel = (action: string, { isJob }: Pick<ScenarioOutline, "isJob">): string =>
   isJob ? "the job" : `the job of ${action}`;
 
 export const serializeTrial = ({ scenario, mode, actions, failingHost }: Trial): string[] => [
@@ -123,8 +123,8 @@ export function parseTrial(stored: readonly string[] | undefined, outlines: read
 }
 
 /** Builds a test case's name, such as "pay and refund". Users list these names in their known-findings file, so they must stay stable. */
-export function nameTrial({ scenario, mode, actions, failingHost }: Trial, outline: ScenarioOutline): string {
-  const subject = isRedelivered({ mode }) ? nameJob(actions[0]!, outline) : undefined;
+export function formatTestCaseName({ scenario, mode, actions, failingHost }: Trial, outline: ScenarioOutline): string {
+  const subject = isRedelivered({ mode }) ? formatJobLabel(actions[0]!, outline) : undefined;
   if (outline.recorded) return subject ?? scenario;
   const endings: Partial<Record<Mode, string>> = {
     twice: " twice",
@@ -137,8 +137,8 @@ export function nameTrial({ scenario, mode, actions, failingHost }: Trial, outli
     "redelivered-late": " again after its lease",
     overtaken: " overtaken by its job",
   };
-  return qualifyName(scenario, (subject ?? actions.toSorted().join(" and ")) + (endings[mode] ?? ""));
+  return prefixWithScenarioName(scenario, (subject ?? actions.toSorted().join(" and ")) + (endings[mode] ?? ""));
 }
 
-export const qualifyName = (scenario: string, name: string): string =>
+export const prefixWithScenarioName = (scenario: string, name: string): string =>
   scenario === "default" || scenario === name ? name : `${scenario}: ${name}`;

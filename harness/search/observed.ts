@@ -35,7 +35,7 @@ export interface RunOrder {
   mostCpuMs?: number | undefined;
   /** The commands of an earlier run, which this one follows. In virtual time, packets then take as long as between real processes. */
   follows?: readonly TimedCommand[] | undefined;
-  /** The `PlayHints` of a scenario run. */
+  /** The `TestRunSettings` of a scenario run. */
   hints?: unknown;
 }
 

@@ -2,7 +2,6 @@ import { Instance, type InstanceInfo, type Warn } from "./instance.ts";
 import { readOptions } from "./options.ts";
 import { type Owned, Owner } from "./owner.ts";
 
-/** What the host reports to the test's process. */
 export interface HostEvents {
   warning: Warn;
   owns(owned: Owned): void;

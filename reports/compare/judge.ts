@@ -261,7 +261,6 @@ function whyNotJudged(pair: MetricPair): string {
   return `not tested: ${formatNumber(requests.perRound)} samples per round, ${formatNumber(requests.needed)} needed`;
 }
 
-/** The request counts of the side with fewer requests. */
 function fewerRequests({ base, head }: MetricPair): MetricSeries["requests"] {
   return [base.requests, head.requests].toSorted((a, b) => (a?.perRound ?? 0) - (b?.perRound ?? 0))[0];
 }

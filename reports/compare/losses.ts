@@ -28,7 +28,6 @@ export function findGroup(group: string, base: RunResult, head: RunResult): stri
     : after.find((name) => name === group);
 }
 
-/** The groups of the base that the head was not asked to run. */
 export const listGroupsNotRun = (base: RunResult, head: RunResult): string[] =>
   listGroups(base).filter((group) => group !== "" && findGroup(group, base, head) === undefined);
 

@@ -193,7 +193,6 @@ function chooseTail(latencies: readonly Latency[]): Tail {
   return hasEnoughSamples(fewest, 0.9) ? "p90Ms" : "maxMs";
 }
 
-/** The P50 and the tail of a latency. */
 function latencyRow(label: string, arms: readonly ArmResult[], pick: PickLatency, chosen?: Tail): Row {
   const measured = arms.flatMap((arm) => pick(arm) ?? []).filter(({ count }) => count > 0);
   if (measured.length === 0) return false;

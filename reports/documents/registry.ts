@@ -11,7 +11,6 @@ import { simulationDocument } from "./simulation.ts";
 import { suiteDocument } from "./simulation-suite.ts";
 import { sweepDocument } from "./sweep.ts";
 
-/** What the report on a result says. */
 export function documentOf(result: Result): ReportDocument {
   switch (result.kind) {
     case "app":

@@ -10,7 +10,6 @@ export type Vote = { node: number } & (
   | { vote: "error" | "silent"; error: unknown }
 );
 
-/** How many of n nodes are a majority. */
 export const majorityOf = (nodes: number): number => Math.floor(nodes / 2) + 1;
 
 /**

@@ -37,7 +37,6 @@ export function firstHolderOfTwo(
   };
 }
 
-/** Jobs that all need the same key. */
 export function jobsOfOneKey(times: readonly { atMs: number; forMs: number }[]): ScenarioJob[] {
   return times.map((time) => ({ key: "k1", ...time }));
 }

@@ -6,10 +6,10 @@ import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { impossible } from "../../core/errors.ts";
 import { JobSource, UntestableJob } from "../../scenario/jobs/source.ts";
-import { TestRequests } from "../../scenario/recorded/source.ts";
-import type { JobOptions } from "../../scenario/search/job-search.ts";
+import { RecordedRequestSource } from "../../scenario/recorded/source.ts";
+import type { JobRedeliveryOptions } from "../../scenario/search/job-search.ts";
 import { replayScenario } from "../../scenario/search/replay.ts";
-import { makePendingRow } from "../../scenario/search/routes.ts";
+import { createUntestedRouteRow } from "../../scenario/search/routes.ts";
 import { ScenarioSearch } from "../../scenario/search/search.ts";
 import { type ActionSource, RealTimeRunner } from "../../scenario/warm/runner.ts";
 import { openScenarioFile } from "../../scenario/warm/scenario-source.ts";
@@ -29,7 +29,7 @@ export const STUBS_IN_TRIALS_MESSAGE =
   "The stubs of --scenario work only with the fault redeliver, so the other trials would call your real providers. Add --only-faults redeliver, or remove services from the file.";
 
 /** The options of a run on reused processes that no counterexample stores. */
-export interface WarmRequest extends JobOptions {
+export interface WarmRequest extends JobRedeliveryOptions {
   redisBin?: string | undefined;
   showOutput?: boolean | undefined;
   /** True: trials follow, which have no stubs. */
@@ -55,19 +55,19 @@ export async function searchWarm(
     seed: options.seed,
 
     killsSlowStarters: namedFaults.length > 0 || options.isTimeGiven,
-    onTestsOpened(tests: TestRequests) {
+    onTestsOpened(tests: RecordedRequestSource) {
       tests.knownNames = (options.known ?? []).flatMap(({ kind }) => kind ?? []);
-      live.listRoutes = () => tests.listRecordedRoutes().map(makePendingRow);
+      live.listRoutes = () => tests.listRecordedRoutes().map(createUntestedRouteRow);
     },
   };
   return await withRunner(context, own, async (runner, source) => {
-    const unrecorded = source instanceof TestRequests ? source.unrecorded : undefined;
+    const unrecorded = source instanceof RecordedRequestSource ? source.unrecorded : undefined;
     const search = new ScenarioSearch(runner, { ...options, namedFaults, redelivers, unrecorded });
     live.listRoutes = () => search.listRoutes();
     await search.run();
     const { result } = search;
     result.leftOut.push(...(source.leftOut ?? []));
-    if (source instanceof TestRequests) result.warnings.push(...source.adaptations.assumptions);
+    if (source instanceof RecordedRequestSource) result.warnings.push(...source.adaptations.assumptions);
     return result;
   }).catch((error: unknown): Explored => {
     if (!(error instanceof UntestableJob)) throw error;
@@ -87,7 +87,12 @@ async function withRunner<Result>(
     replayed,
     onTestsOpened,
     ...own
-  }: { seed: number; onTestsOpened?(tests: TestRequests): void; killsSlowStarters: boolean; replayed?: FaultSchedule },
+  }: {
+    seed: number;
+    onTestsOpened?(tests: RecordedRequestSource): void;
+    killsSlowStarters: boolean;
+    replayed?: FaultSchedule;
+  },
   work: (runner: RealTimeRunner, source: ActionSource) => Promise<Result>,
 ): Promise<Result> {
   const { cwd, signal, progress } = io;
@@ -106,7 +111,8 @@ async function withRunner<Result>(
     externalServer: undefined,
   };
   const tell = (sentence: string) => progress.note(sentence);
-  const tests = plan.tests === undefined ? undefined : await TestRequests.open(plan.tests, plan.scenario, cwd, tell);
+  const tests =
+    plan.tests === undefined ? undefined : await RecordedRequestSource.open(plan.tests, plan.scenario, cwd, tell);
   if (tests) onTestsOpened?.(tests);
   if (replayed) tests?.stopAt(replayed);
   const job = plan.redelivery && (await JobSource.open(plan, cwd));

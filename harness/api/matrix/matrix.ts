@@ -139,7 +139,6 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
   };
 }
 
-/** The value of --fail-on in the config of a stored matrix. */
 export function failOnOf({ failOn }: MatrixResult["config"]): MatrixRequest["failOn"] {
   return matrixOptions.failOn.read(Array.isArray(failOn) && failOn.length > 0 ? failOn : undefined);
 }

@@ -6,7 +6,6 @@ import { adaptByCall } from "../../lock/as-written/call.ts";
 import { proposeCall } from "../../lock/as-written/propose-call.ts";
 import { flawOfCapabilities } from "../../lock/worker/verify-lock.ts";
 
-/** What the module of a lock declares. */
 export interface LockDescription extends Omit<LockModule, "createLock"> {
   /** The whole message, if the module cannot be used. */
   refusal?: string;

@@ -8,10 +8,10 @@ export const lacksEffect = ({ owesEffect, effects }: JobRecord): boolean => owes
 export const isMissing = (unit: JobRecord): boolean => lacksEffect(unit) && unit.tick?.wasAwaited !== false;
 
 /** Lists a job's side effects, except repeats that an idempotency key made harmless. The first always counts, even if an earlier batch used the same key. */
-export const listUndeduplicatedEffects = ({ effects }: JobRecord): Effect[] =>
+export const appliedEffects = ({ effects }: JobRecord): Effect[] =>
   effects.filter(({ harmless }, index) => index === 0 || !harmless);
 
-export const isRepeated = (unit: JobRecord): boolean => listUndeduplicatedEffects(unit).length > 1;
+export const isRepeated = (unit: JobRecord): boolean => appliedEffects(unit).length > 1;
 
 /** Checks the delivery guarantee: every accepted job must produce its side effect, and none may produce it twice. */
 export function checkDeliveryGuarantee(record: AppRecord, guarantee: string): InvariantResult {
@@ -78,14 +78,14 @@ export function checkDeliveryGuarantee(record: AppRecord, guarantee: string): In
     return { name, harms, inconclusiveReasons, claim: "app: ticks", tested: { ticks: jobs, "later runs": jobs > 1 } };
   const targeted = trials.filter(({ aimed, missed }) => aimed && !missed);
   const struck = targeted.reduce((sum, { faultsInJob = 1 }) => sum + faultsInJob, 0);
-  // Other faults that hit a job say nothing about a crash.
+  // Check the worker kills separately: even if other faults interrupted a job, that does not show that jobs survive a crash.
   const kills = targeted.filter(({ fault }) => fault === "worker-kill");
-  if (missedAllJobs(targeted)) inconclusiveReasons.push(describeNoJobHit("fault"));
-  else if (missedAllJobs(kills)) inconclusiveReasons.push(describeNoJobHit("kill"));
+  if (interruptedNoJob(targeted)) inconclusiveReasons.push(describeNoJobHit("fault"));
+  else if (interruptedNoJob(kills)) inconclusiveReasons.push(describeNoJobHit("kill"));
   return { name, harms, inconclusiveReasons, claim: "app: guarantee", tested: { jobs, "faults in a job": struck } };
 }
 
-export const missedAllJobs = (trials: readonly Trial[]): boolean =>
+export const interruptedNoJob = (trials: readonly Trial[]): boolean =>
   trials.length > 0 && trials.every(({ faultsInJob }) => faultsInJob === 0);
 
 const describeNoJobHit = (fault: string): string =>
@@ -112,7 +112,7 @@ function whyDuplicateIsAllowed(unit: JobRecord, trial: Trial, guarantee: string)
 }
 
 const isDuplicateAfterFault = (unit: JobRecord, { startNs }: Trial): boolean =>
-  startNs !== undefined && startNs < listUndeduplicatedEffects(unit)[1]!.atNs;
+  startNs !== undefined && startNs < appliedEffects(unit)[1]!.atNs;
 
 const whyFaultIsTolerated = ({ tolerated, losesWrites }: Trial): Failure["excuse"] =>
   tolerated ? "tolerated" : losesWrites ? "lost writes" : undefined;
@@ -120,7 +120,7 @@ const whyFaultIsTolerated = ({ tolerated, losesWrites }: Trial): Failure["excuse
 /** Whether a machine stall could explain a duplicate that no injected fault explains. */
 function mayBeCausedByStall(unit: JobRecord, trial: Trial): boolean {
   if (isDuplicateAfterFault(unit, trial) && !trial.graceful) return false;
-  const [first, second] = listUndeduplicatedEffects(unit) as [Effect, Effect];
+  const [first, second] = appliedEffects(unit) as [Effect, Effect];
   return trial.stalls.some(({ startNs, endNs }) => startNs < second.atNs && endNs > first.atNs);
 }
 

@@ -15,7 +15,7 @@ import { type LockHold, MAX_STDOUT_LAG_NS, splitKey } from "../infer/locks.ts";
 import type { AppFault, IndexedRound } from "./read-round.ts";
 import { wordsOf } from "./redis-commands.ts";
 
-interface Actor {
+interface WorkerIdentity {
   worker: number;
   role?: string | undefined;
 }
@@ -29,7 +29,7 @@ export function formatJobList(count: number, names: readonly string[]): string {
 }
 
 /** Names a worker: `worker 2`, or `api 2` if the program has roles. */
-export const formatWorkerName = ({ worker, role = "worker" }: Actor): string =>
+export const formatWorkerName = ({ worker, role = "worker" }: WorkerIdentity): string =>
   worker === 0 ? "a worker" : `${role} ${worker}`;
 
 /** Describes a fault as a clause, such as `the test paused worker 1 for 31 s`. */

@@ -173,7 +173,7 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobIdFormat, firs
   });
   const wrong = trials.length > 1 ? units.filter((unit) => isRepeated(unit) || lacksEffect(unit)) : [];
   for (const [index, unit] of wrong.entries())
-    unit.trial = findTrialThatBrokeJob(unit, trials, index < MAX_DIAGNOSED_JOBS)?.id ?? unit.trial;
+    unit.trial = findTrialToBlame(unit, trials, index < MAX_DIAGNOSED_JOBS)?.id ?? unit.trial;
   for (const trial of trials) if (trial.aimed) trial.faultsInJob = countFaultsInJob(trial, units);
   const silentLocks = round.marks("attempt").flatMap(({ detail }) => detail.probe?.silentLocks ?? []);
   return { trials, units, guesses: [guess, stallGuess, starved, ...silentLocks.map(makePeriodicLockAssumption)] };
@@ -190,7 +190,7 @@ function countFaultsInJob({ id, faults, events: round }: RecordedTrial, units: r
     );
     return findAim(fault)?.inJob !== false || meetsRequest;
   });
-  // Kills after the effect cannot show a lost job, so they count only together with an earlier kill.
+  // A kill after the job's side effect cannot reveal a lost job, so crashes count as tested only if a worker was also killed earlier in a job.
   const missesLoss =
     units.some(({ owesEffect }) => owesEffect) && inJob.every((fault) => findAim(fault)?.isAfterEffect);
   return Math.max(missesLoss ? 0 : inJob.length, hasHarm && faults.length > 0 ? 1 : 0);
@@ -217,7 +217,7 @@ const hasUserRequestedDataLossFault = (round: IndexedRound): boolean =>
   round.faults.some(({ effects, injected }) => effects.takesKeys && injected?.outcome !== "observed");
 
 /** Attributes a lost or duplicated job to one of several concurrent faults. A graceful shutdown is blamed only if the job's side effect came during it. */
-function findTrialThatBrokeJob(
+function findTrialToBlame(
   unit: JobRecord,
   trials: readonly RecordedTrial[],
   mayDiagnose: boolean,
@@ -278,7 +278,7 @@ export function readRecovery({ assume, recoverWithinMs }: AppPlan, events: reado
   return { healedNs, boundMs, longTimeoutMs, attempts, ...(stillStored && { stillStored }) };
 }
 
-/** Says why missing jobs may only be late. Undefined if the run has ruled that out. */
+/** Explains why unfinished jobs may still be redelivered, and so cannot be called lost. Returns undefined if the run has ruled that out. */
 function describeStoredJobs(
   { recoverWithinMs }: Pick<AppPlan, "recoverWithinMs">,
   events: readonly AppEvent[],

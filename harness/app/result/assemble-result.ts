@@ -10,7 +10,7 @@ import type { AppResult, TrialRow } from "../../results/app-schema.ts";
 import { sentence, tagOf } from "../../results/causes.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
-import { isMissing, isRepeated, listUndeduplicatedEffects, missedAllJobs } from "../judge/guarantee.ts";
+import { appliedEffects, interruptedNoJob, isMissing, isRepeated } from "../judge/guarantee.ts";
 import { computeVerdict } from "../judge/judge.ts";
 import type { Failure } from "../judge/record.ts";
 import { type RecordedTrial, type RunRecord, readRecord } from "../record/read-record.ts";
@@ -19,7 +19,7 @@ import { findAssumptions } from "./assumptions.ts";
 import { keepWorstResultPerProperty, reportCrashSteps } from "./crash-steps.ts";
 import { describeToleratedFailures, explainFailure, findSuggestedFix } from "./explain.ts";
 import { findLibraryDefect } from "./library-defect.ts";
-import { makeTrialRow, summarizeFaultOutcomes } from "./trial-rows.ts";
+import { faultOutcomes, makeTrialRow } from "./trial-rows.ts";
 import { findWarnings, warnOfExpiredLease, warnOfUnrecognizedLock } from "./warnings.ts";
 
 type RunMetaKey = "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment";
@@ -127,7 +127,7 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
       })),
       ...(meta.redelivery?.limits ?? []),
     ],
-    outcomes: record.trials.flatMap((trial) => summarizeFaultOutcomes(trial, trials[trial.id]!)),
+    outcomes: record.trials.flatMap((trial) => faultOutcomes(trial, trials[trial.id]!)),
     takeOvers: record.rounds.flatMap(({ holds }) => holds).filter(({ next, release }) => next && !release).length,
     help: findSuggestedFix(findings[0]?.class ?? "", record.rounds) ?? null,
     locks: locks.map(({ unguarded: _, isLeaderLock: __, ...lock }) => lock),
@@ -142,11 +142,11 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
   };
 }
 
-/** Names the faults that were aimed at a job, but that the record does not show to have hit one. */
+/** Lists the faults that were meant to interrupt a running job, but are not known to have done so, for the report. */
 function listFaultsOutsideJobs({ trials, guarantee }: RunRecord): string[] {
   const targeted = trials.filter(({ aimed, missed }) => guarantee && aimed && !missed);
   const names = [...groupBy(targeted, ({ fault }) => `${fault}`)].flatMap(([name, same]) =>
-    missedAllJobs(same) ? name : [],
+    interruptedNoJob(same) ? name : [],
   );
   return names.length > 0
     ? [`${names.join(", ")} during a job (no recorded command shows that the worker had one)`]
@@ -197,11 +197,8 @@ function countJobs(
     expected: done.filter(({ owesEffect }) => owesEffect).length + undone.length + crashes.offered || null,
     done: done.length + crashes.offered - crashes.lost,
     twice: done.filter(isRepeated).length + crashes.twice,
-    most: done.reduce(
-      (most, unit) => Math.max(most, listUndeduplicatedEffects(unit).length),
-      crashes.twice > 0 ? 2 : 0,
-    ),
-    harmless: done.reduce((sum, unit) => sum + unit.effects.length - listUndeduplicatedEffects(unit).length, 0),
+    most: done.reduce((most, unit) => Math.max(most, appliedEffects(unit).length), crashes.twice > 0 ? 2 : 0),
+    harmless: done.reduce((sum, unit) => sum + unit.effects.length - appliedEffects(unit).length, 0),
     lost: undone.length - unfinished + crashes.lost,
     unfinished,
   };
@@ -250,7 +247,7 @@ function makeTimeSeries({ rounds, ledger, trials }: RunRecord, round = rounds.at
     ...NULL_LATENCY_FIELDS,
   }));
   for (const unit of ledger.filter(({ trial }) => trials[trial]!.round === round))
-    for (const [index, { atNs }] of listUndeduplicatedEffects(unit).entries())
+    for (const [index, { atNs }] of appliedEffects(unit).entries())
       series[stepOf(atNs)]![index === 0 ? "achieved" : "duplicates"] += 1;
   return { series, seriesStepMs, loadStartNs };
 }

@@ -41,7 +41,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
           : `--guarantee ${plan.guarantee} allows that.`;
       limits.push({ property, message: `${what} ${why}` });
     } else {
-      const message = [what, ...describeCrashDetails(plan, first, crashes)].join(" ");
+      const message = [what, ...explainCrash(plan, first, crashes)].join(" ");
       findings.push({
         ...kind,
         arm: "app",
@@ -81,7 +81,7 @@ function describeCrashWindow(steps: readonly CrashStep[], same: readonly CrashSt
   return end ? `between ${first.after} and ${end.after}` : `after ${first.after}`;
 }
 
-function describeCrashDetails(
+function explainCrash(
   plan: AppPlan,
   { outcome, affected = [], storedIn = [], backAfterMs }: CrashStep,
   { fixedClockReason }: CrashSteps,

@@ -12,7 +12,7 @@ import {
 } from "../../program/record/events.ts";
 import { capital } from "../../results/causes.ts";
 import { type LockHold, listLockHolds } from "../infer/locks.ts";
-import { listUndeduplicatedEffects } from "../judge/guarantee.ts";
+import { appliedEffects } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
 import {
   buildJobTimeline,
@@ -63,7 +63,7 @@ export function diagnoseJob(whole: IndexedRound, unit: JobRecord): JobDiagnosis 
   const commands = new Map([[name, (whole.commands.get(name) ?? []).filter(belongsToUnit)]]);
   const round = { ...whole, commands, holds: whole.holds.filter(({ grant }) => belongsToUnit(grant)) };
   if (seen.length === 0) return diagnoseLoss(round, name);
-  const times = new Set(listUndeduplicatedEffects(unit).map(({ atNs }) => atNs));
+  const times = new Set(appliedEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(whole.events).filter(({ job, atNs }) => job === name && times.has(atNs));
   return diagnoseDuplicate(round, effects);
 }
@@ -71,9 +71,9 @@ export function diagnoseJob(whole: IndexedRound, unit: JobRecord): JobDiagnosis 
 /** Explains a missed or duplicated cron run. Its side effects are selected by time, because they contain no id for the run. */
 function diagnoseCronRun(round: IndexedRound, unit: JobRecord, name: string): JobDiagnosis {
   if (unit.effects.length === 0) return { class: "no effect", message: "", evidence: [] };
-  const times = new Set(listUndeduplicatedEffects(unit).map(({ atNs }) => atNs));
+  const times = new Set(appliedEffects(unit).map(({ atNs }) => atNs));
   const effects = listEffects(round.events).filter(({ atNs }) => times.has(atNs));
-  // A lock that always expires too early is never released, so it is not among the round's job locks.
+  // Search all locks, not only the known job locks. A lock that always expires too early is never released, so it was not recognized as one.
   const expired = listLockHolds(round.events).filter(
     ({ grant, lateRelease }) => lateRelease && grant.atNs >= unit.offeredNs,
   );

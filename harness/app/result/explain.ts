@@ -225,7 +225,7 @@ export function describeToleratedFailures(harms: readonly Failure[], record: Run
   if (excuse === "lost writes")
     return `${kind === "incident" ? "The check failed" : jobs} after Redis had lost writes in a failover.`;
   if (excuse === "long timeout")
-    return describeLateRedelivery(trial.healing!.boundMs * 1e6, record.trials[trial.id]!.events.events);
+    return describeLateJob(trial.healing!.boundMs * 1e6, record.trials[trial.id]!.events.events);
   const explained = explainFailure(harm, record);
   const wentOn =
     typeof measureRecovery(trial.healing ?? EMPTY_RECOVERY_RECORD, listRoundJobs(record, trial)) === "number";
@@ -244,7 +244,7 @@ export function describeToleratedFailures(harms: readonly Failure[], record: Run
 }
 
 /** Describes a job that was redelivered only after Holdfast had advanced the clocks. */
-export function describeLateRedelivery(waitedNs: number, events: readonly AppEvent[]): string {
+export function describeLateJob(waitedNs: number, events: readonly AppEvent[]): string {
   const [later] = listMarks(events, "waited-longer");
   if (later)
     return `A fault can delay a job. It was done within ${duration(later.detail.elapsedMs * 1e6)}${later.detail.obstacle ? "" : " of moved time, by restarted workers"}. To set a deadline, use --recover-within.`;

@@ -33,7 +33,7 @@ export function makeTrialRow(trial: RecordedTrial, { ledger, trials }: RunRecord
 }
 
 /** Summarises how the program behaved under each of a trial's faults: it crashed, returned errors, hung or continued. */
-export function summarizeFaultOutcomes(
+export function faultOutcomes(
   { faults, events: round }: RecordedTrial,
   { recoveredAfterMs }: TrialRow,
 ): FaultOutcome[] {

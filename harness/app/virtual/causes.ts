@@ -4,7 +4,7 @@ import { listMarks } from "../../program/record/events.ts";
 import { takeInventory } from "../../program/virtual/inventory.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import type { Violation } from "../../search/properties.ts";
-import { listUndeduplicatedEffects } from "../judge/guarantee.ts";
+import { appliedEffects } from "../judge/guarantee.ts";
 import type { Failure } from "../result/explain.ts";
 import { nsToMs } from "../trial/testbed.ts";
 
@@ -44,7 +44,7 @@ function findFailureEndMs({ recorder: { events }, clock }: Service, { kind, unit
   const [incident] = incidents ?? [];
   // End the report's timeline at the violation, such as a crash. A failed `--check` is the exception, because it runs long after the data went wrong.
   if (incident && incident.class !== "check failed") return nsToMs(incident.atNs) + ROUNDING_TOLERANCE_MS;
-  if (kind === "twice") return nsToMs(listUndeduplicatedEffects(units[0]!).at(-1)!.atNs) + ROUNDING_TOLERANCE_MS;
+  if (kind === "twice") return nsToMs(appliedEffects(units[0]!).at(-1)!.atNs) + ROUNDING_TOLERANCE_MS;
   const [runsOn] = listMarks(events, "runs-on");
   if (runsOn && kind !== "slow") return nsToMs(runsOn.atNs) - ROUNDING_TOLERANCE_MS;
   const [attempt, retired] = [listMarks(events, "attempt")[0], listMarks(events, "retired")[0]];

@@ -5,7 +5,7 @@ import { processOf } from "../../program/record/events.ts";
 import { listStops, type Stop } from "../../program/stops.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import { createLockOperationDetector } from "../infer/lock-traffic.ts";
-import { listUndeduplicatedEffects } from "../judge/guarantee.ts";
+import { appliedEffects } from "../judge/guarantee.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { describeAbortedJob, SLOW_SHUTDOWN_WARNING } from "../result/deploys.ts";
 
@@ -38,7 +38,7 @@ export function trackJobsInterruptedByShutdown({ recorder, nameWorker, workers, 
 
 /** For a job that ran twice, finds a shutdown of the first worker before the second execution, which probably caused the duplicate. */
 export function findShutdownBeforeDuplicate({ recorder }: Service, unit: JobRecord): Stop | undefined {
-  const [first, second] = listUndeduplicatedEffects(unit);
+  const [first, second] = appliedEffects(unit);
   if (!first || !second) return undefined;
   // A side effect in a table does not identify its worker (0), so the later shutdown of any worker may be the cause.
   const belongsToJob = (stop: Stop) =>

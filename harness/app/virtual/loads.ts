@@ -46,7 +46,7 @@ export async function runWorkload(service: Service, testbed: Testbed, stored: Qu
   if (loadName === "burst") await load.add(BURST_JOBS_PER_WORKER * plan.workers, { isBurst: true });
   else await load.add(jobsOf(plan.work));
   await clock.sleep(createsOwnJobs(service) ? 2 * service.paceMs + 1_000 : 100);
-  await submitJobsToRetriggerFault(service, leftMs);
+  await retriggerFault(service, leftMs);
   await submitJobsDuringFaults(service, testbed, leftMs());
   // If the fault has not been injected yet, keep waiting, because it may target a command that the program sends only on a timer.
   if (isColdStart(service)) await waitUntil(clock, () => traffic.struck.length > 0, leftMs() + 1_000);
@@ -66,10 +66,7 @@ async function coldRestart(service: Service, testbed: Testbed, stored: QueueInsp
 }
 
 /** Keeps submitting jobs, so that a fault that should hit the same command several times gets the chance to. */
-async function submitJobsToRetriggerFault(
-  { plan, clock, load, paceMs, place }: Service,
-  leftMs: () => number,
-): Promise<void> {
+async function retriggerFault({ plan, clock, load, paceMs, place }: Service, leftMs: () => number): Promise<void> {
   const { traffic } = place.scene;
   for (let idleOffers = 0; traffic.repeatsLeft > 0 && idleOffers < MAX_TRIES_TO_RETRIGGER_FAULT && leftMs() > 0; ) {
     const before = traffic.repeatsLeft;

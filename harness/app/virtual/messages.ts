@@ -13,13 +13,13 @@ import {
 import type { Service } from "../../program/virtual/service.ts";
 import type { Violation } from "../../search/properties.ts";
 import type { Crash } from "../../simulation/scene/scene.ts";
-import { isMissing, listUndeduplicatedEffects } from "../judge/guarantee.ts";
+import { appliedEffects, isMissing } from "../judge/guarantee.ts";
 import type { AppRecord } from "../judge/record.ts";
 import { listRecoveryCheckJobs } from "../judge/recovery.ts";
 import { describeShutdown } from "../result/deploys.ts";
 import { describeIdempotencyKeyReuse } from "../result/diagnosis.ts";
 import type { Failure } from "../result/explain.ts";
-import { describeLateRedelivery, MISSED_CRON_RUN_MESSAGE, RESTART_OUTCOME_MESSAGES } from "../result/explain.ts";
+import { describeLateJob, MISSED_CRON_RUN_MESSAGE, RESTART_OUTCOME_MESSAGES } from "../result/explain.ts";
 import { listFaultedServers } from "./causes.ts";
 import { findShutdownBeforeDuplicate } from "./deploys.ts";
 import { describeExpiredLease } from "./expired-lease.ts";
@@ -95,10 +95,7 @@ export function describeToleratedFailure(
   const { excuse, kind, trial } = harm;
   if (excuse === "long timeout") {
     if (isLate(harm)) return `${describeLateness(harm)} To set a bound, use --recover-within.`;
-    return describeLateRedelivery(
-      listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs,
-      recorder.events,
-    );
+    return describeLateJob(listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs, recorder.events);
   }
   if (excuse === "unavoidable")
     return kind === "lost"
@@ -174,7 +171,7 @@ function findJobName({ recorder }: Service, { units: [unit] }: Failure): string 
   return offers.find(({ phase, job }) => phase === "ok" && !done.includes(job) && Number(job) < lastDone)?.job;
 }
 
-function nameJob(service: Service, harm: Failure): string {
+function formatJobLabel(service: Service, harm: Failure): string {
   const name = findJobName(service, harm);
   if (service.ticker) return `The run of ${name}`;
   return name === undefined ? "A job" : `Job ${name}`;
@@ -199,7 +196,7 @@ function describeLoss(service: Service, record: AppRecord, harm: Failure): strin
   const waited = hasRunOn
     ? [`The test waited ${duration(recorder.now() - harm.units[0]!.offeredNs)} of virtual time for it.`]
     : [];
-  const lost = `${nameJob(service, harm)} was ${service.ticker ? "due" : "accepted"}, and had no effect.${describeOtherJobsAndGuarantee(record, harm)}`;
+  const lost = `${formatJobLabel(service, harm)} was ${service.ticker ? "due" : "accepted"}, and had no effect.${describeOtherJobsAndGuarantee(record, harm)}`;
   const ignored = listWorkerEvents(recorder.events, "shared-key").find(
     ({ detail }) => detail.job === harm.units[0]!.name,
   );
@@ -221,13 +218,13 @@ const wasPausedWhenCronWasDue = ({ place }: Service): boolean =>
 
 function describeDuplicate(service: Service, record: AppRecord, harm: Failure): string[] {
   const { nameWorker } = service;
-  const effects = listUndeduplicatedEffects(harm.units[0]!);
+  const effects = appliedEffects(harm.units[0]!);
   const stop = findShutdownBeforeDuplicate(service, harm.units[0]!);
   const cause =
     describeExpiredLease(service, effects) ?? (wasPausedWhenCronWasDue(service) && CRON_FIRED_AFTER_PAUSE_ADVICE);
   const times = effects.length === 2 ? "twice" : `${effects.length} times`;
   return [
-    `${nameJob(service, harm)} was done ${times}.${describeOtherJobsAndGuarantee(record, harm)}`,
+    `${formatJobLabel(service, harm)} was done ${times}.${describeOtherJobsAndGuarantee(record, harm)}`,
     ...effects
       .slice(0, MAX_SHOWN_ITEMS)
       .map(

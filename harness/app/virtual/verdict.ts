@@ -8,7 +8,7 @@ import type { Service } from "../../program/virtual/service.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import type { Violation } from "../../search/properties.ts";
 import { covers } from "../../verdict/finding-key.ts";
-import { listUndeduplicatedEffects } from "../judge/guarantee.ts";
+import { appliedEffects } from "../judge/guarantee.ts";
 import { computeVerdict } from "../judge/judge.ts";
 import type { Failure, JobRecord, Trial } from "../judge/record.ts";
 import { findViolations, type ViolationReport } from "../record/incidents.ts";
@@ -143,7 +143,7 @@ function blameDuplicatesOnRestarts(service: Service, trial: Trial, units: readon
   const restarts = new Map<string, Trial>();
   for (const unit of units) {
     const stop = findShutdownBeforeDuplicate(service, unit);
-    if (!stop || (trial.startNs !== undefined && trial.startNs < listUndeduplicatedEffects(unit)[1]!.atNs)) continue;
+    if (!stop || (trial.startNs !== undefined && trial.startNs < appliedEffects(unit)[1]!.atNs)) continue;
     const { startNs, wasKilled } = stop;
     const id = trial.id + 1 + restarts.size;
     const makeTrial = (): Trial => ({

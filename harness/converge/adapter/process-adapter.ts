@@ -112,7 +112,6 @@ const messageStamp = (message: unknown) => (message as { stamp?: { l: number; c:
 const PREFETCHED = ["value", "state", "version", "stamp", "tombstones"] as const;
 type Prefetched = (typeof PREFETCHED)[number];
 
-/** A proxy for a replica in another process. */
 class ProcessReplica implements Replica {
   private readonly line: Line;
   private readonly number: number;

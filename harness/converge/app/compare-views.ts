@@ -2,7 +2,7 @@
 import { same, show } from "../values.ts";
 
 /** Whether a replica's view differs from the expected views (`samples`). Parts that vary between the samples, such as timestamps, are ignored. */
-export function differsFromSamples(view: unknown, samples: readonly unknown[]): boolean {
+export function differsFromAll(view: unknown, samples: readonly unknown[]): boolean {
   const [first] = samples;
   if (samples.some((sample) => same(view, sample))) return false;
   if (samples.every((sample) => same(sample, first))) return true;
@@ -16,7 +16,7 @@ function recordDiffersFromSamples(record: FieldMap, samples: readonly FieldMap[]
   const common = new Set([...samples[0]!.keys()].filter((key) => samples.every((sample) => sample.has(key))));
   const fieldDiffers = (key: string) =>
     !record.has(key) ||
-    differsFromSamples(
+    differsFromAll(
       record.get(key),
       samples.map((sample) => sample.get(key)),
     );

@@ -6,7 +6,7 @@ import { nearestName } from "../../core/config/nearest.ts";
 import { UsageError } from "../../core/errors.ts";
 import { show } from "../values.ts";
 import type { LoadedAdapter } from "../world/replica.ts";
-import { loadStateTransfer } from "./transfers.ts";
+import { loadTransfer } from "./transfers.ts";
 
 export const functionSchema = z.custom<(...args: never[]) => unknown>(
   (value) => typeof value === "function",
@@ -164,7 +164,7 @@ export async function createAdapterFromDefinition(
       path,
       definition,
       actions: Object.keys(definition.actions),
-      transfer: await loadStateTransfer(definition, path),
+      transfer: await loadTransfer(definition, path),
       losesMessages: network.survivesLoss ?? sync !== undefined,
     },
   };

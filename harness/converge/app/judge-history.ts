@@ -1,6 +1,6 @@
 // Checks the replicas' final state against a run of the same actions one at a time, without faults.
 import { show, showBeside } from "../values.ts";
-import { differsFromSamples } from "./compare-views.ts";
+import { differsFromAll } from "./compare-views.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import { type ActionRecord, hasUnknownOutcome } from "./history.ts";
 import { checkForLostUpdate, describeActions } from "./lost-update.ts";
@@ -36,8 +36,8 @@ async function checkSequentialHistory(execution: ScheduleExecution): Promise<voi
     if (!(await baseline.addRun())) return;
     const withoutLast = baseline.runs.map(({ turns }) => turns.at(-1)!.viewBefore);
     if (
-      !differsFromSamples(view, baseline.views) ||
-      (records.at(-1)!.isIndeterminate && !differsFromSamples(view, withoutLast))
+      !differsFromAll(view, baseline.views) ||
+      (records.at(-1)!.isIndeterminate && !differsFromAll(view, withoutLast))
     ) {
       world.coverage.count("calm runs");
       return;
@@ -64,5 +64,5 @@ function hadSameEffectAsInBaseline(act: ActionRecord, turn: number, { runs }: Se
   const turns = runs.map((run) => run.turns[turn]!);
   const befores = turns.map((each) => each.viewBefore);
   const afters = turns.map((each) => (each.act?.after ? each.act.after.view : each.viewBefore));
-  return !differsFromSamples(viewBefore, befores) && !differsFromSamples(after?.view, afters);
+  return !differsFromAll(viewBefore, befores) && !differsFromAll(after?.view, afters);
 }

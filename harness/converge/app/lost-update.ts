@@ -1,6 +1,6 @@
 // Detects lost updates: one of two concurrent actions leaves no trace, although it affects the result in both sequential orders.
 import { same, show, showBeside } from "../values.ts";
-import { differsFromSamples, splitByKeyOrIndex } from "./compare-views.ts";
+import { differsFromAll, splitByKeyOrIndex } from "./compare-views.ts";
 import { listKeysAndPrimitives } from "./copy.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import type { ActionRecord } from "./history.ts";
@@ -31,7 +31,7 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
   do {
     for (const baseline of serial) {
       if (!(await baseline.addRun())) return;
-      if (!differsFromSamples(view, baseline.views)) return world.coverage.count("concurrent pairs");
+      if (!differsFromAll(view, baseline.views)) return world.coverage.count("concurrent pairs");
     }
     for (const baseline of alone)
       if (baseline.runs.length < MAX_SINGLE_ACTION_RUNS && !(await baseline.addRun())) return;
@@ -55,7 +55,7 @@ function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionReco
   const fresh = pair.flatMap(({ choices }) => choices.fresh);
   const showsAny = (view: unknown) => fresh.some((value) => viewContainsText(view, value));
   const keepsNeither = !showsAny(outcomes.concurrent) && outcomes.serial.every(([view]) => showsAny(view));
-  if (keepsNeither || !differsFromSamples(outcomes.concurrent, outcomes.alone[1 - side]!)) return true;
+  if (keepsNeither || !differsFromAll(outcomes.concurrent, outcomes.alone[1 - side]!)) return true;
   // An update does not count as lost if its unique values appear anywhere in the final view, such as in a conflict copy. Numeric fields are checked regardless.
   const own = pair[side]!.choices.fresh;
   return isUpdateLostInField(
@@ -71,11 +71,10 @@ const viewContainsText = (view: unknown, text: string): boolean =>
 
 function isUpdateLostInField(outcomes: ViewsByExecutionOrder, side: number, judgesAnyPart: boolean): boolean {
   const { concurrent, before, serial, alone } = outcomes;
-  if (!serial.every((samples) => differsFromSamples(concurrent, samples))) return false;
-  const matchesOtherActionAlone =
-    !differsFromSamples(concurrent, alone[1 - side]!) && differsFromSamples(before, alone[side]!);
+  if (!serial.every((samples) => differsFromAll(concurrent, samples))) return false;
+  const matchesOtherActionAlone = !differsFromAll(concurrent, alone[1 - side]!) && differsFromAll(before, alone[side]!);
   const isErased =
-    (concurrent == null || same(concurrent, before)) && alone.every((each) => differsFromSamples(concurrent, each));
+    (concurrent == null || same(concurrent, before)) && alone.every((each) => differsFromAll(concurrent, each));
   if ((matchesOtherActionAlone || isErased) && (judgesAnyPart || typeof concurrent === "number")) return true;
   const keys = [...splitByKeyOrIndex(serial[0]![0]).keys()];
   // Two arrays of rows are compared index by index, so skip the comparison if their lengths differ.
@@ -100,7 +99,7 @@ function selectField({ concurrent, before, serial, alone }: ViewsByExecutionOrde
 function wasRejectedByServer({ isAnswered, result }: ActionRecord, alone: SequentialBaseline): boolean {
   const describe = (value: unknown) => identifyItem(value)?.replaceAll(/\b(?!4\d\d\b)\d+/g, "#");
   const usual = alone.runs.map(({ turns }) => describe(turns.at(-1)!.act?.result));
-  return isAnswered && differsFromSamples(describe(result), usual);
+  return isAnswered && differsFromAll(describe(result), usual);
 }
 
 function reportLostUpdate(

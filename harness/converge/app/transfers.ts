@@ -11,10 +11,7 @@ import { copyMessage } from "./copy.ts";
 export const andThen = <Value>(value: unknown, next: (value: Value) => unknown): unknown =>
   isPromise(value) ? value.then(next as (value: unknown) => unknown) : next(value as Value);
 
-export async function loadStateTransfer(
-  definition: ReplicasDefinition,
-  path: string,
-): Promise<StateTransfer | undefined> {
+export async function loadTransfer(definition: ReplicasDefinition, path: string): Promise<StateTransfer | undefined> {
   const { yjs, automerge, loro, state } = definition;
   if (yjs) return createYjsTransfer(yjs, await importFromUserProject("yjs", path));
   if (automerge) return createAutomergeTransfer(automerge, await importFromUserProject("@automerge/automerge", path));

@@ -2,7 +2,6 @@ import { type ConvergeFailure, causeOf } from "../../results/converge-schema.ts"
 import { addCountsByName } from "../../statistics/sums.ts";
 import type { BrokenThread } from "../world/heartbeat.ts";
 
-/** How many failures of each cause are reported. */
 export const FAILURES_PER_CAUSE = 5;
 
 /** A failure as a search finds it. */

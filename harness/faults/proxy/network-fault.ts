@@ -9,7 +9,6 @@ export const longLatencyMs = 50;
 /** Which way bytes go: from the client to the node, or back. */
 export type Direction = "requests" | "replies";
 
-/** What the proxy does for a fault. */
 export interface ProxyBehaviour extends Partial<Pick<FaultWithEffects, "parameters" | "lasts">> {
   /**
    * Runs in the proxy, once for each fault that is set. It reads the parameters and makes what all links share, such as

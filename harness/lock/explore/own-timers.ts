@@ -11,7 +11,6 @@ import { at, type Fault, type Servers, WAITS_MS } from "./faults.ts";
 import { SAME_CALL_MS } from "./faults-at-commands.ts";
 import { jobAt, LONGEST_WAIT_MS, type Schedule } from "./schedule.ts";
 
-/** A timer that the lock's own code has set. */
 export interface OwnTimer {
   /** The file and the line that set it. */
   place: string;

@@ -75,7 +75,6 @@ async function connectWithin({ host, port, waitMs, signal }: JoinOptions): Promi
   }
 }
 
-/** This host's side of a run that it has joined. */
 class JoinedRun {
   readonly over: Promise<void>;
   private readonly socket: Socket;

@@ -281,7 +281,6 @@ function plannedNs({ invoke, end }: RecordedCall): number | undefined {
   return typeof planned === "number" ? planned : (invoke ?? end)?.atNs;
 }
 
-/** The planned arrival of each job. */
 export function plannedArrivalsNs(index: RoundIndex): number[] {
   return [...index.arrivals.values()].flatMap((arrival) => plannedNs(arrival) ?? []);
 }

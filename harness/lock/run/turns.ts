@@ -73,7 +73,6 @@ export async function loadProducer({
   return (node, keyPrefix) => create({ node, keyPrefix, visibilityMs, options });
 }
 
-/** What starting a turn's workers needs. */
 export interface WorkerSetup {
   runId: string;
   /** The run folder; journals are written below it. */

@@ -1,4 +1,4 @@
-// Adds one job, as the user's `--start` or `--bullmq` says.
+// Enqueues one job, by running the user's `--start` command or by adding it to the `--bullmq` queue.
 import { UsageError } from "../../core/errors.ts";
 import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
 import { openQueue, type QueueAccess, SENDS_ONCE } from "../../program/bullmq-queue.ts";
@@ -10,7 +10,7 @@ import { REDELIVERED_ID } from "../../program/plan.ts";
 import { quotedLines, runCommand } from "../../program/shell.ts";
 import type { Deployment } from "../warm/deployment.ts";
 
-/** @throws UsageError if the command fails */
+/** Enqueues one job with the given id. @throws UsageError if the user's producer command fails */
 export async function addJob(deployment: Deployment, number = REDELIVERED_ID): Promise<void> {
   const { plan, cwd, supervisor, onLine } = deployment.options;
   const { work, seed } = plan;

@@ -18,8 +18,8 @@ import type { Deployment } from "../warm/deployment.ts";
 import type { ActionSource } from "../warm/runner.ts";
 import { addJob } from "./producer.ts";
 
-const SCENARIO_NAME = "default";
-const ACTION_NAME = "job";
+const JOB_SCENARIO_NAME = "default";
+const JOB_ACTION_NAME = "job";
 /** How long to wait for a worker to take the first job. Workers may start slowly, and poll rarely. */
 const FIRST_DEQUEUE_TIMEOUT_MS = 30_000;
 const SLOW_JOB_IDLE_THRESHOLD_MS = 500;
@@ -61,7 +61,7 @@ export class JobSource implements ActionSource {
 
   async load(): Promise<Scenario> {
     // The scenario's action is a no-op, because Holdfast enqueues the job itself by restoring the data that the producer stored.
-    return { ...this.additions, actions: { [ACTION_NAME]: async () => new Response() } };
+    return { ...this.additions, actions: { [JOB_ACTION_NAME]: async () => new Response() } };
   }
 
   /** Runs the job once to learn its queue and duration. The returned checkpoint has everything that the producer stored except the job itself. @throws UsageError */
@@ -119,9 +119,9 @@ export class JobSource implements ActionSource {
     await job.remove();
     const checkpoint = await data.makeCheckpoint();
     traffic.gate.open();
-    // Exclude the workers' heartbeats from resets. They are recognised as keys with a TTL that existed before any job.
+    // Do not reset the workers' heartbeat keys between test runs. They are recognized as the keys with a TTL that existed before any job.
     const spared = [...started.keys].flatMap(([id, { ttlMs }]) => (ttlMs > 0 && checkpoint.keys.has(id) ? id : []));
-    return new Map([[SCENARIO_NAME, { ...checkpoint, spared }]]);
+    return new Map([[JOB_SCENARIO_NAME, { ...checkpoint, spared }]]);
   }
 
   /** Finds the commands that mark the end of the job, from the traffic of its first run. */
@@ -156,8 +156,8 @@ export class JobSource implements ActionSource {
           `Name its effect with --effect, or add --postgres, or stub its external calls with --scenario. If it sleeps before its work, add --background-within.${processes.quoteOutput()}`,
       );
     return {
-      name: SCENARIO_NAME,
-      actions: [ACTION_NAME],
+      name: JOB_SCENARIO_NAME,
+      actions: [JOB_ACTION_NAME],
       idempotent: [],
       ignore: [...(this.additions.ignore ?? []), ...queueTables],
       hosts: this.hosts,

@@ -15,7 +15,7 @@ export interface MaskedRow {
 }
 
 /** One line of the diff between the tested run and a sequential run: a table row, external call or response that is extra or missing. */
-export interface RowDifference extends MaskedRow {
+export interface RowDiff extends MaskedRow {
   table: string;
   source: Table["source"] | "answers";
   host?: string | undefined;
@@ -34,22 +34,21 @@ export const isTableIgnored = (name: string, { host }: Table, { ignored }: Field
   ignored.some((entry) => entry === name || entry.replace(/:\d+$/, "") === host);
 
 /** Formats a value, with `*` for fields that differ in every run. @param resolve describes the row that a generated id refers to */
-export function formatMaskedValue(
+export function formatMasked(
   value: unknown,
   field: string,
   masks: FieldMasks,
   resolve?: (id: unknown) => string | undefined,
 ): string {
   if (value === null || value === undefined) return "null";
-  if (Array.isArray(value))
-    return `[${value.map((item) => formatMaskedValue(item, field, masks, resolve)).join(", ")}]`;
+  if (Array.isArray(value)) return `[${value.map((item) => formatMasked(item, field, masks, resolve)).join(", ")}]`;
   if (masks.noise.has(field)) return resolve?.(value) ?? "*";
   if (isLongNumberString(value)) return value;
   if (!isObject(value)) return JSON.stringify(value);
   const names = Object.keys(value).filter((name) => !masks.ignored.includes(`${field}.${name}`));
   return `{${names
     .sort()
-    .map((name) => `${name}: ${formatMaskedValue(value[name], `${field}.${name}`, masks, resolve)}`)
+    .map((name) => `${name}: ${formatMasked(value[name], `${field}.${name}`, masks, resolve)}`)
     .join(", ")}}`;
 }
 
@@ -86,7 +85,7 @@ function createRowMasker(tables: Tables, schema: Tables, masks: FieldMasks, maxD
       columns.map((column) => {
         const link = schema[name]!.links?.[column];
         const linked = link && row[column] !== null ? follow(link.table, link.column, row[column]) : undefined;
-        return [column, linked ?? formatMaskedValue(row[column], `${name}.${column}`, masks, resolve)];
+        return [column, linked ?? formatMasked(row[column], `${name}.${column}`, masks, resolve)];
       }),
     );
     return { cells, text: formatRowCells(cells) };
@@ -99,7 +98,7 @@ export function findDifferences(
   { tables: seen }: Pick<Outcome, "tables">,
   { tables: baseline }: Pick<Outcome, "tables">,
   masks: FieldMasks,
-): RowDifference[] {
+): RowDiff[] {
   const schema = { ...seen, ...baseline };
   const compared = Object.entries(schema).filter(([name, table]) => !isTableIgnored(name, table, masks));
   // Compare without following foreign keys first. Otherwise one changed row would also be reported for every row that references it.
@@ -108,7 +107,7 @@ export function findDifferences(
       createRowMasker(seen, schema, masks, depth),
       createRowMasker(baseline, schema, masks, depth),
     ];
-    const differences = compared.flatMap(([table, { source, host }]): RowDifference[] => {
+    const differences = compared.flatMap(([table, { source, host }]): RowDiff[] => {
       const rows = listComparedRows(table, seen, baseline).map((row) => maskOwn(table, row));
       const expected = listComparedRows(table, baseline, seen).map((row) => maskOther(table, row));
       const written = new Set(expected.slice(0, baseline[table]?.rows.length ?? 0).map(({ text }) => text));

@@ -1,11 +1,11 @@
 // Detects drift: identical runs that leave different results. It reveals state in the service's memory or on disk, which a database reset does not
 // clear.
 import { isLongNumberString } from "../exact-json.ts";
-import { type Outcome, showStatus } from "../outcome.ts";
+import { formatStatus, type Outcome } from "../outcome.ts";
 import { type FieldMasks, findDifferences } from "./compare.ts";
 import { listChangedFields } from "./harm.ts";
 import { type ComparisonRules, describeStatus, diffResponses } from "./judge.ts";
-import { findTimeFields, findVolatileFields, parseTimestampMs } from "./noise.ts";
+import { findTimestampFields, findVolatileFields, parseTimestampMs } from "./noise.ts";
 
 type IgnoreRules = Pick<ComparisonRules, "ignored" | "noise">;
 
@@ -14,7 +14,7 @@ export function findNondeterminism(runs: readonly Outcome[], rules: IgnoreRules)
   const masks = buildFieldMasks(runs, rules);
   const [first, ...others] = runs as [Outcome, ...Outcome[]];
   for (const other of others) {
-    const [was, is] = [first, other].map(({ answers }) => answers.map(showStatus).join(", "));
+    const [was, is] = [first, other].map(({ answers }) => answers.map(formatStatus).join(", "));
     if (diffResponses(other, first, describeStatus).length > 0) return `got ${was} in one run, and ${is} in another`;
     const differences = findDifferences(other, first, masks);
     if (differences[0])
@@ -32,7 +32,10 @@ export function findUnstableTables(runs: readonly Outcome[], rules: IgnoreRules)
 
 function buildFieldMasks(runs: readonly Outcome[], rules: IgnoreRules): FieldMasks {
   // Detect always-varying fields (ids, timestamps) from new row versions only. Otherwise an update that only some runs make would be ignored as one of them.
-  const noise = new Set([...findVolatileFields([runs.map(dropPreviousRowVersions)]), ...runs.flatMap(findTimeFields)]);
+  const noise = new Set([
+    ...findVolatileFields([runs.map(dropPreviousRowVersions)]),
+    ...runs.flatMap(findTimestampFields),
+  ]);
   for (const field of runs.flatMap(listUpdatedNumericColumns)) noise.delete(field);
   return { noise: new Set([...noise, ...rules.noise]), ignored: rules.ignored };
 }

@@ -2,11 +2,11 @@
 import { groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
-import { type Answer, isAccepted, type Outcome, showStatus } from "../outcome.ts";
-import { isRedelivered, isRetried, type Trial } from "../trial.ts";
-import { formatRowCells, type RowDifference } from "./compare.ts";
+import { type Answer, formatStatus, isAccepted, type Outcome } from "../outcome.ts";
+import { isRedelivered, type Trial, testsClientRetry } from "../trial.ts";
+import { formatRowCells, type RowDiff } from "./compare.ts";
 import { isDuplicateExternalCall, type RunVerdict } from "./judge.ts";
-import type { ActionOrder } from "./orders.ts";
+import type { SequentialRequestOrder } from "./orders.ts";
 import { formatDuration } from "./times.ts";
 
 const MAX_DIFF_LINES = 8;
@@ -24,9 +24,9 @@ export type InsertedTablesByAction = Readonly<Record<string, readonly string[]>>
 /** A row that differs between the tested run and the sequential run, or that exists in only one of them. */
 interface RowChange {
   /** The row as the tested run left it. If that run lacks the row, this is the expected row instead. */
-  row: RowDifference;
+  row: RowDiff;
   /** The expected version of the row, from the sequential run. Absent if only one of the two runs has the row. */
-  expected?: RowDifference;
+  expected?: RowDiff;
   columns: string[];
 }
 
@@ -60,13 +60,13 @@ export function explainViolation(
       : `got ${formatStatuses(seen.answers)}. Sequentially, they get ${formatStatuses(nearest.baseline.answers)}`;
   return [
     `${subject} ${harm}.`,
-    ...(isRetried(trial) ? [describeRetries(seen.answers, ruling)] : []),
-    `+ marks this run, and - marks ${isRedelivered(trial) ? "one delivery" : `the closest sequential run (${describeOrder(nearest.order)})`}:`,
+    ...(testsClientRetry(trial) ? [describeRetries(seen.answers, ruling)] : []),
+    `+ marks this run, and - marks ${isRedelivered(trial) ? "one delivery" : `the closest sequential run (${describeSequentialOrder(nearest.order)})`}:`,
     ...describeDifferences([...nearest.data, ...nearest.statuses]),
     ...(changes.some(({ row }) => isDuplicateExternalCall(row) && seen.tables[row.table]?.hasIdempotencyKeys)
       ? [IDEMPOTENCY_KEY_ADVICE]
       : []),
-    ...(isRetried(trial) ? describeMissingEffects(ruling) : []),
+    ...(testsClientRetry(trial) ? describeMissingEffects(ruling) : []),
     ...suggestNextSteps(trial, changes, ruling),
   ];
 }
@@ -101,7 +101,8 @@ function describeTestedSituation({ mode, actions: [first, second], failingHost }
   return first === second ? `Two concurrent calls of ${first}` : `Concurrent calls of ${first} and ${second}`;
 }
 
-const formatStatuses = (answers: readonly Answer[], between = " and "): string => answers.map(showStatus).join(between);
+const formatStatuses = (answers: readonly Answer[], between = " and "): string =>
+  answers.map(formatStatus).join(between);
 
 /** Explains a retried request in a failure message: the status of each attempt, and how many times the request may therefore have taken effect. */
 function describeRetries(tries: readonly Answer[], { comparisons }: RunVerdict): string {
@@ -117,12 +118,12 @@ function describeMissingEffects({ nearest, comparisons }: RunVerdict): string[] 
   return [`Compared with a complete call, it ${summariseChanges(pairMissingAndExtraRows(whole.data))}.`];
 }
 
-export function describeOrder({ actions }: ActionOrder): string {
+export function describeSequentialOrder({ actions }: SequentialRequestOrder): string {
   return actions.length === 0 ? "no request at all" : actions.join(", then ") + (actions.length === 1 ? " alone" : "");
 }
 
 /** Pairs each missing row with the most similar extra row of the same table, so that the diff can show them as one changed row. */
-function pairMissingAndExtraRows(differences: readonly RowDifference[]): RowChange[] {
+function pairMissingAndExtraRows(differences: readonly RowDiff[]): RowChange[] {
   return [...groupBy(differences, ({ table }) => table).values()].flatMap((rows) => {
     const extras = rows.filter(({ isExtra }) => isExtra);
     const changes = rows
@@ -140,14 +141,14 @@ function pairMissingAndExtraRows(differences: readonly RowDifference[]): RowChan
 }
 
 /** Names the differing tables and columns, in the syntax of the scenario's `ignore` option. */
-export function listChangedFields(differences: readonly RowDifference[]): string[] {
+export function listChangedFields(differences: readonly RowDiff[]): string[] {
   const names = pairMissingAndExtraRows(differences).flatMap(({ row: { table, source }, columns }) =>
     source === "rows" && columns.length > 0 ? columns.map((column) => `${table}.${column}`) : table,
   );
   return [...new Set(names)].slice(0, MAX_DIFF_COLUMNS);
 }
 
-const findUnequalColumns = (row: RowDifference, other: RowDifference): string[] =>
+const findUnequalColumns = (row: RowDiff, other: RowDiff): string[] =>
   Object.keys(row.cells).filter((column) => row.cells[column] !== other.cells[column]);
 
 /** Summarizes the wrong data in one clause. Wrong external calls are named first, because they cannot be undone. */
@@ -179,7 +180,7 @@ function describeChanges(changes: readonly RowChange[]): string {
   return `left ${count(alike, "row")} too ${isExtra ? "many" : "few"} in ${table}`;
 }
 
-export function describeDifferences(differences: readonly RowDifference[]): string[] {
+export function describeDifferences(differences: readonly RowDiff[]): string[] {
   const lines = pairMissingAndExtraRows(differences).flatMap(({ row, expected, columns }) => {
     const telling = Object.keys(row.cells).filter(
       (column) => !/^(\*|null|""|0|false)$|\(…\)$/.test(row.cells[column]!),
@@ -210,7 +211,7 @@ function suggestNextSteps(trial: Trial, changes: readonly RowChange[], { compari
   const advice: string[] = [];
   // Decide whether extra rows mean that the request ran twice. If the diff is against a run with no request, they come from a half-finished request instead.
   const isRepeated = trial.actions.length === 1 && nearest.order.actions.length > 0;
-  if (isRetried(trial) && comparisons.some(({ data }) => data.every(isDuplicateExternalCall)))
+  if (testsClientRetry(trial) && comparisons.some(({ data }) => data.every(isDuplicateExternalCall)))
     advice.push(
       "Send the same Idempotency-Key with each retry. If duplicate calls to the external service are acceptable, add --guarantee at-least-once.",
     );

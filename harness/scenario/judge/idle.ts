@@ -40,7 +40,7 @@ function findChanges(earlier: Outcome, later: Outcome): IdleActivity {
   return changes;
 }
 
-export function dropIdleCalls(outcome: Outcome, { calls }: IdleActivity): Outcome {
+export function dropPeriodicExternalCalls(outcome: Outcome, { calls }: IdleActivity): Outcome {
   const tables: Tables = {};
   for (const [name, table] of Object.entries(outcome.tables)) {
     if (table.source !== "calls") tables[name] = table;

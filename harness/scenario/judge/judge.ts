@@ -1,22 +1,16 @@
 // Decides whether a run with races or faults left the same result as some sequential run of the same requests. This module does no I/O.
 
-import { type Answer, isAccepted, isServerError, type Outcome, showStatus } from "../outcome.ts";
-import {
-  type FieldMasks,
-  findDifferences,
-  formatMaskedValue,
-  type RowDifference,
-  subtractMultiset,
-} from "./compare.ts";
+import { type Answer, formatStatus, isAccepted, isServerError, type Outcome } from "../outcome.ts";
+import { type FieldMasks, findDifferences, formatMasked, type RowDiff, subtractMultiset } from "./compare.ts";
 import { isHarmlessDoubleSuccess } from "./double-success.ts";
-import { findTimeFields, findVolatileFields, toResponseFieldName } from "./noise.ts";
-import type { ActionOrder } from "./orders.ts";
+import { findTimestampFields, findVolatileFields, toResponseFieldName } from "./noise.ts";
+import type { SequentialRequestOrder } from "./orders.ts";
 import { findDuplicatedUniqueValues } from "./repeats.ts";
 import { findTimeDifferences } from "./times.ts";
 
 /** One acceptable order for running the requests sequentially, and the results of several runs in that order. */
-export interface Baselines {
-  order: ActionOrder;
+export interface SequentialRunResults {
+  order: SequentialRequestOrder;
   outcomes: readonly Outcome[];
 }
 
@@ -32,11 +26,11 @@ export interface ComparisonRules {
 }
 
 export interface BaselineComparison {
-  order: ActionOrder;
+  order: SequentialRequestOrder;
   baseline: Outcome;
   /** Differences in rows, external calls and the results of the scenario's `observe` function. */
-  data: RowDifference[];
-  statuses: RowDifference[];
+  data: RowDiff[];
+  statuses: RowDiff[];
 }
 
 /**
@@ -59,9 +53,9 @@ export interface RunVerdict {
 export const isViolation = ({ grade }: RunVerdict): boolean =>
   grade === "wrong data" || grade === "wrong answers" || grade === "blocked";
 
-export function judge(seen: Outcome, baselines: readonly Baselines[], rules: ComparisonRules): RunVerdict {
+export function judge(seen: Outcome, baselines: readonly SequentialRunResults[], rules: ComparisonRules): RunVerdict {
   const learned = findVolatileFields(baselines.map(({ outcomes }) => outcomes));
-  const masks = { noise: new Set([...learned, ...findTimeFields(seen), ...rules.noise]), ignored: rules.ignored };
+  const masks = { noise: new Set([...learned, ...findTimestampFields(seen), ...rules.noise]), ignored: rules.ignored };
   const comparisons = baselines
     .flatMap(({ order, outcomes }) =>
       outcomes.map((baseline): BaselineComparison => {
@@ -74,7 +68,7 @@ export function judge(seen: Outcome, baselines: readonly Baselines[], rules: Com
     )
     .sort((a, b) => a.data.length - b.data.length || a.statuses.length - b.statuses.length);
   const rule = (grade: VerdictKind, nearest = comparisons[0]!): RunVerdict => ({ grade, nearest, comparisons, masks });
-  const excusable = (data: readonly RowDifference[]) =>
+  const excusable = (data: readonly RowDiff[]) =>
     rules.allowsRepeats ? data.every(isDuplicateExternalCall) : data.length === 0;
   const right = comparisons.filter(({ data }) => excusable(data));
   const [nearest] = right;
@@ -86,7 +80,7 @@ export function judge(seen: Outcome, baselines: readonly Baselines[], rules: Com
 }
 
 /** Whether a diff entry is an external call that was sent twice with identical content. A second call with a different body does not count. */
-export const isDuplicateExternalCall = ({ source, isRepeat }: RowDifference): boolean =>
+export const isDuplicateExternalCall = ({ source, isRepeat }: RowDiff): boolean =>
   source === "calls" && isRepeat === true;
 
 /** Whether a request sent after the fault was rejected, although it succeeds after the equivalent fault-free runs. A leaked lock causes this. */
@@ -105,12 +99,12 @@ function checkResponses(answers: readonly Answer[], right: readonly BaselineComp
   return answers.every(isAccepted) && isRefusedSerially && !isHarmlessDoubleSuccess(answers) ? "wrong answers" : "held";
 }
 
-export const describeStatus = (answer: Answer): string => `${answer.action} → ${showStatus(answer)}`;
+export const describeStatus = (answer: Answer): string => `${answer.action} → ${formatStatus(answer)}`;
 
 /** Diffs the response bodies against the sequential runs that have the same data and statuses. Returns an empty list if any of those runs matches. */
-export function compareBodies({ comparisons, masks }: RunVerdict): RowDifference[] {
+export function diffResponseBodies({ comparisons, masks }: RunVerdict): RowDiff[] {
   const describe = ({ action, body }: Answer) =>
-    `${action} → ${formatMaskedValue(body, `${toResponseFieldName(action)}.body`, masks)}`;
+    `${action} → ${formatMasked(body, `${toResponseFieldName(action)}.body`, masks)}`;
   const bodies = comparisons
     .filter(({ data, statuses }) => data.length + statuses.length === 0)
     .map(({ order, baseline }) => diffResponses(order, baseline, describe));
@@ -118,14 +112,14 @@ export function compareBodies({ comparisons, masks }: RunVerdict): RowDifference
 }
 
 export function diffResponses(
-  { answers }: Pick<ActionOrder, "answers">,
+  { answers }: Pick<SequentialRequestOrder, "answers">,
   baseline: Outcome,
   describe: (answer: Answer) => string,
-): RowDifference[] {
+): RowDiff[] {
   if (!answers) return [];
   const list = (given: readonly Answer[], isExtra: boolean) =>
     given.map(
-      (answer): RowDifference => ({ table: "answer", source: "answers", text: describe(answer), cells: {}, isExtra }),
+      (answer): RowDiff => ({ table: "answer", source: "answers", text: describe(answer), cells: {}, isExtra }),
     );
   const [seen, expected] = [list(answers, true), list(baseline.answers, false)];
   return [...subtractMultiset(expected, seen), ...subtractMultiset(seen, expected)];

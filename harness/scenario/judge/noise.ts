@@ -16,7 +16,7 @@ export function findVolatileFields(groups: readonly (readonly Outcome[])[]): Vol
   for (const [first, ...others] of groups) {
     if (!first) continue;
     for (const other of others) for (const field of findUnequalFields(first, other)) noise.add(field);
-    for (const field of findTimeFields(first)) noise.add(field);
+    for (const field of findTimestampFields(first)) noise.add(field);
     for (const [name, { generated = [], rows }] of Object.entries(first.tables))
       if (rows.length > 0) for (const column of generated) noise.add(`${name}.${column}`);
   }
@@ -35,7 +35,7 @@ function findUnequalFields(first: Outcome, second: Outcome): string[] {
 }
 
 /** Finds the fields that hold a timestamp from during the run. Diffing two runs would miss these if both ran within the same second. */
-export function findTimeFields(outcome: Outcome): string[] {
+export function findTimestampFields(outcome: Outcome): string[] {
   const { fromMs, untilMs } = outcome.clock;
   const isReading = (value: unknown) => {
     const ms = parseTimestampMs(value);

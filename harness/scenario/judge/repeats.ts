@@ -1,21 +1,17 @@
 // Finds duplicates among generated values such as invoice numbers. Their values vary between runs, but their uniqueness can still be checked.
 import type { Outcome } from "../outcome.ts";
-import { type FieldMasks, formatRowCells, isTableIgnored, type RowDifference } from "./compare.ts";
+import { type FieldMasks, formatRowCells, isTableIgnored, type RowDiff } from "./compare.ts";
 import { collectValuesByField, findDuplicateTokens, parseTimestampMs } from "./noise.ts";
 
 /** Finds fields in which two concurrent requests stored the same value, although the sequential runs (`peers`, oldest first) always store different ones. */
-export function findDuplicatedUniqueValues(
-  seen: Outcome,
-  peers: readonly Outcome[],
-  masks: FieldMasks,
-): RowDifference[] {
+export function findDuplicatedUniqueValues(seen: Outcome, peers: readonly Outcome[], masks: FieldMasks): RowDiff[] {
   // A token derived from the current second, such as a JWT, may repeat without a race. So check tokens only if a sequential run also fitted within one second.
   const texts = peers.some(ranWithinOneClockSecond) ? findDuplicateTokens(seen, peers, masks.noise) : [];
   return [...texts, ...findDuplicateCounterValues(seen, peers, masks)].flatMap((field) => {
     const [table, rows] = Object.entries(seen.tables).find(([name]) => field.startsWith(`${name}.`)) ?? [];
     if (!table || rows?.source !== "rows" || isTableIgnored(table, rows, masks)) return [];
     if (masks.ignored.some((entry) => `${field}.`.startsWith(`${entry}.`))) return [];
-    return ["(a new value each time)", "(one value twice)"].map((text, index): RowDifference => {
+    return ["(a new value each time)", "(one value twice)"].map((text, index): RowDiff => {
       const cells = { [field.slice(table.length + 1)]: text };
       return { table, source: "rows", cells, text: formatRowCells(cells), isExtra: index === 1 };
     });

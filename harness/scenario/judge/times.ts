@@ -1,6 +1,6 @@
 // Compares future timestamps, such as expiry dates, by their distance from the end of the run. Ignoring them would hide an expiry that was extended twice.
 import type { Outcome } from "../outcome.ts";
-import { type FieldMasks, formatRowCells, isTableIgnored, type RowDifference, subtractMultiset } from "./compare.ts";
+import { type FieldMasks, formatRowCells, isTableIgnored, type RowDiff, subtractMultiset } from "./compare.ts";
 import { collectValuesByField, parseTimestampMs, TIMESTAMP_SLACK_MS } from "./noise.ts";
 
 /** If a future timestamp already varies between sequential runs, because of jitter or month lengths, the tested run may deviate by this multiple of that spread. */
@@ -19,7 +19,7 @@ export function findTimeDifferences(
   baseline: Outcome,
   peers: readonly Outcome[],
   masks: FieldMasks,
-): RowDifference[] {
+): RowDiff[] {
   const gaps = compareTimeFields(seen, baseline, masks);
   if (gaps.size === 0) return [];
   const amongPeers = peers.map((peer) => compareTimeFields(peer, baseline, masks));
@@ -36,7 +36,7 @@ export function findTimeDifferences(
     const [table, { source, host, generated = [] }] = owner;
     const column = field.slice(table.length + 1);
     if (generated.includes(column)) return [];
-    return [gap.otherMs, gap.ownMs].map((ms, index): RowDifference => {
+    return [gap.otherMs, gap.ownMs].map((ms, index): RowDiff => {
       const cells = { [column]: ms === 0 ? "(past)" : `(now + ${formatDuration(ms)})` };
       return { table, source, host, cells, text: formatRowCells(cells), isExtra: index === 1 };
     });

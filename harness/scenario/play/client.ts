@@ -2,7 +2,7 @@ import { CookieJar } from "tough-cookie";
 import type { ScenarioClient } from "../../contracts/app-scenario.ts";
 import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
 
-export type Send = (path: string, init: RequestInit) => Promise<Response>;
+export type SendRequest = (path: string, init: RequestInit) => Promise<Response>;
 
 /** All cookies are stored under this one HTTPS origin, regardless of their Domain attribute. */
 const COOKIE_ORIGIN = "https://localhost";
@@ -14,7 +14,7 @@ export interface Cookies {
 
 export const makeCookies = (): Cookies => ({ jar: new CookieJar(null, { prefixSecurity: "unsafe-disabled" }) });
 
-export function createClient(send: Send, defaults: RequestInit = {}, cookies = makeCookies()): ScenarioClient {
+export function createClient(send: SendRequest, defaults: RequestInit = {}, cookies = makeCookies()): ScenarioClient {
   return async (path, { json, ...init } = {}) => {
     // Drop the host: a link taken from an email points to the service's public address.
     const { pathname, search } = new URL(path, COOKIE_ORIGIN);

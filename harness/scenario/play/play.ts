@@ -1,12 +1,12 @@
 // Sends the requests of one test case to the service, and records the responses and resulting data. The code in `judge/` checks them.
 import { type Answer, isAccepted, isServerError, type Outcome } from "../outcome.ts";
-import { isRedelivered, isRetried, type Trial } from "../trial.ts";
+import { isRedelivered, type Trial, testsClientRetry } from "../trial.ts";
 import type { ScenarioExecutor } from "./player.ts";
-import type { JobDelivery, PlayHints, TimedAction } from "./testbed.ts";
+import type { JobDelivery, TestRunSettings, TimedAction } from "./testbed.ts";
 
 const CLIENT_RETRY_DELAYS_MS = [1_000, 10_000];
 
-export async function playTrial(player: ScenarioExecutor, trial: Trial, hints: PlayHints): Promise<Outcome> {
+export async function playTrial(player: ScenarioExecutor, trial: Trial, hints: TestRunSettings): Promise<Outcome> {
   const { testbed, stubs } = player;
   const { mode, actions } = trial;
   stubs.begin(trial);
@@ -23,7 +23,7 @@ export async function playTrial(player: ScenarioExecutor, trial: Trial, hints: P
   const backgroundMs = Math.max(0, ...contenders.map((contender) => contender.backgroundMs));
   if (isRedelivered(trial) || mode === "overtaken") return await runJobDeliveryTest(player, trial, contenders[0]!);
   let answers: Answer[] = [];
-  if (isRetried(trial))
+  if (testsClientRetry(trial))
     await testbed.withFaults(async () => {
       answers = await sendWithRetries(player, actions[0]!);
       await stubs.callBackAfter(() => testbed.awaitRecovery(backgroundMs));
@@ -86,7 +86,7 @@ async function sendWithRetries(player: ScenarioExecutor, action: string): Promis
 /** Sends the request once more after a fault, to check that it still works. This detects a leaked lock, which comparing tables would not reveal. */
 async function sendFollowUpRequest(
   player: ScenarioExecutor,
-  { probe: action, waitsForLockExpiry }: PlayHints,
+  { probe: action, waitsForLockExpiry }: TestRunSettings,
 ): Promise<Outcome["probe"]> {
   if (action === undefined) return undefined;
   let last = { answer: await player.act(action), waitedMs: 0 };

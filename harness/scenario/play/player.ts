@@ -5,7 +5,7 @@ import { withoutIds } from "../../core/words.ts";
 import { scenarioError } from "../file.ts";
 import { type Scenario, toScenarioError } from "../load.ts";
 import { type Answer, type Outcome, parseBody, type Tables } from "../outcome.ts";
-import { type Cookies, createClient, makeCookies, type Send } from "./client.ts";
+import { type Cookies, createClient, makeCookies, type SendRequest } from "./client.ts";
 import { Stubs } from "./stubs.ts";
 import { RESPONSE_TIMEOUT_MS, type Testbed } from "./testbed.ts";
 
@@ -58,7 +58,7 @@ export class ScenarioExecutor {
     };
   }
 
-  private readonly send: Send = async (path, init) => {
+  private readonly send: SendRequest = async (path, init) => {
     // Validate the request first, so that an invalid one is reported as a scenario error instead of a network failure.
     new Request(`http://service${path}`, init);
     try {
@@ -100,7 +100,7 @@ export class ScenarioExecutor {
       status,
       isBusy,
       body: await readBody(response),
-      location: normalizeLocationHeader(headers),
+      location: redirectPath(headers),
     };
   }
 
@@ -134,7 +134,7 @@ export class ScenarioExecutor {
 }
 
 /** Returns the Location header without its host and ids: `https://shop.example/orders/7?error=1` becomes `/orders/*?error=*`. */
-const normalizeLocationHeader = (headers: Headers): string | undefined =>
+const redirectPath = (headers: Headers): string | undefined =>
   headers
     .get("location")
     ?.replace(/^\w+:\/\/[^/]*/, "")

@@ -1,6 +1,6 @@
-import type { Answer, Catalog, DequeuedJob, Redelivery, Tables } from "../outcome.ts";
+import type { Answer, Catalog, DequeuedJob, RedeliveryResult, Tables } from "../outcome.ts";
 import type { Mode } from "../trial.ts";
-import type { Send } from "./client.ts";
+import type { SendRequest } from "./client.ts";
 
 export interface ActionTiming {
   answerMs: number;
@@ -12,7 +12,7 @@ export interface ActionTiming {
 }
 
 /** Settings for one test run, mostly measured in earlier runs. They must be serializable, because the run may happen in another process. */
-export interface PlayHints {
+export interface TestRunSettings {
   timings: Readonly<Record<string, ActionTiming>>;
   /** The database commands that the service sends even without requests, such as polls and heartbeats, with their values stripped. */
   idleKinds: readonly string[];
@@ -26,16 +26,16 @@ export interface PlayHints {
   waitsForLockExpiry?: boolean | undefined;
 }
 
-export const NO_HINTS: PlayHints = { timings: {}, idleKinds: [] };
+export const DEFAULT_RUN_SETTINGS: TestRunSettings = { timings: {}, idleKinds: [] };
 
 /** The default time that a service gets to recover from a fault. It exceeds a minute, because queues and clean-up timers often take that long to pick up abandoned work. */
-export const RECOVERY_MS = 78_000;
+export const DEFAULT_RECOVERY_TIMEOUT_MS = 78_000;
 export const RESPONSE_TIMEOUT_MS = 60_000;
 
 /** The test environment around the user's running service, simulated or real. It sends requests, pauses database commands, injects faults and reads the data. */
 export interface Testbed {
   /** Sends a request to the service's processes in round-robin order. */
-  send: Send;
+  send: SendRequest;
   /** The time since the run began, on the same clock as the timestamps of recorded database commands. */
   nowMs(): number;
   /** When the service started, ms since the Unix epoch. */
@@ -71,7 +71,7 @@ export interface JobDelivery {
   /** Runs the action with the workers paused, and resolves when one of them has taken its job. */
   deliver(action: TimedAction): Promise<Answer>;
   /** Delivers the job to one worker, and then to another: while the first is paused at a command, or after it has finished. */
-  redeliver(action: TimedAction, mode: Mode): Promise<{ answer: Answer; redelivery: Redelivery | undefined }>;
+  redeliver(action: TimedAction, mode: Mode): Promise<{ answer: Answer; redelivery: RedeliveryResult | undefined }>;
   /** Races a request with its own job: pauses the request at a database command, and lets a worker run the job that it has already enqueued. */
   overtake(action: TimedAction): Promise<Answer>;
 }

@@ -1,6 +1,6 @@
 // Workarounds for user tests that fail against the service that Holdfast starts. After a failed run, one workaround is enabled and the tests run again.
 import { formatDuration } from "../judge/times.ts";
-import type { TestFacts } from "./diagnosis.ts";
+import type { TestRunSummary } from "./diagnosis.ts";
 
 /** If Holdfast's restart of the service took this long, it may have made one of the user's tests time out. The shortest common test timeout is Mocha's 2 s. */
 const SLOW_RESTART_THRESHOLD_MS = 1_000;
@@ -16,26 +16,26 @@ export class TestRunWorkarounds {
   readonly assumptions: string[] = [];
 
   /** Changes one setting so that the user's failing tests may work in another run. Resolves with an explanation, or undefined if no setting would help. */
-  async adaptTo(facts: TestFacts, findPrefix: () => Promise<string | undefined>): Promise<string | undefined> {
+  async adaptTo(facts: TestRunSummary, findPrefix: () => Promise<string | undefined>): Promise<string | undefined> {
     const sentence = this.avoidRestart(facts) ?? this.sharePort(facts) ?? (await this.addPrefix(facts, findPrefix));
     if (sentence) this.assumptions.push(sentence);
     return sentence;
   }
 
-  private avoidRestart({ hasFailed, mentionsTimeout, restartMs }: TestFacts): string | undefined {
+  private avoidRestart({ hasFailed, mentionsTimeout, restartMs }: TestRunSummary): string | undefined {
     if (this.movesSessions || !hasFailed || !mentionsTimeout || restartMs < SLOW_RESTART_THRESHOLD_MS) return undefined;
     this.movesSessions = true;
     return `Holdfast's restart of the service on the tests' database delayed a test by ${formatDuration(restartMs)}, so it moves the service's connections there instead.`;
   }
 
-  private sharePort({ hasFailed, requests }: TestFacts): string | undefined {
+  private sharePort({ hasFailed, requests }: TestRunSummary): string | undefined {
     if (this.sharesPort || !hasFailed || requests > 0) return undefined;
     this.sharesPort = true;
     return "The tests did not reach the service, so Holdfast assumes that they read its port from PORT.";
   }
 
   private async addPrefix(
-    { statuses }: TestFacts,
+    { statuses }: TestRunSummary,
     findPrefix: () => Promise<string | undefined>,
   ): Promise<string | undefined> {
     if (this.pathPrefix || !statuses.has(404) || [...statuses].some((status) => status > 0 && status < 400))

@@ -8,7 +8,7 @@ import { type Framework, TEST_SETUP_SNIPPETS } from "./frameworks.ts";
 import type { ForwardingLog } from "./own-process.ts";
 
 /** Tracks the SQL that the user's tests send directly to PostgreSQL. */
-export class TestStatements {
+export class TestSqlTracker {
   rollbacks = 0;
   readonly madeDatabases = new Set<string>();
 
@@ -26,9 +26,9 @@ export class TestStatements {
   }
 }
 
-export interface TestFacts {
+export interface TestRunSummary {
   notes: ForwardingLog;
-  statements: TestStatements;
+  statements: TestSqlTracker;
   /** The names of the databases that the user's tests created, and to which Holdfast therefore connected the service. */
   followed: readonly string[];
   /** How many of the service's statements were cancelled because they were blocked by a test's open transaction. */
@@ -49,7 +49,14 @@ const ROLLBACK_ADVICE =
 
 const formatNames = (names: Iterable<string>): string => cut([...names].join(", "), 200);
 
-export function explainUselessTests({ notes, statements, followed, statuses, requests, hasFailed }: TestFacts): string {
+export function explainNoUsableRequests({
+  notes,
+  statements,
+  followed,
+  statuses,
+  requests,
+  hasFailed,
+}: TestRunSummary): string {
   const { rollbacks, madeDatabases } = statements;
   const reasons = requests === 0 ? explainNoRequests(notes) : [];
   if (statuses.size === 1 && statuses.has(404))
@@ -70,7 +77,7 @@ export function explainUselessTests({ notes, statements, followed, statuses, req
     : `They passed, but ${unknown}`;
 }
 
-export const describeFailedHook = (framework: Framework): string =>
+export const suggestManualForwarding = (framework: Framework): string =>
   `If the tests call ${framework} in their own process, Holdfast's hook into it did not take effect. This line of test setup does the same:\n  ${TEST_SETUP_SNIPPETS[framework]}\n`;
 
 function explainNoRequests({ refused, mock }: ForwardingLog): string[] {
@@ -88,13 +95,13 @@ function explainNoRequests({ refused, mock }: ForwardingLog): string[] {
   ];
 }
 
-export const guessWhyTestsFail = ({ statements }: TestFacts): string =>
+export const guessWhyTestsFail = ({ statements }: TestRunSummary): string =>
   statements.rollbacks > 0
     ? "One cause may be that the tests roll their data back, because the service cannot see rows that are not committed."
     : "Mocks in the test process may be one cause, because they do not affect the started service.";
 
 /** Describes what Holdfast assumed while it recorded the user's tests, such as which servers are mocks. A wrong assumption can change the verdict. */
-export const describeAssumptions = ({ notes: { forwarded, mock }, followed, deadlocks }: TestFacts): string[] => [
+export const describeAssumptions = ({ notes: { forwarded, mock }, followed, deadlocks }: TestRunSummary): string[] => [
   ...(deadlocks > 0
     ? [
         `Holdfast cancelled ${count(deadlocks, "statement")} of the service that seemed to wait for an open transaction of a test.`,
@@ -113,7 +120,7 @@ export const describeAssumptions = ({ notes: { forwarded, mock }, followed, dead
 const FAILED_COUNT_PATTERN = /\b(\d+) fail(?:ed|ing)\b|^(?:#|ℹ) fail (\d+)$/;
 
 /** Reads the number of failed tests from a test runner's summary line. Returns undefined for other lines. */
-export function readFailedTests(line: string): string | undefined {
+export function parseFailedTestCount(line: string): string | undefined {
   const [, before, after] = FAILED_COUNT_PATTERN.exec(stripVTControlCharacters(line)) ?? [];
   return (before ?? after) && count(Number(before ?? after), "test");
 }

@@ -1,4 +1,4 @@
-// Keeps one recorded request of each kind: by route, result and statements.
+// Deduplicates the requests recorded from the user's tests: one is kept for each combination of route, result and SQL statements.
 import { remembered } from "../../core/remembered.ts";
 import { blankSecrets, cut } from "../../core/secrets.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
@@ -7,7 +7,7 @@ import type { Checkpoint } from "../warm/data.ts";
 import type { RequestChanges } from "./changes.ts";
 import { LOOKS_LIKE_ID } from "./route-names.ts";
 
-/** A completed request, with a checkpoint of the data just before it. */
+/** A request recorded from the user's tests, with its response status and a database checkpoint from which it can be replayed. */
 export interface HttpExchange {
   route: string;
   method: string;
@@ -18,17 +18,17 @@ export interface HttpExchange {
   /** The HTTP status, or 0 if there was no response. */
   status: number;
   checkpoint: Checkpoint;
-  /** The kinds of SQL writes and external calls that the service sent during the request. */
+  /** The SQL writes and external calls that the service sent during the request, with their values stripped. */
   writes: string[];
-  /** The kinds of all commands that the request caused. Redis commands are reduced to their name. */
+  /** All database commands and external calls that the request caused, with their values stripped. Redis commands are reduced to their name. */
   statements: string[];
-  /** The request's position among those of its route, and among all requests of the tests. */
+  /** The request's 1-based position among the requests to the same route, and among all requests that the user's tests sent. */
   place: { inRoute: number; inTests: number };
   /** True if the request used an SQL function or view, which may write without a visible write statement. */
   mayHideWrites: boolean;
   /** True if the request wrote to Redis, or called an external service. */
   wroteElsewhere: boolean;
-  /** The Redis keys that the request read and then wrote, each prefixed with `key:`. */
+  /** The Redis keys that the request first read and then wrote, which makes them candidates for a race. Each has the form `key:NAME`. */
   rewrittenKeys: string[];
   /** Whether the request read a table or key without a lock, and then wrote it. */
   hasUnguardedWrite: boolean;
@@ -37,31 +37,31 @@ export interface HttpExchange {
 export interface RecordedRequest extends HttpExchange, RequestChanges {
   /** The request's route, plus a number if it is not the first request of that route. */
   name: string;
-  /** Whether an earlier request of the same route changed the same fields, but with different statements. */
+  /** True if an earlier request to the same route changed the same columns, so that this one differs only in the SQL that it used. */
   isVariant?: boolean;
 }
 
 export const SIZE_LIMITS = { requests: 500, overlapped: 2_000, bodyBytes: 10e6, allBodiesBytes: 200e6, variants: 12 };
-/** How many overlapping requests per route and status are replayed alone. More are kept only if they have a new kind of statement. */
+/** Requests that the tests sent concurrently must be replayed alone to see what each changes. This caps them per route and status, unless one has a new statement. */
 const MAX_CONCURRENT_SAMPLES_PER_ROUTE = 3;
 
-export const isRead = (method: string): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
+export const isReadMethod = (method: string): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
 export const isFailed = ({ status }: HttpExchange): boolean => status === 0 || status >= 400;
 
 export class DistinctRequests {
   readonly kept: RecordedRequest[] = [];
-  /** Requests that overlapped with others, so that their changes cannot yet be attributed to them. */
+  /** The requests that the user's tests sent concurrently with others. They are replayed alone later, to find out which data each one changes. */
   readonly overlapped: HttpExchange[] = [];
   readonly leftOut = new Map<string, RouteRow>();
   /** For each GET route that queried Redis or PostgreSQL, the fields that it changed. */
   readonly reads = new Map<string, string[]>();
-  /** Kinds of commands seen while no request was in flight. They are ignored when requests are compared. */
+  /** Database commands seen while no request was in flight, such as polls. They are ignored when two requests are checked for being duplicates. */
   readonly background = new Set<string>();
-  /** Names of requests to keep even if they look like duplicates, because an earlier recording or a counterexample refers to them. */
+  /** The names of requests that must survive deduplication, because an earlier recording or a stored failure refers to them. */
   private readonly wanted: readonly string[];
   private readonly refused = new Set<string>();
   private readonly writeSignatures = new Set<string>();
-  /** The statement lists seen so far, by route and by success or failure. */
+  /** For deduplication: the lists of statements that requests have sent so far, keyed by route and by whether the request failed. */
   private readonly shapes = new Map<string, string[][]>();
 
   private readonly bodies = new Set<Buffer>();
@@ -75,7 +75,7 @@ export class DistinctRequests {
   isKnown(exchange: HttpExchange): boolean {
     return (
       this.writeSignatures.has(toWriteSignature(exchange)) &&
-      !this.wanted.includes(nameByPosition(exchange)) &&
+      !this.wanted.includes(formatNumberedRequestName(exchange)) &&
       (this.shapes.get(toRouteOutcomeKey(exchange)) ?? []).some((statements) =>
         this.areSame(statements, exchange.statements),
       )
@@ -87,20 +87,20 @@ export class DistinctRequests {
     return describe(statements) === describe(others);
   }
 
-  /** Records a request that overlapped with no other, and keeps it if it differs from the earlier ones. */
+  /** Adds a request that ran with no other in flight, unless it duplicates an earlier one. `footprint` is the data that it changed. */
   add(exchange: HttpExchange, footprint: RequestChanges): void {
     const { route, method, status, writes, statements } = exchange;
     const hasChanged = footprint.fields.length > 0;
     const hasNewWrites = !this.writeSignatures.has(toWriteSignature(exchange));
-    if (isRead(method)) this.reads.set(route, footprint.fields);
+    if (isReadMethod(method)) this.reads.set(route, footprint.fields);
     else if (isFailed(exchange)) this.refused.add(route);
-    // Writes that changed nothing are not marked as seen, because they may have an effect for a later request.
+    // Mark these write statements as seen only if they changed data. Otherwise a later request in which they do would be dropped as a duplicate.
     if (hasChanged || writes.length === 0) this.writeSignatures.add(toWriteSignature(exchange));
     if (hasChanged || (writes.length === 0 && !exchange.mayHideWrites))
       remembered(this.shapes, toRouteOutcomeKey(exchange), (): string[][] => []).push(statements);
-    if (status === 0 || (!hasChanged && (isFailed(exchange) || isRead(method)))) return;
+    if (status === 0 || (!hasChanged && (isFailed(exchange) || isReadMethod(method)))) return;
     const ofRoute = this.kept.filter((other) => other.route === route);
-    // Requests that differ only in their statements (variants) are numbered separately, so that the request names in stored findings stay valid.
+    // Names such as "POST /orders (2)" are stored in users' files. To keep them stable, do not count requests that differ from another only in their SQL.
     const numbered = ofRoute.filter(({ isVariant }) => !isVariant);
     const isLike = (twin: RecordedRequest) =>
       !hasChanged || (twin.status === status && String(twin.fields) === String(footprint.fields));
@@ -108,7 +108,7 @@ export class DistinctRequests {
       const name = numbered.length === 0 ? route : `${route} (${numbered.length + 1})`;
       return void this.keep({ ...exchange, ...footprint, name });
     }
-    const name = nameByPosition(exchange);
+    const name = formatNumberedRequestName(exchange);
     const isNew = !ofRoute.some((twin) => isLike(twin) && this.areSame(twin.statements, statements));
     if (!this.wanted.includes(name) && !(isNew && (hasChanged || exchange.wroteElsewhere))) return;
     if (ofRoute.length - numbered.length < SIZE_LIMITS.variants)
@@ -124,7 +124,7 @@ export class DistinctRequests {
     if (this.reserveCapacity(request, this.kept.length, SIZE_LIMITS.requests)) this.kept.push(request);
   }
 
-  /** The kept requests, except those that differ from an earlier one only by the service's background statements. */
+  /** Lists the deduplicated requests. This also drops those that only seemed distinct because a background query ran during them. */
   listDistinct(): RecordedRequest[] {
     const repeats = (request: RecordedRequest, earlier: RecordedRequest) =>
       toRouteOutcomeKey(earlier) === toRouteOutcomeKey(request) &&
@@ -181,10 +181,19 @@ export class DistinctRequests {
 const toRouteOutcomeKey = (exchange: HttpExchange): string => `${exchange.route} ${isFailed(exchange)}`;
 const toWriteSignature = (exchange: HttpExchange): string =>
   JSON.stringify([toRouteOutcomeKey(exchange), ...exchange.writes]);
-export const nameByPosition = ({ route, place }: HttpExchange): string => `${route} (request ${place.inRoute})`;
+export const formatNumberedRequestName = ({ route, place }: HttpExchange): string =>
+  `${route} (request ${place.inRoute})`;
 
 /** Describes which test request is behind a numbered name such as `POST /orders (2)`. Returns undefined for unnumbered names. */
-export function describeOrigin({ name, route, method, url, body, place, fields }: RecordedRequest): string | undefined {
+export function describeOriginalTestRequest({
+  name,
+  route,
+  method,
+  url,
+  body,
+  place,
+  fields,
+}: RecordedRequest): string | undefined {
   if (name === route) return undefined;
   // Mask ids in the path, because they may be secret tokens.
   const path = url

@@ -1,6 +1,6 @@
 // Keeps the last successful request before a rejection at the same URL. For example, all seat bookings run the same SQL, but only racing for the last seat can overbook.
 import { hasErrorInBody } from "../outcome.ts";
-import { type HttpExchange, isFailed, isRead, type RecordedRequest } from "./distinct.ts";
+import { type HttpExchange, isFailed, isReadMethod, type RecordedRequest } from "./distinct.ts";
 
 /** The last successful request before a rejection may have used up a resource, so it is tested for races. Several are kept, as some rejections are just bad input. */
 export const MAX_KEPT_REQUESTS_PER_ROUTE = 5;
@@ -16,14 +16,14 @@ const readsButSkipsWrite = (exchange: HttpExchange, last: HttpExchange | undefin
   !mayWrite(exchange) &&
   exchange.statements.some((kind) => kind.startsWith("SELECT") && last?.statements.includes(kind));
 
-export class LastSuccesses {
+export class LastSuccessTracker {
   private readonly byAddress = new Map<string, HttpExchange>();
   private readonly beforeRefusals: HttpExchange[] = [];
 
   /** Records a finished request. `answer` is its parsed response body, which may report an error despite a 200 status. */
   note(exchange: HttpExchange, answer?: unknown): void {
     const { method, url, body, status } = exchange;
-    if (isRead(method)) return;
+    if (isReadMethod(method)) return;
     const address = `${method} ${url}`;
     const last = this.byAddress.get(address);
     const isRefusal =

@@ -1,18 +1,18 @@
-// Finds requests of one route that write the same rows in different orders. They send the same statements, but only such a pair can deadlock.
+// Finds two requests to one route that write the same rows in different orders, such as transfers from A to B and from B to A. Only such a pair can deadlock.
 import { groupBy } from "../../core/collections.ts";
 import { remembered } from "../../core/remembered.ts";
 import { NO_CATALOG } from "../outcome.ts";
-import { readAccess } from "../search/access.ts";
+import { analyzeDataAccess } from "../search/access.ts";
 import type { ProxiedCommand } from "../warm/traffic.ts";
-import { type HttpExchange, isFailed, nameByPosition, type RecordedRequest } from "./distinct.ts";
+import { formatNumberedRequestName, type HttpExchange, isFailed, type RecordedRequest } from "./distinct.ts";
 
-/** How many earlier requests of its route a request is compared with. */
+/** To find two requests that lock rows in opposite orders, each request is compared with at most this many earlier ones to the same route. */
 const MAX_CANDIDATES_PER_ROUTE = 8;
-/** More than one pair is kept, because the reordered values may be quantities instead of ids. */
+/** How many request pairs per route are tested for deadlocks. One is too few, because the values that differ in order may be quantities instead of row ids. */
 const MAX_PAIRS_PER_ROUTE = 3;
 const MAX_VALUES = 10_000;
 
-export class OppositeOrders {
+export class DeadlockPairs {
   private readonly candidates = new Map<string, { exchange: HttpExchange; values: string[] }[]>();
   private readonly pairs: [HttpExchange, HttpExchange][] = [];
 
@@ -29,12 +29,12 @@ export class OppositeOrders {
     if (candidates.length > MAX_CANDIDATES_PER_ROUTE) candidates.shift();
   }
 
-  /** The pairs of the routes in `tested`. A request that is also tested alone keeps its name. */
+  /** Lists the request pairs to test for deadlocks, for the routes in `tested`. A request that is also tested alone keeps the name that it has there. */
   listPairs(tested: readonly RecordedRequest[]): [RecordedRequest, RecordedRequest][] {
     const name = (exchange: HttpExchange): RecordedRequest =>
       tested.find(({ body }) => body === exchange.body) ?? {
         ...exchange,
-        name: nameByPosition(exchange),
+        name: formatNumberedRequestName(exchange),
         fields: tested.find(({ route }) => route === exchange.route)?.fields ?? [],
         rows: [],
       };
@@ -57,7 +57,7 @@ function areReordered(values: readonly string[], others: readonly string[]): boo
 
 /** Whether several rows of one table were written. A function or a WITH clause may write any number. */
 function mayWriteSeveralRows(writes: readonly ProxiedCommand[]): boolean {
-  const byTable = groupBy(writes, (command) => String(readAccess(command, NO_CATALOG).writes));
+  const byTable = groupBy(writes, (command) => String(analyzeDataAccess(command, NO_CATALOG).writes));
   const countRows = ({ sql = "", rowCount = 0 }: ProxiedCommand) =>
     /^\s*(SELECT|WITH|CALL)\b/i.test(sql) ? Number.POSITIVE_INFINITY : rowCount;
   return [...byTable.values()].some((same) => same.reduce((sum, command) => sum + countRows(command), 0) > 1);

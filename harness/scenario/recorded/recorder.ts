@@ -7,8 +7,8 @@ import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
 import { withinTime } from "../../core/waiting.ts";
 import { NO_CATALOG, parseBody } from "../outcome.ts";
 import { RESPONSE_TIMEOUT_MS } from "../play/testbed.ts";
-import { listReadThenWrittenKeys, readAccess, writesRows } from "../search/access.ts";
-import { listUnguardedWrites } from "../search/likely-races.ts";
+import { analyzeDataAccess, listReadThenWrittenKeys, writesRows } from "../search/access.ts";
+import { listUnlockedReadModifyWrites } from "../search/likely-races.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { ProxiedCommand } from "../warm/traffic.ts";
@@ -17,20 +17,20 @@ import {
   DistinctRequests,
   type HttpExchange,
   isFailed,
-  isRead,
+  isReadMethod,
   type RecordedRequest,
   readGraphQlOperation,
   SIZE_LIMITS,
 } from "./distinct.ts";
-import { LastSuccesses, MAX_BODY_BYTES } from "./last-successes.ts";
-import { OppositeOrders } from "./opposite-orders.ts";
+import { LastSuccessTracker, MAX_BODY_BYTES } from "./last-successes.ts";
+import { DeadlockPairs } from "./opposite-orders.ts";
 import type { RouteNames } from "./route-names.ts";
 
 interface InFlightRequest {
   method: string;
-  /** Whether another request ran concurrently, so that the changes since the checkpoint cannot be attributed to this one. */
+  /** True if another request ran at the same time, so that database changes cannot be attributed to this request. */
   isOverlapped: boolean;
-  /** The commands that the service sent during this request, with one list for each checkpoint. */
+  /** The database commands sent during this request. There are several lists, because each concurrent request that arrives starts a new log. */
   logs: ProxiedCommand[][];
 }
 
@@ -40,9 +40,9 @@ type CommandSummary = Pick<
   "route" | "writes" | "statements" | "mayHideWrites" | "wroteElsewhere" | "rewrittenKeys" | "hasUnguardedWrite"
 >;
 
-/** A request that stays idle this long is treated as a long poll or stream. Writes get longer, since they may wait for a slow provider. */
-const MAX_IDLE_MS = { read: 250, write: 3_000 };
-/** How long to wait for work that a new route does after its response, before the next request is admitted. */
+/** An open request counts as a long poll or stream once the service is idle this long. Write requests get longer, since they may wait for a slow external API. */
+const LONG_POLL_THRESHOLD_MS = { read: 250, write: 3_000 };
+/** After recording a new kind of request, wait up to this long for its background writes before the next test request is let through. */
 const WAIT_AFTER_RESPONSE_MS = 100;
 const MAX_404_SAMPLES = 8;
 /** The headers that are dropped from a replayed request, because `fetch` sets them itself or rejects them. */
@@ -50,21 +50,20 @@ const CONNECTION_HEADERS =
   /^(host|connection|keep-alive|content-length|transfer-encoding|accept-encoding|upgrade|http2-settings|expect)$/;
 
 export interface RecorderHooks {
-  /** Runs before each request is forwarded to the service. */
   beforeRequest(): Promise<void>;
-  /** Called whenever a recorded request may have been added to those that will be tested. */
+  /** Called after a request has been recorded, so that the caller can stop the user's tests once it has the requests it needs. */
   onAdded(): void;
 }
 
 export class Recorder {
   readonly requests: DistinctRequests;
   requestCount = 0;
-  /** The statuses of the requests whose method may write. */
+  /** The HTTP statuses of all requests other than GET, HEAD and OPTIONS, used to explain why a recording is unusable. */
   readonly writingStatuses = new Set<number>();
-  /** The first requests of different routes that got 404 without causing a write. */
+  /** Sample requests that got 404 and wrote nothing, one per route. They are retried with path prefixes such as `/api`. */
   readonly notFound: HttpExchange[] = [];
-  readonly oppositeOrders = new OppositeOrders();
-  private readonly lastSuccesses = new LastSuccesses();
+  readonly oppositeOrders = new DeadlockPairs();
+  private readonly lastSuccesses = new LastSuccessTracker();
   private readonly deployment: Deployment;
   private readonly routes: RouteNames;
   private readonly hooks: RecorderHooks;
@@ -77,18 +76,18 @@ export class Recorder {
   private readonly countByRoute = new Map<string, number>();
   /** One example of each kind of SQL write and external call that the service sent during the tests. */
   private readonly writes = new Map<string, ProxiedCommand>();
-  /** The writes of each request, including those after its response. The body buffer identifies the request. */
+  /** Each request's write statements, including those sent after its response. The map is keyed by the request's body buffer, which is unique to the request. */
   private readonly lateWrites = new WeakMap<Buffer, string[]>();
-  /** The index in the command log from which no request was in flight. */
+  /** The position in the command log at which the last in-flight request ended. Later commands are the service's background traffic. */
   private idleFromIndex: number | undefined;
   private readonly inFlight = new Set<InFlightRequest>();
   private readonly recordings = new Set<Promise<void>>();
-  /** The last queued recording step. Steps run sequentially, so that a request's changes are read before the next checkpoint clears the journal. */
+  /** The tail of a promise queue. The queue ensures that one request's database changes are read before the next request's checkpoint clears them. */
   private lastStep: Promise<unknown> = Promise.resolve();
   private nextCheckpoint: Promise<Checkpoint> | undefined;
   private error: unknown;
 
-  /** @param wanted the names of the requests that an earlier run has chosen */
+  /** @param wanted the names of requests that must be kept even if they look like duplicates, because an earlier run refers to them */
   constructor(deployment: Deployment, wanted: readonly string[], routes: RouteNames, hooks: RecorderHooks) {
     this.routes = routes;
     this.requests = new DistinctRequests(wanted);
@@ -112,7 +111,7 @@ export class Recorder {
     });
   }
 
-  /** Passes a GET of a known route without recording it. It may still write, so it waits until the previous request's changes have been read. */
+  /** Lets a GET for an already recorded route through. A GET may still write, so it first waits until the previous request's database changes have been read. */
   private async passUnrecorded(response: ServerResponse): Promise<void> {
     this.unrecordedInFlight += 1;
     response.once("close", () => this.unrecordedInFlight--);
@@ -120,13 +119,12 @@ export class Recorder {
     this.noteBackground();
   }
 
-  /** The recorded requests that will be tested. */
   listChosen(): RecordedRequest[] {
     const distinct = this.requests.listDistinct();
     return [...distinct, ...this.lastSuccesses.listAdditional(distinct)];
   }
 
-  /** One example of each kind of write that occurred during the user's tests, but that no `tested` request sent. */
+  /** Lists the write statements that ran during the user's tests but belong to none of the `tested` requests, so that the report can name the gap. */
   listUntestedWrites(tested: readonly RecordedRequest[]): ProxiedCommand[] {
     const own = new Set(tested.flatMap(({ writes, body }) => [...writes, ...(this.lateWrites.get(body!) ?? [])]));
     return [...this.writes.values()].filter(({ plainKind }) => !own.has(plainKind));
@@ -138,7 +136,7 @@ export class Recorder {
     if (this.error !== undefined) throw this.error;
   }
 
-  /** Replays each overlapping request alone from its checkpoint, to learn its own changes. Call this after the last checkpoint. */
+  /** Replays one at a time the requests that the tests sent concurrently, to learn what each one changes. This resets the data, so call it after recording. */
   async repeatOverlapped(): Promise<void> {
     const { requests } = this;
     const failures = new Map<string, number>();
@@ -152,7 +150,7 @@ export class Recorder {
       else if (this.isNew(again, commands)) await this.add(again);
     }
     for (const [route, status] of failures)
-      if (!isRead(route.split(" ", 1)[0]!) && !requests.hasKept(route))
+      if (!isReadMethod(route.split(" ", 1)[0]!) && !requests.hasKept(route))
         requests.leaveOut(
           route,
           `The request succeeded during the tests, where it overlapped with others. Sent alone, it got ${status || "no answer"}.`,
@@ -169,7 +167,7 @@ export class Recorder {
     response.once("pipe", (answer) => (readAnswer = copyBody(answer, MAX_BODY_BYTES)));
     const tracked: InFlightRequest = {
       method,
-      isOverlapped: [...inFlight].some((other) => !isRead(other.method)),
+      isOverlapped: [...inFlight].some((other) => !isReadMethod(other.method)),
       logs: [],
     };
     for (const other of inFlight) other.isOverlapped = true;
@@ -184,16 +182,16 @@ export class Recorder {
     learnFields(new URLSearchParams(url.split("?")[1]));
     learnFields(parseBody(String(body), request.headers["content-type"]));
     const status = response.headersSent ? response.statusCode : 0;
-    if (!isRead(method)) this.writingStatuses.add(status);
+    if (!isReadMethod(method)) this.writingStatuses.add(status);
     const sent = this.describe({ method, url, headers: listHeaders(request), body, status, checkpoint }, commands);
     const inRoute = (this.countByRoute.get(sent.route) ?? 0) + 1;
     this.countByRoute.set(sent.route, inRoute);
     const exchange = { ...sent, place: { inRoute, inTests } };
-    if (isRead(method) && !(hasEnded && isFailed(exchange))) this.knownReads.add(this.routes.name(method, url));
-    if (!hasEnded && !isRead(method))
+    if (isReadMethod(method) && !(hasEnded && isFailed(exchange))) this.knownReads.add(this.routes.name(method, url));
+    if (!hasEnded && !isReadMethod(method))
       requests.leaveOut(
         exchange.route,
-        `The response was still incomplete after the service had been idle for ${MAX_IDLE_MS.write / 1_000} s, as with a long poll.`,
+        `The response was still incomplete after the service had been idle for ${LONG_POLL_THRESHOLD_MS.write / 1_000} s, as with a long poll.`,
       );
     if (!hasEnded) return;
     if (status === 404 && inRoute === 1 && sent.writes.length === 0 && this.notFound.length < MAX_404_SAMPLES)
@@ -216,7 +214,7 @@ export class Recorder {
     return result;
   }
 
-  /** Takes a checkpoint. Requests that arrive while it is queued share it, and so stay concurrent. */
+  /** Takes a database checkpoint before a request is forwarded. Requests that arrive meanwhile share the checkpoint, so that they stay concurrent. */
   private makeCheckpoint(): Promise<Checkpoint> {
     this.nextCheckpoint ??= this.enqueue(async () => {
       await this.hooks.beforeRequest();
@@ -230,7 +228,6 @@ export class Recorder {
     return this.nextCheckpoint;
   }
 
-  /** Starts a new log of the service's commands, and returns it. */
   private beginLog(): ProxiedCommand[] {
     const { traffic, processes } = this.deployment;
     this.endLog();
@@ -250,17 +247,17 @@ export class Recorder {
   private noteBackground(): void {
     const { commands } = this.deployment.traffic.log;
     for (const command of commands.slice(this.idleFromIndex ?? commands.length))
-      this.requests.background.add(toCommandKind(command));
+      this.requests.background.add(normalizeCommand(command));
     this.idleFromIndex = undefined;
   }
 
   /** Waits for the response. Resolves with false if the service stays idle for too long without sending it. */
   private async awaitEnd(method: string, end: Promise<unknown>): Promise<boolean> {
-    const { read, write } = MAX_IDLE_MS;
+    const { read, write } = LONG_POLL_THRESHOLD_MS;
     const ended = end.then(() => true);
     for (let idleForMs = 0; !(await withinTime(read, ended, () => false)); ) {
       if (await this.deployment.processes.isIdle()) idleForMs += read;
-      if (idleForMs >= (isRead(method) ? read : write)) return await withinTime(0, ended, () => false);
+      if (idleForMs >= (isReadMethod(method) ? read : write)) return await withinTime(0, ended, () => false);
     }
     return true;
   }
@@ -294,26 +291,26 @@ export class Recorder {
       ...sent,
       route: operation ? `${route} ${operation}` : route,
       writes: [...new Set(writes.filter(({ words }) => !words).map(({ plainKind }) => plainKind))].sort(),
-      statements: [...new Set(commands.map(toCommandKind))].sort(),
+      statements: [...new Set(commands.map(normalizeCommand))].sort(),
       mayHideWrites: commands.some((command) => this.mayWrite(command)),
       wroteElsewhere: writes.some(({ sql }) => sql === undefined),
       rewrittenKeys: listReadThenWrittenKeys(commands),
-      hasUnguardedWrite: writes.length > 0 && listUnguardedWrites(commands, this.catalog).length > 0,
+      hasUnguardedWrite: writes.length > 0 && listUnlockedReadModifyWrites(commands, this.catalog).length > 0,
     };
   }
 
   private isWrite(command: ProxiedCommand): boolean {
-    const read = () => readAccess(command, NO_CATALOG).writes.length > 0;
+    const read = () => analyzeDataAccess(command, NO_CATALOG).writes.length > 0;
     return command.sql === undefined ? read() : remembered(this.isWriteByKind, command.plainKind, read);
   }
 
   private mayWrite(command: ProxiedCommand): boolean {
-    const read = () => writesRows(readAccess(command, this.catalog));
+    const read = () => writesRows(analyzeDataAccess(command, this.catalog));
     return command.sql !== undefined && remembered(this.mayWriteByKind, command.plainKind, read);
   }
 
   private isNew(exchange: HttpExchange, commands: readonly ProxiedCommand[]): boolean {
-    return !this.requests.isKnown(exchange) && (commands.length > 0 || !isRead(exchange.method));
+    return !this.requests.isKnown(exchange) && (commands.length > 0 || !isReadMethod(exchange.method));
   }
 
   /** Records a request that has just run without overlapping another, together with the data that it changed. */
@@ -330,17 +327,17 @@ export class Recorder {
 
 export const toRequestInit = ({ method, headers, body }: HttpExchange): RequestInit => ({
   ...{ method, headers, redirect: "manual" },
-  body: body?.length && !isRead(method) ? body : null,
+  body: body?.length && !isReadMethod(method) ? body : null,
 });
 
-/** Drops the key from Redis commands. Keys may contain user names, which would make every request look distinct. */
-const toCommandKind = ({ words, plainKind }: ProxiedCommand): string =>
+/** Normalizes a command for comparing requests. Redis keys are dropped, because they may contain user names that make every request look distinct. */
+const normalizeCommand = ({ words, plainKind }: ProxiedCommand): string =>
   words && !plainKind.startsWith("EVAL ") ? plainKind.split(" ", 1)[0]! : plainKind;
 
 const listHeaders = ({ headers }: IncomingMessage): [string, string][] =>
   Object.entries(headers).flatMap(([name, value]) => (CONNECTION_HEADERS.test(name) ? [] : [[name, String(value)]]));
 
-/** Copies a body as it passes. The returned function gives undefined if the body is too large or incomplete. */
+/** Buffers a body while it is piped elsewhere. The returned function gives the bytes, or undefined if the body is too large or incomplete. */
 function copyBody(message: Readable, maxBytes: number): () => Buffer | undefined {
   const chunks: Buffer[] = [];
   let bytes = 0;

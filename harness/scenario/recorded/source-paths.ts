@@ -3,7 +3,7 @@ import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { listFolder } from "../../core/env-files.ts";
 
-export interface SourcePaths {
+export interface UrlPathsInSource {
   /** URL path segments that appear literally in the application's source code, and are therefore not route parameters. */
   fixedWords: Set<string>;
   /** Paths under which the application may be mounted, the likeliest first. */
@@ -20,7 +20,7 @@ const URL_PATH_LITERAL = /["'`](\/[\w/:{}<>$*.-]*)|(?:@(?:Get|Post|Put|Patch|Del
 const URL_PREFIX_PATTERN =
   /(?:prefix|mount|(?:root|base|context)[_-]?path)\w*(?:=|[^\n"'`]{0,60}["'`])([\w/-]+)["'`\r\n]/gi;
 
-export function readSourcePaths(cwd: string): SourcePaths {
+export function scanSourceForUrlPaths(cwd: string): UrlPathsInSource {
   const [paths, named] = [new Set<string>(), new Set<string>()];
   for (const file of listSourceFiles(cwd)) {
     const text = readSmallFile(join(cwd, file));

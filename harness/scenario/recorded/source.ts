@@ -1,4 +1,4 @@
-// Makes actions of the user's own tests: they run once through a proxy, and each distinct writing request becomes a scenario.
+// Implements `--tests`: runs the user's tests once through a recording proxy, and turns each distinct write request into a scenario to test for races.
 
 import { join } from "node:path";
 import type { ScenarioTools } from "../../contracts/app-scenario.ts";
@@ -15,7 +15,7 @@ import type { RouteRow } from "../../results/simulation-schema.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
 import { loadStubsAndIgnores, type Scenario, type StubsAndIgnores } from "../load.ts";
 import { NO_CATALOG } from "../outcome.ts";
-import { ANY_KEY, readAccess, writesUnignoredData } from "../search/access.ts";
+import { ANY_KEY, analyzeDataAccess, writesUnignoredData } from "../search/access.ts";
 import type { ScenarioOutline } from "../trial.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
@@ -24,50 +24,50 @@ import { TestRunWorkarounds } from "./adaptations.ts";
 import { findFieldsWrittenByGets } from "./changes.ts";
 import {
   describeAssumptions,
-  describeFailedHook,
-  explainUselessTests,
+  explainNoUsableRequests,
   guessWhyTestsFail,
-  readFailedTests,
-  type TestFacts,
-  TestStatements,
+  parseFailedTestCount,
+  suggestManualForwarding,
+  type TestRunSummary,
+  TestSqlTracker,
 } from "./diagnosis.ts";
-import { describeOrigin, isRead, type RecordedRequest } from "./distinct.ts";
+import { describeOriginalTestRequest, isReadMethod, type RecordedRequest } from "./distinct.ts";
 import { listInstalledFrameworks } from "./frameworks.ts";
 import { prepareForwarding } from "./own-process.ts";
 import { addPrefix, findPathPrefix } from "./path-prefix.ts";
 import { Recorder, toRequestInit } from "./recorder.ts";
 import { RouteNames } from "./route-names.ts";
-import { readSourcePaths, type SourcePaths } from "./source-paths.ts";
-import { TestsDatabase } from "./tests-database.ts";
+import { scanSourceForUrlPaths, type UrlPathsInSource } from "./source-paths.ts";
+import { TestDatabaseSwitcher } from "./tests-database.ts";
 
 /** Joins two request names into the name of the scenario in which they race. */
-const PAIR_SEPARATOR = " + ";
+const REQUEST_PAIR_NAME_SEPARATOR = " + ";
 
 const testsUsageError = (message: string): UsageError => new UsageError(message, { code: "BAD_TESTS" });
 
 /** The state for recording one run of the user's tests. */
-interface Recording {
+interface RecordingSession {
   recorder: Recorder;
-  database: TestsDatabase;
-  statements: TestStatements;
-  /** Aborted to end the tests early, once the wanted requests are recorded. */
+  database: TestDatabaseSwitcher;
+  statements: TestSqlTracker;
+  /** Aborts to stop the user's tests early, once all requests that are needed have been recorded. */
   enough: AbortSignal;
 }
 
-export class TestRequests implements ActionSource {
-  /** How long each request is observed for background work. It is short, because it is spent once for every recorded route. */
+export class RecordedRequestSource implements ActionSource {
+  /** How long to wait after each response for background writes. The default is short, because this wait is repeated for every recorded route. */
   readonly backgroundWindowMs = 300;
   outlines: ScenarioOutline[] = [];
   unrecorded: RouteRow[] = [];
   bookkeeping: string[] | undefined;
-  /** If set, the last recording is unusable, and the tests must run again for this reason. */
+  /** Set if the recording is unusable and the user's tests must run again. The text tells the user why. */
   reasonToRunAgain: string | undefined;
   readonly adaptations = new TestRunWorkarounds();
-  /** The request names in the file of known findings. */
+  /** The request names in the user's known-findings file. Recorded requests keep these names, so that the file's entries still match. */
   knownNames: readonly string[] = [];
-  private sourcePaths: SourcePaths | undefined;
+  private sourcePaths: UrlPathsInSource | undefined;
   private recorder: Recorder | undefined;
-  /** If set, the tests are stopped at the first DROP after this many requests. */
+  /** For tests that drop their tables in teardown: their total request count. A rerun stops them at the first DROP after that many requests. */
   private teardownAfter: number | undefined;
   private refused: string[] = [];
   private untestedWrites: string[] = [];
@@ -78,22 +78,21 @@ export class TestRequests implements ActionSource {
   private readonly command: string;
   private readonly additions: StubsAndIgnores;
   private readonly tell: (sentence: string) => void;
-  /** The actions that replay the recorded requests. The object is filled in place after recording, because the scenario already references it. */
+  /** One function per recorded request, which replays it. The object is filled in after recording and never replaced, because the scenario already references it. */
   private actions: Scenario["actions"] = {};
-  /** The tests are ended as soon as these requests are recorded. */
+  /** When a stored failure is replayed, the names of its requests. The user's tests are stopped as soon as they have sent these. */
   private lastActions: string[] | undefined;
-  /** The names of the requests in the counterexample that is being replayed. */
   private replayed: string[] = [];
 
-  /** @param scenario the file with `services` and `ignore` @throws UsageError */
+  /** Prepares to record the test `command`. `scenario` is an optional file with stubs and fields to ignore. @throws UsageError */
   static async open(
     command: string,
     scenario: string | undefined,
     cwd: string,
     tell: (sentence: string) => void,
-  ): Promise<TestRequests> {
+  ): Promise<RecordedRequestSource> {
     await loadSqlParser();
-    return new TestRequests(
+    return new RecordedRequestSource(
       command,
       scenario === undefined ? {} : await loadStubsAndIgnores(scenario, cwd, importTypeScript),
       tell,
@@ -106,14 +105,14 @@ export class TestRequests implements ActionSource {
     this.tell = tell;
   }
 
-  /** For a replay: stops the tests once the stored requests are recorded. Old schedules without `bookkeeping` need the full test run. */
+  /** Prepares to replay a stored failure, stopping the tests once they have sent its requests. Older files lack the list of ignored fields, and need the full test run. */
   stopAt({ trial = [], bookkeeping }: FaultSchedule): void {
     this.bookkeeping = bookkeeping;
-    this.replayed = trial[0]?.split(PAIR_SEPARATOR) ?? [];
-    this.lastActions = bookkeeping && trial[0]?.split(PAIR_SEPARATOR);
+    this.replayed = trial[0]?.split(REQUEST_PAIR_NAME_SEPARATOR) ?? [];
+    this.lastActions = bookkeeping && trial[0]?.split(REQUEST_PAIR_NAME_SEPARATOR);
   }
 
-  /** What the verdict does not cover, apart from untested routes, for the report. */
+  /** The report's "Not tested" entries. Untested routes are not included, because the route table lists them. */
   get leftOut(): string[] {
     const { refused, untestedWrites, failedTests, bookkeeping = [] } = this;
     return [
@@ -126,9 +125,9 @@ export class TestRequests implements ActionSource {
     ];
   }
 
-  /** The writing routes that have been recorded so far. */
+  /** Lists the names of the write requests (POST, PUT and so on) that have been recorded so far. */
   listRecordedRoutes(): string[] {
-    return (this.recorder?.listChosen() ?? []).filter(({ method }) => !isRead(method)).map(({ name }) => name);
+    return (this.recorder?.listChosen() ?? []).filter(({ method }) => !isReadMethod(method)).map(({ name }) => name);
   }
 
   async load(): Promise<Scenario> {
@@ -148,24 +147,24 @@ export class TestRequests implements ActionSource {
     const requests = recorder
       .listChosen()
       .toSorted((a, b) => a.checkpoint.number - b.checkpoint.number)
-      .filter(({ method, status, fields }) => fields.some(counts) || (!isRead(method) && status < 400));
+      .filter(({ method, status, fields }) => fields.some(counts) || (!isReadMethod(method) && status < 400));
     const common = { idempotent: [], ignore, hosts: Object.keys(this.additions.services ?? {}) };
     const outlines: ScenarioOutline[] = [];
     const checkpoints = new Map<string, Checkpoint>();
-    /** Adds the scenario of one request, or of a pair. It starts with the data from before the first request. */
+    /** Adds a scenario that races a request against itself, or against `rival`. It starts from the data as it was before the first request. */
     const addScenario = (request: RecordedRequest, rival?: RecordedRequest) => {
       const { status, checkpoint, fields, wroteElsewhere } = request;
       const played = rival ? [request, rival] : [request];
       const actions = played.map(({ name }) => name);
-      const name = actions.join(PAIR_SEPARATOR);
+      const name = actions.join(REQUEST_PAIR_NAME_SEPARATOR);
       if (checkpoints.has(name)) return;
       const recorded = {
         status,
-        origin: rival ? undefined : describeOrigin(request),
+        origin: rival ? undefined : describeOriginalTestRequest(request),
         hasWritten: wroteElsewhere || fields.some(counts),
         priority: { isLikelyToRace: request.hasUnguardedWrite, commands: request.statements.length },
       };
-      // If a request writes rows, compare only the Redis keys that it reads and rewrites. Others usually belong to queues or sessions.
+      // Choose the Redis keys to check. If a request also writes rows, check only keys that it reads and then writes, because the others are usually queues or sessions.
       const comparedKeys = wroteElsewhere && !fields.some(counts) ? [ANY_KEY] : request.rewrittenKeys;
       outlines.push({ ...common, name, actions, recorded, ...(rival ? { isPairOnly: true } : { comparedKeys }) });
       checkpoints.set(name, checkpoint);
@@ -177,7 +176,7 @@ export class TestRequests implements ActionSource {
       const later = requests.slice(index + 1).filter((other) => kept.includes(other));
       const isCounted = (row: string) =>
         request.fields.some((field) => counts(field) && `${field}.`.startsWith(`${row.split(" ", 1)[0]}.`));
-      // Race each request against its successors if they change the same row: the next request, and the next that is not a mere variant of an earlier one.
+      // Also race this request against a following one that changes the same row: the very next request, and the next with a new route or new changes.
       for (const next of [later[0], later.find(({ isVariant }) => !isVariant)])
         if (next?.rows.some((row) => request.rows.includes(row) && isCounted(row))) addScenario(request, next);
     }
@@ -195,11 +194,11 @@ export class TestRequests implements ActionSource {
       .listUntestedWrites(requests)
       .filter(
         (command) =>
-          !isTelemetry(command.plainKind) && writesUnignoredData(readAccess(command, NO_CATALOG), ignoredTables),
+          !isTelemetry(command.plainKind) && writesUnignoredData(analyzeDataAccess(command, NO_CATALOG), ignoredTables),
       )
       .map(({ plainKind }) => plainKind);
     this.unrecorded = [...leftOut.values()];
-    // If tests failed, require a successful request. A rejected one that merely wrote a log row is not enough.
+    // If some of the user's tests failed, continue only if a request succeeded. A rejected request that merely wrote a log row is not worth testing.
     const usable = requests.filter(({ status }) => !this.failedTests || status < 400);
     if (usable.length + this.unrecorded.length > 0) return checkpoints;
     throw this.refuseRun(`sent ${count(recorder.requestCount, "request")}, and none that succeeded wrote anything`);
@@ -208,8 +207,8 @@ export class TestRequests implements ActionSource {
   private async record(deployment: Deployment): Promise<Recorder> {
     const { processes, data, player, testbed, signal } = deployment;
     const enough = new AbortController();
-    const statements = new TestStatements();
-    this.sourcePaths ??= readSourcePaths(deployment.options.cwd);
+    const statements = new TestSqlTracker();
+    this.sourcePaths ??= scanSourceForUrlPaths(deployment.options.cwd);
     const { fixedWords, prefixes } = this.sourcePaths;
     const routes = new RouteNames(fixedWords, [...this.replayed, ...this.knownNames]);
     const recorder = new Recorder(deployment, [...this.replayed, ...this.outlines.map(({ name }) => name)], routes, {
@@ -219,7 +218,7 @@ export class TestRequests implements ActionSource {
           enough.abort();
       },
     });
-    const database = new TestsDatabase(deployment, {
+    const database = new TestDatabaseSwitcher(deployment, {
       followConnection: () => statements.follow(),
       inTurn: (step) => recorder.enqueue(step),
       mayDrop: () => {
@@ -232,7 +231,7 @@ export class TestRequests implements ActionSource {
     let isRecording = false;
     const proxy = await startBalancer({
       workers: 1,
-      // During recording, all requests go to one process, as they would without Holdfast.
+      // While the user's tests are recorded, send all requests to one service process, as would happen without Holdfast. Replays use all processes.
       connect() {
         const server = testbed.frontUrl ? processes.nextServer() : processes.servers[0];
         return server && connectTo(server.port, [server.host!]);
@@ -262,7 +261,7 @@ export class TestRequests implements ActionSource {
     this.tell(summary);
     await testbed.observe("idle");
     await data.makeCheckpoint();
-    // Replay through the same proxy, so that the Host header matches the recorded Origin and cookies.
+    // Replay requests through the recording proxy, so that their Host header matches the recorded Origin and cookies.
     testbed.frontUrl = proxy.url;
     await recorder.repeatOverlapped();
     return recorder;
@@ -272,8 +271,8 @@ export class TestRequests implements ActionSource {
   private async runTests(
     deployment: Deployment,
     baseUrl: string,
-    { recorder, database, statements, enough }: Recording,
-  ): Promise<{ facts: TestFacts; summary: string }> {
+    { recorder, database, statements, enough }: RecordingSession,
+  ): Promise<{ facts: TestRunSummary; summary: string }> {
     const { supervisor, cwd, onLine, outputFolder } = deployment.options;
     const PORT = new URL(baseUrl).port;
     const plain = await deployment.makeTestEnvironment({ BASE_URL: baseUrl, PORT }, database.accept);
@@ -293,7 +292,7 @@ export class TestRequests implements ActionSource {
       {
         signal: AbortSignal.any([deployment.signal, enough]),
         onLine(line) {
-          counted = readFailedTests(line) ?? counted;
+          counted = parseFailedTestCount(line) ?? counted;
           mentionsTimeout ||= TIMEOUT_WORDS.test(line);
           output.write(line);
           onLine?.("tests", line);
@@ -302,7 +301,7 @@ export class TestRequests implements ActionSource {
     );
     const seconds = ((performance.now() - startMs) / 1_000).toFixed(2);
     await output.close();
-    // A test that timed out may have left a request waiting for the service.
+    // Wait for unfinished requests, because a test that timed out may have left one running in the service.
     await recorder.finish();
     const [notes, sent] = [readNotes(), count(recorder.requestCount, "request")];
     const followed = [...new Set(database.followed.values())];
@@ -317,10 +316,10 @@ export class TestRequests implements ActionSource {
       mentionsTimeout,
       restartMs: deployment.testbed.longestSwitchMs,
     };
-    const hooks = recorder.requestCount === 0 ? listInstalledFrameworks(cwd).map(describeFailedHook) : [];
+    const hooks = recorder.requestCount === 0 ? listInstalledFrameworks(cwd).map(suggestManualForwarding) : [];
     this.refuseRun = (problem) =>
       testsUsageError(
-        `--tests '${this.command}' ${failure ? `${failure}, and ` : ""}${problem}. ${explainUselessTests(facts)}\n${hooks.join("")}${quotedLines(lastLines).trimStart()}`,
+        `--tests '${this.command}' ${failure ? `${failure}, and ` : ""}${problem}. ${explainNoUsableRequests(facts)}\n${hooks.join("")}${quotedLines(lastLines).trimStart()}`,
       );
     if (enough.aborted)
       return {

@@ -52,7 +52,7 @@ interface Connection {
   onStatement(sql: string): void;
 }
 
-export class TestsDatabase {
+export class TestDatabaseSwitcher {
   /** The databases that the user's tests created and that Holdfast has connected the service to, as OID to name. */
   readonly followed = new Map<number, string>();
   /** How many of the service's statements were cancelled because they were blocked by a test's open transaction. */

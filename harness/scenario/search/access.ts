@@ -28,7 +28,7 @@ const SIDE_EFFECT_FUNCTION = /^(setval|pg_notify)$/;
 /** The one name under which all advisory locks are tracked, because their keys are known only at run time. */
 const ADVISORY_LOCK_RESOURCE_ID = "lock:advisory";
 
-export function readAccess({ at, sql, words }: SeenCommand, catalog: Catalog): DataAccess {
+export function analyzeDataAccess({ at, sql, words }: SeenCommand, catalog: Catalog): DataAccess {
   if (sql !== undefined) return analyzeSqlAccess(sql, catalog);
   if (words) return analyzeRedisAccess(words);
   const [method = "", host] = at.command.split(/[ /]/);
@@ -99,14 +99,14 @@ function analyzeSqlAccess(sql: string, { tables, opaque }: Catalog): DataAccess 
 const matchesResourceId = (subject: string, by: string): boolean =>
   subject === by || ((by === ANY_TABLE || by === ANY_KEY) && subject.startsWith(by));
 
-export const overlap = (subjects: readonly string[], others: readonly string[]): boolean =>
+export const shareAnyResource = (subjects: readonly string[], others: readonly string[]): boolean =>
   subjects.some((subject) =>
     others.some((other) => matchesResourceId(subject, other) || matchesResourceId(other, subject)),
   );
 
 /** Whether either command writes data that the other reads or writes. */
 export const hasReadWriteConflict = (first: DataAccess, second: DataAccess): boolean =>
-  overlap(first.writes, [...second.reads, ...second.writes]) || overlap(second.writes, first.reads);
+  shareAnyResource(first.writes, [...second.reads, ...second.writes]) || shareAnyResource(second.writes, first.reads);
 
 export const joinAccesses = (accesses: readonly DataAccess[]): DataAccess => ({
   reads: [...new Set(accesses.flatMap(({ reads }) => reads))],
@@ -120,7 +120,7 @@ export const LOCKING_READ = /\bFOR\s+(NO\s+KEY\s+UPDATE|UPDATE|(KEY\s+)?SHARE)\b
 export const listLockedData = ({ reads, writes, sql = "" }: DataAccess & Pick<SeenCommand, "sql">): string[] =>
   LOCKING_READ.test(sql) ? [...reads, ...writes] : writes;
 
-export const writesRows = ({ writes }: DataAccess): boolean => overlap(writes, [ANY_TABLE]);
+export const writesRows = ({ writes }: DataAccess): boolean => shareAnyResource(writes, [ANY_TABLE]);
 
 /** Whether the access writes anything other than the ignored tables. */
 export const writesUnignoredData = ({ writes }: DataAccess, ignoredTables: readonly string[]): boolean =>

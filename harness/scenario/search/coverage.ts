@@ -7,21 +7,21 @@ import { cut } from "../../core/secrets.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { Tally } from "../../search/tally.ts";
 import { type Answer, isServerError, isSuccess } from "../outcome.ts";
-import { isRedelivered, LONG_PAUSE, qualifyName } from "../trial.ts";
+import { isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../trial.ts";
 import { findTestedProperty } from "./finding.ts";
 import { FlakyRunError, type Profiler, RestoreFailedError } from "./profiler.ts";
 import type { Run } from "./runner.ts";
 import type { SearchTask } from "./schedules.ts";
 
 /** Returns a label for the action or pair of actions that a test case covers, such as "pay + refund". Sharded runs split their work by this label. */
-export const nameActions = ({ trial }: SearchTask): string =>
-  qualifyName(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
+export const formatActionNames = ({ trial }: SearchTask): string =>
+  prefixWithScenarioName(trial.scenario, [...new Set(trial.actions)].sort().join(" + "));
 
 /** Selects this machine's part of a `--shard` run by hashing action names, which are the same everywhere. An empty shard repeats the first actions, to have a verdict. */
 export function selectShardTasks(tasks: SearchTask[], shard: Shard | undefined): SearchTask[] {
   if (!shard) return tasks;
   const name = (task: SearchTask) =>
-    `${task.profiler.outline.recorded ? "" : findTestedProperty(task.trial)} ${nameActions(task)}`;
+    `${task.profiler.outline.recorded ? "" : findTestedProperty(task.trial)} ${formatActionNames(task)}`;
   const own = tasks.filter(
     (task) => createHash("sha1").update(name(task)).digest().readUInt32BE() % shard.count === shard.index,
   );
@@ -59,7 +59,7 @@ export class Coverage {
   noteRun(task: SearchTask, { struck, outcome }: Run): boolean {
     const { trial, faults } = task;
     for (const answer of outcome?.answers.filter(isSuccess) ?? [])
-      this.succeeded.add(qualifyName(trial.scenario, answer.action));
+      this.succeeded.add(prefixWithScenarioName(trial.scenario, answer.action));
     const needsStub = trial.mode === "refused" || trial.mode.endsWith("-callback");
     const cameAgain = !isRedelivered(trial) || ["ended", "waited", "locked"].includes(outcome?.redelivery ?? "");
     const wasInjected = needsStub ? outcome?.hasStubFault === true : struck.length === faults.length && cameAgain;
@@ -121,7 +121,7 @@ export class Coverage {
   checkAnswers(profiler: Profiler): void {
     for (const [action, { answer, hasEffect }] of profiler.profiles) {
       const works = isSuccess(answer) || (hasEffect && !isServerError(answer));
-      if (!works && !this.succeeded.has(qualifyName(profiler.outline.name, action)))
+      if (!works && !this.succeeded.has(prefixWithScenarioName(profiler.outline.name, action)))
         this.leaveOut(profiler, action, `The action never succeeded. ${describeFailure(answer)}`);
     }
   }
@@ -134,7 +134,7 @@ export class Coverage {
         isWanted(task) &&
         !this.findReason(task.profiler, task.trial.actions),
     );
-    const entries = [...groupBy(own, nameActions)].map(([name, tasks]) => {
+    const entries = [...groupBy(own, formatActionNames)].map(([name, tasks]) => {
       const pauses = tasks.filter(({ faults }) => faults.length > 0 && property !== ATOMIC);
       const countIn = (set: Set<SearchTask>) =>
         (pauses.length > 0 ? pauses : tasks).filter((task) => set.has(task)).length;
@@ -153,13 +153,13 @@ export class Coverage {
     if (Object.keys(pairs).length > 0)
       tally.addSupport(SERIALIZABLE, { claim: "scenario: serializable", evidence: { pairs } });
     if (Object.keys(actions).length > 0) tally.addSupport(ATOMIC, { claim: "scenario: atomic", evidence: { actions } });
-    const jobs = this.listTried(IDEMPOTENT, (task) => !this.untestedJobs.has(nameActions(task)));
+    const jobs = this.listTried(IDEMPOTENT, (task) => !this.untestedJobs.has(formatActionNames(task)));
     if (Object.keys(jobs).length > 0)
       tally.addSupport(IDEMPOTENT, { claim: "scenario: idempotent", evidence: { jobs } });
     for (const [{ outline }, reasons] of this.reasons)
       for (const [reason, same] of outline.recorded ? [] : groupBy([...reasons], ([, text]) => text))
         tally.markUntested(
-          outline.isJob ? IDEMPOTENT : qualifyName(outline.name, same.map(([action]) => action).join(", ")),
+          outline.isJob ? IDEMPOTENT : prefixWithScenarioName(outline.name, same.map(([action]) => action).join(", ")),
           reason,
         );
   }

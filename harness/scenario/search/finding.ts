@@ -10,8 +10,8 @@ import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { explainViolation } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
 import { describeReusedKey } from "../play/idempotency-keys.ts";
-import { isRedelivered, nameJob, nameTrial, type Trial } from "../trial.ts";
-import { overlap, toTableId } from "./access.ts";
+import { formatJobLabel, formatTestCaseName, isRedelivered, type Trial } from "../trial.ts";
+import { shareAnyResource, toTableId } from "./access.ts";
 import { describeDeadlock } from "./deadlock.ts";
 import { explainDuplicateJob } from "./job-findings.ts";
 import type { JudgedRun } from "./judge-run.ts";
@@ -38,14 +38,16 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   const sent = profiles.flatMap(({ commands, steps }) => (isRedelivered(trial) ? steps : commands));
   const writes = sent
     .filter((command) => command.writes.length > 0 && !command.isAfterWork)
-    .filter((command) => command.sql === undefined || overlap(command.writes, changed));
-  const harmful = writes.filter((command) => overlap(command.writes, harmed));
+    .filter((command) => command.sql === undefined || shareAnyResource(command.writes, changed));
+  const harmful = writes.filter((command) => shareAnyResource(command.writes, harmed));
   const causing = harmful.length > 0 ? harmful : writes;
   // Count the reads among the statements that identify the bug, because two different races may write through the same helper function.
   const written = causing.flatMap((command) => command.writes);
-  const reads = sent.filter((command) => !command.isWrite && !command.isAfterWork && overlap(command.reads, written));
+  const reads = sent.filter(
+    (command) => !command.isWrite && !command.isAfterWork && shareAnyResource(command.reads, written),
+  );
   const causes = [...causing, ...reads].map(({ kind }) => kind);
-  const kind = nameTrial(trial, profiler.outline);
+  const kind = formatTestCaseName(trial, profiler.outline);
   const unprefix = (subjects: string[]) => [...new Set(subjects.map((subject) => subject.replace(/^\w+:/, "")))];
   const subjects = {
     harmed: unprefix(harmed),
@@ -55,7 +57,7 @@ export function findViolation(profiler: Profiler, judged: JudgedRun): Violation 
   const ofJob = isRedelivered(trial)
     ? explainDuplicateJob(profiler, judged, ruling)
     : trial.mode === "overtaken" && ENQUEUE_AFTER_COMMIT_ADVICE;
-  const job = nameJob(trial.actions[0]!, profiler.outline);
+  const job = formatJobLabel(trial.actions[0]!, profiler.outline);
   const additions = Object.fromEntries([...profiler.profiles].map(([action, profile]) => [action, profile.additions]));
   return blankSecretsIn({
     property: findTestedProperty(trial),
@@ -83,7 +85,7 @@ export const isSameBug = (earlier: Violation, later: Violation): boolean =>
   (earlier.causes ?? []).every((cause) => later.causes?.includes(cause));
 
 /** Whether two failures with the same SQL come from entirely different source lines, and so are separate bugs. False if the lines are unknown. */
-export function comeFromDifferentLines(one: Confirmed, other: Confirmed): boolean {
+export function haveDifferentSourceLines(one: Confirmed, other: Confirmed): boolean {
   const listLines = ({ violation, timeline }: Confirmed) =>
     skipHelperFrames(timeline.entries)
       .filter(

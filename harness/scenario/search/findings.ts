@@ -7,39 +7,45 @@ import type { PassedOver } from "../../search/known-findings.ts";
 import type { Violation } from "../../search/properties.ts";
 import { covers, type FindingKey, nameFaults, pickKey } from "../../verdict/finding-key.ts";
 import { listChangedFields } from "../judge/harm.ts";
-import { nameTrial, PAUSE, type Schedule } from "../trial.ts";
+import { formatTestCaseName, PAUSE, type Schedule } from "../trial.ts";
 import {
   affectsOtherTables,
-  comeFromDifferentLines,
   findTestedProperty,
   findViolation,
+  haveDifferentSourceLines,
   isSameBug,
   rankSeverity,
 } from "./finding.ts";
-import { type JudgedRun, judgeAfterRecovery, mayStillRecover, playAndJudge, prepareBaselines } from "./judge-run.ts";
+import {
+  type JudgedRun,
+  mayStillRecover,
+  precomputeSequentialRuns,
+  recheckAfterRecovery,
+  runAndCheckSchedule,
+} from "./judge-run.ts";
 import { BaselineFailedError, FlakyRunError, type Profiler } from "./profiler.ts";
 
-/** How often a violation must be reproduced on the running processes before it is retried on restarted ones. */
+/** A violation must recur this many times before it is reported. It is then confirmed once more on a freshly restarted service. */
 const REQUIRED_REPRODUCTIONS = 2;
-/** How many reproduction attempts may fail. After a pause ends, the order of the two requests is no longer controlled. */
+/** A race is retried after up to this many failed attempts to reproduce it, because request timing is uncontrolled once the injected pause ends. */
 const MAX_FAILED_REPRODUCTIONS = 2;
 const MAX_LISTED_DUPLICATES = 5;
 
-interface Occurrence {
+interface ViolationOccurrence {
   profiler: Profiler;
   schedule: Schedule;
   violation: Violation;
   foundAfter: number;
 }
 
-interface Finding extends Occurrence {
+interface Finding extends ViolationOccurrence {
   confirmed: Confirmed;
   /** Other failures that the same statements cause, which are merged into this finding. */
-  alike: Occurrence[];
+  alike: ViolationOccurrence[];
 }
 
-/** Whether two occurrences involve the same action. Names of recorded requests are unique across scenarios. */
-const shareAction = (one: Occurrence, other: Occurrence): boolean =>
+/** Whether two failures involve the same action. Action names are local to a scenario, except for requests recorded from the user's tests. */
+const involveSameAction = (one: ViolationOccurrence, other: ViolationOccurrence): boolean =>
   (one.profiler === other.profiler || one.profiler.outline.recorded !== undefined) &&
   one.schedule.trial.actions.some((action) => other.schedule.trial.actions.includes(action));
 
@@ -86,23 +92,23 @@ export class Findings {
     ]);
   }
 
-  /** The violations that did not happen again, and that no finding explains. */
+  /** The violations that occurred once, could not be reproduced, and do not match any confirmed bug. */
   get unconfirmed(): Violation[] {
     return this.seenOnce.filter((once) => !this.violations.some((violation) => covers(pickKey(violation), once)));
   }
 
-  /** Whether the schedule can be skipped, because it could only repeat a finding that is already reported or known. */
+  /** Whether a planned test run can be skipped, because it could only find a bug that is already reported or in the known-findings file. */
   isAlreadyReported(profiler: Profiler, schedule: Schedule): boolean {
     const { trial } = schedule;
     const key = toFindingKey(
-      { property: findTestedProperty(trial), kind: blankSecretsIn(nameTrial(trial, profiler.outline)) },
+      { property: findTestedProperty(trial), kind: blankSecretsIn(formatTestCaseName(trial, profiler.outline)) },
       schedule,
     );
     const settled = [...this.violations.filter(({ rank }) => !rank), ...this.passedOver.keys()];
     return settled.some((other) => covers(pickKey(other), key));
   }
 
-  /** Whether the user has accepted this violation, or is accepting all of them in this run. It then needs no confirmation. */
+  /** Whether the violation is in the user's known-findings file, or this run is generating that file. It then does not have to be reproduced. */
   isKnown(violation: Violation, schedule: Schedule): boolean {
     return this.options.collects === true || this.known.some((key) => covers(key, toFindingKey(violation, schedule)));
   }
@@ -124,24 +130,24 @@ export class Findings {
       return false;
     }
     const occurrence = { profiler, schedule, violation, foundAfter };
-    // A single shared statement, such as a generic save helper, is too little to merge the findings of different actions.
+    // Failures of different actions that share just one statement, such as that of a generic save helper, are not assumed to be the same bug.
     const sharesEnough = ({ causes = [] }: Violation, other: Violation) =>
       causes.length > 1 || causes.length === other.causes?.length;
-    // Findings of different actions merge only if the second damages no additional table. They might merely share a log table.
-    const explains = (first: Occurrence, second: Occurrence) =>
+    // Treat failures of different actions as one bug only if the second corrupts no additional table. Otherwise they might merely share a log table.
+    const explains = (first: ViolationOccurrence, second: ViolationOccurrence) =>
       isSameBug(first.violation, second.violation) &&
-      (shareAction(first, second) ||
+      (involveSameAction(first, second) ||
         (sharesEnough(first.violation, second.violation) && !affectsOtherTables(second.violation, first.violation)));
     const explaining = this.found.filter((other) => explains(other, occurrence));
-    const same = explaining.find((other) => shareAction(other, occurrence)) ?? explaining[0];
-    // Reproduce even a duplicate once, because on real processes a background timer may have caused the difference.
+    const same = explaining.find((other) => involveSameAction(other, occurrence)) ?? explaining[0];
+    // Before listing this failure under an already reported bug, reproduce it once. On real processes, a background timer may have caused it.
     if (same && profiler.runner.warm && !(await reproduceViolation(profiler, schedule, violation, 1)))
       this.noteUnrepeated(profiler, judged, violation);
     else same?.alike.push(occurrence);
     if (same || this.repaired.has(toViolationKey(violation, schedule))) return false;
     const shown = await this.confirm(profiler, judged, violation, repairWaitMs);
     if (!shown) return false;
-    // The new finding absorbs earlier ones that it explains, such as wrong responses caused by the same statements.
+    // Merge into this bug any earlier findings that are only its symptoms, such as wrong responses caused by the same statements.
     const lesser = this.found.filter((other) => explains(occurrence, other));
     const alike = lesser.flatMap((other) => [other, ...other.alike]);
     this.found = this.found.filter((other) => !lesser.includes(other));
@@ -160,7 +166,7 @@ export class Findings {
     const shown = await reproduceViolation(profiler, schedule, violation, warm ? REQUIRED_REPRODUCTIONS : 1);
     if (!shown) return void this.noteUnrepeated(profiler, judged, violation);
     if (!warm || !mayStillRecover(profiler, judged) || !judged.ruling) return shown;
-    if (findViolation(profiler, await judgeAfterRecovery(profiler, judged, repairWaitMs))) return shown;
+    if (findViolation(profiler, await recheckAfterRecovery(profiler, judged, repairWaitMs))) return shown;
     this.repaired.add(toViolationKey(violation, schedule));
     return undefined;
   }
@@ -173,13 +179,15 @@ export class Findings {
     else this.seenOnce.push(violation);
   }
 
-  /** Reproduces each finding on fresh processes, to rule out state left by earlier schedules. */
+  /** Reproduces each finding on newly started processes, to rule out in-memory state left by earlier test runs. */
   async confirmOnFreshProcesses(): Promise<void> {
     const warm = this.found[0]?.profiler.runner.warm;
     await warm?.restart();
     const occurrences = this.found.flatMap((finding) => [finding, ...finding.alike]);
     try {
-      await prepareBaselines(occurrences.map(({ profiler, schedule }) => ({ profiler, trial: schedule.trial })));
+      await precomputeSequentialRuns(
+        occurrences.map(({ profiler, schedule }) => ({ profiler, trial: schedule.trial })),
+      );
       for (const finding of [...this.found]) {
         const shown = warm ? await this.reproduce(finding) : finding.confirmed;
         if (shown === "not again") this.found = this.found.filter((other) => other !== finding);
@@ -192,16 +200,16 @@ export class Findings {
     }
   }
 
-  /** Splits a merged finding if its occurrences run the same SQL from different source lines. */
+  /** Failures with the same SQL are first merged into one finding. This splits them again if the SQL comes from different source lines. */
   private async splitByLines(first: Finding): Promise<void> {
     const parts = this.found.includes(first) ? [first] : [];
-    const placed = parts.map((part): [Occurrence, Finding] => [part, part]);
+    const placed = parts.map((part): [ViolationOccurrence, Finding] => [part, part]);
     for (const occurrence of [...first.alike]) {
-      let home = placed.find(([other]) => shareAction(other, occurrence))?.[1];
+      let home = placed.find(([other]) => involveSameAction(other, occurrence))?.[1];
       const shown = home ? undefined : await this.reproduce(occurrence);
       first.alike = first.alike.filter((other) => other !== occurrence);
       if (shown === "not again") continue;
-      home ??= parts.find(({ confirmed }) => !shown || !comeFromDifferentLines(confirmed, shown));
+      home ??= parts.find(({ confirmed }) => !shown || !haveDifferentSourceLines(confirmed, shown));
       if (home) home.alike.push(occurrence);
       else if (shown) {
         home = { ...occurrence, confirmed: shown, alike: [] };
@@ -212,17 +220,17 @@ export class Findings {
     }
   }
 
-  /** Runs an occurrence's schedule again. Resolves with undefined if its baselines could not be established. @throws HarnessError */
-  private async reproduce(occurrence: Occurrence): Promise<Confirmed | "not again" | undefined> {
+  /** Reruns a failed test case. Resolves with undefined if the sequential runs needed for comparison fail. @throws HarnessError */
+  private async reproduce(occurrence: ViolationOccurrence): Promise<Confirmed | "not again" | undefined> {
     const { profiler, schedule, violation, foundAfter } = occurrence;
     try {
-      // Warm up each process: it reports source lines only after its first database connection.
+      // Send each process a request first, because its hook for reporting source lines becomes active only with its first database connection.
       for (const action of new Set(schedule.trial.actions))
         await profiler.findBaselines({ mode: "serial", actions: [action] }, profiler.runner.warm?.servers ?? 0);
       const shown = await reproduceViolation(profiler, schedule, violation, 1);
       if (shown) return { ...shown, foundAfter };
       if (profiler.runner.warm?.hasSkippedSetup) {
-        // Retry after rerunning the user's tests, because the race may depend on state that they left in the service's memory.
+        // The failure did not recur after the restart. Rerun the user's tests and try again, because it may need state that they left in the service's memory.
         await profiler.runner.warm.stop();
         return await this.reproduce(occurrence);
       }
@@ -242,7 +250,7 @@ export class Findings {
   }
 }
 
-/** Builds the key that is looked up in the user's known-findings file. A race's key always includes `delay-request`, so it matches entries with or without that fault. */
+/** Builds the key to look up in the user's known-findings file. A race always lists the `delay-request` fault, because the file's entry may or may not name it. */
 const toFindingKey = ({ property, kind }: FindingKey, { faults }: Schedule): FindingKey => ({
   property,
   kind,
@@ -260,7 +268,7 @@ async function reproduceViolation(
   times: number,
 ): Promise<Confirmed | undefined> {
   for (let hits = 0, misses = 0; misses <= (profiler.runner.warm ? MAX_FAILED_REPRODUCTIONS : 0); ) {
-    const judged = await playAndJudge(profiler, schedule, { isForReport: true });
+    const judged = await runAndCheckSchedule(profiler, schedule, { isForReport: true });
     const violation = findViolation(profiler, judged);
     if (violation?.property !== first.property) misses += 1;
     else if (++hits === times) return { schedule: judged.run.stored, violation, timeline: judged.run.timeline! };

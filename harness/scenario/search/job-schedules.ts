@@ -2,27 +2,24 @@
 import type { CommandFault } from "../../contracts/command-fault.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { LONG_PAUSE, PAUSE } from "../trial.ts";
-import { ANY_KEY, overlap, readAccess, toKeyId, toTableId } from "./access.ts";
+import { ANY_KEY, analyzeDataAccess, shareAnyResource, toKeyId, toTableId } from "./access.ts";
 import { listQueueTables } from "./job.ts";
 import type { Command, Profiler } from "./profiler.ts";
 import type { Run } from "./runner.ts";
-import { canPauseBeforeCommit, makeTask, mayTakeLease, type SearchTask, sampleRepeatedCommands } from "./schedules.ts";
+import { canPauseBeforeCommit, makeTask, mayAcquireRedisLock, type SearchTask, sampleRepeats } from "./schedules.ts";
 
 const pauseAt = ({ at }: Command, how: Partial<CommandFault> = {}): CommandFault[] => [
   { name: PAUSE, at, ms: 0, ...how },
 ];
 
 /** Lists the ways to deliver a job twice. Redelivery after the job has finished comes first, because that failure is the easiest to understand. */
-export function listRedeliveries(profiler: Profiler, action: string): SearchTask[] {
+export function listRedeliveryTests(profiler: Profiler, action: string): SearchTask[] {
   const { steps } = profiler.profiles.get(action)!;
-  const leaseAt = steps.findIndex(mayTakeLease);
+  const leaseAt = steps.findIndex(mayAcquireRedisLock);
   // Plan to pause the first worker before each of the job's commands while a second worker runs the job. Skip the first command, where nothing would overlap.
-  const before = sampleRepeatedCommands(steps.slice(1)).map((step) => pauseAt(step));
-  const inside = sampleRepeatedCommands(steps.filter(canPauseBeforeCommit)).map((step) =>
-    pauseAt(step, { isInside: true }),
-  );
-  const underLease =
-    leaseAt < 0 ? [] : sampleRepeatedCommands(steps.slice(leaseAt + 1).filter(({ isWrite }) => isWrite));
+  const before = sampleRepeats(steps.slice(1)).map((step) => pauseAt(step));
+  const inside = sampleRepeats(steps.filter(canPauseBeforeCommit)).map((step) => pauseAt(step, { isInside: true }));
+  const underLease = leaseAt < 0 ? [] : sampleRepeats(steps.slice(leaseAt + 1).filter(({ isWrite }) => isWrite));
   return [
     makeTask(profiler, "pairs", "redelivered-afterwards", [action]),
     ...[...before, ...inside].map((faults) => makeTask(profiler, "pairs", "redelivered", [action], faults)),
@@ -38,18 +35,20 @@ export function listJobRequestRaces(profiler: Profiler, action: string): SearchT
   const { commands, timing } = profiler.profiles.get(action)!;
   const { groups, keys, tables } = timing.job!;
   const own = commands.filter(({ at }) => !groups.includes(at.process));
-  const addedAt = own.findIndex(({ writes }) => overlap(writes, [...keys.map(toKeyId), ...tables.map(toTableId)]));
+  const addedAt = own.findIndex(({ writes }) =>
+    shareAnyResource(writes, [...keys.map(toKeyId), ...tables.map(toTableId)]),
+  );
   const later = own
     .slice(addedAt + 1)
     .filter((command) => command.isWrite && !(command.words && command.isInTransaction));
   // Pause the request at its last write first, because the most common bug is a job that runs before the request's COMMIT.
-  return sampleRepeatedCommands(later.filter(({ at }) => !at.command.startsWith("EXEC ")))
+  return sampleRepeats(later.filter(({ at }) => !at.command.startsWith("EXEC ")))
     .toReversed()
     .map((command) => makeTask(profiler, "itself", "overtaken", [action], pauseAt(command)));
 }
 
 /** Whether a worker wrote to Redis or its queue in a way that a successful job does not, which suggests that it scheduled a retry. */
-export function mayHaveAskedForRetry(profiler: Profiler, action: string, sent: readonly SeenCommand[]): boolean {
+export function mayHaveScheduledRetry(profiler: Profiler, action: string, sent: readonly SeenCommand[]): boolean {
   const { commands, timing } = profiler.profiles.get(action)!;
   const { catalog } = profiler.idle;
   const usual = [...commands.map(({ kind }) => kind), ...profiler.backgroundKinds];
@@ -58,12 +57,12 @@ export function mayHaveAskedForRetry(profiler: Profiler, action: string, sent: r
     (command) =>
       timing.job!.groups.includes(command.at.process) &&
       !usual.includes(command.kind) &&
-      overlap(readAccess(command, catalog).writes, queue),
+      shareAnyResource(analyzeDataAccess(command, catalog).writes, queue),
   );
 }
 
 /** If a second worker skipped a duplicate job while the first was paused, returns a test case that then kills the first, to see whether the job is lost. */
-export function listFollowUpKills(task: SearchTask, { outcome, commands }: Run): SearchTask[] {
+export function listWorkerKillTests(task: SearchTask, { outcome, commands }: Run): SearchTask[] {
   const { profiler, trial, faults } = task;
   const [pause] = faults;
   if (trial.mode !== "redelivered" || pause?.name !== PAUSE || pause.isInside || outcome?.redelivery !== "ended")
@@ -71,6 +70,6 @@ export function listFollowUpKills(task: SearchTask, { outcome, commands }: Run):
   const { steps } = profiler.profiles.get(trial.actions[0]!)!;
   const rest = steps.slice(steps.findIndex(({ at }) => at.command === pause.at.command && at.nth === pause.at.nth));
   const hasSkipped = rest.some((step) => step.isWrite && !commands.some(({ kind }) => kind === step.kind));
-  if (!hasSkipped || mayHaveAskedForRetry(profiler, trial.actions[0]!, commands)) return [];
+  if (!hasSkipped || mayHaveScheduledRetry(profiler, trial.actions[0]!, commands)) return [];
   return [makeTask(profiler, "further", "redelivered-and-killed", [...trial.actions], [...faults])];
 }

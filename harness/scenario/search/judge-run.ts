@@ -1,61 +1,62 @@
-// Plays a schedule and compares it with sequential baselines. An extra baseline is run before any violation is reported.
+// Runs a test case and compares its result with sequential runs of the same requests. A mismatch is checked against one more such run before it is reported.
 
-import { dropIdleCalls } from "../judge/idle.ts";
-import { type Baselines, isViolation, judge, type RunVerdict } from "../judge/judge.ts";
+import { dropPeriodicExternalCalls } from "../judge/idle.ts";
+import { isViolation, judge, type RunVerdict, type SequentialRunResults } from "../judge/judge.ts";
 import {
-  type ActionOrder,
   countSuccesses,
   isConflictResponse,
+  listAllowedRetryExecutions,
   listBackToBackOrders,
-  listRetryBaselines,
   listSequentialOrders,
+  type SequentialRequestOrder,
 } from "../judge/orders.ts";
 import { isAccepted, isSuccess, type Outcome } from "../outcome.ts";
-import type { PlayHints } from "../play/testbed.ts";
-import { isRedelivered, isRetried, type Schedule, type Trial } from "../trial.ts";
-import { mayHaveAskedForRetry } from "./job-schedules.ts";
+import type { TestRunSettings } from "../play/testbed.ts";
+import { isRedelivered, type Schedule, type Trial, testsClientRetry } from "../trial.ts";
+import { mayHaveScheduledRetry } from "./job-schedules.ts";
 import { BaselineFailedError, FlakyRunError, type Profiler } from "./profiler.ts";
-import type { PlayOptions, Run } from "./runner.ts";
+import type { Run, ScheduleRunOptions } from "./runner.ts";
 
 export interface JudgedRun {
   schedule: Schedule;
   run: Run;
-  /** The result of comparing the run with its baselines. Undefined if the run ended early. */
+  /** The result of comparing this run with sequential runs of the same requests. Undefined if the run ended early, for example by a crash. */
   ruling: RunVerdict | undefined;
-  /** Judges another outcome of the same schedule by the same baselines. */
+  /** Compares a later snapshot of the data with the same expected results, to see whether the service has repaired it. */
   judgeAgain?(outcome: Outcome): RunVerdict;
 }
 
-const findProbeAction = (trial: Trial): string | undefined => (isRetried(trial) ? trial.actions[0] : undefined);
+const findActionToRepeatAfterFault = (trial: Trial): string | undefined =>
+  testsClientRetry(trial) ? trial.actions[0] : undefined;
 
-export const playSchedule = (
+export const runSchedule = (
   profiler: Profiler,
   schedule: Schedule,
-  options?: PlayOptions,
-  hints?: Partial<PlayHints>,
-): Promise<Run> => profiler.play(schedule, { probe: findProbeAction(schedule.trial), ...hints }, options);
+  options?: ScheduleRunOptions,
+  hints?: Partial<TestRunSettings>,
+): Promise<Run> => profiler.play(schedule, { probe: findActionToRepeatAfterFault(schedule.trial), ...hints }, options);
 
-/** @param played an existing run of the schedule, to judge instead of playing it again @throws BaselineFailedError, FlakyRunError */
-export async function playAndJudge(
+/** Runs a test case, unless its run is passed as `played`, and compares the result with sequential runs. @throws BaselineFailedError, FlakyRunError */
+export async function runAndCheckSchedule(
   profiler: Profiler,
   schedule: Schedule,
-  options?: PlayOptions,
+  options?: ScheduleRunOptions,
   played?: Run,
 ): Promise<JudgedRun> {
-  const first = await judgeRun(profiler, schedule, played ?? (await playSchedule(profiler, schedule, options)));
+  const first = await judgeRun(profiler, schedule, played ?? (await runSchedule(profiler, schedule, options)));
   if (profiler.runner.warm && schedule.trial.mode === "together")
     return await raceWithoutPauses(profiler, first, options);
   if (first.ruling?.grade !== "blocked") return first;
   return await judgeRun(
     profiler,
     schedule,
-    await playSchedule(profiler, schedule, options, { waitsForLockExpiry: true }),
+    await runSchedule(profiler, schedule, options, { waitsForLockExpiry: true }),
   );
 }
 
-/** How often two requests are raced without injected pauses: until about `commands` commands were sent, but between `least` and `most` times. */
+/** Limits on how often two requests are simply sent concurrently: `least` to `most` times, stopping after about `commands` database commands. */
 const RACE_ATTEMPT_LIMITS = { least: 6, most: 24, commands: 600 };
-/** Reproducing a race without pauses depends on chance, so it gets this many times more attempts. */
+/** A race that was found by simply sending two requests concurrently recurs only by chance, so reproducing it gets this many times as many attempts. */
 const REPRODUCTION_ATTEMPTS_FACTOR = 8;
 /** An action whose background work takes longer than this is raced only the minimum number of times, because each run is slow. */
 const SLOW_ACTION_THRESHOLD_MS = 50;
@@ -74,7 +75,11 @@ function countRaceAttempts(profiler: Profiler, { actions }: Trial): number {
  * there is one.
  * @throws BaselineFailedError, FlakyRunError
  */
-async function raceWithoutPauses(profiler: Profiler, first: JudgedRun, options?: PlayOptions): Promise<JudgedRun> {
+async function raceWithoutPauses(
+  profiler: Profiler,
+  first: JudgedRun,
+  options?: ScheduleRunOptions,
+): Promise<JudgedRun> {
   const { schedule } = first;
   const { actions } = schedule.trial;
   const most = countRaceAttempts(profiler, schedule.trial) * (options?.isForReport ? REPRODUCTION_ATTEMPTS_FACTOR : 1);
@@ -82,22 +87,22 @@ async function raceWithoutPauses(profiler: Profiler, first: JudgedRun, options?:
   for (let [pairs, judged] = [1, first]; ; pairs++) {
     const { ruling, run } = judged;
     if (!ruling) return judged;
-    // Stop at a 429, because an in-memory rate limiter would reject all further pairs too.
+    // Stop repeating the race at the first 429, because an in-memory rate limiter would reject all further requests too.
     if (run.outcome!.answers.some(({ status }) => status === 429)) return isViolation(ruling) ? judged : telling;
-    // Ignore differences caused by a background timer, which is bound to fire during some of these runs.
+    // Ignore unexpected data that a background timer wrote. The race is repeated so often that a timer is bound to fire during some run.
     if (isViolation(ruling) && !profiler.isCausedByTimer(ruling)) {
-      // Run equally many baselines. If the service is merely random, they will differ too, and no race is reported.
+      // Run the requests sequentially just as often. If the service is merely nondeterministic, those runs will differ too, and no race is reported.
       for (let runs = 1; runs < pairs; runs++) await profiler.findBaselines({ mode: "serial", actions }, "one more");
       return judged;
     }
     if (!isViolation(ruling) && (ruling.grade !== "held" || isViolation(telling.ruling!))) telling = judged;
     if (pairs >= most) return telling;
-    judged = await judgeRun(profiler, schedule, await playSchedule(profiler, { ...schedule, variant: pairs }, options));
+    judged = await judgeRun(profiler, schedule, await runSchedule(profiler, { ...schedule, variant: pairs }, options));
   }
 }
 
-/** Runs baselines in advance. Confirming a violation needs baselines from different seconds, so this avoids a wait per finding. Errors resurface later. */
-export async function prepareBaselines(trials: readonly { profiler: Profiler; trial: Trial }[]): Promise<void> {
+/** Caches sequential runs early. Confirming a bug needs two from different seconds, so this saves a wait per bug. Errors are ignored, as they recur later. */
+export async function precomputeSequentialRuns(trials: readonly { profiler: Profiler; trial: Trial }[]): Promise<void> {
   for (const { profiler, trial } of trials) {
     if (!(profiler.outline.sharesStart || profiler.outline.recorded) || trial.actions.length < 2) continue;
     for (const actions of [trial.actions, trial.actions.toReversed()])
@@ -107,22 +112,25 @@ export async function prepareBaselines(trials: readonly { profiler: Profiler; tr
   }
 }
 
-/** Whether the service may still complete the run's partial work, for example through a retry. */
+/** Whether the service may still finish a half-done request later, for example through a retried job, so that it is worth waiting before reporting a bug. */
 export function mayStillRecover(profiler: Profiler, { schedule: { trial }, run }: JudgedRun): boolean {
   return (
-    isRetried(trial) || (trial.mode === "overtaken" && mayHaveAskedForRetry(profiler, trial.actions[0]!, run.commands))
+    testsClientRetry(trial) ||
+    (trial.mode === "overtaken" && mayHaveScheduledRetry(profiler, trial.actions[0]!, run.commands))
   );
 }
 
-/** Replays a schedule with the full recovery time. That wait is real, so it is spent only on runs that left partial work. */
-export function judgeAfterRecovery(
+/** Reruns a failed test case, and gives the service its full recovery time to repair the data. That is slow, so it is done only after partial work was found. */
+export function recheckAfterRecovery(
   profiler: Profiler,
   { schedule, run, judgeAgain }: JudgedRun,
   repairWaitMs?: number,
 ): Promise<JudgedRun> {
   const isRepaired = (outcome: Outcome) =>
-    !isViolation(judgeAgain!({ ...dropIdleCalls(outcome, profiler.idle.activity), answers: run.outcome!.answers }));
-  return playAndJudge(profiler, schedule, { isForReport: true, isRepaired, repairWaitMs });
+    !isViolation(
+      judgeAgain!({ ...dropPeriodicExternalCalls(outcome, profiler.idle.activity), answers: run.outcome!.answers }),
+    );
+  return runAndCheckSchedule(profiler, schedule, { isForReport: true, isRepaired, repairWaitMs });
 }
 
 export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run): Promise<JudgedRun> {
@@ -134,27 +142,27 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
   const rules = {
     ...profiler.rules,
     ignored: [...profiler.rules.ignored, ...(isJobTrial ? profiler.listQueueTables(trial.actions[0]!) : [])],
-    allowsRepeats: isRetried(trial) && subject.guarantee === "at-least-once",
+    allowsRepeats: testsClientRetry(trial) && subject.guarantee === "at-least-once",
     isRecordedRequest: profiler.outline.recorded !== undefined,
     isRace: trial.actions.length === 2,
   };
-  const gather = async (orders: readonly ActionOrder[], count: number | "one more") => {
-    const found: Baselines[] = [];
+  const gather = async (orders: readonly SequentialRequestOrder[], count: number | "one more") => {
+    const found: SequentialRunResults[] = [];
     for (const order of orders)
-      found.push({ order, outcomes: await profiler.findBaselines(order, count, findProbeAction(trial)) });
+      found.push({ order, outcomes: await profiler.findBaselines(order, count, findActionToRepeatAfterFault(trial)) });
     return found;
   };
-  const orders = await listBaselineOrders(profiler, trial, outcome);
+  const orders = await listAcceptableSequentialOrders(profiler, trial, outcome);
   let baselines = await gather(orders, 2);
   let ruling = judge(outcome, baselines, rules);
   if (isViolation(ruling)) {
-    // Two baselines may agree by chance, for example on a time in whole seconds. Run another in a later second before reporting a violation.
+    // Two sequential runs may share a timestamp in whole seconds, making it look like a constant. Run another in a later second before reporting a mismatch.
     await warm?.awaitNextSecond(Math.max(...baselines.map(({ outcomes }) => outcomes[0]!.clock.untilMs)));
     const hasBackground = trial.actions.some((action) => profiler.profiles.get(action)!.timing.backgroundMs > 0);
     const refusals = hasBackground && trial.actions.length === 2 ? listBackToBackOrders(outcome.answers) : [];
     baselines = [
       ...(await gather(orders, warm ? "one more" : 3)),
-      // A run with no wait between its requests is a valid baseline only if the second was rejected. Otherwise their background work races.
+      // Also accept the results of sending the requests back to back, but only if the second was rejected. Otherwise their background work may itself have raced.
       ...(await gather(refusals, 2)).filter(({ outcomes }) => outcomes.every(({ answers }) => !isSuccess(answers[1]!))),
     ];
     ruling = judge(outcome, baselines, rules);
@@ -162,11 +170,15 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
   return { schedule, run, ruling, judgeAgain: (other) => judge(other, baselines, rules) };
 }
 
-async function listBaselineOrders(profiler: Profiler, trial: Trial, { answers }: Outcome): Promise<ActionOrder[]> {
+async function listAcceptableSequentialOrders(
+  profiler: Profiler,
+  trial: Trial,
+  { answers }: Outcome,
+): Promise<SequentialRequestOrder[]> {
   const { actions } = trial;
-  if (isRetried(trial)) {
+  if (testsClientRetry(trial)) {
     const twice = await profiler.findBaselines({ mode: "serial", actions: [...actions, ...actions] }, 2);
-    return listRetryBaselines(answers, countSuccesses(answers, twice));
+    return listAllowedRetryExecutions(answers, countSuccesses(answers, twice));
   }
   if (actions.length === 1) return [{ mode: "serial", actions }];
   return listSequentialOrders(answers, (answer) =>

@@ -3,12 +3,12 @@
 import type { SeenCommand } from "../../search/strategy.ts";
 import { type Catalog, NO_CATALOG } from "../outcome.ts";
 import { PAUSE, type ScenarioOutline } from "../trial.ts";
-import { LOCKING_READ, overlap, readAccess, toTableId } from "./access.ts";
+import { analyzeDataAccess, LOCKING_READ, shareAnyResource, toTableId } from "./access.ts";
 import { findLock } from "./job.ts";
 import type { SearchTask } from "./schedules.ts";
 
 /** The writes to a table or key that the same request has read before, unless a lock, a serializable transaction or a unique index protects them. */
-export function listUnguardedWrites<Command extends SeenCommand>(
+export function listUnlockedReadModifyWrites<Command extends SeenCommand>(
   commands: readonly Command[],
   catalog = NO_CATALOG,
 ): Command[] {
@@ -17,14 +17,14 @@ export function listUnguardedWrites<Command extends SeenCommand>(
   const found: Command[] = [];
   let holdsRowLock = false;
   for (const [index, command] of commands.entries()) {
-    const { reads, writes, isWrite } = readAccess(command, NO_CATALOG);
+    const { reads, writes, isWrite } = analyzeDataAccess(command, NO_CATALOG);
     if (command.sql !== undefined)
       holdsRowLock = command.isInTransaction === true && (holdsRowLock || LOCKING_READ.test(command.sql));
     const isLocked = holdsRowLock || (lock !== undefined && index >= lock.takenAt && index <= lock.releasedAt);
     // A Redis DEL after a read is usually cache invalidation, so it does not count as a read-modify-write.
     const isInvalidation = /^(del|unlink)$/i.test(command.words?.[0] ?? "");
     if (
-      overlap(writes, unguardedReads) &&
+      shareAnyResource(writes, unguardedReads) &&
       !isInvalidation &&
       !insertsCheckedUniqueKey(command, commands.slice(0, index), catalog)
     )
@@ -37,11 +37,11 @@ export function listUnguardedWrites<Command extends SeenCommand>(
 /** Whether a plain INSERT follows only lookups of its table by a unique key. In a race, PostgreSQL then rejects the second row, and the data stays correct. */
 function insertsCheckedUniqueKey(insert: SeenCommand, earlier: readonly SeenCommand[], { tables }: Catalog): boolean {
   if (!/^\s*INSERT\b(?!.*\bON\s+CONFLICT\b)/is.test(insert.sql ?? "")) return false;
-  const { writes } = readAccess(insert, NO_CATALOG);
+  const { writes } = analyzeDataAccess(insert, NO_CATALOG);
   const keys = Object.entries(tables).flatMap(([name, { uniqueKeys = [] }]) =>
     writes.includes(toTableId(name)) ? uniqueKeys : [],
   );
-  const lookups = earlier.filter((command) => overlap(readAccess(command, NO_CATALOG).reads, writes));
+  const lookups = earlier.filter((command) => shareAnyResource(analyzeDataAccess(command, NO_CATALOG).reads, writes));
   return lookups.every(({ sql = "" }) => {
     const comparedColumns = [...sql.matchAll(/\b(\w+)"?\s*=/g)].map(([, column]) => column);
     return keys.some((key) => key.every((column) => comparedColumns.includes(column)));
@@ -49,7 +49,7 @@ function insertsCheckedUniqueKey(insert: SeenCommand, earlier: readonly SeenComm
 }
 
 /** Sorts scenarios so that likely races come first, and single requests before pairs. Within a rank, routes alternate, so that a slow one does not delay the others. */
-export function sortByLikelihood(outlines: readonly ScenarioOutline[]): ScenarioOutline[] {
+export function sortByRaceLikelihood(outlines: readonly ScenarioOutline[]): ScenarioOutline[] {
   const workByRoute = new Map<string, number>();
   const ranked = outlines.map((outline) => {
     const { isLikelyToRace = false, commands = 0 } = outline.recorded?.priority ?? {};
@@ -73,5 +73,5 @@ export function isLikelyRace({ profiler, trial, faults: [pause, ...others], phas
   )
     return false;
   const { commands = [] } = profiler.profiles.get(trial.actions[0] ?? "") ?? {};
-  return listUnguardedWrites(commands, profiler.idle.catalog).some(({ at }) => at === pause.at);
+  return listUnlockedReadModifyWrites(commands, profiler.idle.catalog).some(({ at }) => at === pause.at);
 }

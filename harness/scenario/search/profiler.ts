@@ -4,27 +4,27 @@ import { isTelemetry } from "../../core/host-names.ts";
 import { remembered } from "../../core/remembered.ts";
 import { cut } from "../../core/secrets.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
-import { findDifferences, type RowDifference } from "../judge/compare.ts";
+import { findDifferences, type RowDiff } from "../judge/compare.ts";
 import { findNondeterminism, findUnstableTables } from "../judge/drift.ts";
-import { dropIdleCalls, type IdleActivity, learnIdleActivity } from "../judge/idle.ts";
+import { dropPeriodicExternalCalls, type IdleActivity, learnIdleActivity } from "../judge/idle.ts";
 import type { ComparisonRules, RunVerdict } from "../judge/judge.ts";
 import { findVolatileFields } from "../judge/noise.ts";
-import type { ActionOrder } from "../judge/orders.ts";
+import type { SequentialRequestOrder } from "../judge/orders.ts";
 import { findTimeDifferences, formatDuration } from "../judge/times.ts";
 import { type Answer, type IdleServiceSnapshots, isAccepted, type Outcome, type Row } from "../outcome.ts";
-import { type ActionTiming, NO_HINTS, type PlayHints } from "../play/testbed.ts";
+import { type ActionTiming, DEFAULT_RUN_SETTINGS, type TestRunSettings } from "../play/testbed.ts";
 import type { Mode, ScenarioOutline, Schedule } from "../trial.ts";
 import {
+  analyzeDataAccess,
   type DataAccess,
   findLastWriteOrCommit,
   joinAccesses,
-  overlap,
-  readAccess,
+  shareAnyResource,
   toTableId,
   writesUnignoredData,
 } from "./access.ts";
 import { listJobCommands, listQueueTables } from "./job.ts";
-import type { PlayOptions, Run, ScenarioRunner } from "./runner.ts";
+import type { Run, ScenarioRunner, ScheduleRunOptions } from "./runner.ts";
 
 export interface Command extends SeenCommand, DataAccess {
   /** True if the command came after the action's response and its last write, so that it is probably an unrelated poll. */
@@ -71,7 +71,7 @@ export class BaselineFailedError extends Error {
 }
 
 async function runOrThrowIfIncomplete(
-  play: (options?: PlayOptions) => Promise<Run>,
+  play: (options?: ScheduleRunOptions) => Promise<Run>,
 ): Promise<Run & { outcome: Outcome }> {
   const run = await play();
   if (!run.outcome) throw new BaselineFailedError(run, () => play({ isForReport: true }));
@@ -92,7 +92,7 @@ const REMEASURE_BACKGROUND_WORK_ABOVE_MS = 100;
 
 export async function profileIdleService(runner: ScenarioRunner, scenario: string): Promise<IdleServiceBehaviour> {
   const schedule: Schedule = { trial: { scenario, mode: "idle", actions: [] }, faults: [] };
-  const run = await runOrThrowIfIncomplete((options) => runner.play(schedule, NO_HINTS, options));
+  const run = await runOrThrowIfIncomplete((options) => runner.play(schedule, DEFAULT_RUN_SETTINGS, options));
   const { halfMs, refusals, catalog } = run.outcome.idle!;
   const listKinds = (isLate: boolean) =>
     new Set(run.commands.filter(({ atMs = 0 }) => atMs > halfMs === isLate).map(({ kind }) => kind));
@@ -102,7 +102,7 @@ export async function profileIdleService(runner: ScenarioRunner, scenario: strin
 }
 
 /** Counts the changed rows. An updated row appears as two differences: one missing row and one extra row. */
-function countChangedRows(changes: readonly RowDifference[]): number {
+function countChangedRows(changes: readonly RowDiff[]): number {
   const rows = changes.filter(({ source }) => source === "rows");
   const extra = rows.filter(({ isExtra }) => isExtra).length;
   return Math.max(extra, rows.length - extra);
@@ -176,13 +176,13 @@ export class Profiler {
     // Blame a varying table on a background timer only if some SQL statement wrote it by name. Otherwise a database trigger that the action fired
     // may be the writer.
     const commands = runs.flatMap((run) => this.commandsOf.get(run)!);
-    const { writes } = joinAccesses(commands.map((command) => readAccess(command, this.idle.catalog)));
+    const { writes } = joinAccesses(commands.map((command) => analyzeDataAccess(command, this.idle.catalog)));
     for (const table of findUnstableTables(runs, this.rules))
       if (writes.includes(toTableId(table))) this.driftingTables.add(table);
     return findNondeterminism(runs, this.rules);
   }
 
-  async play(schedule: Schedule, hints?: Partial<PlayHints>, options?: PlayOptions): Promise<Run> {
+  async play(schedule: Schedule, hints?: Partial<TestRunSettings>, options?: ScheduleRunOptions): Promise<Run> {
     const { timings, idle } = this;
     const { comparedKeys } = this.outline;
     const run = await this.runner.play(schedule, { timings, idleKinds: idle.kinds, comparedKeys, ...hints }, options);
@@ -190,7 +190,7 @@ export class Profiler {
     this.wasRateLimited ||= run.outcome?.answers[0]?.status === 429 && this.outline.recorded?.status !== 429;
     for (const kind of run.routineKinds ?? []) this.backgroundKinds.add(kind);
     for (const name of Object.keys(run.outcome?.tables ?? {})) this.seenNames.add(name);
-    return { ...run, outcome: run.outcome && dropIdleCalls(run.outcome, idle.activity) };
+    return { ...run, outcome: run.outcome && dropPeriodicExternalCalls(run.outcome, idle.activity) };
   }
 
   /** Checks that the reset restored every table that the actions use. @throws RestoreFailedError */
@@ -203,9 +203,9 @@ export class Profiler {
     if (tables.length === 0) return;
     const { reads, writes } = joinAccesses([
       ...[...this.profiles.values()].map(({ access }) => access),
-      ...commands.map((command) => readAccess(command, this.idle.catalog)),
+      ...commands.map((command) => analyzeDataAccess(command, this.idle.catalog)),
     ]);
-    const used = tables.filter((table) => overlap([toTableId(table)], [...reads, ...writes]));
+    const used = tables.filter((table) => shareAnyResource([toTableId(table)], [...reads, ...writes]));
     if (used.length > 0)
       throw new RestoreFailedError(
         `The rows of ${cut(used.join(", "), 200)} could not be restored. A table was dropped, renamed or altered, or was written while Holdfast's triggers were disabled.`,
@@ -217,7 +217,7 @@ export class Profiler {
     mode: Mode,
     actions: readonly string[],
     variant?: number,
-    hints?: Partial<PlayHints>,
+    hints?: Partial<TestRunSettings>,
   ) {
     const trial = { scenario: this.outline.name, mode, actions };
     const run = await runOrThrowIfIncomplete((options) => this.play({ trial, faults: [], variant }, hints, options));
@@ -316,7 +316,9 @@ export class Profiler {
     const isIdle = ({ kind }: Command) => this.idle.kinds.includes(kind);
     const { writes } = joinAccesses(commands.filter((command) => !command.isAfterWork && !isIdle(command)));
     const matters = (poll: Command) => backgroundMs > 0 || writesUnignoredData(poll, this.ignoredTables);
-    const polls = commands.filter((one) => isIdle(one) && one.sql && overlap(one.reads, writes) && matters(one));
+    const polls = commands.filter(
+      (one) => isIdle(one) && one.sql && shareAnyResource(one.reads, writes) && matters(one),
+    );
     return [...new Set(polls.map(({ kind }) => kind))];
   }
 
@@ -332,7 +334,7 @@ export class Profiler {
     const { sentMs, answeredMs, hasCallback, job } = outcome.profiling!;
     const sent = seen
       .filter(({ kind }) => !isTelemetry(kind))
-      .map((command) => ({ ...command, ...readAccess(command, this.idle.catalog) }));
+      .map((command) => ({ ...command, ...analyzeDataAccess(command, this.idle.catalog) }));
     const writes = sent.filter(
       ({ isWrite, kind }) =>
         isWrite && !this.backgroundKinds.has(kind) && (earlier?.some((other) => other.kind === kind) ?? true),
@@ -353,7 +355,11 @@ export class Profiler {
    * @param probe an action to call once more at the end of each run
    * @throws BaselineFailedError, FlakyRunError
    */
-  async findBaselines({ mode, actions }: ActionOrder, count: number | "one more", probe?: string): Promise<Outcome[]> {
+  async findBaselines(
+    { mode, actions }: SequentialRequestOrder,
+    count: number | "one more",
+    probe?: string,
+  ): Promise<Outcome[]> {
     const { warm } = this.runner;
     await warm?.prepare(this.outline.name);
     const key = JSON.stringify([warm?.generation, mode, actions, probe]);

@@ -3,21 +3,21 @@
 import { ATOMIC } from "../../contracts/app-scenario.ts";
 import { blankSecrets, blankSecretsIn } from "../../core/secrets.ts";
 import type { Remarks } from "../../search/observed.ts";
-import { describeDifferences, describeOrder } from "../judge/harm.ts";
-import { compareBodies, isViolation } from "../judge/judge.ts";
-import { findDuplicateTokens, findTimeFields } from "../judge/noise.ts";
+import { describeDifferences, describeSequentialOrder } from "../judge/harm.ts";
+import { diffResponseBodies, isViolation } from "../judge/judge.ts";
+import { findDuplicateTokens, findTimestampFields } from "../judge/noise.ts";
 import { formatDuration } from "../judge/times.ts";
-import { isAccepted, isSuccess, showStatus } from "../outcome.ts";
+import { formatStatus, isAccepted, isSuccess } from "../outcome.ts";
 import { describeReusedKey } from "../play/idempotency-keys.ts";
-import { isRetried, type ScenarioOutline } from "../trial.ts";
-import { ANY_KEY, overlap, writesRows } from "./access.ts";
+import { type ScenarioOutline, testsClientRetry } from "../trial.ts";
+import { ANY_KEY, shareAnyResource, writesRows } from "./access.ts";
 import { describeFailure, listFailedReadStatuses } from "./coverage.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 import { changesNothing, onlyReads } from "./routes.ts";
 
 /** Names the scenario and routes that a warning refers to. A recorded request is already named after its route. */
-function describeSource({ name, recorded }: ScenarioOutline, routes: readonly string[]): string {
+function describeScenarioAndRoutes({ name, recorded }: ScenarioOutline, routes: readonly string[]): string {
   if (recorded) return recorded.origin ?? "";
   const parts = [...(name === "default" ? [] : [`scenario ${name}`]), ...routes];
   return parts.length > 0 ? `(${parts.join(", ")})` : "";
@@ -31,17 +31,17 @@ export function collectWarnings({ outline, idle }: Profiler, { schedule: { trial
   const played = trial.actions.toSorted().join(" and ");
   const routes = [...new Set(answers.flatMap(({ route }) => route ?? []))].sort();
   const warn = (subject: string, text: string) => {
-    remarks.warnings[`${outline.name} ${subject}`] = `${text} ${describeSource(outline, routes)}`.trim();
+    remarks.warnings[`${outline.name} ${subject}`] = `${text} ${describeScenarioAndRoutes(outline, routes)}`.trim();
   };
   const noteLimit = (text: string) =>
     remarks.limits.push({ property: ATOMIC, message: `After a fault, ${played} ${text}.`, needsExample: true });
-  // Report only the fields that were masked because they varied between runs. Masking generated columns and timestamps needs no explanation.
+  // The report lists the fields that were not compared. Omit database-generated columns and timestamps from that list, because users expect those.
   const generated = Object.entries(idle.catalog.tables).flatMap(([name, table]) =>
     (table.generated ?? []).map((column) => `${name}.${column}`),
   );
   const obvious = new Set([
     ...generated,
-    ...[run.outcome!, ...ruling.comparisons.map(({ baseline }) => baseline)].flatMap(findTimeFields),
+    ...[run.outcome!, ...ruling.comparisons.map(({ baseline }) => baseline)].flatMap(findTimestampFields),
   ]);
   remarks.masked = [...masks.noise].filter((field) => !field.startsWith("answer of ") && !obvious.has(field));
   for (const endpoint of run.outcome!.reusedKeys ?? [])
@@ -53,7 +53,7 @@ export function collectWarnings({ outline, idle }: Profiler, { schedule: { trial
     noteLimit(`is refused until its lock expires. It worked again ${formatDuration(probe.waitedMs)} later`);
   const equal = ruling.comparisons.filter(({ data }) => data.length === 0);
   const seeming = answers.filter(isSuccess);
-  if (isRetried(trial) && equal.every(({ order }) => order.actions.length < seeming.length))
+  if (testsClientRetry(trial) && equal.every(({ order }) => order.actions.length < seeming.length))
     warn(
       `${played} failed`,
       `After a fault, ${played} got ${seeming[0]!.status} and had no effect. Holdfast counted that response as an error, because its body or Location differs from that of a success.`,
@@ -74,13 +74,13 @@ export function collectWarnings({ outline, idle }: Profiler, { schedule: { trial
   if (outline.recorded && rejected && nearest.statuses.length > 0 && answers.every(isAccepted))
     warn(
       `${played} twice`,
-      `${outline.name}: two concurrent requests both succeeded, although sequentially one gets ${showStatus(rejected)}. This is only a warning, because the data is correct and the route appears to just set a state.`,
+      `${outline.name}: two concurrent requests both succeeded, although sequentially one gets ${formatStatus(rejected)}. This is only a warning, because the data is correct and the route appears to just set a state.`,
     );
-  const bodies = compareBodies(ruling);
+  const bodies = diffResponseBodies(ruling);
   if (bodies.length > 0)
     warn(
       played,
-      `${played} overlapped, and left the right state. But their responses differ from those of ${describeOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`,
+      `${played} overlapped, and left the right state. But their responses differ from those of ${describeSequentialOrder(nearest.order)}: ${describeDifferences(bodies).join("  ")}`,
     );
   return blankSecretsIn(remarks);
 }
@@ -91,10 +91,12 @@ export function listScenarioWarnings(profiler: Profiler): string[] {
   return [
     ...idle.refusals,
     ...refused.map(({ answer }) =>
-      blankSecrets(`${describeFailure(answer)} ${describeSource(outline, answer.route ? [answer.route] : [])}`.trim()),
+      blankSecrets(
+        `${describeFailure(answer)} ${describeScenarioAndRoutes(outline, answer.route ? [answer.route] : [])}`.trim(),
+      ),
     ),
     ...(listFailedReadStatuses(profiler).includes(404)
-      ? [`A request in observe always gets 404. Check its path. ${describeSource(outline, [])}`.trim()]
+      ? [`A request in observe always gets 404. Check its path. ${describeScenarioAndRoutes(outline, [])}`.trim()]
       : []),
     ...outline.ignore
       .filter((entry) => !isIgnoreEntryUsed(entry, profiler))
@@ -115,16 +117,18 @@ function isIgnoreEntryUsed(entry: string, { idle, outline, seenNames }: Profiler
   );
 }
 
-const writesUncomparedKeys = ({ profiles, outline }: Profiler): boolean =>
+const writesUncheckedRedisKeys = ({ profiles, outline }: Profiler): boolean =>
   !outline.isJob &&
   !outline.comparedKeys?.includes(ANY_KEY) &&
   [...profiles.values()].some(
     ({ commands, reads }) =>
       reads.length === 0 &&
-      commands.some(({ words, isWrite, writes }) => words && isWrite && !overlap(writes, outline.comparedKeys ?? [])),
+      commands.some(
+        ({ words, isWrite, writes }) => words && isWrite && !shareAnyResource(writes, outline.comparedKeys ?? []),
+      ),
   );
 
-/** Lists the data and situations that were not compared with the baseline, for the report. */
+/** Lists the data and situations that this run did not check, for the report's "Not tested" section. */
 export function listUncomparedData(profilers: readonly Profiler[], masked: ReadonlySet<string>): string[] {
   const idleRoutes = profilers
     .filter((profiler) => changesNothing(profiler) && !onlyReads(profiler))
@@ -143,7 +147,9 @@ export function listUncomparedData(profilers: readonly Profiler[], masked: Reado
       ? [`pauses inside COPY, or inside SQL that contains its own COMMIT (${[...unpaused].join(", ")})`]
       : []),
     ...(idleRoutes.length > 0 ? [`routes that changed nothing (${idleRoutes.join(", ")})`] : []),
-    ...(profilers.some(writesUncomparedKeys) ? ["the values in Redis (a scenario can read them with observe)"] : []),
+    ...(profilers.some(writesUncheckedRedisKeys)
+      ? ["the values in Redis (a scenario can read them with observe)"]
+      : []),
     ...(profilers.some(({ outline }) => outline.comparedKeys?.length)
       ? [`keys in Redis that have a TTL${profilers[0]!.outline.isJob ? " of a day or less" : ""}`]
       : []),

@@ -1,9 +1,9 @@
-// Half-done work is a finding only if the service does not repair it in time. That wait is real, so it comes last, and schedules share it if they can.
+// A request that a fault left half-done is a bug only if the service does not repair it in time. Waiting for that is slow, so such waits run last and are shared.
 
 import { groupBy } from "../../core/collections.ts";
-import { RECOVERY_MS } from "../play/testbed.ts";
-import { readAccess } from "./access.ts";
-import { nameActions } from "./coverage.ts";
+import { DEFAULT_RECOVERY_TIMEOUT_MS } from "../play/testbed.ts";
+import { analyzeDataAccess } from "./access.ts";
+import { formatActionNames } from "./coverage.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import { FlakyRunError } from "./profiler.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
@@ -12,17 +12,17 @@ import type { SearchTask } from "./schedules.ts";
 /** Added to a measured wait, because timers fire late on a busy machine. */
 const MARGIN_MS = 250;
 
-export class RepairWaits {
-  /** The time that the service gets for a repair. */
+export class RepairWaitQueue {
+  /** How long the service gets to repair the data of a request that a fault left half-done. */
   readonly fullMs: number;
-  /** For some schedules, the time after which the service is known to attempt no repair. */
+  /** A shorter time to wait for a repair, for those test cases in which the service has been seen to attempt none after that time. */
   readonly shortenedMs = new Map<SearchTask, number>();
   private readonly runner: ScenarioRunner;
   private postponed: { task: SearchTask; canShare: boolean }[] = [];
 
   constructor(runner: ScenarioRunner) {
     this.runner = runner;
-    this.fullMs = runner.subject.recoverWithinMs ?? RECOVERY_MS;
+    this.fullMs = runner.subject.recoverWithinMs ?? DEFAULT_RECOVERY_TIMEOUT_MS;
   }
 
   get tasks(): SearchTask[] {
@@ -33,13 +33,13 @@ export class RepairWaits {
     this.postponed.push({ task, canShare: needsTimerForRepair(task, judged) && !hasEndedProcess(judged.run) });
   }
 
-  /** Shortens the waits of the postponed schedules where possible, and hands the schedules back to be played again. */
+  /** Returns the test cases that were postponed because they need a long wait for a repair, after shortening those waits where possible. */
   async release(): Promise<SearchTask[]> {
     const { tasks } = this;
     const sharing = this.postponed.filter(({ canShare }) => canShare).map(({ task }) => task);
     this.postponed = [];
-    // One schedule per action is enough, because its finding makes the action's other schedules redundant.
-    const batch = [...groupBy(sharing, nameActions).values()].flatMap((same) => same.slice(0, 1));
+    // Take only one test case per action, because once it is reported as a bug, the action's other test cases are skipped.
+    const batch = [...groupBy(sharing, formatActionNames).values()].flatMap((same) => same.slice(0, 1));
     try {
       if (batch.length > 1) await this.waitOnce(batch);
     } catch (error) {
@@ -68,18 +68,15 @@ export class RepairWaits {
   }
 }
 
-/** A process that ends loses the timers that earlier schedules have set. */
+/** Whether a service process exited during this run. That cancels any repair timers from earlier runs, so those runs cannot share a wait with this one. */
 const hasEndedProcess = ({ outcome, crashes, struck }: Run): boolean =>
   !outcome || crashes.length > 0 || struck.some(({ name }) => name === "worker-kill");
 
-/**
- * Whether only a timer in the service can start a repair. Polls, jobs, expiring keys and expiring locks depend on stored data, which the next
- * schedule resets.
- */
+/** Whether only an in-memory timer could repair this run's data. Polls, jobs and expiring keys depend on stored data, which the next test run resets. */
 function needsTimerForRepair({ profiler }: SearchTask, { run, ruling }: JudgedRun): boolean {
   return (
     ruling?.grade !== "blocked" &&
     profiler.backgroundKinds.size === 0 &&
-    !run.commands.some((command) => command.words && readAccess(command, profiler.idle.catalog).isWrite)
+    !run.commands.some((command) => command.words && analyzeDataAccess(command, profiler.idle.catalog).isWrite)
   );
 }

@@ -3,11 +3,11 @@
 import { loadSqlParser } from "../../postgres/parser.ts";
 import type { Observed } from "../../search/observed.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
-import { NO_HINTS } from "../play/testbed.ts";
+import { DEFAULT_RUN_SETTINGS } from "../play/testbed.ts";
 import { parseTrial } from "../trial.ts";
 import { Coverage } from "./coverage.ts";
 import { findTestedProperty, findViolation } from "./finding.ts";
-import { type JudgedRun, judgeAfterRecovery, judgeRun, mayStillRecover, playAndJudge } from "./judge-run.ts";
+import { type JudgedRun, judgeRun, mayStillRecover, recheckAfterRecovery, runAndCheckSchedule } from "./judge-run.ts";
 import {
   BaselineFailedError,
   FlakyRunError,
@@ -37,9 +37,9 @@ export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedu
     const own = new Profiler(runner, outline, await profileIdleService(runner, trial.scenario));
     profiler = own;
     for (const action of new Set(trial.actions)) await own.profileAction(action);
-    let judged = await playAndJudge(own, schedule, { isForReport: true });
+    let judged = await runAndCheckSchedule(own, schedule, { isForReport: true });
     if (runner.warm && mayStillRecover(own, judged) && judged.ruling && findViolation(own, judged))
-      judged = await judgeAfterRecovery(own, judged);
+      judged = await recheckAfterRecovery(own, judged);
     return {
       run: attachVerdict(own, judged),
       judgeOther: async (observed) => attachVerdict(own, await judgeRun(own, schedule, { ...observed, stored } as Run)),
@@ -47,7 +47,10 @@ export async function replayScenario(runner: ScenarioRunner, stored: FaultSchedu
   } catch (error) {
     if (error instanceof BaselineFailedError) return unjudged(await error.show());
     if (error instanceof RestoreFailedError)
-      return unjudged({ ...(await runner.play(schedule, NO_HINTS, { isForReport: true })), gap: error.message });
+      return unjudged({
+        ...(await runner.play(schedule, DEFAULT_RUN_SETTINGS, { isForReport: true })),
+        gap: error.message,
+      });
     if (!(error instanceof FlakyRunError || error instanceof NoResponseError)) throw error;
     const gap = error instanceof FlakyRunError ? `On the same data, a sequential run ${error.message}.` : error.message;
     return unjudged({ ...(await profiler!.play(schedule, {}, { isForReport: true })), gap });

@@ -50,7 +50,7 @@ export function listRoutes(
     if (errors.has(profiler))
       return { route, grade: "only an error", detail: `Two concurrent calls got ${errors.get(profiler)}.` };
     const left = pending.filter((task) => task.profiler === profiler && !isRedelivered(task.trial));
-    if (left.some(({ phase }) => phase === "itself")) return makePendingRow(route);
+    if (left.some(({ phase }) => phase === "itself")) return createUntestedRouteRow(route);
     if (left.length > 0 && tried[profiler.outline.name])
       return { route, grade: "held", detail: `No race found. Not yet tested: ${count(left.length, "fault")}.` };
     if (tried[profiler.outline.name]) return { route, grade: "held" };
@@ -65,7 +65,7 @@ export function listRoutes(
   });
 }
 
-export const makePendingRow = (route: string): RouteRow => ({
+export const createUntestedRouteRow = (route: string): RouteRow => ({
   route: blankSecrets(route),
   grade: "left out",
   isPending: true,
@@ -74,10 +74,10 @@ export const makePendingRow = (route: string): RouteRow => ({
 export const listPendingRoutes = (outlines: Iterable<ScenarioOutline>): RouteRow[] =>
   [...outlines]
     .filter(({ isPairOnly, recorded }) => !isPairOnly && recorded?.hasWritten)
-    .map(({ name }) => makePendingRow(name));
+    .map(({ name }) => createUntestedRouteRow(name));
 
 /** Explains why too few routes were tested for a pass. Returns undefined if at least three quarters were. */
-export function describeTooFewRoutes(routes: readonly RouteRow[]): string | undefined {
+export function describeLowRouteCoverage(routes: readonly RouteRow[]): string | undefined {
   const leftOut = routes.filter(({ grade }) => grade === "left out").length;
   if (routes.length === 0) return "None of the tests' requests changed a row or called a stub.";
   if (4 * leftOut <= routes.length) return undefined;

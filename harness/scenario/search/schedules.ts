@@ -3,7 +3,7 @@ import type { CommandFault, CommandFaultName } from "../../contracts/command-fau
 import { groupBy } from "../../core/collections.ts";
 import { canStrike, inTurns, type SeenCommand, SHORT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../trial.ts";
-import { hasReadWriteConflict, listLockedData, overlap, readAccess, writesRows } from "./access.ts";
+import { analyzeDataAccess, hasReadWriteConflict, listLockedData, shareAnyResource, writesRows } from "./access.ts";
 import { FAULTS } from "./faults.ts";
 import type { ActionProfile, Command, Profiler } from "./profiler.ts";
 
@@ -75,13 +75,13 @@ function listRaceTests(profiler: Profiler, pair: [string, string], allowed: read
     const pause = (at: CommandFault["at"], when: SearchPhase, how: Partial<CommandFault> = {}) =>
       makeTask(profiler, when, "interleaved", actions, [{ name: PAUSE, at, ms: choosePauseMs(first, rival), ...how }]);
     const own = first.commands.filter(({ isAfterWork }) => !isAfterWork);
-    const leaseAt = profiler.runner.warm && allowed.includes(LONG_PAUSE) ? own.findIndex(mayTakeLease) : -1;
-    for (const command of sampleRepeatedCommands(own)) {
+    const leaseAt = profiler.runner.warm && allowed.includes(LONG_PAUSE) ? own.findIndex(mayAcquireRedisLock) : -1;
+    for (const command of sampleRepeats(own)) {
       // Pausing at a write whose data the other request never touches rarely finds a bug, so such test cases are optional and run last.
       const isAside =
         profiler.outline.isPairOnly && command.writes.length > 0 && !hasReadWriteConflict(command, rival.access);
       if (command.isWrite) writes.push(pause(command.at, isAside ? "further" : phase));
-      else rest.push(pause(command.at, overlap(command.reads, rival.access.writes) ? phase : "further"));
+      else rest.push(pause(command.at, shareAnyResource(command.reads, rival.access.writes) ? phase : "further"));
       if (command.isWrite && leaseAt >= 0 && own.indexOf(command) > leaseAt)
         rest.push(pause(command.at, "faults", { name: LONG_PAUSE }));
       for (const afterRows of listRowCountsToPauseAt(command, first, rival))
@@ -101,7 +101,7 @@ function listRaceTests(profiler: Profiler, pair: [string, string], allowed: read
 /** Chooses after how many written rows to pause a multi-row statement. This exposes deadlocks between requests that lock the same rows in different orders. */
 function listRowCountsToPauseAt(command: Command, own: ActionProfile, rival: ActionProfile): number[] {
   const { writes, rowCount } = command;
-  if (!writesRows(command) || !overlap(writes, rival.commands.flatMap(listLockedData))) return [];
+  if (!writesRows(command) || !shareAnyResource(writes, rival.commands.flatMap(listLockedData))) return [];
   // Estimate how many rows the statement writes. PostgreSQL's row count omits functions, triggers and WITH clauses, so fall back to the whole request's total.
   const rows = writes.length === 1 && rowCount !== undefined ? rowCount : Math.max(rowCount ?? 0, own.changedRowCount);
   const candidates = own === rival ? [1] : [1, 2, Math.ceil(rows / 2), rows - 1];
@@ -120,15 +120,15 @@ function listCommitRaces(task: SearchTask, sent: readonly Command[], rival: Acti
   const paused = sent.at(-1)!;
   const { isInside: _, ...before } = task.faults[0]!;
   const locking = rival.commands.filter(
-    (command) => !command.isAfterWork && overlap(listLockedData(command), paused.writes),
+    (command) => !command.isAfterWork && shareAnyResource(listLockedData(command), paused.writes),
   );
-  return sampleRepeatedCommands(locking.slice(1).filter(canPauseBeforeCommit)).map(({ at, kind }) => {
+  return sampleRepeats(locking.slice(1).filter(canPauseBeforeCommit)).map(({ at, kind }) => {
     const nth = at.nth + sent.filter((command) => command.kind === kind).length;
     return { ...task, faults: [before, { ...before, at: { ...at, nth }, isInside: true }] };
   });
 }
 
-export const mayTakeLease = ({ words: [name = "", ...args] = [] }: Pick<SeenCommand, "words">): boolean =>
+export const mayAcquireRedisLock = ({ words: [name = "", ...args] = [] }: Pick<SeenCommand, "words">): boolean =>
   /^(setnx|eval|fcall)/i.test(name) || (/^set$/i.test(name) && args.slice(2).some((word) => /^nx$/i.test(word)));
 
 /** Chooses how long to pause a request in a simulation: long enough for the other request to finish, but so short that no lock's TTL runs out. */
@@ -145,7 +145,7 @@ function listFaultTasks(profiler: Profiler, action: string, allowed: readonly Co
   const { commands, hasCallback } = profiler.profiles.get(action)!;
   const play = (phase: SearchPhase, mode: Mode, faults?: CommandFault[]) =>
     makeTask(profiler, phase, mode, [action], faults);
-  const targets = sampleRepeatedCommands(
+  const targets = sampleRepeats(
     runner.warm ? commands.filter(({ isWrite, isAfterWork }) => isWrite && !isAfterWork) : commands,
   );
   const variants = FAULTS.filter(
@@ -178,10 +178,10 @@ export function listTwoPauseSchedules(task: SearchTask, commands: readonly SeenC
     return [];
   const { access } = profiler.profiles.get(trial.actions[0]!)!;
   const matters = (command: SeenCommand) => {
-    const own = readAccess(command, profiler.idle.catalog);
+    const own = analyzeDataAccess(command, profiler.idle.catalog);
     return own.isWrite || hasReadWriteConflict(own, access);
   };
-  return sampleRepeatedCommands(commands.filter(({ at }) => profiler.runner.warm || at.process !== first.at.process))
+  return sampleRepeats(commands.filter(({ at }) => profiler.runner.warm || at.process !== first.at.process))
     .filter(matters)
     .map(({ at }) => ({ ...task, phase: "further", faults: [first, { ...first, at, ms: 2 * first.ms! }] }));
 }
@@ -191,7 +191,7 @@ function isSentTo(server: "redis" | "outside" | undefined, { traits = [] }: Comm
   return server === "redis" ? traits.includes("redis") : traits.length === 0;
 }
 
-export function sampleRepeatedCommands<Sent extends SeenCommand>(commands: readonly Sent[]): Sent[] {
+export function sampleRepeats<Sent extends SeenCommand>(commands: readonly Sent[]): Sent[] {
   const kinds = [...groupBy(commands, ({ kind }) => kind).values()];
   const kept = new Set(kinds.flatMap((same) => [...same.slice(0, MAX_SAMPLES_OF_REPEATED_COMMAND - 1), same.at(-1)]));
   return commands.filter((command) => kept.has(command));

@@ -1,4 +1,4 @@
-// The scenario search, in real or virtual time: profiles each action alone, then plays the schedules phase by phase.
+// Searches a scenario for bugs, in real or virtual time: measures each action alone, then tests races and faults in order of priority.
 
 import { createHash } from "node:crypto";
 import { ATOMIC } from "../../contracts/app-scenario.ts";
@@ -18,29 +18,35 @@ import { medianOf } from "../../statistics/significance.ts";
 import { covers } from "../../verdict/finding-key.ts";
 import { LONG_PAUSE, type ScenarioOutline } from "../trial.ts";
 import { shortenBackgroundWaits } from "./background-windows.ts";
-import { Coverage, nameActions, selectShardTasks } from "./coverage.ts";
+import { Coverage, formatActionNames, selectShardTasks } from "./coverage.ts";
 import { findTestedProperty, findViolation } from "./finding.ts";
 import { Findings } from "./findings.ts";
-import { type JobOptions, JobSearch } from "./job-search.ts";
-import { type JudgedRun, mayStillRecover, playAndJudge, playSchedule, prepareBaselines } from "./judge-run.ts";
-import { isLikelyRace, sortByLikelihood } from "./likely-races.ts";
+import { type JobRedeliveryOptions, JobRedeliveryTester } from "./job-search.ts";
+import {
+  type JudgedRun,
+  mayStillRecover,
+  precomputeSequentialRuns,
+  runAndCheckSchedule,
+  runSchedule,
+} from "./judge-run.ts";
+import { isLikelyRace, sortByRaceLikelihood } from "./likely-races.ts";
 import { BaselineFailedError, FlakyRunError, NoResponseError, Profiler, profileIdleService } from "./profiler.ts";
 import { collectWarnings, listScenarioWarnings, listUncomparedData } from "./remarks.ts";
-import { RepairWaits } from "./repair-waits.ts";
-import { describeTooFewRoutes, listPendingRoutes, listRoutes, warnOfServerErrors } from "./routes.ts";
+import { RepairWaitQueue } from "./repair-waits.ts";
+import { describeLowRouteCoverage, listPendingRoutes, listRoutes, warnOfServerErrors } from "./routes.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
 import { listTasks, listTwoPauseSchedules, type SearchTask, sortTasks } from "./schedules.ts";
 
-const FIRST_PASS_LABEL = "each pause and each fault";
-/** The CPU time limit for the first pass in virtual time, unless the user gave `--time`. */
-const MAX_FIRST_PASS_MS = 300_000;
-/** The budget per scenario after the first pass on real processes. It counts schedules instead of time, so a busy machine tests the same ones. */
-const SCHEDULES_AFTER_FIRST_PASS = 50;
-/** How often the service is restarted for one pair or action whose baselines have become inconsistent. */
-const MAX_RESTARTS = 3;
-const MIN_SCHEDULES_FOR_ESTIMATE = 10;
+const REQUIRED_TESTS_LABEL = "each pause and each fault";
+/** The default CPU time limit for trying each pause and each fault once in virtual time. `--time` overrides it. */
+const REQUIRED_TESTS_CPU_LIMIT_MS = 300_000;
+/** How many optional test cases each scenario gets on real processes, after the required ones. This is a count, not a time, so that a busy machine tests the same cases. */
+const MAX_OPTIONAL_TESTS_PER_SCENARIO = 50;
+/** If identical sequential runs start to give different results, the service is restarted to clear its memory, at most this many times per action or pair. */
+const MAX_SERVICE_RESTARTS = 3;
+const MIN_RUNS_FOR_TIME_ESTIMATE = 10;
 
-export interface ScenarioSearchOptions extends SearchOptions, JobOptions {
+export interface ScenarioSearchOptions extends SearchOptions, JobRedeliveryOptions {
   /** The routes of the user's tests that could not be recorded. */
   unrecorded?: readonly RouteRow[] | undefined;
 }
@@ -52,16 +58,16 @@ export class ScenarioSearch {
   private readonly options: ScenarioSearchOptions;
   private readonly faults: readonly CommandFaultName[];
   private readonly coverage = new Coverage();
-  private readonly jobs: JobSearch;
-  private readonly repairWaits: RepairWaits;
+  private readonly jobs: JobRedeliveryTester;
+  private readonly repairWaits: RepairWaitQueue;
   private postponesRepairWaits = false;
   private readonly profilers: Profiler[] = [];
   private readonly errors = new Map<Profiler, string>();
   private readonly restarts = new Map<string, number>();
   private readonly toleratedTargets = new Set<string>();
-  /** Pairs that have crashed a process. They are not tried again, because each crash costs a restart. */
+  /** The pairs of actions whose race has crashed the service. They are not raced again, because each crash costs a restart. */
   private readonly crashed = new Set<string>();
-  /** The schedules that have not run. */
+  /** The test cases that have not run yet: those that a pass requires (`firstPass`), and optional ones (`further`). */
   private readonly pending = { firstPass: new Set<SearchTask>(), further: new Set<SearchTask>() };
   private readonly unprofiled: Set<ScenarioOutline>;
   private readonly timesMs: number[] = [];
@@ -75,15 +81,15 @@ export class ScenarioSearch {
     this.options = options;
     this.faults = options.faults ?? options.defaultFaults ?? COMMAND_FAULTS;
     this.findings = new Findings(options);
-    this.jobs = new JobSearch(options, this.coverage, tally);
-    this.repairWaits = new RepairWaits(runner);
+    this.jobs = new JobRedeliveryTester(options, this.coverage, tally);
+    this.repairWaits = new RepairWaitQueue(runner);
     this.unprofiled = new Set(runner.subject.outlines);
   }
 
   async run(): Promise<void> {
     await loadSqlParser();
     const { outlines } = this.runner.subject;
-    // In a real run, a scenario whose setup sends requests cannot share the service's processes with other scenarios.
+    // On real processes, a scenario whose setup sends requests needs its own instance of the service, because that setup changes the data.
     const needsOwn = ({ recorded, sharesStart }: ScenarioOutline) => this.runner.warm && !recorded && !sharesStart;
     const groups = groupBy(outlines, (outline) => (needsOwn(outline) ? outline : undefined)).values();
     try {
@@ -101,9 +107,9 @@ export class ScenarioSearch {
     const { pending, coverage, tally, options, runner } = this;
     const profilers: Profiler[] = [];
     const listed: SearchTask[] = [];
-    // Recorded requests are many, so each one's likeliest races run as soon as it is profiled. A shard first needs the whole list to pick its part.
+    // With `--tests` there are many requests, so test each one's likeliest races right after measuring it. A sharded run cannot, as it splits the complete list.
     const startsEarly = outlines[0]?.recorded !== undefined && !options.shard;
-    const ordered = startsEarly ? sortByLikelihood(outlines) : outlines;
+    const ordered = startsEarly ? sortByRaceLikelihood(outlines) : outlines;
     let waiting: SearchTask[] = [];
     for await (const profiler of this.profileActions(ordered)) {
       const own = [
@@ -114,9 +120,9 @@ export class ScenarioSearch {
       listed.push(...own);
       if (!startsEarly) continue;
       this.plan(own);
-      // Confirming a race needs a baseline from an earlier second. Profiling the next likely route uses that second instead of sleeping.
+      // Confirming a race needs a sequential run from an earlier second, to detect timestamps. Instead of sleeping for that second, measure the next route.
       const likely = own.filter(isLikelyRace);
-      await prepareBaselines(likely.filter((task) => !this.isRedundant(task)));
+      await precomputeSequentialRuns(likely.filter((task) => !this.isRedundant(task)));
       await this.playAll(waiting, () => this.isBudgetSpent());
       waiting = likely;
       if (!ordered[profilers.length]?.recorded?.priority?.isLikelyToRace)
@@ -124,16 +130,17 @@ export class ScenarioSearch {
     }
     if (!startsEarly) this.plan(selectShardTasks(sortTasks(listed), options.shard));
     const tasks = sortTasks([...pending.firstPass]);
-    if (!options.isTimeGiven) await prepareBaselines(tasks.filter(({ profiler }) => profiler.outline.sharesStart));
+    if (!options.isTimeGiven)
+      await precomputeSequentialRuns(tasks.filter(({ profiler }) => profiler.outline.sharesStart));
     if (outlines[0]?.recorded && options.goesOn && options.schedules === undefined)
       await this.playWithRepairWaitsLast(tasks);
     await this.playAll(tasks, () => this.isBudgetSpent());
     if (pending.firstPass.size > 0) return;
-    // A shard cannot tell that an action never succeeds, because the pair in which it does may belong to another shard.
+    // Report actions that never succeeded. Skip this in a sharded run, where an action may succeed only in a race that another machine tests.
     for (const profiler of profilers)
       if (!options.shard || profiler.profiles.size === 1) coverage.checkAnswers(profiler);
     const [before, isBounded] = [tally.schedules, options.isTimeGiven || options.schedules !== undefined];
-    const maxFurther = SCHEDULES_AFTER_FIRST_PASS * (outlines[0]!.sharesStart ? outlines.length : 1);
+    const maxFurther = MAX_OPTIONAL_TESTS_PER_SCENARIO * (outlines[0]!.sharesStart ? outlines.length : 1);
     const isDefaultSpent = () =>
       runner.warm ? tally.schedules >= before + maxFurther : runner.spentMs >= options.timeMs;
     const further = [...pending.further].filter(({ profiler }) => profilers.includes(profiler));
@@ -141,7 +148,7 @@ export class ScenarioSearch {
     await this.playAll(sortTasks(further), () => (isBounded ? this.isBudgetSpent() : isDefaultSpent()));
   }
 
-  /** Plays and removes `tasks`. It stops early if the time limit would otherwise leave no room for the postponed waits. */
+  /** Runs the test cases and removes them from `tasks`. Stops early if the time limit would leave no room for the postponed waits for data repairs. */
   private async playWithRepairWaitsLast(tasks: SearchTask[]): Promise<void> {
     const { repairWaits } = this;
     const isTimeShort = () => this.isBudgetSpent(2 * repairWaits.fullMs);
@@ -160,7 +167,7 @@ export class ScenarioSearch {
     const isOver = () => this.isEnded || this.isBudgetSpent();
     const { runner } = this;
     if (isOver()) return;
-    // Scenarios that share processes also share one profile of the idle service.
+    // Measure the idle service's background activity only once for all scenarios that run on the same processes.
     const idle = runner.warm && (await profileIdleService(runner, outlines[0]!.name));
     const shared = idle ? outlines.map((outline) => new Profiler(runner, outline, idle)) : [];
     await shortenBackgroundWaits(shared, isOver);
@@ -192,7 +199,8 @@ export class ScenarioSearch {
 
   private isBudgetSpent(reserveMs = 0): boolean {
     const { isTimeGiven, timeMs, schedules } = this.options;
-    const defaultMs = this.runner.warm || schedules !== undefined ? Number.POSITIVE_INFINITY : MAX_FIRST_PASS_MS;
+    const defaultMs =
+      this.runner.warm || schedules !== undefined ? Number.POSITIVE_INFINITY : REQUIRED_TESTS_CPU_LIMIT_MS;
     return (
       this.tally.schedules >= this.maxSchedules || this.runner.spentMs + reserveMs >= (isTimeGiven ? timeMs : defaultMs)
     );
@@ -220,7 +228,7 @@ export class ScenarioSearch {
       },
     };
     const play = (task: SearchTask) =>
-      playSchedule(task.profiler, task).catch((error: unknown) =>
+      runSchedule(task.profiler, task).catch((error: unknown) =>
         error instanceof FlakyRunError ? undefined : Promise.reject(error),
       );
     await runInOrder<SearchTask, Run | undefined>([play], campaign, runner.concurrency);
@@ -228,9 +236,13 @@ export class ScenarioSearch {
 
   private isRedundant(task: SearchTask): boolean {
     const { profiler, trial, phase, faults } = task;
-    if (trial.actions.length === 2 && this.crashed.has(nameActions(task))) return true;
+    if (trial.actions.length === 2 && this.crashed.has(formatActionNames(task))) return true;
     if ((phase === "kills" || trial.mode === "redelivered-and-killed") && !this.runner.warm!.canKill) return true;
-    if (trial.mode === "interleaved" && faults[0]?.name === LONG_PAUSE && this.toleratedTargets.has(nameActions(task)))
+    if (
+      trial.mode === "interleaved" &&
+      faults[0]?.name === LONG_PAUSE &&
+      this.toleratedTargets.has(formatActionNames(task))
+    )
       return true;
     if (this.jobs.isRedundant(task)) return true;
     return (
@@ -238,18 +250,18 @@ export class ScenarioSearch {
     );
   }
 
-  /** Judges a run. If in-memory state has made the baselines inconsistent, restarts the service and plays the schedule again. */
+  /** Checks a run's result. If identical sequential runs disagree, restarts the service to clear its in-memory state, and runs the test case again. */
   private async judgeWithRestarts(task: SearchTask, run: Run | undefined): Promise<void> {
     try {
-      await this.recordResult(task, await playAndJudge(task.profiler, task, undefined, run));
+      await this.recordResult(task, await runAndCheckSchedule(task.profiler, task, undefined, run));
     } catch (error) {
       if (!(error instanceof FlakyRunError)) throw error;
-      const restarts = this.restarts.get(nameActions(task)) ?? 0;
-      if (!run || restarts >= MAX_RESTARTS) {
+      const restarts = this.restarts.get(formatActionNames(task)) ?? 0;
+      if (!run || restarts >= MAX_SERVICE_RESTARTS) {
         for (const action of task.trial.actions) this.coverage.noteDrift(task.profiler, action, error);
         return;
       }
-      this.restarts.set(nameActions(task), restarts + 1);
+      this.restarts.set(formatActionNames(task), restarts + 1);
       await this.runner.warm!.restart();
       await this.judgeWithRestarts(task, undefined);
     }
@@ -259,7 +271,7 @@ export class ScenarioSearch {
     const { profiler, trial, faults } = task;
     const { run, ruling } = judged;
     const isRefused = run.outcome?.answers.some(({ status }) => status === 429);
-    // Run another baseline, to detect an in-memory rate limiter or cache that cut the request short and so made the run pass trivially.
+    // A 429 or a skipped command may mean that an in-memory rate limiter or cache made this run pass trivially. Another sequential run would reveal that.
     if (this.runner.warm && (isRefused || (faults.length > 0 && run.struck.length === 0)))
       for (const action of new Set(trial.actions))
         await profiler.findBaselines({ mode: "serial", actions: [action] }, "one more");
@@ -274,7 +286,7 @@ export class ScenarioSearch {
       return this.repairWaits.postpone(task, judged);
     const checked = this.coverage.noteRun(task, run) ? [...run.checked, findTestedProperty(trial)] : run.checked;
     this.tally.add({ ...run, checked, remarks: collectWarnings(profiler, judged) });
-    if (this.runner.warm && run.violation && trial.actions.length === 2) this.crashed.add(nameActions(task));
+    if (this.runner.warm && run.violation && trial.actions.length === 2) this.crashed.add(formatActionNames(task));
     this.timesMs.push(run.spentMs ?? 0);
     this.isEnded ||= run.isOutOfTime === true;
     if (ruling?.grade === "only an error")
@@ -288,7 +300,7 @@ export class ScenarioSearch {
   }
 
   private async report(task: SearchTask, judged: JudgedRun, violation: Violation): Promise<void> {
-    const target = nameActions(task);
+    const target = formatActionNames(task);
     const repairWaitMs = this.repairWaits.shortenedMs.get(task);
     const { tally, options } = this;
     const { run } = judged;
@@ -306,7 +318,7 @@ export class ScenarioSearch {
       this.toleratedTargets.add(target);
     } else if (await this.findings.addViolation(task.profiler, judged, violation, tally.schedules, repairWaitMs)) {
       options.onConfirmed?.(this.findings.confirmed);
-      // In virtual time, stop after a crash or busy loop, because most further schedules would hit it too.
+      // Stop at the first bug, unless asked to continue. A simulated crash or busy loop always ends the search, because most later runs would hit it too.
       this.isEnded ||= !options.goesOn || (!run.outcome && !this.runner.warm);
     }
   }
@@ -319,23 +331,23 @@ export class ScenarioSearch {
     if (this.options.known?.some((key) => covers(key, run.violation!))) {
       this.tally.noteKnown([run.violation]);
       return void this.tally.markUntested(
-        FIRST_PASS_LABEL,
+        REQUIRED_TESTS_LABEL,
         "The sequential baseline itself hits a known finding, so other runs cannot be compared with it.",
       );
     }
     const { violation, stored, timeline } = run.timeline ? run : await show();
     if (violation) this.crash = { schedule: stored, violation, timeline: timeline! };
-    else this.tally.markUntested(run.violation.property, describeUnconfirmed(run.violation));
+    else this.tally.markUntested(run.violation.property, describeUnreproducedViolation(run.violation));
   }
 
   private showProgress(phase: "running sequential baselines" | "searching" | "confirming"): void {
     const { onProgress, timeMs } = this.options;
     const { tally, pending, profilers, unprofiled, runner } = this;
-    // An action that is not profiled yet is expected to need as many schedules as the others.
+    // To estimate the remaining work, assume that each action not measured yet needs the average number of test runs.
     const perAction = (tally.schedules + pending.firstPass.size) / Math.max(1, profilers.length);
     const left = pending.firstPass.size + Math.round(perAction * unprofiled.size);
     const remainingMs =
-      runner.warm && this.timesMs.length >= MIN_SCHEDULES_FOR_ESTIMATE
+      runner.warm && this.timesMs.length >= MIN_RUNS_FOR_TIME_ESTIMATE
         ? (left * (runner.spentMs - this.profilingMs)) / tally.schedules +
           (unprofiled.size * this.profilingMs) / profilers.length
         : undefined;
@@ -352,19 +364,19 @@ export class ScenarioSearch {
     const spent = { schedules: tally.schedules, cpuMs: this.runner.spentMs };
     if (!this.isEnded && unprofiled.size > 0)
       tally.markUntested(
-        FIRST_PASS_LABEL,
+        REQUIRED_TESTS_LABEL,
         "The search ended before it reached every action. Raise or remove --time and --schedules.",
       );
     if (!this.isEnded && !isCutShort && pending.firstPass.size > 0)
       tally.markUntested(
-        FIRST_PASS_LABEL,
+        REQUIRED_TESTS_LABEL,
         `The time limit was reached. ${describeNeededTime(pending.firstPass.size, spent)}`,
       );
     const routes = this.listRoutes();
-    const tooFew = routes && (routes.length > 0 || !this.options.shard) && describeTooFewRoutes(routes);
+    const tooFew = routes && (routes.length > 0 || !this.options.shard) && describeLowRouteCoverage(routes);
     if (tooFew) tally.markUntested("routes", tooFew);
     for (const violation of findings.unconfirmed)
-      tally.markUntested(violation.property, describeUnconfirmed(violation));
+      tally.markUntested(violation.property, describeUnreproducedViolation(violation));
   }
 
   /** The report's row for each route so far. Undefined unless the requests were recorded with `--tests`. */
@@ -374,7 +386,7 @@ export class ScenarioSearch {
     const profilers = this.profilers
       .filter(({ outline }) => !this.unprofiled.has(outline))
       .sort((a, b) => outlines.indexOf(a.outline) - outlines.indexOf(b.outline));
-    // Once the user's `--schedules` limit is reached, the remaining schedules are not reported as pending.
+    // Test cases that the user's own `--schedules` limit cut off are not reported as pending.
     const pending = this.tally.schedules >= this.maxSchedules ? [] : [...this.pending.firstPass];
     return (
       unrecorded &&
@@ -395,7 +407,7 @@ export class ScenarioSearch {
     const otherShards = options.shard
       ? [`all but shard ${shardText(options.shard)} of the search, until harness merge joins them`]
       : [];
-    // The fingerprint omits request positions, because parallel tests send their requests in a different order on each machine.
+    // Hash the search's inputs, so that only matching shards are merged. Omit request order and priority, because parallel tests vary them between machines.
     const fingerprint = createHash("sha256")
       .update(
         JSON.stringify([this.runner.subject, this.faults], (name, value) =>
@@ -455,5 +467,5 @@ export class ScenarioSearch {
   }
 }
 
-const describeUnconfirmed = ({ message }: Violation): string =>
+const describeUnreproducedViolation = ({ message }: Violation): string =>
   `One run violated this property, but the violation could not be reproduced: ${message.split("\n", 1)[0]}`;

@@ -10,7 +10,7 @@ import { loadScenarios, summarizeScenarios } from "../load.ts";
 import { playTrial } from "../play/play.ts";
 import { ScenarioExecutor } from "../play/player.ts";
 import { type Stubs, suggestStub } from "../play/stubs.ts";
-import { NO_HINTS } from "../play/testbed.ts";
+import { DEFAULT_RUN_SETTINGS } from "../play/testbed.ts";
 import { parseTrial } from "../trial.ts";
 import type { SimulatedRunSettings } from "./runner.ts";
 import { VirtualTestbed } from "./testbed.ts";
@@ -22,7 +22,7 @@ export async function runScenarioTrial(sim: Sim, plan: AppPlan, place: AppPlace)
   const outlines = summarizeScenarios(scenarios);
   scene.scenarios = { outlines, guarantee: plan.guarantee, recoverWithinMs: plan.recoverWithinMs };
   const trial = parseTrial(scene.order.schedule.trial, outlines);
-  const hints = (scene.order.hints ?? NO_HINTS) as SimulatedRunSettings;
+  const hints = (scene.order.hints ?? DEFAULT_RUN_SETTINGS) as SimulatedRunSettings;
   const testbed = new VirtualTestbed(sim, scene, plan, hints);
   const player = new ScenarioExecutor(scenarios.get(trial.scenario)!, testbed, cwd);
   connectStubs(player.stubs, sim, place);

@@ -7,18 +7,18 @@ import type { SimulationProcess } from "../../simulation/explore/virtual-process
 import type { VirtualRun } from "../../simulation/virtual/runner.ts";
 import { formatDuration } from "../judge/times.ts";
 import type { Outcome } from "../outcome.ts";
-import { type PlayHints, RECOVERY_MS } from "../play/testbed.ts";
-import type { PlayOptions, Run, ScenarioRunner, SearchSubject } from "../search/runner.ts";
+import { DEFAULT_RECOVERY_TIMEOUT_MS, type TestRunSettings } from "../play/testbed.ts";
+import type { Run, ScenarioRunner, ScenariosUnderTest, ScheduleRunOptions } from "../search/runner.ts";
 import { type Schedule, serializeTrial } from "../trial.ts";
 
-export interface SimulatedRunSettings extends PlayHints {
+export interface SimulatedRunSettings extends TestRunSettings {
   variant?: number | undefined;
   /** Whether this run must install the triggers that log row changes. `replay --real` needs that, because its PostgreSQL starts without them. */
   beginsJournal?: boolean | undefined;
 }
 
 export interface VirtualRunnerOptions {
-  subject: SearchSubject;
+  subject: ScenariosUnderTest;
   seed: number;
   first: SimulationProcess;
   start(): SimulationProcess;
@@ -39,7 +39,7 @@ const PARALLELIZE_AFTER_MS = 4_000;
 export class VirtualRunner implements ScenarioRunner {
   /** The number of test cases in flight. This is independent of the core count, so that every machine runs the same test cases. */
   readonly concurrency = 8;
-  readonly subject: SearchSubject;
+  readonly subject: ScenariosUnderTest;
   readonly leftOut: readonly string[];
   spentMs = 0;
   private readonly options: VirtualRunnerOptions;
@@ -51,12 +51,16 @@ export class VirtualRunner implements ScenarioRunner {
     this.options = options;
     this.subject = subject;
     this.leftOut = [
-      `background work more than ${formatDuration(subject.recoverWithinMs ?? RECOVERY_MS)} after its request`,
+      `background work more than ${formatDuration(subject.recoverWithinMs ?? DEFAULT_RECOVERY_TIMEOUT_MS)} after its request`,
     ];
     this.pool = [{ process: first, waiting: 0 }];
   }
 
-  async play({ trial, faults, variant }: Schedule, hints: PlayHints, { isForReport }: PlayOptions = {}): Promise<Run> {
+  async play(
+    { trial, faults, variant }: Schedule,
+    hints: TestRunSettings,
+    { isForReport }: ScheduleRunOptions = {},
+  ): Promise<Run> {
     const { seed, budget, show = this.showInFreshProcess } = this.options;
     const stored: FaultSchedule = {
       ...(variant === undefined ? { seed } : { seed: variant + 1, startMs: BASELINE_START_TIMES_MS[variant] }),

@@ -9,13 +9,13 @@ import type { ProcessOwner } from "../../simulation/process/simulation-process.t
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
 import type { VirtualRun } from "../../simulation/virtual/runner.ts";
 import { type ReplayResult, replayScenario } from "../search/replay.ts";
-import type { SearchSubject } from "../search/runner.ts";
+import type { ScenariosUnderTest } from "../search/runner.ts";
 import { ScenarioSearch } from "../search/search.ts";
 import { type SimulatedRunSettings, VirtualRunner } from "./runner.ts";
 
 export const searchInVirtualTime: NonNullable<SimulationSearchOptions["searchScenarios"]> = async (begun, options) => {
   const { seed, cores } = options;
-  const runner = new VirtualRunner({ ...begun, subject: begun.scenarios as SearchSubject, seed, cores });
+  const runner = new VirtualRunner({ ...begun, subject: begun.scenarios as ScenariosUnderTest, seed, cores });
   const search = new ScenarioSearch(runner, options, begun.tally);
   await search.run();
   return { hasUnconfirmed: search.findings.unconfirmed.length > 0, conclude: () => search.result };
@@ -43,7 +43,7 @@ export async function replayInVirtualTime<Result>(
     return process.run({ ...makeReplayOrder(schedule), schedule: order.schedule, hints });
   };
   try {
-    const subject = first.scenarios as SearchSubject;
+    const subject = first.scenarios as ScenariosUnderTest;
     const runner = new VirtualRunner({
       subject,
       seed: schedule.seed,

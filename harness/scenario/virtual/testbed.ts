@@ -13,8 +13,8 @@ import { TEST } from "../../simulation/scene/traffic.ts";
 import { advanceSequences, listTables, readCatalog, readChangedRows, readWholeTables } from "../database.ts";
 import { scenarioError } from "../file.ts";
 import { type Answer, type Catalog, NO_CATALOG, type Tables } from "../outcome.ts";
-import type { Send } from "../play/client.ts";
-import { type PlayHints, RECOVERY_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
+import type { SendRequest } from "../play/client.ts";
+import { DEFAULT_RECOVERY_TIMEOUT_MS, type Testbed, type TestRunSettings, type TimedAction } from "../play/testbed.ts";
 
 /** The fake host name for Holdfast's own PostgreSQL queries in a simulation, which keeps them out of the report's timeline. */
 const POSTGRES_ADMIN_HOST = "holdfast-rows";
@@ -35,12 +35,12 @@ export class VirtualTestbed implements Testbed {
   private readonly sim: Sim;
   private readonly scene: Scene;
   private readonly plan: AppPlan;
-  private readonly hints: PlayHints;
+  private readonly hints: TestRunSettings;
   private workers: readonly Actor[] = [];
   private servers: readonly Actor[] = [];
   private turn = 0;
 
-  constructor(sim: Sim, scene: Scene, plan: AppPlan, hints: PlayHints) {
+  constructor(sim: Sim, scene: Scene, plan: AppPlan, hints: TestRunSettings) {
     this.sim = sim;
     this.scene = scene;
     this.plan = plan;
@@ -74,7 +74,7 @@ export class VirtualTestbed implements Testbed {
     this.scene.timeline?.clear();
   }
 
-  readonly send: Send = (path, init) => {
+  readonly send: SendRequest = (path, init) => {
     const { servers } = this;
     const first = this.turn++ % servers.length;
     return fetchFrom(this.scene, [...servers.slice(first), ...servers.slice(0, first)], path, init);
@@ -151,7 +151,7 @@ export class VirtualTestbed implements Testbed {
   }
 
   private get recoveryMs(): number {
-    return this.plan.recoverWithinMs ?? RECOVERY_MS;
+    return this.plan.recoverWithinMs ?? DEFAULT_RECOVERY_TIMEOUT_MS;
   }
 
   backOff(ms: number): Promise<void> {

@@ -3,7 +3,7 @@
 import type { Redis } from "ioredis";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
 import { parseBody, type Tables, toKeyTableName } from "../outcome.ts";
-import { overlap, toKeyId } from "../search/access.ts";
+import { shareAnyResource, toKeyId } from "../search/access.ts";
 
 /**
  * Reads the added, changed and deleted Redis keys, grouped by key pattern.
@@ -20,7 +20,7 @@ export async function readChangedKeys(
   for (const [id, { db, key, ttlMs }] of new Map([...before, ...now])) {
     const [was, is] = [before.get(id), now.get(id)];
     if ((ttlMs > 0 && ttlMs < leastTtlMs) || (was && is && was.dump.equals(is.dump))) continue;
-    if (!overlap([toKeyId(String(key))], subjects)) continue;
+    if (!shareAnyResource([toKeyId(String(key))], subjects)) continue;
     const name = toKeyTableName(String(key));
     tables[name] ??= { source: "reads", rows: [] };
     tables[name].rows.push({ key: String(key), value: await readValue(redis, db, key) });

@@ -3,19 +3,19 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { measureSlowdown } from "../../program/clock.ts";
 import { queueWith } from "../../program/queues.ts";
-import type { Answer, DequeuedJob, Redelivery } from "../outcome.ts";
+import type { Answer, DequeuedJob, RedeliveryResult } from "../outcome.ts";
 import type { ActionTiming, JobDelivery, Testbed, TimedAction } from "../play/testbed.ts";
 import { isQueueCommand } from "../search/job.ts";
 import { LONG_PAUSE, type Mode } from "../trial.ts";
 import { JobCompletionDetector } from "./job-completion.ts";
 import { QueuedJob, takeSnapshot } from "./queued-job.ts";
-import type { TestbedParts } from "./testbed-parts.ts";
-import type { Pause, ProxiedCommand } from "./traffic.ts";
+import type { TestbedDependencies } from "./testbed-parts.ts";
+import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
 
 /** How long to wait for a worker to dequeue a job. For slow pollers, three times the previously measured delay is added. */
 const DEQUEUE_TIMEOUT_MS = 15_000;
 /** A request that is idle this long while the workers are paused is assumed to be waiting for its job's result. */
-const ASSUME_WAITING_FOR_WORKER_AFTER_MS = 3_000;
+const BLOCKED_THRESHOLD_MS = 3_000;
 /** How long to wait for a worker to retry after it failed to acquire a lock. */
 const LOCK_RETRY_WAIT_MS = 1_200;
 /** When a second worker keeps retrying a job's lock, the test waits for at most this many retries. */
@@ -27,7 +27,7 @@ interface JobDeliveryDependencies extends Pick<Testbed, "withFaults" | "waitForB
   duringPause: ProxiedCommand[] | undefined;
   waitForRival(request: Promise<unknown>, timing: ActionTiming): Promise<"finished" | "blocked">;
   nextPause(): Promise<void>;
-  expireLeases(pause: Pause | undefined, job?: DequeuedJob): Promise<boolean>;
+  expireLeases(pause: PausedCommandHandle | undefined, job?: DequeuedJob): Promise<boolean>;
   freezeLeases(): Promise<() => Promise<void>>;
 }
 
@@ -41,11 +41,11 @@ export interface RecordedJob {
   ending: string | undefined;
 }
 
-export class Deliveries implements JobDelivery {
+export class JobDeliveryController implements JobDelivery {
   /** The job that the user's producer (`--start` or `--bullmq`) enqueued. Undefined if the tested HTTP requests enqueue the jobs. */
   recordedJob: RecordedJob | undefined;
   readonly completion: JobCompletionDetector;
-  private readonly parts: TestbedParts;
+  private readonly parts: TestbedDependencies;
   private readonly testbed: JobDeliveryDependencies;
   /** When the first worker dequeued the job, in ms since the test run began. */
   private takenMs = 0;
@@ -54,7 +54,7 @@ export class Deliveries implements JobDelivery {
   /** The lock commands that the worker has been seen not to retry after a failure, so that later runs need not wait for a retry. */
   private readonly refusalsWithoutRetry = new Set<string>();
 
-  constructor(parts: TestbedParts, testbed: JobDeliveryDependencies) {
+  constructor(parts: TestbedDependencies, testbed: JobDeliveryDependencies) {
     this.parts = parts;
     this.testbed = testbed;
     this.completion = new JobCompletionDetector(parts);
@@ -75,11 +75,7 @@ export class Deliveries implements JobDelivery {
     traffic.gate.close(this.parts.processes.listWorkerNames("any"));
     await traffic.withdrawReads(() => data.unblockClients());
     // Wait for the workers' in-flight queue polls, which could otherwise dequeue the job too early. Stop waiting if a poll is blocked on a lock.
-    for (
-      let ms = 0;
-      traffic.hasPendingCommand() && ms < ASSUME_WAITING_FOR_WORKER_AFTER_MS && !(await data.hasLockWaiter());
-      ms += 1
-    )
+    for (let ms = 0; traffic.hasPendingCommand() && ms < BLOCKED_THRESHOLD_MS && !(await data.hasLockWaiter()); ms += 1)
       await this.sleep(1);
   }
 
@@ -97,7 +93,7 @@ export class Deliveries implements JobDelivery {
   /** Sends a request while the workers are paused, to capture its job as `added`. If the request waits for a worker, they are resumed and nothing is captured. */
   private async enqueue(
     start: () => Promise<Answer>,
-    answerMs = ASSUME_WAITING_FOR_WORKER_AFTER_MS / 2,
+    answerMs = BLOCKED_THRESHOLD_MS / 2,
   ): Promise<{ answer: Answer; added?: QueuedJob }> {
     if (this.recordedJob) {
       this.expectedFinalCommands = 1;
@@ -149,7 +145,7 @@ export class Deliveries implements JobDelivery {
     return (await this.offer(added.narrowTo(sources), delivery, withinMs)).length > 0;
   }
 
-  /** Releases all workers once the service is idle. Dequeuing can take several commands, and other workers must not interfere. */
+  /** Resumes all paused workers, but only once the service is idle. The chosen worker may need several commands to dequeue the job, and others must not interfere. */
   async freeWorkers(): Promise<void> {
     await this.parts.processes.waitUntilIdle();
     this.parts.traffic.gate.open();
@@ -215,7 +211,7 @@ export class Deliveries implements JobDelivery {
     answerMs,
     job: facts,
   }: TimedAction): Promise<{ answer: Answer; job?: QueuedJob | undefined }> {
-    const { answer, added } = await this.enqueue(start, answerMs + ASSUME_WAITING_FOR_WORKER_AFTER_MS / 2);
+    const { answer, added } = await this.enqueue(start, answerMs + BLOCKED_THRESHOLD_MS / 2);
     const isTaken = await this.offerKnown(added, facts!, "first");
     this.takenMs = this.parts.traffic.nowMs();
     await this.freeWorkers();
@@ -246,8 +242,8 @@ export class Deliveries implements JobDelivery {
     job: QueuedJob,
     action: TimedAction,
     mode: Mode,
-    pause: Pause | undefined,
-  ): Promise<Redelivery> {
+    pause: PausedCommandHandle | undefined,
+  ): Promise<RedeliveryResult> {
     const { testbed } = this;
     const { traffic, processes } = this.parts;
     const { commands } = traffic.log;
@@ -262,7 +258,7 @@ export class Deliveries implements JobDelivery {
     const sentBefore = commands.length;
     this.expectedFinalCommands = this.countFinalCommands() + 1;
     traffic.describesStatements = true;
-    // If one process handles both deliveries, show the second in its own timeline column.
+    // If the same process receives the job both times, give the second delivery its own column in the report's timeline.
     const lane = processes.workers.length === 1 ? `${processes.workers[0]!.name}, again` : undefined;
     traffic.lane = lane;
     const isPut = await job.put();
@@ -293,7 +289,7 @@ export class Deliveries implements JobDelivery {
     return hasEnded ? "ended" : "waited";
   }
 
-  /** Waits to see whether a worker that failed to acquire a lock tries again. Without waiting, a retry delay looks like a skipped job. */
+  /** Waits to see whether a worker that failed to get a lock tries again. Otherwise a worker that sleeps before retrying would seem to have skipped the job. */
   private async retriesLock(): Promise<boolean> {
     const { traffic, processes } = this.parts;
     const refused = this.parts.processes

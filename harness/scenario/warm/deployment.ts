@@ -49,7 +49,7 @@ export interface DeploymentOptions extends Omit<ProcessOptions, "traffic" | "fai
   redis: RedisInstallation;
   /** An additional port on which Redis is reachable. Defaults to 6379 in a private network. */
   listen: number | undefined;
-  /** The port of a service that ignores PORT. */
+  /** The hard-coded HTTP port of a service that ignores the PORT environment variable. */
   fixedPort?: number | undefined;
   backgroundWindowMs: number;
   redisEnv?: Record<string, string> | undefined;
@@ -174,7 +174,7 @@ export class Deployment {
     await this.effects.start(this.options.plan, members, this.traffic);
     await this.processes.start((member) => this.prepare(member, variables));
     this.traffic.isStarting = false;
-    // Treat start-up commands as background traffic only for workers. An HTTP server may send the same commands for requests.
+    // Commands sent at start-up are ignored later as background traffic, but only those of workers. An HTTP server may send the same ones to handle a request.
     const { routineKinds } = this.traffic;
     const groups = this.processes.workers.map(({ group }) => group);
     for (const kind of routineKinds) if (!groups.includes(kind.split(" ", 1)[0]!)) routineKinds.delete(kind);
@@ -194,7 +194,7 @@ export class Deployment {
     const preload = {
       [SETTINGS_VARIABLE]: JSON.stringify({ redirects, placesPort } satisfies PreloadSettings),
       NODE_OPTIONS: `${env.NODE_OPTIONS} --require ${JSON.stringify(builtFile("harness/scenario/warm/preload/entry.js"))}`,
-      // The stubs' CA file includes PostgreSQL's certificate, so it can replace the original file.
+      // Make the process trust the stubs' TLS certificates. That CA file also contains PostgreSQL's certificate, so it can replace the earlier setting.
       NODE_EXTRA_CA_CERTS: stubVariables.NODE_EXTRA_CA_CERTS ?? env.NODE_EXTRA_CA_CERTS,
     };
     return { command: roleOf(plan, member.worker).command.map(fill), env: { ...env, ...preload } };

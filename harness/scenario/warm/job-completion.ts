@@ -4,7 +4,7 @@ import { hasRole } from "../../program/queues.ts";
 import type { DequeuedJob } from "../outcome.ts";
 import { isQueueCommand } from "../search/job.ts";
 import type { QueuedJob } from "./queued-job.ts";
-import type { TestbedParts } from "./testbed-parts.ts";
+import type { TestbedDependencies } from "./testbed-parts.ts";
 import type { ProxiedCommand } from "./traffic.ts";
 
 /** A job counts as finished after a period without commands. If that never happens, the wait ends after this many such periods. */
@@ -16,9 +16,9 @@ const MAX_SILENCE_OF_RUNNING_JOB_MS = 40_000;
 const POLL_INTERVAL_MS = 10;
 
 export class JobCompletionDetector {
-  private readonly parts: TestbedParts;
+  private readonly parts: TestbedDependencies;
 
-  constructor(parts: TestbedParts) {
+  constructor(parts: TestbedDependencies) {
     this.parts = parts;
   }
 

@@ -54,14 +54,13 @@ export class JournaledDatabase {
   private tables: TableSchema[] = [];
   private readonly digests = new Map<number, Digest | null>();
   private readonly raised = new Set<number>();
-  /** Tables whose restore failed. They stay invalid, because each restore builds on the previous one. */
+  /** The tables that could not be restored to a checkpoint. They stay unusable, because each restore builds on the previous one. */
   private readonly unfit = new Set<string>();
 
   constructor(address: pg.ClientConfig) {
     this.connection = openConnection(address);
   }
 
-  /** Reconnects after the database was renamed. */
   moveTo(address: pg.ClientConfig): void {
     this.close();
     this.connection = openConnection(address);

@@ -49,7 +49,7 @@ export interface ProcessOptions {
 type LaunchOptions = Pick<ProgramOptions, "command" | "env">;
 
 /** Thrown if the service's start command fails the second time, for example because it also seeds the database. */
-export class CannotRestart extends UsageError {}
+export class RestartFailedError extends UsageError {}
 
 /** Thrown if the service ignores PORT, and listens on a port of its own. */
 export class FixedPortError extends UsageError {
@@ -62,13 +62,13 @@ export class FixedPortError extends UsageError {
 }
 
 const STARTUP_TIMEOUT_MS = 60_000;
-/** How long a service must be idle on another port before that port is used. It may be a metrics port that opens before the real one. */
-const IDLE_ON_OTHER_PORT_MS = 15_000;
-const OTHER_PORT_POLL_MS = 1_000;
-/** How long a process must be idle to count as started. One that does not listen on a port needs longer. */
+/** If a service listens on a port other than PORT, it must stay idle this long before that port is used, because a metrics port may open before the real one. */
+const FIXED_PORT_CONFIRM_MS = 15_000;
+const FIXED_PORT_POLL_MS = 1_000;
+/** How long a new process must be idle before it counts as started. A worker that opens no port needs longer, because idleness is the only sign that it is ready. */
 const IDLE_TIME_UNTIL_READY_MS = { listening: 100, silent: 1_500 };
 /** The maximum wait for idleness, because a service that polls in a tight loop never becomes idle. */
-const IDLE_TIMEOUT_MS = 3_000;
+const MAX_WAIT_FOR_IDLE_MS = 3_000;
 /** A service that prints more than this during one test run is assumed to be in an endless loop. */
 const MAX_OUTPUT_CHARACTERS = 50e6;
 
@@ -190,7 +190,7 @@ export class Processes {
       if (socket || hasBeenIdle) break;
       await checkOtherPort();
       if (member.ends > 1)
-        throw new CannotRestart(
+        throw new RestartFailedError(
           `${member.name} failed to restart. Its start command must work more than once.${quote()}`,
         );
       if (performance.now() > endMs)
@@ -220,12 +220,12 @@ export class Processes {
     let idleMs = 0;
     let polledAtMs = performance.now();
     return async () => {
-      if (!canAdapt || performance.now() < polledAtMs + OTHER_PORT_POLL_MS) return;
+      if (!canAdapt || performance.now() < polledAtMs + FIXED_PORT_POLL_MS) return;
       polledAtMs = performance.now();
       const [port, ...others] = listListeningPorts(this.listPids([member]));
       if (port === undefined || port === member.port || others.length > 0 || !(await this.isIdle())) return;
-      idleMs += OTHER_PORT_POLL_MS;
-      if (idleMs >= Math.max(IDLE_ON_OTHER_PORT_MS, (startWithinMs ?? 0) / 2)) throw new FixedPortError(port);
+      idleMs += FIXED_PORT_POLL_MS;
+      if (idleMs >= Math.max(FIXED_PORT_CONFIRM_MS, (startWithinMs ?? 0) / 2)) throw new FixedPortError(port);
     };
   }
 
@@ -245,7 +245,7 @@ export class Processes {
 
   /** Waits until every process that has exited is running again. @throws RestartFailedError */
   async awaitAllUp(): Promise<void> {
-    // Check the pids too: a server's exit is reported only after its wrapper (such as npm) exits, which may be too late.
+    // Find the processes that are down. Check their pids too, because a server's exit is reported only when its wrapper, such as npm, has also exited.
     const down = this.members.filter(({ isUp, pids }) => !isUp || !pids!.every((pid) => identify(pid)));
     await Promise.all(down.map((member) => this.awaitUp(member)));
   }
@@ -280,12 +280,12 @@ export class Processes {
     const { traffic } = this.options;
     // Check for pending database commands first, because scanning /proc blocks the event loop, and so delays the database proxy.
     if (traffic.hasPendingCommand()) return false;
-    // Include the pids from start-up: an exiting process leaves the process tree while its threads still hold its port.
+    // Also check the pids recorded at start-up, because an exiting process disappears from the process tree while its threads still hold its port.
     const known = this.members.flatMap(({ pids = [], runner }) => [...pids, ...[runner?.pidOf(1) ?? []].flat()]);
     const pids = [...new Set([...(hasProc() ? this.listPids() : []), ...known])];
     const isComputing = () => (hasProc() ? pids.some(hasRunnableThread) : isTreeRunnable(pids));
     const { packetCount } = traffic;
-    // Scan twice. Threads are read one by one, so a single scan can miss work that moves between them.
+    // Check twice that no thread is running. Threads are inspected one by one, so a single pass can miss work that moves from one thread to another.
     for (let scan = 0; scan < 2; scan++) {
       if (traffic.hasPendingCommand() || (await isComputing())) return false;
       await nextTurn();
@@ -294,7 +294,7 @@ export class Processes {
     return traffic.packetCount === packetCount;
   }
 
-  async waitUntilIdle(maxMs = IDLE_TIMEOUT_MS * measureSlowdown()): Promise<void> {
+  async waitUntilIdle(maxMs = MAX_WAIT_FOR_IDLE_MS * measureSlowdown()): Promise<void> {
     const startMs = performance.now();
     for (let waitedMs = 0; !(await this.isIdle()) && waitedMs < maxMs; waitedMs = performance.now() - startMs)
       await sleep(Math.min(50, 1 + waitedMs / 5), undefined, { signal: this.options.signal });

@@ -1,4 +1,4 @@
-// Represents a job by the keys and rows that its producer stored and a worker removes. That works without knowing the queue library.
+// Captures a queued job as the Redis keys and table rows that its producer wrote, so that it can be enqueued again without knowing the queue library.
 import { groupBy } from "../../core/collections.ts";
 import { type KeyCopies, type KeyCopy, listKeyCopies } from "../../redis/key-copies.ts";
 import type { Databases } from "./data.ts";

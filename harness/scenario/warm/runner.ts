@@ -1,4 +1,4 @@
-// Plays schedules on real processes, restoring the data between schedules instead of restarting the service.
+// Runs test cases on real processes. For speed, the databases are reset between cases, and the service keeps running.
 import { setTimeout as sleep } from "node:timers/promises";
 import { UsageError } from "../../core/errors.ts";
 import { remembered } from "../../core/remembered.ts";
@@ -7,48 +7,48 @@ import { NO_CRASH } from "../../search/properties.ts";
 import { withTitles } from "../../traffic/timeline.ts";
 import { formatDuration } from "../judge/times.ts";
 import type { Scenario } from "../load.ts";
-import { type Outcome, showStatus } from "../outcome.ts";
+import { formatStatus, type Outcome } from "../outcome.ts";
 import { playTrial } from "../play/play.ts";
-import { NO_HINTS, type PlayHints } from "../play/testbed.ts";
+import { DEFAULT_RUN_SETTINGS, type TestRunSettings } from "../play/testbed.ts";
 import { describeDeadlock } from "../search/deadlock.ts";
 import { FlakyRunError } from "../search/profiler.ts";
-import type { PlayOptions, ProcessControl, Run, ScenarioRunner, SearchSubject } from "../search/runner.ts";
+import type { ProcessControl, Run, ScenarioRunner, ScenariosUnderTest, ScheduleRunOptions } from "../search/runner.ts";
 import { PAUSE, type ScenarioOutline, type Schedule, serializeTrial } from "../trial.ts";
 import type { Checkpoint } from "./data.ts";
 import { Deployment, type DeploymentOptions } from "./deployment.ts";
-import { CannotRestart, FixedPortError } from "./processes.ts";
+import { FixedPortError, RestartFailedError } from "./processes.ts";
 
-/** Where the actions come from: a scenario file, or the user's tests. */
+/** Supplies the requests or jobs to test, for example from a scenario file or from a recording of the user's tests. */
 export interface ActionSource {
-  /** How long each action is observed for background work by default. */
+  /** The default time to wait after a response for background work, such as a late write. `--background-within` overrides it. */
   readonly backgroundWindowMs: number;
   /** The scenarios to search. May be empty until `setUp` has run. */
   readonly outlines: readonly ScenarioOutline[];
   /** Fields that most requests change, such as request logs, and that are therefore not compared. */
   readonly bookkeeping?: string[] | undefined;
-  /** What the verdict does not cover, for the report. */
+  /** The limitations of these requests, for the report's "Not tested" list. */
   readonly leftOut?: readonly string[];
   load(scenario: string | undefined): Promise<Scenario>;
   /** Starts the service and runs the setup. Resolves with the checkpoint from which each scenario starts. */
   setUp(deployment: Deployment, scenario: string | undefined): Promise<Map<string, Checkpoint>>;
 }
 
-export interface RealTimeOptions extends Omit<DeploymentOptions, "backgroundWindowMs" | "onUnstubbedHost"> {
+export interface RealProcessRunnerOptions extends Omit<DeploymentOptions, "backgroundWindowMs" | "onUnstubbedHost"> {
   seed: number;
   /** Whether to inject kills even if the service restarts slowly, because the user gave `--time` or named the fault. */
   killsSlowStarters: boolean;
   tell(sentence: string): void;
 }
 
-/** Kill faults are skipped if the service needs more CPU time than this to start, unless the user gave `--time`. */
-const MAX_STARTUP_FOR_KILLS_MS = 2_000;
+/** Process kills are not tested if the service needs more CPU time than this to start, because each kill costs a restart. `--time` overrides this. */
+const SKIP_KILLS_IF_STARTUP_EXCEEDS_MS = 2_000;
 const JUST_OVER_A_SECOND_MS = 1_050;
 
 interface RunningService {
   deployment: Deployment;
   checkpoints: Map<string, Checkpoint>;
   restoreCookies(): void;
-  /** The scenarios that are known to still work after a restart of the processes alone. Undefined if there was no such restart. */
+  /** The scenarios that were checked to still work after the service was restarted without rerunning the user's tests. Undefined before such a restart. */
   verified?: Set<string>;
 }
 
@@ -59,26 +59,26 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
   servers = 0;
   spentMs = 0;
   private readonly source: ActionSource;
-  private readonly options: RealTimeOptions;
+  private readonly options: RealProcessRunnerOptions;
   private readonly backgroundWindowMs: number;
   private readonly unstubbedHosts = new Set<string>();
   private running: RunningService | undefined;
-  /** For each recorded scenario, the status that its first request got before any restart. */
+  /** Each scenario's response status before any restart. A different status afterwards shows that the request needs in-memory state. */
   private readonly usualStatuses = new Map<string, string>();
-  /** False once the service has shown that it needs state in memory from the tests, such as sessions. */
+  /** Whether the service can be restarted without rerunning the user's tests. False once it has needed in-memory state from them, such as sessions. */
   private canSkipSetup = true;
-  /** The port of a service that ignores PORT. */
+  /** The hard-coded HTTP port of a service that ignores the PORT environment variable. */
   private fixedPort: number | undefined;
   private whyNoKills: string | undefined;
 
-  constructor(source: ActionSource, options: RealTimeOptions) {
+  constructor(source: ActionSource, options: RealProcessRunnerOptions) {
     this.source = source;
     this.options = options;
 
     this.backgroundWindowMs = options.plan.backgroundWithinMs ?? source.backgroundWindowMs;
   }
 
-  get subject(): SearchSubject {
+  get subject(): ScenariosUnderTest {
     const { guarantee, recoverWithinMs } = this.options.plan;
     return { outlines: this.source.outlines, guarantee, recoverWithinMs };
   }
@@ -136,7 +136,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       throw new FlakyRunError("was not sent again when the tests ran a second time");
     const { servers, startCpuMs } = deployment.processes;
     this.servers = servers.length;
-    if (this.spentMs === 0 && startCpuMs > MAX_STARTUP_FOR_KILLS_MS && !options.killsSlowStarters)
+    if (this.spentMs === 0 && startCpuMs > SKIP_KILLS_IF_STARTUP_EXCEEDS_MS && !options.killsSlowStarters)
       this.whyNoKills = `a start takes ${formatDuration(startCpuMs)} of processor time (--time allows them)`;
   }
 
@@ -154,7 +154,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       running.verified = new Set();
       this.generation += 1;
     } catch (error) {
-      // Fall back to a full restart with new servers, because the start command may fail on the data that the tests have left.
+      // The service did not restart, perhaps because its start command fails on the data that the tests left. Start over with empty databases.
       if (!(error instanceof UsageError) || error.code === "OWN_SERVER") throw error;
       this.canSkipSetup = false;
       await this.stop();
@@ -162,7 +162,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     this.spentMs += performance.now() - startMs;
   }
 
-  /** Sends a recorded request to restarted processes. If they answer differently, they are stopped, so that the tests run again. */
+  /** Checks that a recorded request gets the same status after a restart. If not, stops the service, so that the user's tests run again and rebuild its state. */
   private async verifyAfterRestart(scenario: string): Promise<void> {
     const { verified, checkpoints } = this.running ?? {};
     const outline = this.source.outlines.find(({ name }) => name === scenario);
@@ -170,11 +170,12 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     verified.add(scenario);
     const { outcome } = await this.play(
       { trial: { scenario, mode: "profiling", actions: outline.actions.slice(0, 1) }, faults: [] },
-      NO_HINTS,
+      DEFAULT_RUN_SETTINGS,
     );
     const [answer] = outcome?.answers ?? [];
     const usual = this.usualStatuses.get(scenario);
-    if (answer && (answer.status === 429 || showStatus(answer) === (usual ?? String(outline.recorded?.status)))) return;
+    if (answer && (answer.status === 429 || formatStatus(answer) === (usual ?? String(outline.recorded?.status))))
+      return;
     if (usual !== undefined) this.canSkipSetup = false;
     await this.stop();
   }
@@ -202,7 +203,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     return sleep(Math.max(0, sinceMs + JUST_OVER_A_SECOND_MS - Date.now()));
   }
 
-  async play(schedule: Schedule, hints: PlayHints, options: PlayOptions = {}): Promise<Run> {
+  async play(schedule: Schedule, hints: TestRunSettings, options: ScheduleRunOptions = {}): Promise<Run> {
     await this.prepare(schedule.trial.scenario);
     const running = this.running!;
     const startMs = performance.now();
@@ -214,13 +215,13 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       const run = await running.deployment.runUntilAborted(() => this.playOn(running, schedule, hints, options));
       const [answer] = run.outcome?.answers ?? [];
       if (answer && answer.status !== 429 && !running.verified)
-        remembered(this.usualStatuses, schedule.trial.scenario, () => showStatus(answer));
+        remembered(this.usualStatuses, schedule.trial.scenario, () => formatStatus(answer));
       return { ...run, spentMs: performance.now() - startMs };
     } catch (error) {
-      if (!(error instanceof CannotRestart) || schedule.faults.length === 0) throw error;
+      if (!(error instanceof RestartFailedError) || schedule.faults.length === 0) throw error;
       this.whyNoKills = "the command does not start the service a second time";
       await this.stop();
-      // Rerun without the fault. The coverage record then counts this schedule as not tested.
+      // The service cannot restart after a kill, so rerun without the fault. The fault is then reported as not tested.
       return await this.play({ ...schedule, faults: [] }, hints, options);
     } finally {
       this.spentMs += performance.now() - startMs;
@@ -230,8 +231,8 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
   private async playOn(
     running: RunningService,
     schedule: Schedule,
-    hints: PlayHints,
-    { isForReport, isRepaired, repairWaitMs }: PlayOptions,
+    hints: TestRunSettings,
+    { isForReport, isRepaired, repairWaitMs }: ScheduleRunOptions,
   ): Promise<Run> {
     const { deployment, checkpoints, restoreCookies } = running;
     const { testbed, traffic, processes, places } = deployment;
@@ -244,7 +245,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       isRepaired && (async () => isRepaired(await player.readOutcome([]))),
     );
     restoreCookies();
-    // Do not compare Redis keys in fault runs or their baselines (recognised by `hints.probe`): a counter may legitimately count each retry.
+    // Skip comparing Redis keys in fault tests, which are those with `hints.probe` set, because a Redis counter may legitimately count each retry.
     testbed.comparedKeys = trial.mode !== "idle" && hints.probe === undefined ? (hints.comparedKeys ?? []) : [];
     if (isForReport) await places.begin();
     processes.beginSchedule(variant);
@@ -256,7 +257,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     traffic.isRecording = isForReport === true || trial.mode === "serial";
     traffic.describesStatements = isForReport === true;
     const outcome = await playTrial(player, trial, hints);
-    // Wait for background work that the final checking requests have started, so that it cannot affect the next schedule.
+    // Holdfast's own verification requests may have started background work. Wait for it, so that it cannot affect the next test run.
     if (hints.probe !== undefined || outcome.tables.observe)
       await testbed.waitForBackgroundWork(hints.timings[hints.probe ?? ""]?.backgroundMs ?? 0);
     await processes.awaitAllUp();
@@ -277,7 +278,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     const { struck, commands, entries, requests } = traffic.log;
     const endMs = traffic.nowMs();
     const crashes = [...processes.crashes];
-    // A crash is a violation if only pauses were injected, because the same interleaving can occur without any fault.
+    // Report a crash as a bug if Holdfast only delayed commands, because the same interleaving can happen in production without any fault.
     const hasCrashed =
       crashes.length > 0 && struck.every(({ name }) => name === PAUSE) && !outcome.hasStubFault && !outcome.redelivery;
     const gap = processes.pauseTimeout;

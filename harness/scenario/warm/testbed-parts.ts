@@ -3,7 +3,7 @@ import type { JobSideEffectLog } from "./job-effects.ts";
 import type { Processes } from "./processes.ts";
 import type { TrafficProxy } from "./traffic.ts";
 
-export interface TestbedParts {
+export interface TestbedDependencies {
   processes: Processes;
   traffic: TrafficProxy;
   data: Databases;

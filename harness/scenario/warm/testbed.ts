@@ -1,62 +1,62 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MovableSessions } from "../../postgres/movable-sessions.ts";
 import type { Answer, Catalog, DequeuedJob, Tables } from "../outcome.ts";
-import type { Send } from "../play/client.ts";
-import { RECOVERY_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
+import type { SendRequest } from "../play/client.ts";
+import { DEFAULT_RECOVERY_TIMEOUT_MS, type Testbed, type TimedAction } from "../play/testbed.ts";
 import { isQueueCommand } from "../search/job.ts";
-import { mayTakeLease } from "../search/schedules.ts";
+import { mayAcquireRedisLock } from "../search/schedules.ts";
 import { LONG_PAUSE } from "../trial.ts";
 import type { Checkpoint, UnrestoredData } from "./data.ts";
-import { Deliveries } from "./deliveries.ts";
-import type { TestbedParts } from "./testbed-parts.ts";
-import type { Pause, ProxiedCommand } from "./traffic.ts";
+import { JobDeliveryController } from "./deliveries.ts";
+import type { TestbedDependencies } from "./testbed-parts.ts";
+import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
 
-const IDLE_WINDOW_MS = 1_100;
-/** A request that is idle this much longer than usual is assumed to be blocked on an in-process lock or in Redis. */
+const IDLE_OBSERVATION_MS = 1_100;
+/** If a request makes no progress for this much longer than it usually takes, it is assumed to be waiting for a lock in memory or in Redis. */
 const IN_PROCESS_LOCK_WAIT_MS = 250;
 /** The maximum wait for background work, for services that never stop sending commands. */
 const MAX_BACKGROUND_WAIT_MS = 12_000;
 /** How long to wait for Redis clients to reconnect, since they may then resend a command. */
-const RECONNECT_MS = 500;
-/** A job's keys are compared if their TTL exceeds a day, as with a monthly quota. Shorter-lived keys are assumed to be locks or caches. */
-const MIN_TTL_OF_DATA_MS = 25 * 3_600_000;
+const REDIS_RECONNECT_WAIT_MS = 500;
+/** Redis keys that a job writes count as data if their TTL exceeds a day, like a monthly quota. Shorter-lived keys are ignored as locks or caches. */
+const MIN_TTL_OF_DURABLE_KEYS_MS = 25 * 3_600_000;
 const JOB_END_POLL_MS = 50;
 const ROW_PAUSE_POLL_MS = 3;
 const RECOVERY_POLL_MS = 1_000;
 
-/** Runs the user's service on real processes, which are reused across schedules. */
+/** Runs the user's service on real processes, which are reused from one test case to the next. */
 export class RealTimeTestbed implements Testbed {
   readonly startedAtMs = Date.now();
-  /** If set, requests go to this proxy, which chooses the process. */
+  /** The URL of a load balancer in front of the service. If unset, requests go directly to the service's processes in round-robin order. */
   frontUrl: string | undefined;
   /** The commands that the second request or worker sent while the first was paused. */
   duringPause: ProxiedCommand[] | undefined;
-  /** The Redis keys whose values are compared with the baseline. */
+  /** Patterns for the Redis keys whose final values are compared with those of a sequential run. */
   comparedKeys: readonly string[] = [];
   /** If set, shortens the wait for an action's background work. */
   shortWindowMs: number | undefined;
-  /** If set, shortens the wait for a repair of half-done work. */
+  /** If set, overrides how long to wait for the service to repair the data of a request that a fault left half-done. */
   repairWaitMs: number | undefined;
   /** If set before the service starts, its PostgreSQL connections can be moved to another database without a restart. */
   movableSessions: MovableSessions | undefined;
-  /** The longest time that a restart for a change of database has taken. */
+  /** The longest time it took to restart the service on another database. A slow restart can explain a timeout in the user's tests. */
   longestSwitchMs = 0;
-  readonly deliveries: Deliveries;
-  private readonly parts: TestbedParts;
+  readonly deliveries: JobDeliveryController;
+  private readonly parts: TestbedDependencies;
   private checkpoint: Checkpoint | undefined;
   private isRepaired: (() => Promise<boolean>) | undefined;
   private redisConnections = 0;
 
-  constructor(parts: TestbedParts) {
+  constructor(parts: TestbedDependencies) {
     this.parts = parts;
-    this.deliveries = new Deliveries(parts, this);
+    this.deliveries = new JobDeliveryController(parts, this);
   }
 
-  get jobs(): Deliveries | undefined {
+  get jobs(): JobDeliveryController | undefined {
     return this.parts.processes.workers.length > 0 ? this.deliveries : undefined;
   }
 
-  /** Restores the data before a schedule. @param isRepaired if given, the schedule waits for recovery until this returns true or the time is up */
+  /** Restores the databases to a checkpoint before a test run. If `isRepaired` is given, that run waits after its fault until it returns true, or a timeout. */
   async reset(checkpoint: Checkpoint, isRepaired?: () => Promise<boolean>): Promise<UnrestoredData> {
     const { processes, data, traffic, effects } = this.parts;
     await processes.awaitAllUp();
@@ -82,7 +82,7 @@ export class RealTimeTestbed implements Testbed {
     this.longestSwitchMs = Math.max(this.longestSwitchMs, performance.now() - startMs);
   }
 
-  readonly send: Send = (path, init) => {
+  readonly send: SendRequest = (path, init) => {
     // Disable keep-alive, because a pooled connection may have been broken by an earlier kill.
     const headers = new Headers(init.headers);
     if (!headers.has("connection")) headers.set("connection", "close");
@@ -149,10 +149,10 @@ export class RealTimeTestbed implements Testbed {
   }
 
   /**
-   * Moves a pause from before a statement to between its rows, and resolves with the function that ends it. If the request finishes without
-   * writing enough rows, the pause does not count as injected.
+   * Lets a paused SQL statement start, but blocks it partway through its rows. Resolves with a function that unblocks it. If the statement
+   * writes too few rows to block, the pause is not counted as injected.
    */
-  private async pauseBetweenRows(pause: Pause, request: Promise<void>): Promise<() => Promise<unknown>> {
+  private async pauseBetweenRows(pause: PausedCommandHandle, request: Promise<void>): Promise<() => Promise<unknown>> {
     const { traffic, data } = this.parts;
     const ends = await data.inEachDatabase((database) => database.beginRowPause());
     traffic.describesStatements = true;
@@ -165,22 +165,22 @@ export class RealTimeTestbed implements Testbed {
     return () => Promise.all(ends.map((end) => end()));
   }
 
-  /** Expires the leases taken in this run, as if the pause had outlasted them. Resolves with false if there were none. @param job its queue's own leases are kept */
-  async expireLeases(pause: Pause | undefined, job?: DequeuedJob): Promise<boolean> {
+  /** Expires the Redis locks taken in this run, as if their holder had been paused too long. The locks of `job`'s queue are kept. Resolves with false if none existed. */
+  async expireLeases(pause: PausedCommandHandle | undefined, job?: DequeuedJob): Promise<boolean> {
     const leftMs = await this.parts.data.expire(this.checkpoint!, this.findLeases(job));
     if (pause) pause.fault.ms = leftMs;
     if (pause && leftMs === 0) this.parts.traffic.log.struck.pop();
     return leftMs > 0;
   }
 
-  /** Keeps this run's leases from expiring. Resolves with a function that restores their TTLs. */
+  /** Keeps the Redis locks taken in this run from expiring. Resolves with a function that restores their TTLs. */
   freezeLeases(): Promise<() => Promise<void>> {
     return this.parts.data.freeze(this.checkpoint!, this.findLeases());
   }
 
   private findLeases(job?: DequeuedJob): (key: string) => boolean {
     const taking = this.parts.traffic.log.commands.filter(
-      (command) => mayTakeLease(command) && !(job && isQueueCommand(command, job)),
+      (command) => mayAcquireRedisLock(command) && !(job && isQueueCommand(command, job)),
     );
     const words = new Set(taking.flatMap((command) => command.words!));
     return (key) => words.has(key);
@@ -201,7 +201,7 @@ export class RealTimeTestbed implements Testbed {
       const pollAfterMs = Math.min(25, 3 + (this.nowMs() - startMs) / 10);
       if (await Promise.race([ended, this.sleep(pollAfterMs)])) return "finished";
       if (traffic.isPolling(startMs)) return "blocked";
-      // Only a new kind of command counts as progress, so that an unrecognised polling loop still times out.
+      // Reset the timeout only when the request sends a command that it has not sent before. Otherwise a loop that polls for a lock would look like progress forever.
       if (kinds < traffic.log.counts.size) [idleForMs, kinds] = [0, traffic.log.counts.size];
       if (
         traffic.hasPendingCommand("postgres") &&
@@ -214,7 +214,7 @@ export class RealTimeTestbed implements Testbed {
     return "blocked";
   }
 
-  /** Waits until the service is idle, then gives its timers as long as the background work took during profiling. */
+  /** Waits until the service is idle and has sent no new work for `backgroundMs`, the measured duration of the request's background work. */
   async waitForBackgroundWork(backgroundMs: number): Promise<void> {
     const { traffic, processes } = this.parts;
     const endMs = performance.now() + MAX_BACKGROUND_WAIT_MS + 2 * backgroundMs;
@@ -246,7 +246,7 @@ export class RealTimeTestbed implements Testbed {
   async awaitRecovery(backgroundMs: number): Promise<void> {
     await this.awaitReconnect();
     await this.waitForBackgroundWork(backgroundMs);
-    const endMs = performance.now() + (this.repairWaitMs ?? this.parts.recoverWithinMs ?? RECOVERY_MS);
+    const endMs = performance.now() + (this.repairWaitMs ?? this.parts.recoverWithinMs ?? DEFAULT_RECOVERY_TIMEOUT_MS);
     while (this.isRepaired && performance.now() < endMs && !(await this.isRepaired())) {
       await this.sleep(RECOVERY_POLL_MS);
       await this.waitForBackgroundWork(0);
@@ -264,7 +264,7 @@ export class RealTimeTestbed implements Testbed {
     return isSilent();
   }
 
-  /** Waits only until the service is back. A realistic back-off in every schedule would take hours. */
+  /** Waits before a client's retry, but only until the service is reachable again. A realistic backoff in every test run would take hours. */
   async backOff(): Promise<void> {
     await this.awaitReconnect();
   }
@@ -275,7 +275,7 @@ export class RealTimeTestbed implements Testbed {
     await processes.awaitAllUp();
     for (
       let idleForMs = 0;
-      idleForMs < RECONNECT_MS && traffic.redisConnections < this.redisConnections;
+      idleForMs < REDIS_RECONNECT_WAIT_MS && traffic.redisConnections < this.redisConnections;
       idleForMs += 10
     ) {
       await this.sleep(10);
@@ -288,17 +288,17 @@ export class RealTimeTestbed implements Testbed {
     await this.parts.processes.waitUntilIdle();
     await this.sleep(
       subject === "idle"
-        ? IDLE_WINDOW_MS
+        ? IDLE_OBSERVATION_MS
         : Math.min(this.parts.backgroundWindowMs, this.shortWindowMs ?? this.parts.backgroundWindowMs),
     );
     await this.parts.processes.waitUntilIdle();
   }
 
-  /** Expires Redis leases immediately. Other locks need a real wait, which only a run with recovery time gets. */
+  /** Expires Redis locks immediately, and yields the time skipped. Other locks need a real wait, which happens only in the rerun that confirms a failure. */
   async *waitForLockExpiry(): AsyncIterable<number> {
     const leftMs = await this.parts.data.expire(this.checkpoint!, () => true);
     if (leftMs > 0) yield leftMs;
-    const limitMs = this.isRepaired ? (this.parts.recoverWithinMs ?? RECOVERY_MS) : 0;
+    const limitMs = this.isRepaired ? (this.parts.recoverWithinMs ?? DEFAULT_RECOVERY_TIMEOUT_MS) : 0;
     for (let waitedMs = 0; waitedMs < limitMs; ) {
       const stepMs = Math.min(limitMs - waitedMs, Math.max(RECOVERY_POLL_MS, waitedMs));
       await this.sleep(stepMs);
@@ -310,7 +310,7 @@ export class RealTimeTestbed implements Testbed {
   async readTables(): Promise<Tables> {
     const { data, effects } = this.parts;
     const { comparedKeys } = this;
-    const leastTtlMs = this.deliveries.recordedJob && MIN_TTL_OF_DATA_MS;
+    const leastTtlMs = this.deliveries.recordedJob && MIN_TTL_OF_DURABLE_KEYS_MS;
     const rows = { ...(await data.readChanges()), ...(await effects.readTables()) };
     return {
       ...rows,

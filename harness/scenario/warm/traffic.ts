@@ -27,7 +27,7 @@ export interface ProxiedCommand extends SeenCommand {
   listValues(): readonly (string | null)[];
 }
 
-export interface Pause {
+export interface PausedCommandHandle {
   fault: CommandFault;
   sender: string;
   release(): void;
@@ -86,7 +86,7 @@ export class TrafficLog {
   readonly startMs = performance.now();
   readonly commands: ProxiedCommand[] = [];
   readonly struck: CommandFault[] = [];
-  readonly pauses: Pause[] = [];
+  readonly pauses: PausedCommandHandle[] = [];
   readonly entries: RecordedEntry[] = [];
   readonly requests = new RequestLog();
   readonly counts = new Map<string, number>();

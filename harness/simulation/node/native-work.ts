@@ -4,7 +4,6 @@ import zlib from "node:zlib";
 
 type Call = (...args: unknown[]) => unknown;
 
-/** The native half of a zlib stream. */
 interface ZlibHandle {
   init: Call;
   write: Call;

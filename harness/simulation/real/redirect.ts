@@ -5,7 +5,6 @@ import { withoutEncryption } from "../scene/tls.ts";
 
 export const LOOPBACK = "127.0.0.1";
 
-/** The hosts that this process has dialled. */
 export const dialledHosts = new Set<string>();
 
 /** The first line of each connection to the gateway: who connects, and where to. */

@@ -43,7 +43,6 @@ interface Sent {
   inner: string;
 }
 
-/** How a process has used one of its connections. */
 interface Use {
   /** When it first carried anything, and when last. */
   openedMs: number;

@@ -168,7 +168,6 @@ class YjsReplica implements Replica<YjsMessage, YjsSaved, YjsVersion> {
   }
 }
 
-/** Whether the transaction inserted or deleted something. */
 function changedSomething({ deleteSet, beforeState, afterState }: Transaction): boolean {
   if (deleteSet.clients.size > 0) return true;
   for (const [client, clock] of afterState) if (beforeState.get(client) !== clock) return true;

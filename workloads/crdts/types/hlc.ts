@@ -64,7 +64,6 @@ interface HybridLogicalClockOptions {
   saved?: { l: number; c: number };
 }
 
-/** A hybrid logical clock that holds its state. */
 export class HybridLogicalClock {
   readonly maxDriftMs: number;
   private readonly clock: Clock;

@@ -14,7 +14,6 @@ import { type DelayLine, type FaultDelay, WriteQueue } from "./delay-line.ts";
 import type { PendingReplies, ReplyFault, Words } from "./pending-replies.ts";
 import { resetSocket } from "./reset-socket.ts";
 
-/** What a flow needs of its connection. */
 interface FlowOwner {
   readonly shared: { delayLine: DelayLine; scripts: KnownScripts };
   readonly pendingReplies: PendingReplies;

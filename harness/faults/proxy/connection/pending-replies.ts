@@ -2,7 +2,6 @@ import type { ActiveFault, ReplyAction } from "../network-fault.ts";
 import { type CommandKind, requestArguments } from "../resp/command.ts";
 import type { Frame } from "../resp/framers.ts";
 
-/** What a fault does to one reply. */
 export interface ReplyFault {
   readonly fault: ActiveFault;
   readonly action: ReplyAction;

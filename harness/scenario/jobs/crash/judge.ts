@@ -14,17 +14,17 @@ export interface EffectMismatch {
 }
 
 const DAY_MS = 86_400_000;
-/** Queues count finished jobs after their acknowledgement, so a crash may skip a count without harming the job. */
+/** Matches a queue's statistics keys. They are updated after a job is acknowledged, so a crash may skip a count without harming the job. */
 const STATISTICS_KEY = /(^|:)(stats?|metrics)(:|$)/;
 
-/** Whether a key or table belongs to the queue. Those count attempts, so they legitimately differ after a crash. */
+/** Whether a key or table belongs to the queue library. Such data records delivery attempts, so it legitimately differs after a crash. */
 function isQueueData({ empty, queued, states, library }: JobRecording, name: string): boolean {
   const produced = listChangedData(empty, queued);
   const claim = states.find(({ changed }) => changed.some((place) => produced.includes(place)));
   return (produced.includes(name) && claim?.changed.includes(name)) || library?.owns(name) === true;
 }
 
-/** The Redis keys in which a finished job has left a result. Keys that expire during the recovery are locks or caches. */
+/** Lists the Redis keys that hold a finished job's results. Keys that expire during the recovery test are skipped as locks or caches. */
 export function listResultKeys(recording: JobRecording, end: Snapshot): string[] {
   return [...end.keys]
     .filter(([id, { ttlMs }]) => (ttlMs < 0 || ttlMs > Math.max(...JUMPS_MS)) && !isSameItem(id, recording.queued, end))
@@ -36,7 +36,7 @@ export class RecoveryChecker {
   private readonly recording: JobRecording;
   private readonly masks: FieldMasks;
   private readonly comparedKeyTables: string[];
-  /** Keys that are written before the job's effect. Every attempt may rightly change them, as it does a fencing token or a retry counter. */
+  /** The Redis keys that a job writes before its side effect, such as a retry counter or fencing token. A retry may legitimately change them again. */
   private readonly attemptKeyTables: string[];
   /** False if the id in the job's side effect changes from run to run, as a generated id does. Side effects are then only counted. */
   private readonly hasStableNames: boolean;
@@ -44,7 +44,7 @@ export class RecoveryChecker {
   /** @param control the final state of a second run without a crash. Data that differs between the two runs, such as ids, is not compared */
   constructor(recording: JobRecording, control: Snapshot, ignored: readonly string[]) {
     const { finished, queued, states } = recording;
-    // A key whose name differs between the runs may belong to a worker, and not to the job.
+    // Compare only the Redis keys that both crash-free runs wrote. A key whose name differs between them may belong to a worker, and not to the job.
     const resultKeys = listResultKeys(recording, finished).filter((key) =>
       listResultKeys(recording, control).includes(key),
     );
@@ -93,7 +93,7 @@ export class RecoveryChecker {
     ];
   }
 
-  /** A snapshot's rows and compared keys. Key names are dropped, because they may contain the date, which clock jumps change. */
+  /** Extracts the rows and Redis values to compare from a snapshot. Key names are dropped, because they may contain the date, which clock jumps change. */
   private selectData(snapshot: Snapshot): { tables: Tables } {
     const tables = { ...snapshot.tables };
     for (const name of this.comparedKeyTables)
@@ -121,7 +121,7 @@ export function listCrashLeftovers({ empty, finished }: JobRecording, crash: Sna
   return [...new Set(left.map(([, { place }]) => place))];
 }
 
-/** Whether a job loss is the queue library's fault: the gap lasts one round trip, and the library closes it before the job has had any effect. */
+/** Whether the queue library is to blame for a lost job: the job is unprotected for just one round trip of the library's own, before any side effect. */
 export function isLossCausedByQueueLibrary(
   { states, library }: Pick<JobRecording, "states" | "library">,
   index: number,

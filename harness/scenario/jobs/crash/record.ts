@@ -143,7 +143,7 @@ function formatStepLabel(command: string | undefined, changed: readonly string[]
     .join(", ")}${changed.length > 2 ? ", ..." : ""})`;
 }
 
-/** Makes the names of steps unique, because two scripts may change the same keys. */
+/** Numbers the job's steps that have the same label in the report, as happens when two Lua scripts change the same keys. */
 function numberRepeatedCommands(states: readonly CrashState[]): void {
   for (const same of groupBy(states, ({ command }) => command).values())
     if (same.length > 1)

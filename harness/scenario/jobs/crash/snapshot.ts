@@ -14,7 +14,7 @@ export interface Snapshot {
   journals: ReadonlyMap<JournaledDatabase, JournalRow[]>;
   /** The changed rows, in the form that `findDifferences` compares. */
   tables: Tables;
-  /** The values of the changed Redis keys, in the same form. */
+  /** The values of the changed Redis keys, in the same format as table rows, so that both can be compared in the same way. */
   keyTables: Tables;
   /** All Redis keys and changed rows, serialized for comparison and indexed by a unique id. `place` is the name of the key or table. */
   items: ReadonlyMap<string, { place: string; content: string }>;

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { differsFromSamples } from "../../../../harness/converge/app/compare-views.ts";
+import { differsFromAll } from "../../../../harness/converge/app/compare-views.ts";
 
 const row = (text, at) => ({ text, at });
 
@@ -14,5 +14,5 @@ test.each([
   ["a row twice", [row("a", 3), row("a", 4)], [1, 2].map((at) => [row("a", at), row("b", at)]), true],
   ["the order of a plain list", ["b", "a"], [1, 2].map(() => ["a", "b"]), true],
 ])("%s", (_, view, samples, expected) => {
-  expect(differsFromSamples(view, samples)).toBe(expected);
+  expect(differsFromAll(view, samples)).toBe(expected);
 });

@@ -2,14 +2,14 @@ import { expect, test } from "vitest";
 import { findDifferences } from "../../../../harness/scenario/judge/compare.ts";
 import { findNondeterminism } from "../../../../harness/scenario/judge/drift.ts";
 import { explainViolation } from "../../../../harness/scenario/judge/harm.ts";
-import { dropIdleCalls, learnIdleActivity } from "../../../../harness/scenario/judge/idle.ts";
-import { compareBodies, isViolation, judge } from "../../../../harness/scenario/judge/judge.ts";
+import { dropPeriodicExternalCalls, learnIdleActivity } from "../../../../harness/scenario/judge/idle.ts";
+import { diffResponseBodies, isViolation, judge } from "../../../../harness/scenario/judge/judge.ts";
 import { findDuplicateTokens, findVolatileFields, parseTimestampMs } from "../../../../harness/scenario/judge/noise.ts";
 import {
   countSuccesses,
   isConflictResponse,
+  listAllowedRetryExecutions,
   listBackToBackOrders,
-  listRetryBaselines,
   listSequentialOrders,
 } from "../../../../harness/scenario/judge/orders.ts";
 
@@ -157,7 +157,7 @@ test("only a refusal, and no error, may be explained by work that is under way",
 test("each success has happened, and each other try may have", () => {
   const tries = [answer("a", 0), answer("a", 200)];
   expect(
-    [0, 1, 2].map((successes) => listRetryBaselines(tries, successes).map(({ actions }) => actions.length)),
+    [0, 1, 2].map((successes) => listAllowedRetryExecutions(tries, successes).map(({ actions }) => actions.length)),
   ).toEqual([[0, 1, 2], [1, 2], [2]]);
 });
 
@@ -231,8 +231,8 @@ test("the nearest order has the same data, and then the same statuses. Bodies on
     );
   expect(against(run(2, 200), run(1, 201)).grade).toBe("wrong answers");
   const held = against(run(2, 200), run(1, 201), run(1, 200, 2));
-  expect([held.grade, ...compareBodies(held).map(({ text }) => text)]).toEqual(["held", "a → 2", "a → 1"]);
-  expect(compareBodies(against(run(1, 200, 2), run(1, 200)))).toEqual([]);
+  expect([held.grade, ...diffResponseBodies(held).map(({ text }) => text)]).toEqual(["held", "a → 2", "a → 1"]);
+  expect(diffResponseBodies(against(run(1, 200, 2), run(1, 200)))).toEqual([]);
 });
 
 test("only what an idle service does in both halves is a habit", () => {
@@ -249,8 +249,11 @@ test("only what an idle service does in both halves is a habit", () => {
     );
   const habits = learnIdleActivity({ ...at(2, 1), idle: { atStart: at(0, 0).tables, atHalf: at(1, 1).tables } });
   expect(habits).toEqual({ calls: ["pay {wait}"], tables: ["log"], fields: ["node.beats"] });
-  expect(dropIdleCalls(at(2, 1), habits).tables).toEqual({ ...at(2, 1).tables, pay: { ...CALLS.pay, rows: [send] } });
-  expect(dropIdleCalls(at(2, 0), habits).tables).not.toHaveProperty("pay");
+  expect(dropPeriodicExternalCalls(at(2, 1), habits).tables).toEqual({
+    ...at(2, 1).tables,
+    pay: { ...CALLS.pay, rows: [send] },
+  });
+  expect(dropPeriodicExternalCalls(at(2, 0), habits).tables).not.toHaveProperty("pay");
 });
 
 test("drift is another status, a change that only some runs make, or an amount that grows from run to run", () => {

@@ -5,17 +5,21 @@ import { createClient } from "../../../../harness/scenario/play/client.ts";
 import { findFieldsWrittenByGets, summariseChanges } from "../../../../harness/scenario/recorded/changes.ts";
 import {
   DistinctRequests,
-  describeOrigin,
+  describeOriginalTestRequest,
   readGraphQlOperation,
   SIZE_LIMITS,
 } from "../../../../harness/scenario/recorded/distinct.ts";
 import {
-  LastSuccesses,
+  LastSuccessTracker,
   MAX_KEPT_REQUESTS_PER_ROUTE,
   MAX_TRACKED_URLS,
 } from "../../../../harness/scenario/recorded/last-successes.ts";
 import { RouteNames } from "../../../../harness/scenario/recorded/route-names.ts";
-import { findLastWriteOrCommit, hasReadWriteConflict, readAccess } from "../../../../harness/scenario/search/access.ts";
+import {
+  analyzeDataAccess,
+  findLastWriteOrCommit,
+  hasReadWriteConflict,
+} from "../../../../harness/scenario/search/access.ts";
 import { TrafficProxy } from "../../../../harness/scenario/warm/traffic.ts";
 
 beforeAll(loadSqlParser);
@@ -60,7 +64,7 @@ test.each([
     opaque: ["triggered", "a_view", "own_function"],
   };
   const [one, other] = [first, second].map((sent) =>
-    readAccess(Array.isArray(sent) ? { words: sent } : { sql: sent }, catalog),
+    analyzeDataAccess(Array.isArray(sent) ? { words: sent } : { sql: sent }, catalog),
   );
   expect([hasReadWriteConflict(one, other), hasReadWriteConflict(other, one)]).toEqual([mayRace, mayRace]);
 });
@@ -112,7 +116,7 @@ test.each([
     [1, 4, 7, 10, 13],
   ],
 ])("the last success before a refusal is tested, too, unless it is the first of its route (%#)", (statuses, chosen) => {
-  const last = new LastSuccesses();
+  const last = new LastSuccessTracker();
   const book = (more) => makeExchange("POST /{}/book", { url: "/7/book", writes: ["INSERT"], ...more });
   for (let id = 0; id < 10 * MAX_TRACKED_URLS; id++) last.note(book({ url: `/other${id}/book` }));
   const bookings = statuses.map((status, checkpoint) => book({ status, checkpoint }));
@@ -125,7 +129,7 @@ test.each([
   ["the same reads and no write", { writes: [], statements: ["SELECT seats"] }, "<p>Sold out</p>", [1]],
   ["other reads", { writes: [], statements: ["SELECT prices"] }, { result: 3 }, []],
 ])("an answer of 200 with %s follows these last successes", (_, third, answer, chosen) => {
-  const last = new LastSuccesses();
+  const last = new LastSuccessTracker();
   const common = { url: "/rpc", writes: ["INSERT"], statements: ["INSERT", "SELECT seats"] };
   const calls = [{}, {}, third].map((more, checkpoint) =>
     makeExchange("POST /rpc", { ...common, checkpoint, ...more }),
@@ -147,7 +151,7 @@ test("requests of a route are one only if their statements are, and a variant sa
   send("/jars/empty", ["SELECT", "UPDATE"]);
   send("/jars/fill", ["POLL", "UPDATE"]);
   requests.background.add("POLL");
-  expect(requests.listDistinct().map((request) => [request.name, describeOrigin(request)])).toEqual([
+  expect(requests.listDistinct().map((request) => [request.name, describeOriginalTestRequest(request)])).toEqual([
     ["POST /jars/{}", undefined],
     ["POST /jars/{} (request 3)", "It is request 13 of the tests: POST /jars/empty, which changes jars.count."],
   ]);

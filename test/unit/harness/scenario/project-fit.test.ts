@@ -4,8 +4,11 @@ import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
 import { TestRunWorkarounds } from "../../../../harness/scenario/recorded/adaptations.ts";
 import { addPrefix, findPathPrefix } from "../../../../harness/scenario/recorded/path-prefix.ts";
 import { RouteNames } from "../../../../harness/scenario/recorded/route-names.ts";
-import { readSourcePaths } from "../../../../harness/scenario/recorded/source-paths.ts";
-import { listUnguardedWrites, sortByLikelihood } from "../../../../harness/scenario/search/likely-races.ts";
+import { scanSourceForUrlPaths } from "../../../../harness/scenario/recorded/source-paths.ts";
+import {
+  listUnlockedReadModifyWrites,
+  sortByRaceLikelihood,
+} from "../../../../harness/scenario/search/likely-races.ts";
 import { chooseRaceEntries } from "../../../../harness/simulation/explore/race-excerpt.ts";
 import { project } from "../../../e2e/simulations/project.ts";
 
@@ -17,7 +20,7 @@ test.each([
   ["main.py", 'root.mount("/shop/v3/", api)', "/shop/v3"],
   [".env", "API_PREFIX=/shop\n", "/shop"],
 ])("the prefix in %s is a candidate", (file, text, prefix) => {
-  expect(readSourcePaths(project({ [file]: text })).prefixes).toContain(prefix);
+  expect(scanSourceForUrlPaths(project({ [file]: text })).prefixes).toContain(prefix);
 });
 
 test("a prefix counts only if the service treats an unknown path differently", async () => {
@@ -29,7 +32,7 @@ test("a prefix counts only if the service treats an unknown path differently", a
 });
 
 test("a word that the application spells out stays in the route, unless a stored finding has the old name", () => {
-  const { fixedWords } = readSourcePaths(
+  const { fixedWords } = scanSourceForUrlPaths(
     project({ "app.js": 'app.post("/users/:name/admin")', "app.test.js": 'post("/users/ann/admin")' }),
   );
   const name = (...stored) => new RouteNames(fixedWords, stored).name("POST", "/users/ann/admin", () => true);
@@ -80,7 +83,7 @@ test.each([
   [["SELECT pg_advisory_lock(1)", READ, WRITE], {}, 0],
   [[READ, WRITE], { isInTransaction: true, isSerializable: true }, 0],
 ])("%j with %j has %i unguarded writes", (statements, more, expected) => {
-  expect(listUnguardedWrites(statements.map((sql) => ({ sql, ...more })))).toHaveLength(expected);
+  expect(listUnlockedReadModifyWrites(statements.map((sql) => ({ sql, ...more })))).toHaveLength(expected);
 });
 
 test.each([
@@ -91,7 +94,9 @@ test.each([
   "with a unique index on x and y, a lookup of %s and an INSERT %s are %i unguarded writes",
   (where, end, expected) => {
     const commands = [{ sql: `SELECT n FROM a WHERE ${where}` }, { sql: `INSERT INTO a VALUES (1, 2, 3) ${end}` }];
-    expect(listUnguardedWrites(commands, { tables: { a: { uniqueKeys: [["x", "y"]] } } })).toHaveLength(expected);
+    expect(listUnlockedReadModifyWrites(commands, { tables: { a: { uniqueKeys: [["x", "y"]] } } })).toHaveLength(
+      expected,
+    );
   },
 );
 
@@ -100,7 +105,7 @@ test("likely races come first, and neither variants nor a costly route delay oth
     name,
     recorded: { priority: { isLikelyToRace: name !== "safe", commands: name === "costly" ? 50 : 5 } },
   }));
-  expect(sortByLikelihood(outlines).map(({ name }) => name)).toEqual(["a", "b", "a (2)", "costly", "safe"]);
+  expect(sortByRaceLikelihood(outlines).map(({ name }) => name)).toEqual(["a", "b", "a (2)", "costly", "safe"]);
 });
 
 test.each([2, 140])("the excerpt of a job with %i statements shows both workers equally", (length) => {

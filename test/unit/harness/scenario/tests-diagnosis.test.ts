@@ -1,15 +1,15 @@
 import { expect, test } from "vitest";
 import { readIdempotencyKey } from "../../../../harness/core/idempotency.ts";
 import {
-  explainUselessTests,
-  readFailedTests,
-  TestStatements,
+  explainNoUsableRequests,
+  parseFailedTestCount,
+  TestSqlTracker,
 } from "../../../../harness/scenario/recorded/diagnosis.ts";
 
 function explain({ notes, sent = [], statuses = [], hasFailed = false, requests = statuses.length }) {
-  const statements = new TestStatements();
+  const statements = new TestSqlTracker();
   sent.forEach(statements.follow());
-  return explainUselessTests({
+  return explainNoUsableRequests({
     notes: { forwarded: [], mock: [], refused: [], ...notes },
     statements,
     followed: [],
@@ -42,7 +42,7 @@ test.each([
   ["===== 5 failed, 1 passed in 0.31s =====", "5 tests"],
   ["login failed", undefined],
 ])("the line %j counts the failed tests", (line, counted) => {
-  expect(readFailedTests(line)).toBe(counted);
+  expect(parseFailedTestCount(line)).toBe(counted);
 });
 
 test("a provider's own header is an idempotency key, and the id of a trace is none", () => {
