@@ -30,8 +30,9 @@ export function interceptConnect(prototype: Socket, interceptor: Interceptor): (
   Object.defineProperty(prototype, INTERCEPTORS, { value: interceptors });
 
   function readDestination([first, second]: unknown[]): Destination {
-    if (typeof first === "object") return Object(first);
-    return typeof first === "string" && Number.isNaN(Number(first)) ? { path: first } : { port: first, host: second };
+    if (typeof first === "object" && first !== null) return first;
+    if (typeof first === "string" && !(Number(first) >= 0)) return { path: first };
+    return { port: first, host: typeof second === "string" ? second : undefined };
   }
 
   const { connect } = prototype;

@@ -1,5 +1,6 @@
 import net from "node:net";
 import tls from "node:tls";
+import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
 import { currentSimulation } from "../time/current-simulation.ts";
 import { ServerHandle } from "./server-handle.ts";
@@ -41,28 +42,27 @@ export function replaceNet(): void {
 const lookUpAnything: net.LookupFunction = (_host, _options, done) => process.nextTick(done, null, LOOPBACK, 4);
 
 function replaceConnect(): void {
-  const { connect, resetAndDestroy } = prototype;
-  const normalize = Reflect.get(net, "_normalizeArgs") as (args: unknown[]) => [Options, unknown];
-  prototype.connect = function (this: Internals, ...args: unknown[]) {
-    // `net.connect` passes on a list that is normalized already.
-    const [options, listener] = Array.isArray(args[0]) ? args[0] : normalize(args);
-    const { host, port, path, lookup, autoSelectFamily } = options as Options;
-    if (this.destroyed) Object.assign(this, { _handle: null, _peername: null });
-    if (this._handle && !findHandle(this)) refuseCall("connect of a real socket");
-    const isNew = !this._handle;
-    const handle = findHandle(this) ?? new SocketHandle();
-    if (isNew) Reflect.get(this, SET_HANDLE).call(this, handle);
-    // A value of a wrong type stays, so that Node throws its error.
-    const simulated = Object.assign({}, options, {
+  const { resetAndDestroy } = prototype;
+  interceptConnect(prototype, (socket, destination) => {
+    const { host, port, path, lookup, autoSelectFamily } = destination as Options;
+    if (socket.destroyed) Object.assign(socket, { _handle: null, _peername: null });
+    const isNew = !(socket as Internals)._handle;
+    if (!isNew && !findHandle(socket)) refuseCall("connect of a real socket");
+    const handle = findHandle(socket) ?? new SocketHandle();
+    if (isNew) Reflect.get(socket, SET_HANDLE).call(socket, handle);
+    // Keep an option that has the wrong type, so that Node throws its own error.
+    const to = {
+      path,
       lookup: lookup == null || typeof lookup === "function" ? lookUpAnything : lookup,
       autoSelectFamily: autoSelectFamily == null || autoSelectFamily === true ? false : autoSelectFamily,
-    });
-    Reflect.apply(connect, this, [simulated, listener]);
-    const { portsOfPaths } = currentSimulation().network;
-    if (path) handle.dial("localhost", portsOfPaths.get(path) ?? Number.NaN);
-    else handle.dial(host || "localhost", Number(port));
-    return this;
-  };
+    };
+    const dial = () => {
+      const { portsOfPaths } = currentSimulation().network;
+      if (path) handle.dial("localhost", portsOfPaths.get(path) ?? Number.NaN);
+      else handle.dial(host || "localhost", Number(port));
+    };
+    return { to, afterConnectCall: dial };
+  });
   // Node's own function takes only a native handle.
   prototype.resetAndDestroy = function (this: Internals) {
     if (!findHandle(this)) return resetAndDestroy.call(this);
