@@ -1,9 +1,12 @@
 import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { findTsconfig, parseTsconfig } from "get-tsconfig";
 import { z } from "zod";
+import { messageOf } from "../../core/errors.ts";
 import { remembered } from "../../core/remembered.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
+import { tryOr } from "../../core/try-or.ts";
 
 const optionsSchema = z.object({
   target: z.string().nullish(),
@@ -15,7 +18,10 @@ const optionsSchema = z.object({
   strictNullChecks: z.boolean().nullish(),
 });
 const packageSchema = z.object({ type: z.string().optional() });
-const configSchema = z.object({ compilerOptions: optionsSchema.default({}) });
+const configSchema = z.object({
+  extends: z.union([z.string(), z.array(z.string())]).default([]),
+  compilerOptions: optionsSchema.default({}),
+});
 type CompilerOptions = z.infer<typeof optionsSchema>;
 
 const BEFORE_ES2022 = /^es([356]|201\d|202[01])$/i;
@@ -60,7 +66,26 @@ function readOptions(folder: string): CompilerOptions {
   try {
     return optionsSchema.parse(parseTsconfig(path).compilerOptions ?? {});
   } catch {
-    // A base configuration may be missing, because it is a development dependency. The file's own options still apply.
-    return configSchema.parse(parseJson(readTextFile(path))).compilerOptions;
+    // get-tsconfig throws if any base is missing, as a development dependency may be.
+    return mergeExistingConfigs(path, []);
   }
 }
+
+/** Merges a config's options with those of its bases, skipping missing and circular ones. `chain` lists the files that extend it. */
+function mergeExistingConfigs(path: string, chain: readonly string[]): CompilerOptions {
+  if (chain.includes(path)) return {};
+  let config: z.infer<typeof configSchema>;
+  try {
+    config = configSchema.parse(parseJson(readTextFile(path).trim() || "{}"));
+  } catch (error) {
+    throw new Error(`${path} cannot be read: ${messageOf(error)}`);
+  }
+  const bases = [config.extends].flat().flatMap((name) => findBaseConfig(name, path) ?? []);
+  const inherited = bases.map((base) => mergeExistingConfigs(base, [...chain, path]));
+  return Object.assign({}, ...inherited, config.compilerOptions);
+}
+
+const findBaseConfig = (name: string, from: string): string | undefined =>
+  [name, `${name}.json`, `${name}/tsconfig.json`]
+    .map((candidate) => tryOr(() => createRequire(from).resolve(candidate), ""))
+    .find((path) => path.endsWith(".json"));
