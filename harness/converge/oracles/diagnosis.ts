@@ -257,7 +257,7 @@ function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Like
   if (oracle === "DIVERGED" && eventsAfter <= 1) {
     return {
       cause: "The failure occurs without any conflict or fault.",
-      fix: [...syncsBy.map(adviseOnMember), "Remove replica-local data from the result of view()."].join(" "),
+      fix: [...syncsBy.map(adviseOnMember), "Remove replica-local data from the view."].join(" "),
     };
   }
   if (oracle === "CALM-RUN") {
