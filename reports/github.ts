@@ -100,7 +100,7 @@ function compareAnnotations(result: CompareResult): Annotation[] {
         message: metricWithEffect(metric),
       }),
     );
-  const doubtful = result.metrics
+  const inconclusive = result.metrics
     .filter(({ looksWorse }) => looksWorse)
     .map(
       (metric): Annotation => ({
@@ -109,7 +109,7 @@ function compareAnnotations(result: CompareResult): Annotation[] {
         message: `${metricWithEffect(metric)}; ${metric.note ?? ""}`,
       }),
     );
-  return [...broken, ...regressed, ...doubtful];
+  return [...broken, ...regressed, ...inconclusive];
 }
 
 /** The verdict of the run; nothing when it passed. */

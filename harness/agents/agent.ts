@@ -1,8 +1,9 @@
 import { availableParallelism, cpus, hostname } from "node:os";
+import type { Job, Worker } from "bullmq";
 import { z } from "zod";
 import { messageOf } from "../core/errors.ts";
 import { type Shard, shardText } from "../results/shards.ts";
-import { AGENTS_PREFIX, type Bullmq, type BullmqJob, type BullmqWorker } from "./bullmq.ts";
+import { AGENTS_PREFIX, type Bullmq } from "./bullmq.ts";
 import type { ShardProgress, Signature } from "./messages.ts";
 
 /** An order that an agent has read. */
@@ -44,7 +45,7 @@ export async function runAgent(options: AgentOptions): Promise<number> {
   /** By job id: aborted when the lease is lost, because another agent may have the shard then. */
   const lost = new Map<string, AbortController>();
 
-  const worker: BullmqWorker = new bullmq.Worker(
+  const worker: Worker = new bullmq.Worker(
     queue,
     async (job, token) => {
       running += 1;
@@ -104,7 +105,7 @@ async function untilOver({ signal, untilIdleMs }: AgentOptions, idleMs: () => nu
 }
 
 async function runShard(
-  job: BullmqJob,
+  job: Job,
   token: string | undefined,
   lost: AbortSignal,
   options: AgentOptions,
@@ -132,7 +133,7 @@ async function runShard(
   };
 }
 
-function readOrder({ data }: BullmqJob, { read, bullmq }: AgentOptions): AgentWork {
+function readOrder({ data }: Job, { read, bullmq }: AgentOptions): AgentWork {
   try {
     return read(data);
   } catch (error) {
@@ -141,7 +142,7 @@ function readOrder({ data }: BullmqJob, { read, bullmq }: AgentOptions): AgentWo
   }
 }
 
-function progressReporter(job: BullmqJob, agent: string) {
+function progressReporter(job: Job, agent: string) {
   let reportedMs = Number.NEGATIVE_INFINITY;
   return ({ schedules, schedulesPerSecond, failed }: ShardProgress): void => {
     const nowMs = performance.now();

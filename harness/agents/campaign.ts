@@ -1,8 +1,10 @@
+import type { Job, Queue } from "bullmq";
 import { z } from "zod";
+import { deferred } from "../core/deferred.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { type MergedShard, type Shard, shardText } from "../results/shards.ts";
 import { sum } from "../statistics/sums.ts";
-import { AGENTS_PREFIX, type Bullmq, type BullmqJob, type BullmqQueue } from "./bullmq.ts";
+import { AGENTS_PREFIX, type Bullmq } from "./bullmq.ts";
 import { type Signature, shardProgressSchema } from "./messages.ts";
 
 export interface AgentCampaignOptions<Answer> {
@@ -64,12 +66,13 @@ export async function runOnAgents<Answer>(options: AgentCampaignOptions<Answer>)
   const queue = new bullmq.Queue(name, { connection, prefix: AGENTS_PREFIX });
   const events = new bullmq.QueueEvents(name, { connection, prefix: AGENTS_PREFIX });
   // BullMQ reconnects by itself, and polling finds what was missed.
-  for (const one of [queue, events]) one.on("error", () => {});
+  queue.on("error", () => {});
+  events.on("error", () => {});
   const collector = new Collector(queue, options);
   try {
     await Promise.all([queue.waitUntilReady(), events.waitUntilReady()]);
     for (const event of ["completed", "failed", "progress", "active"] as const) {
-      events.on(event, ({ jobId }) => collector.poll(jobId));
+      events.on(event, ({ jobId }: { jobId: string }) => collector.poll(jobId));
     }
     await queue.addBulk(collector.orders());
     const timer = setInterval(() => collector.pollAll(), POLL_INTERVAL_MS);
@@ -90,24 +93,19 @@ export async function runOnAgents<Answer>(options: AgentCampaignOptions<Answer>)
 
 /** What is known of the shards of one campaign. */
 class Collector<Answer> {
-  readonly all: Promise<AnsweredShard<Answer>[]>;
-  private readonly queue: BullmqQueue;
+  private readonly completion = deferred<AnsweredShard<Answer>[]>();
+  readonly all = this.completion.promise;
+  private readonly queue: Queue;
   private readonly options: AgentCampaignOptions<Answer>;
   private readonly open = new Set<string>();
-  private readonly looking = new Set<string>();
+  private readonly polling = new Set<string>();
   private readonly answered = new Map<number, AnsweredShard<Answer>>();
   private readonly running = new Map<string, z.infer<typeof shardProgressSchema>>();
-  private resolve: (answers: AnsweredShard<Answer>[]) => void = () => {};
-  private reject: (error: Error) => void = () => {};
   private warnedIdleMs = performance.now() - WARN_IDLE_EVERY_MS + 5_000;
 
-  constructor(queue: BullmqQueue, options: AgentCampaignOptions<Answer>) {
+  constructor(queue: Queue, options: AgentCampaignOptions<Answer>) {
     this.queue = queue;
     this.options = options;
-    this.all = new Promise((resolve, reject) => {
-      this.resolve = resolve;
-      this.reject = reject;
-    });
     this.all.catch(() => {});
   }
 
@@ -142,18 +140,18 @@ class Collector<Answer> {
   }
 
   poll(id: string): void {
-    if (!this.open.has(id) || this.looking.has(id)) return;
-    this.looking.add(id);
+    if (!this.open.has(id) || this.polling.has(id)) return;
+    this.polling.add(id);
     this.collectShard(id)
       // The connection is down. The next poll tries again.
       .catch(() => {})
-      .finally(() => this.looking.delete(id));
+      .finally(() => this.polling.delete(id));
   }
 
   private async collectShard(id: string): Promise<void> {
     const job = await this.queue.getJob(id);
     if (!job) {
-      this.reject(
+      this.completion.reject(
         new UnavailableError(
           `The shard ${id} is no longer in the queue, which was emptied during the run. Start the run again.`,
           {
@@ -172,13 +170,15 @@ class Collector<Answer> {
     else this.note(id, job);
   }
 
-  private take(id: string, job: BullmqJob): void {
+  private take(id: string, job: Job): void {
     const index = Number(id.slice(this.options.campaign.length + 1));
     if (!this.open.delete(id)) return;
     this.running.delete(id);
     const parsed = this.options.answerSchema.safeParse(job.returnvalue);
     if (!parsed.success) {
-      this.reject(new UnavailableError(`An agent's answer cannot be read: ${z.prettifyError(parsed.error)}`));
+      this.completion.reject(
+        new UnavailableError(`An agent's answer cannot be read: ${z.prettifyError(parsed.error)}`),
+      );
       return;
     }
     const { data: answer } = parsed;
@@ -190,8 +190,8 @@ class Collector<Answer> {
     if (this.open.size === 0) this.stop();
   }
 
-  private giveUp({ id, failedReason }: BullmqJob): void {
-    this.reject(
+  private giveUp({ id, failedReason }: Job): void {
+    this.completion.reject(
       new UnavailableError(
         `Agents could not run the shard ${id}: ${failedReason ?? "for an unknown reason"}. The results of the other shards are in the run folder.`,
         { code: "SHARD_FAILED" },
@@ -199,7 +199,7 @@ class Collector<Answer> {
     );
   }
 
-  private note(id: string, { progress }: BullmqJob): void {
+  private note(id: string, { progress }: Job): void {
     const parsed = shardProgressSchema.safeParse(progress);
     if (parsed.success) this.running.set(id, parsed.data);
     this.reportProgress();
@@ -232,7 +232,7 @@ class Collector<Answer> {
 
   /** Resolves `all` with the answers so far. */
   stop(): void {
-    this.resolve([...this.answered.values()].sort((a, b) => a.shard.index - b.shard.index));
+    this.completion.resolve([...this.answered.values()].sort((a, b) => a.shard.index - b.shard.index));
   }
 
   /** Removes the unanswered shards that no agent is running from the queue. */

@@ -1,6 +1,5 @@
 // Every subject writes its regression tests here. A subject says what a test does, and this file knows the test runners.
-import { createRequire } from "node:module";
-import { join } from "node:path";
+import { isInstalled } from "../core/installed.ts";
 
 export type TestRunner = "vitest" | "jest" | "node:test";
 
@@ -22,13 +21,6 @@ export interface TestFile {
 
 /** The test runner that is installed for one of these folders. Without one, that of Node. */
 export function findTestRunner(...folders: string[]): TestRunner {
-  const isInstalled = (runner: string, folder: string) => {
-    try {
-      return Boolean(createRequire(join(folder, "package.json")).resolve(`${runner}/package.json`));
-    } catch {
-      return false;
-    }
-  };
   const runners = ["vitest", "jest"] as const;
   return runners.find((runner) => folders.some((folder) => isInstalled(runner, folder))) ?? "node:test";
 }

@@ -121,7 +121,6 @@ function readText(kind: WorkloadKind, text: string): ReturnType<typeof parseWork
   }
 }
 
-/** The module of the controls. */
 export function controlModule(): ModuleRef {
   return findWorkload("lock", "none", ".").ref;
 }

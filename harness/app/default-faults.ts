@@ -3,7 +3,6 @@ import type { CommandFaultName } from "../contracts/command-fault.ts";
 export interface FaultTraits {
   /** The simulated faults that implement this fault under `--virtual`. Absent if it can be injected only into real processes. */
   inSearch?: readonly CommandFaultName[];
-  /** True if the fault affects only Redis. */
   isRedisOnly?: true;
   /** True if only some production setups can have this fault. Unless the user selects it, its failures do not fail a real run, and simulations skip it. */
   isRare?: true;

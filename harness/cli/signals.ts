@@ -1,4 +1,5 @@
 import { isOrphan } from "../core/process-state.ts";
+import { tryOr } from "../core/try-or.ts";
 
 /** The exit code for each signal that can interrupt a command. */
 export const signalExitCodes = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129 } as const;
@@ -73,9 +74,5 @@ export function endWithNpm({
 }
 
 function leadsItsGroup(): boolean {
-  try {
-    return process.kill(-process.pid, 0);
-  } catch {
-    return false;
-  }
+  return tryOr(() => process.kill(-process.pid, 0), false);
 }

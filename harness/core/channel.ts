@@ -117,7 +117,6 @@ export function childProcessPort(child: ChildProcess, name: string): Port {
   };
 }
 
-/** The port of a child process to its parent. */
 export function parentProcessPort(): Port {
   return {
     send: (message) => process.send?.(message, undefined, undefined, () => {}),

@@ -2,6 +2,7 @@ import { existsSync, readdirSync, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { learnVariables } from "./secrets.ts";
 import { peekJson, readTextFile } from "./text-file.ts";
+import { tryOr } from "./try-or.ts";
 
 /** A file from which the user's programs may load variables. */
 export interface EnvFile {
@@ -114,11 +115,7 @@ function listFoldersBelow(folder: string, depth: number): string[] {
 }
 
 export function listFolder(folder: string) {
-  try {
-    return readdirSync(folder, { withFileTypes: true });
-  } catch {
-    return [];
-  }
+  return tryOr(() => readdirSync(folder, { withFileTypes: true }), []);
 }
 
 /** Node's `parseEnv` loses the variable after a line that it does not understand. This takes what Node, dotenv or a shell would. */

@@ -6,6 +6,7 @@ import type { Jiti } from "jiti";
 import { messageOf } from "./errors.ts";
 import { builtFile, lastingCacheFolder } from "./folders.ts";
 import { utf16Of } from "./text-file.ts";
+import { tryOr } from "./try-or.ts";
 
 const NOT_LOADED = " could not be loaded: ";
 
@@ -40,11 +41,7 @@ export async function loadModule(
 }
 
 function isUtf16(file: string): boolean {
-  try {
-    return utf16Of(readFileSync(file)) !== undefined;
-  } catch {
-    return false;
-  }
+  return tryOr(() => utf16Of(readFileSync(file)) !== undefined, false);
 }
 
 const JAVASCRIPT = /\.m?js$/;

@@ -1,3 +1,5 @@
+import { tryOr } from "./try-or.ts";
+
 /** A part of a text that looks like a secret. */
 export interface FoundSecret {
   start: number;
@@ -137,9 +139,5 @@ function find(text: string, shapes: readonly Shape[]): FoundSecret[] {
 }
 
 export function decodePercents(text: string): string {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    return text;
-  }
+  return tryOr(() => decodeURIComponent(text), text);
 }

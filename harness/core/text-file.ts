@@ -1,5 +1,6 @@
 import { readFileSync } from "node:fs";
 import JSON5 from "json5";
+import { tryOr } from "./try-or.ts";
 
 /** Every text file of a user enters here. Editors, shells and Git save the same text in many ways. */
 
@@ -53,9 +54,5 @@ function whyNoJson(text: string, { message, lineNumber, columnNumber }: JsonErro
 
 /** The content of a JSON file. Undefined if it cannot be read: for a look at a file that another reader will explain. */
 export function peekJson(path: string): unknown {
-  try {
-    return parseJson(readTextFile(path));
-  } catch {
-    return undefined;
-  }
+  return tryOr(() => parseJson(readTextFile(path)), undefined);
 }

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { deferred } from "./deferred.ts";
 
 export const LATE = Symbol("late");
 const POLL_INTERVAL_MS = 100;
@@ -16,7 +17,7 @@ export async function withinWait<Value>(
 ): Promise<Value | typeof LATE> {
   let isOver = false;
   const late = async (): Promise<typeof LATE> => {
-    // One interval counts for at most LOOK_EVERY_MS, even if its timer was late.
+    // One interval counts for at most POLL_INTERVAL_MS, even if its timer was late.
     for (let totalMs = 0; totalMs < limitMs && !isOver; ) totalMs += Math.min(POLL_INTERVAL_MS, await poll());
     return LATE;
   };
@@ -80,10 +81,7 @@ export async function unlessAborted<Value>(
 
 /** A promise that only rejects, for a failure that may come at any time. Race it with the work. If nobody does, the failure is ignored. */
 export function createFailureChannel(): { broken: Promise<never>; breakWith(error: unknown): void } {
-  let breakWith: (error: unknown) => void = () => {};
-  const broken = new Promise<never>((_, reject) => {
-    breakWith = reject;
-  });
+  const { promise: broken, reject: breakWith } = deferred<never>();
   broken.catch(() => {});
   return { broken, breakWith };
 }

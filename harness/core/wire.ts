@@ -6,7 +6,9 @@ export interface Wire {
   receive(bytes: Buffer): void;
   /** Calls back when this end has read all that it has received. Absent: it reads at once. */
   whenRead?: ((callback: () => void) => void) | undefined;
+  /** The other end sends nothing more: a FIN has arrived. */
   finished(): void;
+  /** The other end is gone: a RST has arrived. */
   lost(): void;
 }
 

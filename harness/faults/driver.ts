@@ -52,7 +52,6 @@ interface FaultDriverOptions {
   signal: AbortSignal;
 }
 
-/** A fault that waits for an event. */
 interface Waiting {
   fault: PlannedFault;
   aimsAtWorkers: boolean;

@@ -4,23 +4,15 @@ import { oncePerObject } from "../core/collections.ts";
 import { capabilitiesOf, loopDelayMs, type RoundIndex, SAMPLE_EVERY_NS } from "./round-index.ts";
 
 /** One fault as it really happened: from its injection to its healing, on the monotonic clock. */
-export interface FaultWindow {
-  /** `f1`, `f2`, ...: unique within a round. */
-  id: string;
-  name: string;
-  /** As planned, `worker:2`, `node:1`, ...; several are joined by spaces. */
-  target: string;
+export interface FaultWindow extends Pick<FaultDetail, "id" | "name" | "target" | "params" | "plannedAtMs"> {
   /** The numbers of the workers in the target. Empty if it names none. */
   workers: readonly number[];
   /** The numbers of the servers in the target. Empty if it names none: the fault may then concern all of them. */
   nodes: readonly number[];
   /** True: a target begins with a server, as `node:1` does. It is more than the link of a client. */
   isAimedAtNode: boolean;
-  params: Readonly<Record<string, number | string>>;
   /** What the fault does to workers, servers, keys and clocks. The checks judge by this, and never by the fault's name. */
   effects: FaultEffects;
-  /** ms since the start of the round's load; null: it waited for an event. */
-  plannedAtMs: number | null;
   injected?: HistoryEvent;
   healed?: HistoryEvent;
   startNs: number;

@@ -4,6 +4,7 @@ import type { ArmRound } from "../contracts/check.ts";
 import type { HistoryEvent, HistoryHeader } from "../contracts/history.ts";
 import { historyHeaderSchema, OPERATIONS, PHASES } from "../contracts/history-schema.ts";
 import { messageOf, UsageError } from "../core/errors.ts";
+import { tryParseJson } from "../core/try-or.ts";
 import { decodeHistory } from "./export/binary.ts";
 import { binary } from "./export/registry.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, readLines } from "./journal.ts";
@@ -145,7 +146,7 @@ export async function* readEvents(
       yield events as HistoryEvent[];
     }
     if (tail !== undefined && tail.trim() !== "") {
-      const last = parseTail(tail);
+      const last = tryParseJson(tail);
       if (isHeader(last)) notes.header = parseHeader(file, last);
       else if (problemOf(last) === undefined) yield [last as HistoryEvent];
       else notes.torn.push({ file, line, text: tail });
@@ -173,14 +174,6 @@ function parseLine(file: string, number: number, line: string, torn: TornLine[] 
     if (!torn) throw broken(file, number, messageOf(error));
     torn.push({ file, line: number, text: line });
     return [];
-  }
-}
-
-function parseTail(tail: string): unknown {
-  try {
-    return JSON.parse(tail) as unknown;
-  } catch {
-    return undefined;
   }
 }
 

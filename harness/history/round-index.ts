@@ -2,6 +2,7 @@ import type { ArmRound } from "../contracts/check.ts";
 import type { HistoryEvent } from "../contracts/history.ts";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { oncePerObject } from "../core/collections.ts";
+import { remembered } from "../core/remembered.ts";
 
 /** One call of the lock, the queue or the effect log: its start and its answer. Either may be missing, for example after a kill. */
 export interface RecordedCall {
@@ -138,11 +139,7 @@ function incarnationOf(incarnations: Map<string, Incarnation>, event: HistoryEve
   const worker = event.worker > 0 ? event.worker : numberOr(event.detail?.worker, 0);
   const incarnation = event.incarnation ?? numberOr(event.detail?.incarnation, 1);
   const id = `${worker}.${incarnation}`;
-  let known = incarnations.get(id);
-  if (!known) {
-    known = { worker, incarnation };
-    incarnations.set(id, known);
-  }
+  const known = remembered(incarnations, id, () => ({ worker, incarnation }));
   return known;
 }
 
@@ -187,11 +184,7 @@ function fallbackExecutionId({ key, worker, incarnation = 1 }: HistoryEvent): st
 }
 
 function noteStep(executions: Map<string, ExecutionDraft>, id: string, event: HistoryEvent): void {
-  let execution = executions.get(id);
-  if (!execution) {
-    execution = draft(id, event);
-    executions.set(id, execution);
-  }
+  const execution = remembered(executions, id, () => draft(id, event));
   if (execution.key === undefined && event.key !== undefined) execution.key = event.key;
   if (execution.job === undefined && event.job !== undefined) execution.job = event.job;
   execution.last = event;

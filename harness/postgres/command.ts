@@ -35,6 +35,7 @@ export interface CommandOptions {
   supervisor: Supervisor;
   /** Ends the command at once. */
   signal?: AbortSignal | undefined;
+  /** Changes each statement on its way to the server. */
   rewrite(sql: string): string;
 }
 

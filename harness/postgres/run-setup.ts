@@ -1,22 +1,10 @@
-import type { Supervisor } from "../core/supervisor/parent.ts";
 import { Backend } from "./backend.ts";
+import type { CommandOptions } from "./command.ts";
 import { runSetupCommand } from "./command.ts";
 import { type PostgresSetup, resolveFrom } from "./setup.ts";
 import { runSqlFiles } from "./sql-files.ts";
 
-export interface SetupPlace {
-  /** The file of the simulation. */
-  file: string;
-  /** Where a command runs. Default: the project of `file`. */
-  cwd?: string | undefined;
-  /** That of the server. */
-  folder: string;
-  supervisor: Supervisor;
-  /** Ends a command at once. */
-  signal?: AbortSignal | undefined;
-  /** Changes each statement on its way to the server. */
-  rewrite?(sql: string): string;
-}
+export type SetupPlace = Omit<CommandOptions, "rewrite"> & Partial<CommandOptions>;
 
 /** Runs a setup that is no function, and so no code of the simulation. */
 export async function runSetup(setup: PostgresSetup, place: SetupPlace): Promise<void> {

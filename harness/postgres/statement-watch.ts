@@ -1,5 +1,6 @@
 // Reports the statements of a connection with their results, and passes all bytes on as they come.
 import { isUtf8 } from "node:buffer";
+import { tryOr } from "../core/try-or.ts";
 import type { Accept, Wire } from "../core/wire.ts";
 import { Batcher, type Execution, ReplyCutter } from "./batches.ts";
 import { isReady, type Row, readBoundValues, readTexts, readType, readValues, SERVER } from "./protocol.ts";
@@ -62,12 +63,8 @@ export function watchStatements(client: Wire, accept: Accept, onAnswer: (batch: 
 }
 
 function readParameters(bind: Buffer): Row {
-  try {
-    return readBoundValues(bind, guessText);
-  } catch {
-    // The server will tell the client what is wrong with its message.
-    return [];
-  }
+  // The server will tell the client what is wrong with its message.
+  return tryOr(() => readBoundValues(bind, guessText), []);
 }
 
 /** PostgreSQL counts a timestamp in microseconds from here. */

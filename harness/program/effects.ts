@@ -1,6 +1,7 @@
 import { open, stat } from "node:fs/promises";
 import { createServer, type IncomingMessage } from "node:http";
 import { StringDecoder } from "node:string_decoder";
+import { deferred } from "../core/deferred.ts";
 import { readIdempotencyKey } from "../core/idempotency.ts";
 import { type Database, followList, listLines, listRows } from "./effect-lists.ts";
 import { serve } from "./http.ts";
@@ -158,10 +159,8 @@ async function followFile(
   return {
     caughtUp,
     pausePolling() {
-      let wake = () => {};
-      paused = new Promise((resolve) => {
-        wake = resolve;
-      });
+      const { promise, resolve: wake } = deferred();
+      paused = promise;
       return wake;
     },
     async close() {
@@ -206,10 +205,8 @@ async function startReceiver(
   return {
     urlOf: (worker) => servers[worker]?.url,
     hang() {
-      let answer = () => {};
-      hanging = new Promise((resolve) => {
-        answer = resolve;
-      });
+      const { promise, resolve: answer } = deferred();
+      hanging = promise;
       return answer;
     },
     close: async () => void (await Promise.all(servers.map((server) => server.close()))),

@@ -2,6 +2,7 @@
 import { closeSync, openSync, readlinkSync, readSync } from "node:fs";
 import { basename } from "node:path";
 import { listOpenFiles, listTcpSockets } from "../core/open-files.ts";
+import { tryOr } from "../core/try-or.ts";
 
 /** The loader's name and Go's note come right after the headers of an ELF file. */
 const HEAD_BYTES = 8_192;
@@ -33,12 +34,8 @@ export function explainFixedProcesses(pids: readonly number[]): string | undefin
 }
 
 function findExecutable(pid: number): string[] {
-  try {
-    return [readlinkSync(`/proc/${pid}/exe`)];
-  } catch {
-    // The process has ended.
-    return [];
-  }
+  // The process has ended.
+  return tryOr(() => [readlinkSync(`/proc/${pid}/exe`)], []);
 }
 
 const PT_INTERP = 3;

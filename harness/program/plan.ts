@@ -138,7 +138,6 @@ export const getsPort = (plan: AppPlan): boolean => plan.http === true || findTi
 export const hasSelfReportedEffects = ({ effects }: AppPlan): boolean =>
   effects?.in === "output" || effects?.in === "file";
 
-/** The numbers of all workers. */
 export const listWorkers = ({ workers }: AppPlan): number[] => Array.from({ length: workers }, (_, index) => index + 1);
 
 export interface Role {

@@ -35,7 +35,6 @@ export async function roleOf(admin: Redis): Promise<"master" | "slave" | string>
   return field(await admin.info("replication"), "role") ?? "unknown";
 }
 
-/** One field of a section of INFO. */
 export function field(info: string, name: string): string | undefined {
   return new RegExp(`^${name}:(.*?)\\r?$`, "m").exec(info)?.[1];
 }

@@ -1,4 +1,5 @@
 import { exists, getKeyIndexes } from "@ioredis/commands";
+import { tryOr } from "../core/try-or.ts";
 
 // The syntax of commands: where their keys and their TTL are. `history/key-changes.ts` says what they do to a key.
 // Names are in capitals, and `args` are the words after the name.
@@ -19,12 +20,8 @@ export function findKeys<Word extends string | Buffer>(command: string, args: re
   if (ON_FIRST.has(command)) return args.slice(0, 1);
   const name = command.toLowerCase();
   if (!exists(name)) return name === "sentinel" ? [] : args.slice(0, 1);
-  try {
-    return getKeyIndexes(name, [...args]).flatMap((index) => args[index] ?? []);
-  } catch {
-    // The arguments are wrong, and Redis will say so.
-    return [];
-  }
+  // The arguments are wrong, and Redis will say so.
+  return tryOr(() => getKeyIndexes(name, [...args]).flatMap((index) => args[index] ?? []), []);
 }
 
 export interface Expiry {

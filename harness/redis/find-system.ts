@@ -2,6 +2,7 @@ import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { basename, delimiter, dirname, join } from "node:path";
 import { type CommandOptions, type Ran, runCommand } from "../core/run-command.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
+import { tryOr } from "../core/try-or.ts";
 
 const DEFAULT_TIMEOUT_MS = 30_000;
 
@@ -47,11 +48,7 @@ function isExecutable(path: string): boolean {
 }
 
 function readIfThere(path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return "";
-  }
+  return tryOr(() => readFileSync(path, "utf8"), "");
 }
 
 /** Names of the server's binary, in the order of preference. */

@@ -1,4 +1,3 @@
-/** A parsed line of MONITOR. */
 export interface MonitorLine {
   /** The server's time, ms since the epoch with its fraction. */
   serverMs: number;

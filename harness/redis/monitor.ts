@@ -1,5 +1,6 @@
 import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
+import { deferred } from "../core/deferred.ts";
 import type { NodeAddress } from "../core/redis-url.ts";
 import { encodeRequest } from "./encode-request.ts";
 
@@ -28,10 +29,7 @@ export function watchServer({ address, onLine, onGap }: MonitorOptions): Monitor
   let closed = false;
   let blindSinceNs: bigint | undefined = process.hrtime.bigint();
   let everWatched = false;
-  let settle: { resolve(): void; reject(error: Error): void };
-  const watching = new Promise<void>((resolve, reject) => {
-    settle = { resolve, reject };
-  });
+  const { promise: watching, ...settle } = deferred();
   watching.catch(() => {});
 
   function open(): void {

@@ -286,7 +286,6 @@ export interface Apt {
   dependencies(names: readonly string[]): Promise<Set<string>>;
   /** Puts the .deb files of the packages into the folder. */
   download(names: readonly string[], folder: string): Promise<Ran>;
-  /** Unpacks one .deb file. */
   unpack(file: string, folder: string): Promise<Ran>;
   /** Fetches package lists of our own, used from then on. */
   updatePrivately(): Promise<Ran>;

@@ -5,9 +5,11 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
+import { deferred } from "../core/deferred.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { freePort } from "../core/ports.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
+import { tryOr } from "../core/try-or.ts";
 import { adminClient, answers } from "./admin-client.ts";
 import type { RedisInstallation } from "./find-system.ts";
 import {
@@ -31,7 +33,6 @@ export interface UnplannedExit extends ServerExit {
   log: string;
 }
 
-/** A Redis server of a run. */
 export interface RedisServer {
   readonly name: string;
   readonly host: string;
@@ -88,10 +89,7 @@ function serverHandle(
   let current = process;
   let killed: ServerProcess | undefined;
   let paused: ServerProcess | undefined;
-  let reportUnplanned: (exit: UnplannedExit) => void = () => {};
-  const unplannedExit = new Promise<UnplannedExit>((resolve) => {
-    reportUnplanned = resolve;
-  });
+  const { promise: unplannedExit, resolve: reportUnplanned } = deferred<UnplannedExit>();
   const watch = (started: ServerProcess) =>
     started.exited.then((exit) => {
       if (started !== killed) reportUnplanned({ name, ...exit, log: tail(folder, 20) });
@@ -333,9 +331,5 @@ function failedToStart(name: string, folder: string, error: unknown): Unavailabl
 
 /** The last lines of a server's log since the last restart. */
 function tail(folder: string, lines: number): string {
-  try {
-    return readFileSync(join(folder, "log"), "utf8").trimEnd().split("\n").slice(-lines).join("\n");
-  } catch {
-    return "";
-  }
+  return tryOr(() => readFileSync(join(folder, "log"), "utf8").trimEnd().split("\n").slice(-lines).join("\n"), "");
 }

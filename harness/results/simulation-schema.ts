@@ -26,6 +26,7 @@ const timelineEntrySchema = z.object({
 
 /** What decides a run of a simulation. */
 export const faultScheduleSchema = z.strictObject({
+  /** Determines the packet delays, and the random numbers of the code under test. */
   seed: z.int().nonnegative(),
   faults: z.array(commandFaultSchema),
   /** Which of its trials the simulation plays, if it has several. */

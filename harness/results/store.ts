@@ -5,6 +5,7 @@ import { messageOf, UsageError } from "../core/errors.ts";
 import { blankSecretsIn, markSecretsIn, markSecretsInFile } from "../core/secrets.ts";
 import { machineErrorOf, makeFolders, storageErrorOf, writeWhole, writing } from "../core/storage-error.ts";
 import { readTextFile } from "../core/text-file.ts";
+import { tryOr } from "../core/try-or.ts";
 import { parseResult, type Result, resultSchema } from "./result-schema.ts";
 import { hintOfRuns } from "./stored-document.ts";
 
@@ -13,7 +14,6 @@ export const RESULT_FILE = "result.json";
 /** The plan of a defect that a search found. The first one is number 1. */
 export const defectFile = (number: number) => `defect-${number}.json`;
 
-/** The folder of one run, with all its files. */
 export interface RunFolder {
   /** The name of the folder, and the id of the run: `lock-20260102T030405Z-3f9a1c`. */
   id: string;
@@ -63,7 +63,6 @@ export function createRunFolder({
   return runFolder(path, id, pointLatestTo(resolve(out), id));
 }
 
-/** Opens an existing run folder. */
 export function openRunFolder(path: string, id: string): RunFolder {
   return runFolder(path, id, { point: () => {}, pointBack: () => {} });
 }
@@ -175,11 +174,7 @@ function pointLatestTo(out: string, id: string): LatestLink {
 }
 
 function targetOf(link: string): string | undefined {
-  try {
-    return readlinkSync(link);
-  } catch {
-    return undefined;
-  }
+  return tryOr(() => readlinkSync(link), undefined);
 }
 
 interface Round {

@@ -1,3 +1,4 @@
+import { tryOr } from "../core/try-or.ts";
 import { withoutIds } from "../core/words.ts";
 import { parseJsonLossless } from "./exact-json.ts";
 
@@ -118,11 +119,7 @@ export const formatStatus = (answer: Answer): string =>
 /** Parses a JSON or form body, so that it can be compared by value. Any other body stays text. */
 export function parseBody(text: string, contentType?: string | null): unknown {
   if (contentType?.includes("x-www-form-urlencoded")) return Object.fromEntries(new URLSearchParams(text));
-  try {
-    return parseJsonLossless(text);
-  } catch {
-    return text;
-  }
+  return tryOr(() => parseJsonLossless(text), text);
 }
 
 /** Redis values are compared as if they were table rows. Returns the pseudo-table for all keys with this key's pattern, such as "Redis user:*". */

@@ -1,3 +1,5 @@
+import { deferred } from "../core/deferred.ts";
+
 /** Runs one schedule, usually in another process. It gets a second call before the first has ended, and must queue it. */
 export type Runner<Schedule, Outcome> = (schedule: Schedule) => Promise<Outcome>;
 
@@ -98,10 +100,7 @@ export async function runInOrder<Schedule, Outcome>(
 }
 
 function taskOf<Schedule, Outcome>(schedule: Schedule): Task<Schedule, Outcome> {
-  let settle: Task<Schedule, Outcome>["settle"] = () => {};
-  const outcome = new Promise<Outcome>((resolve) => {
-    settle = resolve;
-  });
+  const { promise: outcome, resolve: settle } = deferred<Outcome>();
   // The campaign may end before it asks for this outcome.
   outcome.catch(() => {});
   return { schedule, outcome, settle };

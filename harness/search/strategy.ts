@@ -1,5 +1,5 @@
+import type { z } from "zod";
 import {
-  type CommandFault,
   type CommandFaultName,
   type CommandPlace,
   type CommandTrait,
@@ -11,7 +11,7 @@ import { type RandomStream, randomStream } from "../core/random-stream.ts";
 import { remembered } from "../core/remembered.ts";
 import type { Autocommit } from "../postgres/held-commit.ts";
 import type { Shard } from "../results/shards.ts";
-import type { FindingKey } from "../verdict/finding-key.ts";
+import type { faultScheduleSchema } from "../results/simulation-schema.ts";
 import { findStartsBeforeMidnight, type Moment } from "./midnights.ts";
 import { drawOvertaking } from "./overtaking.ts";
 import { Repeats } from "./repeats.ts";
@@ -23,25 +23,7 @@ export interface EventBudget {
   eventsPerSecond: number;
 }
 
-export interface FaultSchedule {
-  /** Decides the delays of packets, and the random numbers of the code under test. */
-  seed: number;
-  faults: CommandFault[];
-  /** Which of its trials the simulation plays, if it has several. Absent: the first. */
-  trial?: string[] | undefined;
-  /** With `--tests`, the tables and columns that are not compared. */
-  bookkeeping?: string[] | undefined;
-  /** The wall clock at the start, ms since the Unix epoch. Absent: the simulation's own start. */
-  startMs?: number | undefined;
-  /** Absent: events are only counted, as in the run without faults from which the budget is made. */
-  budget?: EventBudget | undefined;
-  /** Stored in a counterexample if `group.fetch` waited for a starting process while another one was listening. */
-  waitsForStarts?: boolean | undefined;
-  /** Stored in a counterexample that made an HTTP connection, so that its replay uses keep-alive too. */
-  keepsHttpAlive?: boolean | undefined;
-  /** Known findings. The run notes them, and goes on if it can. */
-  passesOver?: FindingKey[] | undefined;
-}
+export type FaultSchedule = z.infer<typeof faultScheduleSchema>;
 
 /** A command at which a fault could have struck. */
 export interface SeenCommand extends Moment {

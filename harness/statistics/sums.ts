@@ -10,7 +10,6 @@ export const sumsOf = <Key extends string>(
 ): Record<Key, number> =>
   Object.fromEntries(keys.map((key) => [key, sum(parts, (part) => part[key])])) as Record<Key, number>;
 
-/** Adds tables of counts, name by name. */
 export function addCountsByName(tables: readonly Readonly<Record<string, number>>[]): Record<string, number> {
   const sums: Record<string, number> = {};
   for (const table of tables) for (const [name, count] of Object.entries(table)) sums[name] = (sums[name] ?? 0) + count;

@@ -1,6 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { rmSync } from "node:fs";
 import type { Supervisor } from "../core/supervisor/parent.ts";
+import { trySignal } from "../core/supervisor/process-identity.ts";
 
 /** What must not outlive the test. */
 export interface Owned {
@@ -11,11 +12,7 @@ export interface Owned {
 /** Kills the servers and removes their folders. */
 export function removeOwned({ pids, folders }: Owned): void {
   for (const pid of pids) {
-    try {
-      process.kill(pid, "SIGKILL");
-    } catch {
-      // It has ended already.
-    }
+    trySignal(pid, "SIGKILL");
   }
   for (const folder of folders) rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
 }

@@ -12,7 +12,6 @@ import { hasSameNetwork } from "./seeds.ts";
 import { comparedArms } from "./series.ts";
 import { compareTail, type TimedCalls } from "./stored-tail.ts";
 
-/** One lock in one stored result. */
 interface LockRun {
   arm: ArmResult;
   result: LockResult;

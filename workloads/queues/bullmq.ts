@@ -1,7 +1,8 @@
 import { randomUUID } from "node:crypto";
+import type { Worker as BullmqWorker, Job, JobType } from "bullmq";
 import type { Redis } from "ioredis";
 import { z } from "zod";
-import { type ChangedDefault, type IoredisOptions, ioredisOptions } from "../../harness/contracts/lock-adapter.ts";
+import { type ChangedDefault, ioredisOptions } from "../../harness/contracts/lock-adapter.ts";
 import type { NeededPackage } from "../../harness/contracts/module-ref.ts";
 import type {
   Delivery,
@@ -9,6 +10,7 @@ import type {
   DeliveryHandler,
   QueueConsumer,
   QueueContext,
+  QueuedJob,
   QueueEvent,
   QueueModule,
   QueueProducer,
@@ -19,64 +21,9 @@ import { connectNode } from "../locks/support.ts";
 
 export const bullmqPackage: NeededPackage = { name: "bullmq", version: "6.7.0" };
 
-/** The data of a BullMQ job. */
-interface BullmqData {
-  job: string;
-  key: string;
-  durationUs: number;
-}
+type BullmqJob = Job<QueuedJob>;
 
-/** The part of BullMQ's job that is driven here. */
-interface BullmqJob {
-  id?: string;
-  data: BullmqData;
-  /** Counts the times that a worker took it, this one included. */
-  attemptsStarted: number;
-  moveToCompleted(result: unknown, token: string, fetchNext?: boolean): Promise<unknown>;
-  moveToFailed(error: Error, token: string, fetchNext?: boolean): Promise<unknown>;
-  extendLock(token: string, durationMs: number): Promise<number>;
-}
-
-interface BullmqWorker {
-  on(event: "stalled", listener: (id: string) => void): void;
-  on(event: "lockRenewalFailed", listener: (ids: string[]) => void): void;
-  on(event: "failed", listener: (job: BullmqJob | undefined, error: Error) => void): void;
-  on(event: "error", listener: (error: Error) => void): void;
-  waitUntilReady(): Promise<unknown>;
-  run(): Promise<void>;
-  getNextJob(token: string, options?: { block: boolean }): Promise<BullmqJob | undefined>;
-  startStalledCheckTimer(): Promise<void>;
-  pause(doNotWaitActive?: boolean): Promise<void>;
-  close(force?: boolean): Promise<void>;
-  toKey(type: string): string;
-}
-
-interface BullmqWorkerOptions {
-  connection: IoredisOptions;
-  prefix: string;
-  autorun: boolean;
-  concurrency: number;
-  lockDuration: number;
-  stalledInterval: number;
-  maxStalledCount: number;
-}
-
-interface BullmqQueue {
-  on(event: "error", listener: (error: Error) => void): void;
-  waitUntilReady(): Promise<unknown>;
-  add(name: string, data: BullmqData, options: object): Promise<unknown>;
-  getJobCounts(...types: string[]): Promise<Record<string, number>>;
-  close(): Promise<void>;
-}
-
-interface Bullmq {
-  Worker: new (
-    name: string,
-    processor: ((job: BullmqJob, token: string) => Promise<unknown>) | null,
-    options: BullmqWorkerOptions,
-  ) => BullmqWorker;
-  Queue: new (name: string, options: { connection: IoredisOptions; prefix: string }) => BullmqQueue;
-}
+type Bullmq = typeof import("bullmq");
 
 /** How often an unacknowledged job may be delivered: practically without limit. */
 const ATTEMPTS = 1_000_000;
@@ -115,22 +62,24 @@ const bullmq: QueueModule = {
   changedDefaults: bullmqChanges,
 };
 
+const workerOptions = (context: QueueContext) => ({
+  ...bullmqSettings(context),
+  connection: ioredisOptions(context.node),
+  prefix: bullmqPrefix(context.keyPrefix),
+  autorun: false,
+  concurrency: context.concurrency,
+});
+
 function createWorker(context: QueueContext): QueueConsumer {
   const { Worker } = loadBullmq();
-  const { node, keyPrefix, concurrency, onEvent } = context;
+  const { node, onEvent } = context;
   let handle: DeliveryHandler = async () => {};
   let taking = true;
   const client = connectNode(node, {}, { maxRetriesPerRequest: null });
-  const worker = new Worker(QUEUE_NAME, process, {
-    ...bullmqSettings(context),
-    connection: ioredisOptions(node),
-    prefix: bullmqPrefix(keyPrefix),
-    autorun: false,
-    concurrency,
-  });
+  const worker = new Worker(QUEUE_NAME, process, workerOptions(context));
   forwardEvents(worker, onEvent);
 
-  async function process(job: BullmqJob, token: string): Promise<void> {
+  async function process(job: BullmqJob, token = ""): Promise<void> {
     // A fetch that was waiting when the worker paused still brings its job.
     if (!taking) throw new LeftJobError(`${job.data.job} came after the pause`);
     return new Promise((resolve, reject) => {
@@ -204,16 +153,10 @@ const bullmqManual: QueueModule = {
 
 function createManualConsumer(context: QueueContext): QueueConsumer {
   const { Worker } = loadBullmq();
-  const { node, keyPrefix, concurrency, onEvent } = context;
-  const settings = bullmqSettings(context);
+  const { node, concurrency, onEvent } = context;
+  const settings = workerOptions(context);
   const client = connectNode(node, {}, { maxRetriesPerRequest: null });
-  const worker = new Worker(QUEUE_NAME, null, {
-    ...settings,
-    connection: ioredisOptions(node),
-    prefix: bullmqPrefix(keyPrefix),
-    autorun: false,
-    concurrency,
-  });
+  const worker = new Worker(QUEUE_NAME, null, settings);
   forwardEvents(worker, onEvent);
   const timers = new Set<NodeJS.Timeout>();
   let running = 0;
@@ -331,21 +274,12 @@ const optionSchema = z.strictObject({
   maxStalledCount: z.coerce.number().int().nonnegative().optional(),
 });
 
-interface BullmqSettings {
-  lockDuration: number;
-  stalledInterval: number;
-  maxStalledCount: number;
-}
-
 /**
  * BullMQ's settings. By default, the lock duration and the stalled interval equal the visibility timeout. They are also
  * equal in BullMQ's defaults (30 s each).
  * @throws Error that names the wrong option and the valid options
  */
-export function bullmqSettings({
-  visibilityMs,
-  options = {},
-}: Pick<QueueContext, "visibilityMs" | "options">): BullmqSettings {
+export function bullmqSettings({ visibilityMs, options = {} }: Pick<QueueContext, "visibilityMs" | "options">) {
   const parsed = optionSchema.safeParse(options);
   if (!parsed.success) {
     const problems = parsed.error.issues.map(({ path, message }) => [...path, message].join(": "));
@@ -430,7 +364,7 @@ function createProducer({ node, keyPrefix, visibilityMs }: QueueProducerContext)
         paused = 0,
         active = 0,
         delayed = 0,
-      } = await queue.getJobCounts("wait", "prioritized", "paused", "active", "delayed");
+      } = await queue.getJobCounts("wait", "prioritized", "paused" as JobType, "active", "delayed");
       return { waiting: wait + prioritized + paused, pending: active + delayed };
     },
     async close() {

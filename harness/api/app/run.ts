@@ -147,7 +147,6 @@ async function mergeHistory({ folder, startedAt }: Run<"app">, startedAtMonotoni
 
 const EVERY_MS = 500;
 
-/** Shows the progress of a run. */
 function showProgress({ progress }: CommandIo) {
   const startedMs = performance.now();
   let readProgress: (() => ExperimentProgress) | undefined;

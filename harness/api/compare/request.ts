@@ -9,6 +9,7 @@ import { didYouMean } from "../../core/config/nearest.ts";
 import { flagName, isGiven, type OptionTable, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { lockOptions } from "../../lock/options.ts";
 import type { RunResult } from "../../results/result-schema.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "../config/command-options.ts";
@@ -124,12 +125,8 @@ export const sameOption: SameOption = (kind, key, base, head) => {
   };
   const valuesOf = (written: unknown) =>
     [written ?? option.default ?? option.whenAbsent ?? []].flat().map(String).flatMap(read);
-  try {
-    return isDeepStrictEqual(valuesOf(base), valuesOf(head));
-  } catch {
-    // The default may only be described by a sentence, or another version may have other values.
-    return false;
-  }
+  // The default may only be described by a sentence, or another version may have other values.
+  return tryOr(() => isDeepStrictEqual(valuesOf(base), valuesOf(head)), false);
 };
 
 const comparedKinds = ["lock", "converge", "matrix", "bench"] as const satisfies readonly ComparedKind[];

@@ -9,6 +9,7 @@ import { fileKey, flagName, type Given, type Option, type OptionTable, type Orig
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { loadModule, reasonNotLoaded } from "../../core/load-module.ts";
 import { parseJson, peekJson, readTextFile } from "../../core/text-file.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { whyNotLoadable } from "../module-probe.ts";
 import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "./command-options.ts";
@@ -41,13 +42,7 @@ const fileNames = ["ts", "mts", "js", "mjs", "cjs", "json", "cts", "jsonc", "jso
 
 /** Warnings of files that look like a configuration, but have a name that is not read. */
 export function unreadConfigFiles(folder: string): string[] {
-  let names: string[] = [];
-  try {
-    names = readdirSync(folder);
-  } catch {
-    // A folder that cannot be listed hides nothing that could be named.
-  }
-  return names
+  return tryOr(() => readdirSync(folder), [])
     .filter((name) => /^(harness|holdfast)\.config(\.\w+)?(\.txt)?$/i.test(name))
     .map(
       (name) =>

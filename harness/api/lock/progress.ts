@@ -11,7 +11,6 @@ const EVERY_MS = 500;
 /** What a round needs besides its load: to start workers, and to connect. */
 const BETWEEN_ROUNDS_MS = 700;
 
-/** Shows the progress of a lock run. */
 export function showLockProgress(plan: LockPlan, progress: Progress, hasBenchmarks = false) {
   const benchmarksMs = hasBenchmarks ? expectedBenchmarksMs(plan) : 0;
   const startedMs = performance.now();

@@ -8,7 +8,7 @@ import type { Scenario } from "../../contracts/scenario.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flagName, isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
 import { fillSecretsIn } from "../../core/config/secret-variables.ts";
-import { UsageError } from "../../core/errors.ts";
+import { impossible, UsageError } from "../../core/errors.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { assembleMatrixResult, type Expectation, expectationsOf } from "../../lock/matrix/assemble-matrix.ts";
@@ -86,9 +86,8 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
     resume === undefined ? undefined : findRunFolder(resume, { cwd: baseFolder(origins.resume, context) });
   if (resumed !== undefined) refuseBesideResume(options);
   if (values.shard !== undefined && !isGiven(origins.seed)) {
-    throw new UsageError(
+    throw impossible(
       "--shard requires --seed, so that all shards split the same matrix. Give every shard the same --seed.",
-      { code: "IMPOSSIBLE" },
     );
   }
   const stored = resumed === undefined ? undefined : readMatrixPlan(resumed);
@@ -162,15 +161,13 @@ function refuseBesideResume({ origins }: MatrixFlags): void {
     ["lock", "call", "renews", "scenario", "repeat", "seed", "shard", "selfTest", "virtual"] as const
   ).find((key) => isGiven(origins[key]));
   if (beside === undefined) return;
-  throw new UsageError(`--resume uses the plan of the earlier run. Remove --${flagName(beside)}.`, {
-    code: "IMPOSSIBLE",
-  });
+  throw impossible(`--resume uses the plan of the earlier run. Remove --${flagName(beside)}.`);
 }
 
 function refuseBesideSelfTest({ origins }: MatrixFlags): void {
   const beside = (["lock", "call", "renews", "scenario"] as const).find((key) => isGiven(origins[key]));
   if (beside === undefined) return;
-  throw new UsageError(`--self-test has its own locks and cases: remove --${beside}.`, { code: "IMPOSSIBLE" });
+  throw impossible(`--self-test has its own locks and cases: remove --${beside}.`);
 }
 
 /** The expected verdicts of a self-test. Undefined for a normal matrix. */
@@ -225,7 +222,7 @@ export function findScenarios(names: readonly string[]): readonly Scenario[] {
 function refuseTwice(kind: string, names: readonly string[]): void {
   const twice = names.find((name, index) => names.indexOf(name) !== index);
   if (twice !== undefined) {
-    throw new UsageError(`--${kind} ${twice} is given twice. Remove one of them.`, { code: "IMPOSSIBLE" });
+    throw impossible(`--${kind} ${twice} is given twice. Remove one of them.`);
   }
 }
 

@@ -1,5 +1,6 @@
 import { extname } from "node:path";
 import type { ConfiguredModule } from "../../contracts/module-ref.ts";
+import { deferred } from "../../core/deferred.ts";
 import { messageOf } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { createFailureChannel, LATE, withinWait } from "../../core/waiting.ts";
@@ -27,11 +28,8 @@ export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: 
       `${path} does not mention REDIS_URL. ${USE_THE_ADDRESS}. If another file reads it, mention REDIS_URL in a comment to skip this check`,
     );
 
-  let onConnection = (): void => {};
-  const connected = new Promise<true>((resolve) => {
-    onConnection = () => resolve(true);
-  });
-  const nodes = [{ host: "127.0.0.1", port: await startStubRedis(onConnection), db: 0 }];
+  const { promise: connected, resolve } = deferred<true>();
+  const nodes = [{ host: "127.0.0.1", port: await startStubRedis(() => resolve(true)), db: 0 }];
   const context = { nodes, keyPrefix: "holdfast-probe:", clock: Date, options };
   const { broken, breakWith } = createFailureChannel();
   try {

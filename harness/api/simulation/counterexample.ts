@@ -5,6 +5,7 @@ import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { markSecretsIn } from "../../core/secrets.ts";
 import { parseJson, readTextFile } from "../../core/text-file.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { faultScheduleSchema } from "../../results/simulation-schema.ts";
 import { callExplore, type RegressionTest } from "../regression-test.ts";
 import { findSimulation, type NamedSimulation, storeSimulation } from "./find.ts";
@@ -44,11 +45,7 @@ export function parseKnown(given: unknown): KnownCounterexample {
 
 /** Whether a file is the counterexample of a simulation, of whichever version, and also if it is damaged. */
 export function isOfSimulation(path: string): boolean {
-  try {
-    return /\bschema["']?\s*:\s*["']harness\.simulation-counterexample\\?\//.test(readTextFile(path));
-  } catch {
-    return false;
-  }
+  return tryOr(() => /\bschema["']?\s*:\s*["']harness\.simulation-counterexample\\?\//.test(readTextFile(path)), false);
 }
 
 function readStored(path: string): z.infer<typeof storedSchema> {

@@ -46,7 +46,7 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
   const record = readRecord(plan, rounds);
   const eventsOf = (trial: number) => record.trials[trial]!.events.events;
   const assumptions = findAssumptions(plan, { ...record, eventsOf }, (other) => readRecord(other, rounds));
-  const { harms, refusals, ...judgement } = computeVerdict(record);
+  const { harms, refusals, ...verdict } = computeVerdict(record);
   // List the failures in the user's own code before known defects of the queue library.
   const rank = (harm: Failure) => (findLibraryDefect(harm, record) ? 1 : 0);
   const violations = harms.filter(({ excuse }) => !excuse).sort((a, b) => rank(a) - rank(b));
@@ -72,7 +72,7 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
     };
   });
   const findings = [...(crashes?.findings ?? []), ...timedFindings];
-  const ofTrials = keepWorstResultPerProperty([...judgement.properties, ...(crashes?.properties ?? [])]).map(
+  const ofTrials = keepWorstResultPerProperty([...verdict.properties, ...(crashes?.properties ?? [])]).map(
     (property): Property => {
       if (property.state !== "violated") return property;
       const own = findings.filter((finding) => finding.property === property.name);

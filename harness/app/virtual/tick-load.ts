@@ -43,7 +43,7 @@ export class CronWorkload {
     this.firstMs = ticker.next.wallMs;
     const { scene } = service.place;
     this.isFirst = scene.order.keeps === "commands" && service.loadName === undefined;
-    ticker.onTick = ({ dueNs }) => this.watchTick(dueNs);
+    ticker.onTick = ({ dueNs }) => this.detectWakeUp(dueNs);
     ticker.run(service.clock.sleep).catch((error: unknown) => scene.threw(error));
   }
 
@@ -150,7 +150,7 @@ export class CronWorkload {
     return !readJobs(plan, recorder.events).units.some(lacksEffect);
   };
 
-  private watchTick(dueNs: number): void {
+  private detectWakeUp(dueNs: number): void {
     const { stage, traffic } = this.service.place.scene;
     // Sample a hash of the traffic twice before the due time and once after it. If only the last sample differs, the program woke up for the cron run.
     const shapes: number[] = [];

@@ -6,6 +6,7 @@ import { shippedFolder } from "../../api/simulation/find.ts";
 import { BRIDGED_LANGUAGES } from "../../contracts/module-ref.ts";
 import { flag, isGiven, option, shellQuote, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { shippedBridgeFolder } from "../../lock/bridge/languages.ts";
 import { defineCommand } from "../command.ts";
 import { SCENARIO_COMMAND, SCENARIO_FOLDER, scenarioFiles } from "../init/scenario.ts";
@@ -153,11 +154,7 @@ interface Manifest {
 }
 
 function manifestOf(folder: string): Manifest {
-  try {
-    return JSON.parse(readFileSync(join(folder, "package.json"), "utf8")) as Manifest;
-  } catch {
-    return {};
-  }
+  return tryOr(() => JSON.parse(readFileSync(join(folder, "package.json"), "utf8")) as Manifest, {});
 }
 
 /**

@@ -1,5 +1,6 @@
 import type { AsyncCrdtAdapter, AsyncReplica, Awaitable } from "../../contracts/crdt-adapter.ts";
 import { UsageError } from "../../core/errors.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { isPromise } from "../task.ts";
 import { listRegionIds, sampleContext } from "../world/region.ts";
 import {
@@ -17,7 +18,8 @@ import {
  * @throws UsageError if `create` gives no replica
  */
 export async function prepareAdapter(adapter: LoadedAdapter): Promise<PreparedAdapter> {
-  if (isPromise(attempt(() => adapter.canon?.(0)))) {
+  // Exceptions from the adapter are left to the search, which reports them with their steps.
+  if (isPromise(tryOr(() => adapter.canon?.(0), undefined))) {
     throw new UsageError("canon() returned a promise. It only declares values, and must be synchronous", {
       code: "BAD_ADAPTER",
     });
@@ -26,7 +28,7 @@ export async function prepareAdapter(adapter: LoadedAdapter): Promise<PreparedAd
   const genesis = await made;
   const created = adapter.create(sampleContext(genesis, listRegionIds(adapter)));
   const sample = checkReplica(await created);
-  const reads = readsOf(adapter, sample).map(({ read }) => attempt(read));
+  const reads = readsOf(adapter, sample).map(({ read }) => tryOr(read, undefined));
   await Promise.allSettled(reads);
   const readsLater = reads.some(isPromise);
   if (!readsLater && !isPromise(made) && !isPromise(created)) return adapter as PreparedAdapter;
@@ -39,15 +41,6 @@ export async function prepareAdapter(adapter: LoadedAdapter): Promise<PreparedAd
     load: (saved, context, lost) => ready(adapter.load(saved, context, lost)),
   };
   return withChanges(adapter, own);
-}
-
-/** An exception here is left to the search, which shows it with its steps. */
-function attempt(read: () => unknown): unknown {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
 }
 
 const rightsName = (field: string, key: string): string => JSON.stringify([field, key]);

@@ -13,6 +13,7 @@ import type {
 } from "../../contracts/crdt-adapter.ts";
 import type { Operation } from "../../contracts/crdt-fields.ts";
 import { messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { tryParseJson } from "../../core/try-or.ts";
 
 export interface ProcessAdapterOptions {
   /** The program and its arguments: `["python3", "replica.py"]`. */
@@ -201,7 +202,7 @@ class Line {
   ask(steps: readonly Step[]): readonly unknown[] {
     if (this.pipe?.isOpen !== true) this.pipe = new LinePipe(this.command, this.cwd);
     const answer = this.pipe.ask(JSON.stringify(steps));
-    const results = parse(answer);
+    const results = tryParseJson(answer);
     if (!Array.isArray(results) || results.length !== steps.length) {
       this.pipe.close();
       const wanted = `an array of ${steps.length} results`;
@@ -212,14 +213,6 @@ class Line {
     const failed = results.find(isError);
     if (failed !== undefined) throw new Error(String(failed.error));
     return results;
-  }
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
   }
 }
 

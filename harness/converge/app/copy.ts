@@ -44,7 +44,6 @@ function copyObject(value: object, usesJson: boolean, depth: number, ancestors: 
 
 const CLONEABLE_CLASSES = [Date, RegExp, Error, ArrayBuffer, Blob];
 
-/** Lists all keys and primitive values in a view. */
 export function listKeysAndPrimitives(value: unknown, leaves: unknown[] = []): unknown[] {
   if (typeof value !== "object" || value === null) leaves.push(value);
   else

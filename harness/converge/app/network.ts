@@ -1,4 +1,5 @@
 // The simulated network for an application's messages, requests and responses. It stores them in `World.mail`.
+import { tryParseJson } from "../../core/try-or.ts";
 import { show } from "../values.ts";
 import { canArrive } from "../world/messages.ts";
 import { REGION_IDS } from "../world/region.ts";
@@ -37,11 +38,8 @@ export class NetworkError extends Error {
 /** Formats a message body for display. JSON text is parsed first, because its escaped quotes are hard to read. */
 function formatBody(body: unknown): string {
   if (typeof body !== "string" || !/^\s*[[{]/.test(body)) return show(body);
-  try {
-    return `JSON ${show(JSON.parse(body))}`;
-  } catch {
-    return show(body);
-  }
+  const parsed = tryParseJson(body);
+  return parsed === undefined ? show(body) : `JSON ${show(parsed)}`;
 }
 
 const EMPTY_VECTOR_CLOCK: readonly number[] = [];

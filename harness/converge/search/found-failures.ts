@@ -4,7 +4,6 @@ import type { BrokenThread } from "../world/heartbeat.ts";
 
 export const FAILURES_PER_CAUSE = 5;
 
-/** A failure as a search finds it. */
 export interface FoundFailure {
   oracle: string;
   about?: string | undefined;

@@ -2,6 +2,7 @@ import { readlinkSync } from "node:fs";
 import { basename } from "node:path";
 import { parentPort, workerData } from "node:worker_threads";
 import { Channel, threadPort } from "../../core/channel.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { setChildPidCell } from "../adapter/process-adapter.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { ReplicaWorker } from "./replica-worker.ts";
@@ -20,11 +21,7 @@ setChildPidCell(heartbeat, HEARTBEAT.childPid);
 
 /** The id of this thread in the operating system. 0: unknown. */
 function threadId(): number {
-  try {
-    return Number(basename(readlinkSync("/proc/thread-self")));
-  } catch {
-    return 0;
-  }
+  return tryOr(() => Number(basename(readlinkSync("/proc/thread-self"))), 0);
 }
 
 new Channel(threadPort(parentPort!), new ReplicaWorker(heartbeat, () => clockReads, true));

@@ -4,6 +4,7 @@ import { Worker } from "node:worker_threads";
 import { Channel, threadPort } from "../../core/channel.ts";
 import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
+import { trySignal } from "../../core/supervisor/process-identity.ts";
 import { BrokenThread, HEAP_LIMIT_MB, HEARTBEAT, OUT_OF_MEMORY, ranLast } from "../world/heartbeat.ts";
 import type { PassOutput } from "./output.ts";
 import { ReplicaWorker } from "./replica-worker.ts";
@@ -218,11 +219,7 @@ function endChild(heartbeat: Int32Array): void {
   // The id is used only once: after the kill, the system can give it to another process.
   const pid = Atomics.exchange(heartbeat, HEARTBEAT.childPid, 0);
   if (pid <= 0) return;
-  try {
-    process.kill(pid, "SIGKILL");
-  } catch {
-    // The process has already ended.
-  }
+  trySignal(pid, "SIGKILL");
 }
 
 /** A thread of a pool. If a call breaks the thread, a new thread gets the next call. */

@@ -98,7 +98,6 @@ export class World implements ScheduleEnvironment {
   /** A message can arrive before its causes. */
   readonly hasGaps: boolean;
   readonly usesVersions: boolean;
-  readonly sendsOperations: boolean;
   readonly sendsState: boolean;
   readonly survivesLoss: boolean;
   readonly survivesDuplicates: boolean;
@@ -225,7 +224,6 @@ export class World implements ScheduleEnvironment {
     this.overlaps = options.traits?.overlaps === true;
     this.hasGaps =
       this.partial || this.hasServer || this.overlaps || this.encodings.some(({ kind }) => kind !== "full");
-    this.sendsOperations = this.encodings.some(({ kind }) => kind === "operations");
     this.sendsState = this.encodings.some(({ kind }) => kind !== "operations");
     this.survivesLoss = network.survivesLoss !== false;
     this.survivesDuplicates = network.survivesDuplicates !== false;

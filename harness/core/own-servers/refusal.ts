@@ -3,6 +3,7 @@ import { relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { z } from "zod";
 import { findEnvFiles } from "../env-files.ts";
+import { tryOr } from "../try-or.ts";
 import { type OwnAddress, SERVER_NAMES } from "./own-servers.ts";
 
 /** What a guarded process says of a connection that it has stopped. `files` are the user's modules that it has loaded. */
@@ -58,10 +59,6 @@ function findWrittenAddress({ endpoint, files }: Refusal, cwd: string): string |
 }
 
 function readLines(file: string): string[] {
-  try {
-    return statSync(file).isFile() ? readFileSync(file, "utf8").split("\n") : [];
-  } catch {
-    // The refusal matters more than this hint.
-    return [];
-  }
+  // The refusal matters more than this hint.
+  return tryOr(() => (statSync(file).isFile() ? readFileSync(file, "utf8").split("\n") : []), []);
 }

@@ -1,4 +1,5 @@
 import { createInterface } from "node:readline";
+import { tryParseJson } from "../try-or.ts";
 import { cleanUp, emptyRegister, type Notice, orderSchema, realSystem, toLine, updateRegister } from "./cleanup.ts";
 
 // The supervisor follows the orders on standard input until the input ends. Then it cleans up everything that is left, and ends.
@@ -17,7 +18,7 @@ const register = emptyRegister();
 let orderly = false;
 for await (const line of createInterface({ input: process.stdin })) {
   // If the process that runs the experiment was killed while it wrote, the line is incomplete.
-  const order = orderSchema.safeParse(parseJson(line)).data;
+  const order = orderSchema.safeParse(tryParseJson(line)).data;
   if (order?.type === "close") orderly = true;
   else if (order) updateRegister(register, order);
 }
@@ -27,12 +28,4 @@ else for (const failure of report.failed) process.stderr.write(`holdfast: ${fail
 
 function send(notice: Notice): void {
   process.stdout.write(toLine(notice));
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }

@@ -2,6 +2,7 @@ import { type ChildProcess, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { readProcFile } from "../open-files.ts";
+import { tryOr } from "../try-or.ts";
 
 /** Identifies a process, so that a later process with the same id is not taken for it. */
 export interface ProcessIdentity {
@@ -42,11 +43,7 @@ export function parsePs(output: string): ProcessState | undefined {
 }
 
 function stateFromProc(pid: number): ProcessState | undefined {
-  try {
-    return parseProcStat(readFileSync(`/proc/${pid}/stat`, "latin1"));
-  } catch {
-    return undefined;
-  }
+  return tryOr(() => parseProcStat(readFileSync(`/proc/${pid}/stat`, "latin1")), undefined);
 }
 
 const ps = (...args: string[]): string =>
@@ -62,15 +59,8 @@ export function descendantsOf(parents: readonly ProcessIdentity[]): ProcessIdent
 }
 
 function childrenFromProc(pid: number): ProcessIdentity[] {
-  const unlessGone = (read: () => string[]) => {
-    try {
-      return read();
-    } catch {
-      return [];
-    }
-  };
-  return unlessGone(() => readdirSync(`/proc/${pid}/task`))
-    .flatMap((thread) => unlessGone(() => readFileSync(`/proc/${pid}/task/${thread}/children`, "utf8").split(" ")))
+  return tryOr(() => readdirSync(`/proc/${pid}/task`), [])
+    .flatMap((thread) => readProcFile(`${pid}/task/${thread}/children`).split(" "))
     .flatMap((child) => (child.trim() && identify(Number(child))) || []);
 }
 
@@ -102,12 +92,8 @@ function processesThat(belong: (pid: string) => boolean): ProcessIdentity[] {
   if (process.platform !== "linux") return [];
   return readdirSync("/proc").flatMap((name) => {
     if (!/^\d+$/.test(name) || Number(name) === process.pid) return [];
-    try {
-      return belong(name) ? (identify(Number(name)) ?? []) : [];
-    } catch {
-      // The process has ended, or belongs to another user.
-      return [];
-    }
+    // The process has ended, or belongs to another user.
+    return tryOr(() => (belong(name) ? (identify(Number(name)) ?? []) : []), []);
   });
 }
 
@@ -170,10 +156,10 @@ export function killGroupOf({ pid, exitCode, signalCode }: ChildProcess, signal:
   if (pid !== undefined && exitCode === null && signalCode === null) trySignal(-pid, signal);
 }
 
-function trySignal(target: number, signal: NodeJS.Signals): void {
+export function trySignal(target: number, signal: NodeJS.Signals): void {
   try {
     process.kill(target, signal);
   } catch {
-    // The group is gone, or belongs to another user.
+    // The process or group is gone, or belongs to another user.
   }
 }

@@ -12,6 +12,7 @@ import { flagName } from "../../core/config/option.ts";
 import { formatDurationMs, parseDurationMs, parseInteger, UnitError } from "../../core/config/units.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
+import { remembered } from "../../core/remembered.ts";
 import {
   DEFAULT_SIZES,
   extraPauseMs,
@@ -514,9 +515,7 @@ class TargetSchedule {
       return;
     }
     for (const key of [`${fault.name} ${target}`, `${fault.group} ${target}`]) {
-      const windows = this.windows.get(key) ?? [];
-      windows.push({ fromMs: trigger.atMs, toMs: trigger.atMs + forMs });
-      this.windows.set(key, windows);
+      remembered(this.windows, key, () => []).push({ fromMs: trigger.atMs, toMs: trigger.atMs + forMs });
     }
   }
 }

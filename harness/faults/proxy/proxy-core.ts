@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { messageOf } from "../../core/errors.ts";
 import type { CommandWatch } from "../fault.ts";
@@ -334,10 +335,7 @@ class NodeListener {
 
   private async tryToListen(): Promise<void> {
     const server = createServer({ allowHalfOpen: true, noDelay: true }, this.onClient);
-    await new Promise<void>((resolve, reject) => {
-      server.once("error", reject);
-      server.listen({ ...this.address, backlog: 1024 }, resolve);
-    });
+    await once(server.listen({ ...this.address, backlog: 1024 }), "listening");
     server.on("error", () => {});
     if (!this.wantsToListen) {
       server.close();

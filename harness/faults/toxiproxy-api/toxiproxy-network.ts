@@ -1,6 +1,7 @@
 import { z } from "zod";
 import { type FaultParameters, numbered } from "../../contracts/fault.ts";
 import { describeIssues, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { type FaultNetwork, nowNs } from "../fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
 import { networkFaultNamed } from "../proxy/network/registry.ts";
@@ -141,11 +142,7 @@ export class ToxiproxyNetwork implements FaultNetwork {
     }
     const text = await response.text();
     if (!response.ok) throw new Error(`Toxiproxy refused ${method} ${path} (${response.status}): ${text.trim()}`);
-    try {
-      return JSON.parse(text);
-    } catch {
-      return text;
-    }
+    return tryOr(() => JSON.parse(text), text);
   }
 }
 

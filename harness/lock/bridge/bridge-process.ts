@@ -4,6 +4,7 @@ import { z } from "zod";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { blankSecrets } from "../../core/secrets.ts";
+import { tryOr } from "../../core/try-or.ts";
 
 /** What a bridge reads: `run` calls the lock, and `end` lets the work of this call return, or throw the error. */
 type Request = ["run", call: number, name: string, ttlMs: number] | ["end", call: number, error: string | null];
@@ -90,11 +91,7 @@ export function startBridgeProcess(
 }
 
 function parseLine(text: string): z.infer<typeof lineSchema> | undefined {
-  try {
-    return lineSchema.parse(JSON.parse(text));
-  } catch {
-    return undefined;
-  }
+  return tryOr(() => lineSchema.parse(JSON.parse(text)), undefined);
 }
 
 function formatUrl({ host, port, db, username = "", password, tls, tlsSkipsVerification }: LockNode): string {

@@ -11,8 +11,6 @@ import type { LockRound } from "./round.ts";
 /** Decides one property of a lock from the facts of a round. */
 export interface Checker {
   property: string;
-  /** When the property is violated. One sentence, without a full stop. */
-  violatedWhen: string;
   /** What it reports, by tag: `ownership: deleted`. */
   classes: Readonly<Record<string, FindingClass>>;
   /** What the property needs to hold in these rounds of one lock. */

@@ -1,5 +1,6 @@
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy, oncePerObject } from "../../core/collections.ts";
+import { remembered } from "../../core/remembered.ts";
 import { clockErrorNs, type Execution, type RoundIndex } from "../../history/round-index.ts";
 
 /** The work that one execution really did. It counts once, even if a client sent it several times. */
@@ -34,9 +35,7 @@ function readEffects(index: RoundIndex): Map<string, ExecutionEffect[]> {
     seen.add(execution);
     const steps = index.executions.get(execution);
     const effect = describe(steps, execution, job, proof, steps ? clockErrorNs(index, steps) : 0);
-    const others = byJob.get(job);
-    if (others) others.push(effect);
-    else byJob.set(job, [effect]);
+    remembered(byJob, job, () => []).push(effect);
   };
   for (const entry of index.witness) {
     if (entry.execution === undefined) continue;

@@ -18,6 +18,7 @@ import { type Case, type Checker, type Note, whyNoGrant, worker } from "./checke
 import { effectsByJob } from "./effects.ts";
 import { certainPart, type Hold, type LeasePromise } from "./holds.ts";
 import type { LockRound } from "./round.ts";
+import type { Holders } from "./takeover.ts";
 import { type Explanation, explainTakeover } from "./takeover.ts";
 import { lateGrantOf } from "./valid-grant.ts";
 
@@ -34,7 +35,6 @@ const FENCE = "Let the resource check a fencing token.";
  */
 export const mutualExclusion: Checker = {
   property: "mutual exclusion",
-  violatedWhen: "A lock has more holders than its limit (1, or N for a semaphore)",
   classes: {
     "exclusion: broken promise": {
       title: "Two workers held the same lock at the same time",
@@ -143,12 +143,7 @@ export const mutualExclusion: Checker = {
     }),
 };
 
-export interface Overlap {
-  /** The holder whose lease explains the overlap, or else the first one. */
-  earlier: Hold;
-  later: Hold;
-  /** All who held the lock, with `later`. */
-  holders: readonly Hold[];
+export interface Overlap extends Holders {
   startNs: number;
   endNs: number;
 }

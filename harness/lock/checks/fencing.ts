@@ -10,7 +10,6 @@ const COUNT_WITH_THE_KEY =
 
 export const fencing: Checker = {
   property: "fencing",
-  violatedWhen: "The fencing tokens of a lock do not grow from holder to holder",
   classes: {
     "fencing: worker's clock": {
       title: "The fencing tokens come from the clocks of the workers, and do not rise",

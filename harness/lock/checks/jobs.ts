@@ -14,7 +14,6 @@ const AFTER_TWO_HOLDERS = ["exclusion", "fencing: token out of order", "fencing:
 
 export const jobs: Checker = {
   property: "jobs",
-  violatedWhen: "A job is lost, or runs twice although the lock should have prevented it",
   classes: {
     "duplicates: concurrent": {
       title: "The same job ran twice at the same time",

@@ -7,7 +7,6 @@ import type { LockRound } from "./round.ts";
 
 export const noCrash: Checker = {
   property: "no crash",
-  violatedWhen: "An unhandled error crashes the worker, or the lock keeps the process alive after `close`",
   classes: {
     "hygiene: unhandled error": {
       title: "The lock caused an error that nobody handled",

@@ -24,7 +24,6 @@ import { askingDuring } from "./trace.ts";
 
 export const ownership: Checker = {
   property: "ownership",
-  violatedWhen: "A worker deletes, replaces or extends the lock of another",
   classes: {
     "ownership: replaced": {
       title: "A worker overwrote the lock of another worker",

@@ -38,8 +38,6 @@ const LEFTOVERS = [
 
 export const progress: Checker = {
   property: "progress",
-  violatedWhen:
-    "A free lock is not granted even without faults or contention, a call never returns, or two different names block each other",
   classes: {
     "liveness: no grant": {
       title: "Nobody got the lock, although it was free",

@@ -30,7 +30,6 @@ import { isRelative } from "./valid-grant.ts";
 
 export const release: Checker = {
   property: "release",
-  violatedWhen: "A lock key remains after its release, or for longer than its lease after the holder crashes",
   classes: {
     "orphan lock: no TTL": {
       title: "A key without a TTL stayed in Redis",

@@ -22,7 +22,6 @@ import { isRelative } from "./valid-grant.ts";
 
 export const renewal: Checker = {
   property: "renewal",
-  violatedWhen: "A lock that renews loses its key while Redis answers, or loses it without telling the job",
   classes: {
     "renewal: ran out": {
       title: "The key of a lock that renews itself expired while its job ran",

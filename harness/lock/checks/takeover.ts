@@ -17,9 +17,11 @@ export interface Explanation extends Pick<Case, "tag" | "limit" | "diagnosis"> {
   notes: readonly Note[];
 }
 
-interface Holders {
+export interface Holders {
+  /** The holder whose lease explains the overlap, or else the first one. */
   earlier: Hold;
   later: Hold;
+  /** All who held the lock, including `later`. */
   holders: readonly Hold[];
 }
 

@@ -23,8 +23,6 @@ import { clockBehind } from "./takeover.ts";
 
 export const validGrant: Checker = {
   property: "valid grant",
-  violatedWhen:
-    "An acquired lock's key is not on a majority of the servers, or Redis got a shorter lease than the caller was promised",
   classes: {
     "validity: no key": {
       title: "The lock was granted, but its key was on no server",

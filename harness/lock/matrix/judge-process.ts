@@ -20,7 +20,6 @@ export interface JudgeProcess {
   close(): void;
 }
 
-/** The functions of the process. */
 export interface JudgeFunctions {
   judge(order: JudgeOrder): Promise<JudgedCell | undefined>;
 }

@@ -1,6 +1,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { remembered } from "../../core/remembered.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { CLIENTS_AT_LEAST, needsOwnPorts } from "../run/run-network.ts";
@@ -11,7 +12,7 @@ import {
   startRunServers,
 } from "../run/run-servers.ts";
 
-interface ServerPoolOptions {
+export interface ServerPoolOptions {
   redis: RedisInstallation;
   supervisor: Supervisor;
   /** The caller removes this folder. */
@@ -70,9 +71,7 @@ export function createServerPool(
       const kind = kinds.get(servers);
       if (kind === undefined) return;
       if (state === "doubtful" || broken.has(servers)) return await discard(servers);
-      const same = idle.get(kind);
-      if (same) same.push(servers);
-      else idle.set(kind, [servers]);
+      remembered(idle, kind, () => []).push(servers);
     },
     async close() {
       await Promise.all([...kinds.keys()].map(discard));

@@ -7,7 +7,6 @@ import { StorageError } from "../../core/storage-error.ts";
 import { SUPERVISOR_LOST, type Supervisor } from "../../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER } from "../../history/journal.ts";
-import type { RedisInstallation } from "../../redis/find-system.ts";
 import { NOT_REACHED } from "../checks/as-planned.ts";
 import { playTurns } from "../run/run.ts";
 import type { RunServers } from "../run/run-servers.ts";
@@ -16,6 +15,7 @@ import { WorkerRefusal } from "../run/worker-process.ts";
 import { planOfCell } from "./cell-plan.ts";
 import type { Cell, CellOutcome, MatrixWorkloads } from "./cells.ts";
 import { createJudge, type JudgeProcess } from "./judge-process.ts";
+import type { ServerPoolOptions } from "./pools.ts";
 import { createServerPool, type ServerPool } from "./pools.ts";
 import {
   createCapacity,
@@ -28,14 +28,11 @@ import {
 } from "./schedule.ts";
 import { cellFolder, storedOutcome, storeOutcome, storePlan } from "./stored-cells.ts";
 
-export interface RunCellsOptions {
+export interface RunCellsOptions extends ServerPoolOptions {
   cells: readonly Cell[];
   workloads: MatrixWorkloads;
   /** The run folder. Cells that are stored in it already are not run again. */
   folder: string;
-  temporaryFolder: string;
-  redis: RedisInstallation;
-  supervisor: Supervisor;
   /** The weight of the cells that may run side by side. A cell that mostly waits weighs 1. */
   capacity: number;
   /** How many cells may start their workers at a time. */

@@ -5,7 +5,7 @@ import type { JobTime, LockPlan, PlannedArm, PlannedArrival, PlannedRound } from
 import { findHotKeys, inFieldOrder } from "../../contracts/lock-plan.ts";
 import { isBridged, type ModuleRef } from "../../contracts/module-ref.ts";
 import { formatDurationMs, formatRate } from "../../core/config/units.ts";
-import { UsageError } from "../../core/errors.ts";
+import { impossible } from "../../core/errors.ts";
 import { type RandomStream, randomStream } from "../../core/random-stream.ts";
 import { count } from "../../core/words.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
@@ -158,9 +158,8 @@ function planArms({ ack, locks, control }: LockExperiment, withControl: boolean)
 function refuseNamesakes(names: readonly string[]): void {
   const twice = names.find((name, index) => names.indexOf(name) !== index);
   if (twice === undefined) return;
-  throw new UsageError(
+  throw impossible(
     `Two locks have the name ${twice}. Give one of them a file with another name, or test them in two runs.`,
-    { code: "IMPOSSIBLE" },
   );
 }
 

@@ -1,6 +1,8 @@
 import { createServer, type Server, type Socket } from "node:net";
+import { deferred } from "../../core/deferred.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import { appendWhole } from "../../core/storage-error.ts";
+import { createFailureChannel } from "../../core/waiting.ts";
 import type { TriggerLine } from "../../faults/triggers.ts";
 import { type Alignment, align, boundOver, type RoundTrip } from "../../statistics/clock-alignment.ts";
 import { exitWithoutJournal, type WorkerAssignment, type WorkerExit } from "../messages.ts";
@@ -36,18 +38,6 @@ interface HostsOptions {
   tell(line: string): void;
 }
 
-/** Hosts that have joined a run. Some of its workers run on them. */
-export interface RemoteHosts {
-  runsWorker(worker: number): boolean;
-  /** Adds a process on the worker's host to the options. */
-  withProcess(options: WorkerProcessOptions): WorkerProcessOptions;
-  /** The servers run. From now on the clocks of the hosts are compared with that of this machine. */
-  begin(servers: RunServers, startedAtMonotonicNs: string): void;
-  /** Rejects when a host is lost during the run. */
-  readonly lost: Promise<never>;
-  close(): Promise<void>;
-}
-
 /** How long a new connection may take to prove that it knows the token, ms. */
 const OPENING_LIMIT_MS = 5_000;
 /** Round trips to the effect log that are needed before the first worker starts. */
@@ -59,7 +49,7 @@ const ALIGN_LIMIT_MS = 15_000;
  * @throws UnavailableError when the port cannot be listened on
  */
 export async function awaitHosts(options: HostsOptions): Promise<RemoteHosts> {
-  const hosts = new Hosts(options);
+  const hosts = new RemoteHosts(options);
   try {
     await hosts.listen();
     await hosts.complete();
@@ -77,8 +67,11 @@ interface Host {
   children: Map<string, RemoteWorker>;
 }
 
-class Hosts implements RemoteHosts {
-  readonly lost: Promise<never>;
+/** The hosts that have joined a run, and that run some of its workers. */
+export class RemoteHosts {
+  private readonly failure = createFailureChannel();
+  /** Rejects when a host disconnects during the run. */
+  readonly lost = this.failure.broken;
   private readonly options: HostsOptions;
   private readonly server: Server;
   private readonly sockets = new Set<Socket>();
@@ -90,16 +83,11 @@ class Hosts implements RemoteHosts {
   private clock: EffectLogClock | undefined;
   private over = false;
   private children = 0;
-  private lose: (error: Error) => void = () => {};
   private resolveIfComplete: () => void = () => {};
 
   constructor(options: HostsOptions) {
     this.options = options;
     this.server = createServer({ noDelay: true }, (socket) => this.authenticate(socket));
-    this.lost = new Promise((_, reject) => {
-      this.lose = reject;
-    });
-    this.lost.catch(() => {});
   }
 
   async listen(): Promise<void> {
@@ -203,7 +191,7 @@ class Hosts implements RemoteHosts {
     if (!this.hosts.delete(host)) return;
     for (const child of host.children.values()) child.end({ code: undefined, signal: "lost host", stderr: "" });
     if (!this.over) {
-      this.lose(new UnavailableError(`The host ${host.name} disconnected.`, { code: "HOST_LOST" }));
+      this.failure.breakWith(new UnavailableError(`The host ${host.name} disconnected.`, { code: "HOST_LOST" }));
     }
   }
 
@@ -211,6 +199,7 @@ class Hosts implements RemoteHosts {
     return this.options.workers.includes(worker);
   }
 
+  /** Call this once the servers are running, to start aligning the hosts' clocks with this machine's. */
   begin(servers: RunServers, startedAtMonotonicNs: string): void {
     this.servers = servers;
     this.startNs = BigInt(startedAtMonotonicNs);
@@ -294,7 +283,8 @@ interface RemoteWorkerOptions {
 /** A worker process of another host, as the orchestrator sees it. */
 class RemoteWorker implements ProcessHandle {
   readonly pid = undefined;
-  readonly exited: Promise<WorkerExit>;
+  private readonly exitSignal = deferred<WorkerExit>();
+  readonly exited = this.exitSignal.promise;
   readonly port: ProcessHandle["port"] = {
     send: (message) => this.send(message as object),
     onMessage: (listener) => {
@@ -314,14 +304,10 @@ class RemoteWorker implements ProcessHandle {
   private readonly openedNs: number;
   private lastSignalId = 0;
   private isOver = false;
-  private resolveExit: (exit: WorkerExit) => void = () => {};
 
   constructor(options: RemoteWorkerOptions) {
     this.options = options;
     this.openedNs = options.now();
-    this.exited = new Promise((resolve) => {
-      this.resolveExit = resolve;
-    });
   }
 
   /** The first message is the call of `load`: the host starts a process with it. */
@@ -394,7 +380,7 @@ class RemoteWorker implements ProcessHandle {
     this.isOver = true;
     for (const { reject } of this.pendingSignals.values()) reject(new Error("the worker is gone"));
     this.writeClock();
-    this.resolveExit(exit);
+    this.exitSignal.resolve(exit);
   }
 
   /** Records by how much the times in the worker's journal may be wrong. The checks need this. */

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { ModuleRef } from "../../contracts/module-ref.ts";
+import { deferred } from "../../core/deferred.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { WorkerAssignment } from "../messages.ts";
@@ -76,30 +77,27 @@ async function connectWithin({ host, port, waitMs, signal }: JoinOptions): Promi
 }
 
 class JoinedRun {
-  readonly over: Promise<void>;
+  private readonly completion = deferred();
+  readonly over = this.completion.promise;
   private readonly socket: Socket;
   private readonly options: JoinOptions;
   private readonly clock = clockFromNow();
   private readonly children = new Map<string, ProcessHandle>();
   private readonly starts = new Map<string, Promise<void>>();
   private readonly tunnels = new Map<string, Promise<Tunnel>>();
-  private witnessClock: EffectLogClock | undefined;
-  private end: () => void = () => {};
-  private fail: (error: Error) => void = () => {};
+  private effectLogClock: EffectLogClock | undefined;
 
   constructor(socket: Socket, options: JoinOptions) {
     this.socket = socket;
     this.options = options;
     const { host, port, signal } = options;
-    this.over = new Promise((resolve, reject) => {
-      this.end = resolve;
-      this.fail = reject;
-    });
     const lost = (why: string) =>
-      this.fail(new UnavailableError(`The run at ${host}:${port} disconnected: ${why}.`, { code: "RUN_LOST" }));
+      this.completion.reject(
+        new UnavailableError(`The run at ${host}:${port} disconnected: ${why}.`, { code: "RUN_LOST" }),
+      );
     socket.on("error", (error) => lost(messageOf(error)));
     socket.on("close", () => lost("the connection ended"));
-    signal.addEventListener("abort", () => this.end(), { once: true });
+    signal.addEventListener("abort", () => this.completion.resolve(), { once: true });
     readJsonLines(socket, (value, stop) => {
       const { nonce } = challengeSchema.parse(value);
       const rest = stop();
@@ -118,13 +116,15 @@ class JoinedRun {
   private receive(message: ToHost): void {
     switch (message.type) {
       case "refused":
-        this.fail(new UnavailableError(`The run refuses this host: ${message.reason}.`, { code: "REFUSED" }));
+        this.completion.reject(
+          new UnavailableError(`The run refuses this host: ${message.reason}.`, { code: "REFUSED" }),
+        );
         break;
       case "welcome":
         this.options.tell(`joined ${this.options.host}:${this.options.port}`);
         break;
       case "begin":
-        void this.alignClock(message.baseSeconds).catch((error) => this.fail(error as Error));
+        void this.alignClock(message.baseSeconds).catch((error) => this.completion.reject(error as Error));
         break;
       case "start":
         this.starts.set(
@@ -140,13 +140,13 @@ class JoinedRun {
         void this.signal(message);
         break;
       case "over":
-        this.end();
+        this.completion.resolve();
     }
   }
 
   private async alignClock(baseSeconds: number): Promise<void> {
     const { port } = await this.tunnel(0, "witness");
-    this.witnessClock = trackEffectLogClock(
+    this.effectLogClock = trackEffectLogClock(
       { host: "127.0.0.1", port, db: 0 },
       { now: this.clock.now, baseSeconds, onTrip: (trip) => this.send({ type: "clock", ...trip }) },
     );
@@ -224,7 +224,7 @@ class JoinedRun {
   }
 
   close(): void {
-    this.witnessClock?.close();
+    this.effectLogClock?.close();
     for (const child of this.children.values()) child.signal("SIGKILL");
     for (const tunnel of this.tunnels.values()) void tunnel.then((open) => open.close());
     this.socket.destroy();

@@ -1,3 +1,4 @@
+import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { RunServers } from "../run/run-servers.ts";
@@ -75,10 +76,7 @@ export async function openTunnel(options: TunnelOptions): Promise<Tunnel> {
     keep(socket);
     keep(forwardToOrchestrator(socket, options));
   });
-  await new Promise<void>((resolve, reject) => {
-    server.once("error", reject);
-    server.listen(0, "127.0.0.1", resolve);
-  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
   const address = server.address();
   if (typeof address !== "object" || !address) throw new Error("a tunnel has no port");
   return {

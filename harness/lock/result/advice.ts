@@ -92,8 +92,8 @@ function sequentialReason(arm: string, count: number, plan: LockPlan): string {
       "Acknowledge the job before the release (--ack inside), and check after acquiring the lock that the job has not been redelivered."
     );
   }
-  const looks = plan.arms.find(({ name }) => name === arm)?.look ?? false;
-  return looks
+  const rechecks = plan.arms.find(({ name }) => name === arm)?.look ?? false;
+  return rechecks
     ? `${seen} The lease had ended before the worker acknowledged the job. Use a longer TTL, or renew the lock.`
     : `${seen} Another worker had the same job and waited for the lock. After acquiring the lock, check that the job has not been redelivered, or store which jobs are done.`;
 }

@@ -1,4 +1,5 @@
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
+import { remembered } from "../../core/remembered.ts";
 import { addFigures } from "../../results/add-figures.ts";
 import type { AcquirePoints, ArmFigures, ArmResult, SeriesPoint } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
@@ -34,7 +35,6 @@ export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan:
 const hasWrappedLock = ({ index }: RoundFacts): boolean =>
   [...index.incarnations.values()].some(({ ready }) => ready?.detail?.isWrapped === true);
 
-/** The figures of one round of an arm. */
 function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
   const loadMs = facts.loadNs / 1e6;
   const { contention, referencesNs } = facts;
@@ -106,9 +106,7 @@ function seriesOf(facts: RoundFacts, stepMs: number): SeriesPoint[] {
   const acquires = new Map<number, number[]>();
   for (const { atNs, tookNs } of facts.acquires) {
     const step = stepOf(atNs);
-    const values = acquires.get(step);
-    if (values) values.push(tookNs);
-    else acquires.set(step, [tookNs]);
+    remembered(acquires, step, () => []).push(tookNs);
   }
   const lastOfLoad = Math.ceil(loadNs / 1e6 / stepMs) - 1;
   const last = Math.max(lastOfLoad, ...[offered, achieved, duplicates, acquires].flatMap((map) => [...map.keys()]));

@@ -3,12 +3,8 @@ import type { EffectOutcome, Witness } from "../../contracts/job.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 
 /** An entry of the effect log: one effect that happened. */
-export interface EffectLogEntry {
-  execution: string;
+export interface EffectLogEntry extends EffectOwner {
   effect: string;
-  job: string;
-  key: string;
-  fencingToken?: number | undefined;
   outcome: "accepted" | "fenced" | "would-refuse";
   /** For a write to a shared document. */
   document?: string;

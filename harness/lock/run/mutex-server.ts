@@ -2,7 +2,6 @@ import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import type { MutexReply, MutexRequest } from "../../contracts/mutex-server.ts";
 
-/** The mutex server of a run. */
 export interface MutexServer {
   /** `127.0.0.1:41234`. */
   readonly address: string;

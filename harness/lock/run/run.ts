@@ -3,6 +3,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
+import { deferred } from "../../core/deferred.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { unlessAborted } from "../../core/waiting.ts";
@@ -285,12 +286,8 @@ class TurnPlayer {
     const { options, turns } = this;
     const turn = turns[index] as Turn;
     workers.broken.catch(options.breakOff);
-    let endLoad = (): void => {};
-    this.loadsEnded.push(
-      new Promise((resolve) => {
-        endLoad = resolve;
-      }),
-    );
+    const { promise: loadEnded, resolve: endLoad } = deferred();
+    this.loadsEnded.push(loadEnded);
     return new Promise((nextMayBegin) => {
       const onPhase = (phase: ArmRoundPhase) => {
         // Once the next turn has begun, only that one reports its progress.

@@ -1,5 +1,6 @@
 import { isBridged } from "../../contracts/module-ref.ts";
 import { Channel, type Port } from "../../core/channel.ts";
+import { deferred } from "../../core/deferred.ts";
 import { HarnessError, lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { requireSignals } from "../../core/platform.ts";
@@ -105,14 +106,9 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
   connected.onBreach = onBreach;
   const { pid, channel } = connected;
   const { path } = assignment.arm.lock;
-  let giveBack: (exit: WorkerExit) => void = () => {};
+  const { promise: givenBack, resolve: giveBack } = deferred<WorkerExit>();
   let isRecycled = false;
-  const exited = Promise.race([
-    connected.exited,
-    new Promise<WorkerExit>((resolve) => {
-      giveBack = resolve;
-    }),
-  ]);
+  const exited = Promise.race([connected.exited, givenBack]);
 
   // A worker that ends before it is ready was ended by the module that it loads, or from outside.
   const asRefusal = (doing: string, late: (error: NoAnswer) => string) => (error: unknown) => {
@@ -270,7 +266,6 @@ class NoAnswer extends Error {
   }
 }
 
-/** The worker process has ended. */
 class WorkerEnded extends Error {
   readonly exit: WorkerExit;
   readonly how: string;

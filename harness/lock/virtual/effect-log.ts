@@ -1,4 +1,5 @@
 import type { EffectOutcome } from "../../contracts/job.ts";
+import { remembered } from "../../core/remembered.ts";
 import type { VirtualNetwork } from "../../simulation/net/network.ts";
 import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
 import type { EffectLogClient, EffectLogEntry, EffectLogReader } from "../run/effect-log.ts";
@@ -84,11 +85,6 @@ export class SimulatedEffectLog {
   }
 
   private documentNamed(name: string): Document {
-    let document = this.documents.get(name);
-    if (!document) {
-      document = { value: 0, version: 0, highestToken: -1 };
-      this.documents.set(name, document);
-    }
-    return document;
+    return remembered(this.documents, name, () => ({ value: 0, version: 0, highestToken: -1 }));
   }
 }

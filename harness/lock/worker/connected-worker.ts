@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Job } from "../../contracts/job.ts";
-import type { CreateLock, Lock, LostListener } from "../../contracts/lock-adapter.ts";
+import type { CreateLock, LostListener } from "../../contracts/lock-adapter.ts";
 import { findHotKeys } from "../../contracts/lock-plan.ts";
 import type { QueueModule } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
@@ -23,15 +23,8 @@ export interface Workloads {
 }
 
 /** A connected worker: its lock, its queue, its effect log, its journal. */
-export interface ConnectedWorker {
-  lock: Lock;
-  journal: Journal;
-  assignment: WorkerAssignment;
+export interface ConnectedWorker extends Pick<ExecutionTools, "lock" | "journal" | "assignment" | "ending" | "breach"> {
   reference: ReferenceProbe | undefined;
-  /** Aborted when the worker ends. */
-  ending: AbortSignal;
-  /** The lock broke its contract: the run ends with this reason. */
-  breach(breach: ContractBreach): void;
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
   /** Jobs that begin from now on are passed to this function instead of `execute`. */
   runJobsWith(run: typeof execute): void;

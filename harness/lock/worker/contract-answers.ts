@@ -6,6 +6,7 @@ import {
   type ReleaseOutcome,
 } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
+import { tryOr } from "../../core/try-or.ts";
 
 /** The lock gave an answer that its contract does not allow, so that it cannot be judged. The message names the file. */
 export class ContractBreach extends Error {
@@ -87,9 +88,5 @@ function shown(answer: unknown): string {
 }
 
 function safeJson(value: unknown): string {
-  try {
-    return JSON.stringify(value) ?? String(value);
-  } catch {
-    return "an object";
-  }
+  return tryOr(() => JSON.stringify(value) ?? String(value), "an object");
 }

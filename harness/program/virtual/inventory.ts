@@ -2,18 +2,13 @@ import { showStatement } from "../../postgres/statement-log.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import type { Scene } from "../../simulation/scene/scene.ts";
 import type { SessionState, StoredKey } from "../../simulation/scene/stage.ts";
+import type { ConnectionUse } from "../../simulation/scene/traffic.ts";
 import type { Link } from "../../traffic/link.ts";
 
 /** An open connection of a worker. Times are ms since the start. */
-export interface Connection {
+export interface Connection extends ConnectionUse {
   process: string;
   server: string;
-  openedMs: number;
-  /** When it last carried a request or a reply. */
-  activeMs: number;
-  /** The kind of its last command, and whether a fault met it. */
-  last: { kind: string; wasStruck: boolean } | undefined;
-  kinds: ReadonlySet<string>;
 }
 
 /** Facts from the servers and the network. Taking them sends nothing, so it does not change the run. */

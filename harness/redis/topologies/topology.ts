@@ -1,16 +1,11 @@
 import { numbered } from "../../contracts/fault.ts";
 import { UnavailableError } from "../../core/errors.ts";
-import type { Supervisor } from "../../core/supervisor/parent.ts";
-import type { RedisInstallation } from "../find-system.ts";
 import { type NodeNetwork, ownedNode, type RedisNodeHandle } from "../node-handle.ts";
+import type { RedisServerOptions } from "../server.ts";
 import { type RedisServer, startRedisServer, type UnplannedExit } from "../server.ts";
-import type { Directives } from "../server-process.ts";
 
-export interface TopologyContext {
-  redis: RedisInstallation;
-  supervisor: Supervisor;
-  /** The run's temporary folder. */
-  folder: string;
+export interface TopologyContext
+  extends Pick<RedisServerOptions, "redis" | "supervisor" | "folder" | "config" | "env"> {
   /** Absent: there is no proxy, and clients connect to the nodes themselves. */
   network?: NodeNetwork | undefined;
   /** How many nodes, where a topology can have more or fewer. */
@@ -19,10 +14,6 @@ export interface TopologyContext {
   primaryName?: string;
   /** The password of the user `default` on every node. Sentinels ask for none. */
   password?: string;
-  /** Further directives for every node. */
-  config?: Directives;
-  /** Further environment for every node, such as LD_PRELOAD for a faked clock. */
-  env?: Readonly<Record<string, string>>;
 }
 
 /** Sentinels as a client needs them. */
@@ -56,7 +47,6 @@ export interface ClusterGroup {
   promote(name: string): Promise<void>;
 }
 
-/** The running servers of a topology. */
 export interface RunningTopology {
   readonly nodes: readonly RedisNodeHandle[];
   /** The nodes whose addresses a lock is given, in this order: one, or the members of a quorum. */

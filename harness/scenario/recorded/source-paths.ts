@@ -2,6 +2,7 @@
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { listFolder } from "../../core/env-files.ts";
+import { tryOr } from "../../core/try-or.ts";
 
 export interface UrlPathsInSource {
   /** URL path segments that appear literally in the application's source code, and are therefore not route parameters. */
@@ -50,10 +51,6 @@ function listSourceFiles(cwd: string): string[] {
 }
 
 function readSmallFile(path: string): string {
-  try {
-    return statSync(path).size <= MAX_FILE_BYTES ? readFileSync(path, "utf8") : "";
-  } catch {
-    // Skip an unreadable source file. The scan only collects hints for naming routes, so it need not be complete.
-    return "";
-  }
+  // Skip an unreadable source file. The scan only collects hints for naming routes, so it need not be complete.
+  return tryOr(() => (statSync(path).size <= MAX_FILE_BYTES ? readFileSync(path, "utf8") : ""), "");
 }

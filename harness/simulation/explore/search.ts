@@ -7,6 +7,7 @@ import {
   NO_BUSY_LOOP,
   SEARCH_FAULTS,
 } from "../../contracts/command-fault.ts";
+import { deferred } from "../../core/deferred.ts";
 import type { Confirmed, Explored, SearchOptions } from "../../search/explored.ts";
 import { describeMissed, describeNeededTime, describeTooFew, FIRST_PASS } from "../../search/first-pass.ts";
 import { KnownFindings } from "../../search/known-findings.ts";
@@ -324,10 +325,7 @@ class Search {
   private runners(faultFree: FaultSchedule) {
     const runnerOf = (process: SimulationProcess) => (schedule: FaultSchedule) =>
       this.runIn(process, schedule, findOrder(schedule));
-    let addCores = () => {};
-    const wanted = new Promise<void>((resolve) => {
-      addCores = resolve;
-    });
+    const { promise: wanted, resolve: addCores } = deferred();
     const cores = Math.min(this.options.cores ?? availableParallelism(), AHEAD / 2);
     const others = Array.from({ length: cores - 1 }, async () => {
       await wanted;

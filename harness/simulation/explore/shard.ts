@@ -1,18 +1,13 @@
 import { createHash } from "node:crypto";
 import { type Shard, shardText } from "../../results/shards.ts";
 import type { Share } from "../../results/simulation-schema.ts";
+import type { Explored } from "../../search/explored.ts";
 import { describeTooFew } from "../../search/first-pass.ts";
-import type { Covered } from "../../search/strategy.ts";
 import { NOT_REACHED } from "../../search/tally.ts";
 import type { Property } from "../../verdict/property.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
 
-interface Claims {
-  properties: Property[];
-  leftOut: string[];
-  schedules: number;
-  covered?: Covered | undefined;
-}
+type Claims = Pick<Explored, "properties" | "leftOut" | "schedules" | "covered">;
 
 /**
  * What a shard may claim of its search. It leaves to the merge whether a situation is reached, and whether a command has had each fault.

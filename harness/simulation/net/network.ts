@@ -1,19 +1,13 @@
+import type { Wire } from "../../core/wire.ts";
 import type { SocketWatcher } from "../../traffic/places/calls.ts";
 import { Opaque } from "../time/opaque.ts";
 import type { VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
 
 /** One end of a connection. The other end calls these functions. */
-export interface Side {
+export interface Side extends Wire {
   readonly process: VirtualProcess;
   /** Of a client's end. With the address of its process, it names the connection. */
   readonly localPort?: number | undefined;
-  receive(bytes: Buffer): void;
-  /** Calls back when this end has read all that it has received. Absent: it reads at once. */
-  whenRead?: ((callback: () => void) => void) | undefined;
-  /** The other end sends nothing more: a FIN has arrived. */
-  finished(): void;
-  /** The other end is gone: a RST has arrived. */
-  lost(): void;
 }
 
 /** What listens on a port. */

@@ -1,3 +1,4 @@
+import { deferred } from "../../core/deferred.ts";
 import { UnavailableError } from "../../core/errors.ts";
 import { confinement } from "../node/confinement.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
@@ -91,10 +92,7 @@ function compute(native: Call, self: unknown, args: unknown[]): unknown {
     const result = Reflect.apply(native, self, args);
     return result instanceof Promise ? confinement.awaitRealWork(result) : result;
   }
-  let finish: (values: unknown[]) => void;
-  const finished = new Promise<unknown[]>((resolve) => {
-    finish = resolve;
-  });
+  const { promise: finished, resolve: finish } = deferred<unknown[]>();
   const result = Reflect.apply(native, self, [...args.slice(0, -1), (...values: unknown[]) => finish(values)]);
   void confinement.awaitRealWork(finished).then((values) => callback(...values));
   return result;

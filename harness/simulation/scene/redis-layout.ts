@@ -52,6 +52,5 @@ export const redisLayoutSchema = z.array(declarationSchema).transform((declared,
   return { servers: [...ONE_SERVER.servers, ...servers], aliases };
 });
 
-/** The indexes of a server's replicas. */
 export const findReplicas = ({ servers }: RedisLayout, server: number): number[] =>
   servers.flatMap(({ primary }, index) => (primary === server ? [index] : []));

@@ -58,7 +58,6 @@ export interface StrayStatements {
   begin?: { process: string; sql: string };
 }
 
-/** The PostgreSQL of a stage. */
 export interface StagedPostgres {
   /**
    * @param process the name of the client's process

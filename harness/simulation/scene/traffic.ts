@@ -43,7 +43,7 @@ interface Sent {
   inner: string;
 }
 
-interface Use {
+export interface ConnectionUse {
   /** When it first carried anything, and when last. */
   openedMs: number;
   activeMs: number;
@@ -74,7 +74,7 @@ export class Traffic implements LinkWatcher<Actor> {
   readonly ttlsMs = new Set<number>();
   /** The patterns of the keys that a command has given a TTL. */
   readonly expiring = new Set<string>();
-  readonly uses = new Map<Link<Actor>, Use>();
+  readonly uses = new Map<Link<Actor>, ConnectionUse>();
   readonly requests = new RequestLog();
   shape = 0;
   /** Is called with the link of each request, also for those of the simulation itself. */
@@ -153,7 +153,7 @@ export class Traffic implements LinkWatcher<Actor> {
     if (link.actor) this.noteUse(link);
   }
 
-  private noteUse(link: Link<Actor>): Use {
+  private noteUse(link: Link<Actor>): ConnectionUse {
     const nowMs = this.options.nowMs();
     const use = this.uses.get(link) ?? { openedMs: nowMs, activeMs: nowMs, last: undefined, kinds: new Set() };
     use.activeMs = nowMs;

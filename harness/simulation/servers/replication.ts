@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
+import { deferred } from "../../core/deferred.ts";
 import { MapReply, OK, type Reply } from "../../redis/resp.ts";
 import { commandHasFlag, parseInteger, READ_ONLY, Wait } from "../redis/commands/command.ts";
 import { infoOf, NotSimulatedError, type ServerCommand } from "../redis/commands/server.ts";
@@ -63,10 +64,7 @@ export class ReplicatingNode {
 
   /** This replica falls behind. Returns the function that lets it catch up. */
   lag(): () => void {
-    let end = () => {};
-    const lag = new Promise<void>((resolve) => {
-      end = resolve;
-    });
+    const { promise: lag, resolve: end } = deferred<void>();
     this.lags.add(lag);
     return () => {
       this.lags.delete(lag);

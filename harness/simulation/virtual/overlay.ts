@@ -2,6 +2,7 @@ import fs from "node:fs";
 import { createRequire } from "node:module";
 import { devNull } from "node:os";
 import { dirname, join, resolve } from "node:path";
+import { tryOr } from "../../core/try-or.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
 
 /** A simulated process may have another working folder than the system knows. */
@@ -11,11 +12,7 @@ const MOST_LINKS = 40;
 
 /** Undefined: nothing is there, or the path leads through a file. */
 function lstatIn(files: typeof fs, path: string): fs.Stats | undefined {
-  try {
-    return files.lstatSync(path, { throwIfNoEntry: false });
-  } catch {
-    return undefined;
-  }
+  return tryOr(() => files.lstatSync(path, { throwIfNoEntry: false }), undefined);
 }
 
 function makeMemory(): typeof fs {

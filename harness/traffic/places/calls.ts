@@ -57,7 +57,7 @@ export class Calls implements SocketWatcher {
   private isInPromiseJob = false;
   private received: Receipt | undefined;
   private readonly lastReceipts = new WeakMap<object, Receipt>();
-  private inEvent = { event: 0, looks: 0 };
+  private inEvent = { event: 0, captures: 0 };
   /** Orders all that is recorded. */
   private tick = 0;
   private captureCount = 0;
@@ -105,8 +105,8 @@ export class Calls implements SocketWatcher {
   private captureOrigin(): Origin | undefined {
     const { eventsRun: event, current } = this.time;
     if (current.name === "loader") return undefined;
-    if (this.inEvent.event !== event) this.inEvent = { event, looks: 0 };
-    if (++this.inEvent.looks > MAX_IN_AN_EVENT || ++this.captureCount > MAX_IN_A_RUN) return undefined;
+    if (this.inEvent.event !== event) this.inEvent = { event, captures: 0 };
+    if (++this.inEvent.captures > MAX_IN_AN_EVENT || ++this.captureCount > MAX_IN_A_RUN) return undefined;
     return this.reader.read(event, this.running);
   }
 

@@ -67,16 +67,16 @@ interface LockThroughput {
 
 /**
  * Jobs a second at full load, with each lock and without it. The line on a bar is the interval of what the lock changes.
- * @param withoutLook how the bars without a lock look. Default: faint, in the colour of their lock
+ * @param withoutRecheck how the bars without a lock look. Default: faint, in the colour of their lock
  */
 export function throughputBars(
   locks: readonly LockThroughput[],
-  withoutLook: Pick<Bar, "label"> & Partial<Bar> = { label: "without the lock", isBaseline: true },
+  withoutRecheck: Pick<Bar, "label"> & Partial<Bar> = { label: "without the lock", isBaseline: true },
 ): Markup {
   const bars = locks.flatMap(({ label, series, throughput }): Bar[] => {
     const { withLock, withoutLock } = throughput;
     const bar = (value: number) => ({ value, text: formatJobsPerSecond(value), series });
-    const baseline = withoutLock === undefined ? [] : [{ ...bar(withoutLock), ...withoutLook }];
+    const baseline = withoutLock === undefined ? [] : [{ ...bar(withoutLock), ...withoutRecheck }];
     if (!("change" in throughput)) return [{ ...bar(withLock), label }, ...baseline];
     const { interval } = throughput;
     const range =

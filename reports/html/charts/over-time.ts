@@ -1,4 +1,5 @@
 import { line } from "d3-shape";
+import { groupBy } from "../../../harness/core/collections.ts";
 import type { ArmResult, FaultRecord, JobCounts, SeriesPoint } from "../../../harness/results/lock-schema.ts";
 import { formatDuration, formatMs, formatNumber, nothing, targetText } from "../../format.ts";
 import { clip, html, type Markup, name, numeric } from "../markup.ts";
@@ -252,13 +253,7 @@ export function rebin(arm: Pick<ArmResult, "series" | "seriesStepMs">, most: num
   const perRound = Math.max(1, Math.floor(most / Math.max(1, rounds)));
   const factor = Math.max(1, Math.ceil(lastMs / arm.seriesStepMs / perRound));
   const stepMs = niceFactor(factor) * arm.seriesStepMs;
-  const groups = new Map<string, SeriesPoint[]>();
-  for (const point of arm.series) {
-    const place = `${point.round}:${Math.floor(point.atMs / stepMs)}`;
-    const group = groups.get(place);
-    if (group === undefined) groups.set(place, [point]);
-    else group.push(point);
-  }
+  const groups = groupBy(arm.series, ({ round, atMs }) => `${round}:${Math.floor(atMs / stepMs)}`);
   return { points: [...groups.values()].map((group) => merge(group, stepMs)), stepMs };
 }
 

@@ -25,7 +25,6 @@ export function withTag(version: VersionVector, tag: Tag): VersionVector {
   return covers(version, tag) ? version : mapWith(version, tag.region, tag.sequence);
 }
 
-/** The tag of the region's next operation. */
 export function nextTag(version: VersionVector, region: string): Tag {
   return { region, sequence: sequenceOf(version, region) + 1 };
 }

@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Redis } from "ioredis";
 import type {
   AcquireOutcome,
+  ChangedDefault,
   Lock,
   LockContext,
   LockNode,
@@ -326,4 +327,9 @@ export async function atMost(limitMs: number, promise: Promise<unknown>): Promis
   });
   await Promise.race([promise.catch(() => {}), limit]);
   clearTimeout(timer);
+}
+
+/** Declares that a library's retry option is changed to `used`, so that each acquire makes one attempt. */
+export function singleAttemptSetting(option: string, libraryDefault: number | string, used: number): ChangedDefault {
+  return { option, libraryDefault, used, why: "each acquire makes a single attempt", unlessWaiting: true };
 }

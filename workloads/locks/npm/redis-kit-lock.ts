@@ -7,7 +7,14 @@ import type {
 } from "../../../harness/contracts/lock-adapter.ts";
 import { loadPackage } from "../../load-package.ts";
 import { readRetries } from "../support.ts";
-import { connectNodeRedis, createNodeLog, failureOf, type NodeRedisClient, notGranted } from "./libraries.ts";
+import {
+  connectNodeRedis,
+  createNodeLog,
+  failureOf,
+  type NodeRedisClient,
+  notGranted,
+  singleAttemptSetting,
+} from "./libraries.ts";
 import { npmPackages } from "./registry.ts";
 
 interface RedisKitHold {
@@ -27,15 +34,7 @@ interface RedisKit {
 
 const DEFAULT_RETRIES = 3;
 
-const redisKitChanges: readonly ChangedDefault[] = [
-  {
-    option: "maxRetryAttempts",
-    libraryDefault: DEFAULT_RETRIES,
-    used: 0,
-    why: "each acquire makes a single attempt",
-    unlessWaiting: true,
-  },
-];
+const redisKitChanges: readonly ChangedDefault[] = [singleAttemptSetting("maxRetryAttempts", DEFAULT_RETRIES, 0)];
 
 /** The library's threshold for automatic extension, ms: how long before the end of the lease it renews. */
 const EXTENSION_THRESHOLD_MS = 1_000;

@@ -1,4 +1,5 @@
 import type { Redis } from "ioredis";
+import type { LockOptions, Mutex, RedlockMutex } from "redis-semaphore";
 import type {
   AcquireOutcome,
   ChangedDefault,
@@ -11,31 +12,19 @@ import type {
 import { loadPackage } from "../../load-package.ts";
 import { majorityOf } from "../quorum.ts";
 import { acquireError, readRetries, updateError } from "../support.ts";
-import { connectIoredisNodes, type IoredisNodes, type NodeTape, notGranted } from "./libraries.ts";
+import {
+  connectIoredisNodes,
+  type IoredisNodes,
+  type NodeTape,
+  notGranted,
+  singleAttemptSetting,
+} from "./libraries.ts";
 import { npmPackages } from "./registry.ts";
 
-/** The part of redis-semaphore's Mutex and RedlockMutex that is driven here. */
-interface SemaphoreMutex {
-  readonly identifier: string;
-  readonly isAcquired: boolean;
-  tryAcquire(signal: AbortSignal): Promise<boolean>;
-  release(): Promise<void>;
-}
-
-interface SemaphoreOptions {
-  lockTimeout: number;
-  acquireAttemptsLimit: number;
-  onLockLost: (error: Error) => void;
-}
+type SemaphoreMutex = Mutex | RedlockMutex;
 
 const semaphoreChanges: readonly ChangedDefault[] = [
-  {
-    option: "acquireAttemptsLimit",
-    libraryDefault: "Infinity",
-    used: 1,
-    why: "each acquire makes a single attempt",
-    unlessWaiting: true,
-  },
+  singleAttemptSetting("acquireAttemptsLimit", "Infinity", 1),
   { option: "lockTimeout", libraryDefault: 10_000, used: "the TTL", why: "set to the run's TTL" },
   {
     option: "onLockLost",
@@ -48,16 +37,13 @@ const semaphoreChanges: readonly ChangedDefault[] = [
 const capabilities: LockCapabilities = { renewal: "auto", fencing: "none", nodes: 1, client: "ioredis 6" };
 const redlockCapabilities: LockCapabilities = { ...capabilities, nodes: 5 };
 
-type MutexClass = new (client: Redis, key: string, options: SemaphoreOptions) => SemaphoreMutex;
-type RedlockMutexClass = new (clients: readonly Redis[], key: string, options: SemaphoreOptions) => SemaphoreMutex;
-
 /** redis-semaphore 5.8.0, Mutex: one server. */
 const redisSemaphore: LockModule = {
   capabilities,
   changedDefaults: semaphoreChanges,
   packages: [npmPackages.redisSemaphore],
   createLock(context) {
-    const { Mutex } = loadPackage<{ Mutex: MutexClass }>(npmPackages.redisSemaphore);
+    const { Mutex } = loadPackage<typeof import("redis-semaphore")>(npmPackages.redisSemaphore);
     return createSemaphoreLock({
       context: { ...context, nodes: context.nodes.slice(0, 1) },
       name: "redis-semaphore",
@@ -77,7 +63,7 @@ const redisSemaphoreRedlock: LockModule = {
   changedDefaults: semaphoreChanges,
   packages: [npmPackages.redisSemaphore],
   createLock(context) {
-    const { RedlockMutex } = loadPackage<{ RedlockMutex: RedlockMutexClass }>(npmPackages.redisSemaphore);
+    const { RedlockMutex } = loadPackage<typeof import("redis-semaphore")>(npmPackages.redisSemaphore);
     return createSemaphoreLock({
       context,
       name: "redis-semaphore-redlock",
@@ -98,7 +84,7 @@ interface Made {
   context: LockContext;
   name: string;
   capabilities: LockCapabilities;
-  makeMutex: (nodes: IoredisNodes, key: string, options: SemaphoreOptions) => SemaphoreMutex;
+  makeMutex: (nodes: IoredisNodes, key: string, options: LockOptions) => SemaphoreMutex;
   /** Makes the outcome of an acquire that returned `false`. */
   refusal: (nodes: IoredisNodes, tape: NodeTape) => AcquireOutcome;
 }

@@ -2,7 +2,7 @@ import type { Redis } from "ioredis";
 import type { ChangedDefault, LockModule } from "../../../harness/contracts/lock-adapter.ts";
 import { loadPackage } from "../../load-package.ts";
 import { readRetries } from "../support.ts";
-import { connectIoredisNodes, notGranted } from "./libraries.ts";
+import { connectIoredisNodes, notGranted, singleAttemptSetting } from "./libraries.ts";
 import { manualCapabilities, manualRedlock, RETRY_COUNT, type Redlock5Lock } from "./redlock-5.ts";
 import { npmPackages } from "./registry.ts";
 
@@ -15,15 +15,7 @@ type Redlock4 = new (
   unlock(lock: Redlock5Lock): PromiseLike<void>;
 };
 
-const changedDefaults: readonly ChangedDefault[] = [
-  {
-    option: "retryCount",
-    libraryDefault: RETRY_COUNT,
-    used: 0,
-    why: "each acquire makes a single attempt",
-    unlessWaiting: true,
-  },
-];
+const changedDefaults: readonly ChangedDefault[] = [singleAttemptSetting("retryCount", RETRY_COUNT, 0)];
 
 /**
  * redlock 4.2.0. Its retryCount can only be set for the whole instance, since a 0 per call counts as absent. It waits

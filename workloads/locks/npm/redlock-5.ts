@@ -1,3 +1,4 @@
+import type { Settings } from "@sesamecare-oss/redlock";
 import type { Redis } from "ioredis";
 import type {
   AcquireOutcome,
@@ -41,11 +42,7 @@ interface Redlock5 {
   ): Promise<Value>;
 }
 
-interface Redlock5Settings {
-  retryCount?: number;
-  automaticExtensionThreshold?: number;
-  db?: number;
-}
+type Redlock5Settings = Partial<Settings>;
 
 type Redlock5Class = new (clients: readonly Redis[], settings?: Redlock5Settings) => Redlock5;
 

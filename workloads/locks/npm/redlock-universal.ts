@@ -1,4 +1,4 @@
-import type { Redis } from "ioredis";
+import type { LockHandle, Lock as UniversalLock } from "redlock-universal";
 import type {
   AcquireOutcome,
   ChangedDefault,
@@ -17,46 +17,17 @@ import {
   type Grant,
   type NodeTape,
   notGranted,
+  singleAttemptSetting,
   usingLock,
 } from "./libraries.ts";
 import { npmPackages } from "./registry.ts";
 
-interface Handle {
-  value: string;
-  /** ms since the epoch, read after the answer. */
-  acquiredAt: number;
-  ttl: number;
-}
-
-interface UniversalLock {
-  acquire(): Promise<Handle>;
-  release(handle: Handle): Promise<boolean>;
-  extend(handle: Handle, ttlMs: number): Promise<boolean>;
-  using<Value>(routine: (signal: AbortSignal & { error?: Error }) => Promise<Value>): Promise<Value>;
-}
-
-interface LockConfig {
-  key: string;
-  ttl: number;
-  retryAttempts: number;
-}
-
-interface Universal {
-  IoredisAdapter: new (client: Redis) => object;
-  createLock(config: LockConfig & { adapter: object }): UniversalLock;
-  createRedlock(config: LockConfig & { adapters: readonly object[] }): UniversalLock;
-}
+type Universal = typeof import("redlock-universal");
 
 const DEFAULT_RETRIES = 3;
 
 const universalChanges: readonly ChangedDefault[] = [
-  {
-    option: "retryAttempts",
-    libraryDefault: DEFAULT_RETRIES,
-    used: 0,
-    why: "each acquire makes a single attempt",
-    unlessWaiting: true,
-  },
+  singleAttemptSetting("retryAttempts", DEFAULT_RETRIES, 0),
   { option: "ttl", libraryDefault: 30_000, used: "the TTL", why: "set to the run's TTL" },
 ];
 
@@ -117,7 +88,7 @@ function open(context: LockContext, name: string, { quorum, using }: Shape): Ope
 
   function make(key: string, ttlMs: number): UniversalLock {
     const config = { key: nodes.keyOf(key), ttl: ttlMs, retryAttempts };
-    return quorum ? createRedlock({ ...config, adapters }) : createLock({ ...config, adapter: adapters[0] as object });
+    return quorum ? createRedlock({ ...config, adapters }) : createLock({ ...config, adapter: adapters[0]! });
   }
 
   return {
@@ -144,7 +115,7 @@ function open(context: LockContext, name: string, { quorum, using }: Shape): Ope
   };
 }
 
-const grantOf = ({ value, acquiredAt, ttl }: Handle): Grant => ({
+const grantOf = ({ value, acquiredAt, ttl }: LockHandle): Grant => ({
   outcome: "granted",
   token: value,
   // The library does not return this time, but its own `using` computes it in this way.
@@ -154,7 +125,7 @@ const grantOf = ({ value, acquiredAt, ttl }: Handle): Grant => ({
 /** acquire, extend and release, each called by the holder. */
 function createUniversal(context: LockContext, name: string, shape: Shape): Lock {
   const opened = open(context, name, shape);
-  const holds = new Map<string, { lock: UniversalLock; handle: Handle }>();
+  const holds = new Map<string, { lock: UniversalLock; handle: LockHandle }>();
   return {
     capabilities: opened.capabilities,
     async acquire(key, ttlMs) {
@@ -202,7 +173,7 @@ function createUniversal(context: LockContext, name: string, shape: Shape): Lock
  */
 function createUniversalUsing(context: LockContext, name: string, shape: Shape): Lock {
   const opened = open(context, name, shape);
-  return usingLock<Handle, UniversalLock>({
+  return usingLock<LockHandle, UniversalLock>({
     ...opened,
     using: (lock, routine) => lock.using(routine),
     grantOf,

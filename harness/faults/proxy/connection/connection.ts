@@ -11,7 +11,6 @@ import { resetSocket } from "./reset-socket.ts";
 /** Where a node really is. */
 export type Upstream = { host: string; port: number } | { path: string };
 
-/** What all connections of a proxy share. */
 export interface SharedState {
   seed: number;
   delayLine: DelayLine;

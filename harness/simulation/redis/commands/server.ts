@@ -6,7 +6,6 @@ import { type Call, fail, parseInteger, type Wait } from "./command.ts";
 
 export { NotSimulatedError } from "../gaps.ts";
 
-/** A script while it runs. */
 export interface ScriptRun {
   /** Stands for the script: it has a database of its own. */
   client: Client;
@@ -57,7 +56,6 @@ export interface Server extends Readonly<Call["server"]> {
   setLibraries(libraries: Server["libraries"]): void;
   configure(name: string, value: string): void;
   follow(primary: Server["primary"]): void;
-  /** The names in the command table. */
   commandNames(): string[];
   /** The error with which a command is refused now. */
   refusalOf(command: string): string | undefined;
