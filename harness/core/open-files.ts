@@ -1,5 +1,7 @@
-// What processes have open, as Linux shows it in /proc.
+// Reads processes' open files from /proc. Read errors are expected, because a process may exit at any time or belong to another user.
+
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { tryOr } from "./try-or.ts";
 
 export interface TcpSocket {
   /** As `listOpenFiles` names it: `socket:[1234]`. */
@@ -29,19 +31,10 @@ export function listListeningPorts(pids: readonly number[]): number[] {
 
 /** The `name` of each is a path, or has a form such as `socket:[1234]`. */
 export const listOpenFiles = (pid: number | string): { descriptor: string; name: string }[] =>
-  (unlessGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []).flatMap((descriptor) => {
-    const name = unlessGone(() => readlinkSync(`/proc/${pid}/fd/${descriptor}`));
+  tryOr(() => readdirSync(`/proc/${pid}/fd`), []).flatMap((descriptor) => {
+    const name = tryOr(() => readlinkSync(`/proc/${pid}/fd/${descriptor}`), undefined);
     return name === undefined ? [] : { descriptor, name };
   });
 
 /** Empty: the file cannot be read. */
-export const readProcFile = (path: string): string => unlessGone(() => readFileSync(`/proc/${path}`, "utf8")) ?? "";
-
-/** A process may end at any time, and processes of other users cannot be read. */
-function unlessGone<Value>(read: () => Value): Value | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
-}
+export const readProcFile = (path: string): string => tryOr(() => readFileSync(`/proc/${path}`, "utf8"), "");

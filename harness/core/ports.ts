@@ -1,6 +1,8 @@
 // Finds free ports, and keeps other runs on this machine from taking one that is closed for a while.
+
 import { randomInt } from "node:crypto";
 import { createSocket, type Socket } from "node:dgram";
+import { once } from "node:events";
 import { createServer } from "node:net";
 
 /**
@@ -51,10 +53,15 @@ const isReservedByOther = (socket: Socket, port: number): Promise<boolean> =>
     socket.bind({ port, address: LOOPBACK, exclusive: true }, () => resolve(false));
   });
 
-export function isFree(host: string, port: number): Promise<boolean> {
-  const server = createServer();
-  return new Promise((resolve) => {
-    server.once("error", () => resolve(false));
-    server.listen({ host, port, exclusive: true }, () => server.close(() => resolve(true)));
-  });
+/** Opens a TCP listener and closes it again. Rejects if the address cannot be used. */
+export async function testListen(host: string, port = 0): Promise<void> {
+  const server = createServer().listen({ host, port, exclusive: true });
+  await once(server, "listening");
+  await once(server.close(), "close");
 }
+
+export const isFree = (host: string, port = 0): Promise<boolean> =>
+  testListen(host, port).then(
+    () => true,
+    () => false,
+  );

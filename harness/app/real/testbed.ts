@@ -59,7 +59,7 @@ const POLL_INTERVAL_MS = 100;
 /** Creates a real-time clock whose `sleep` rejects when the signal aborts. */
 export const makeRealClock = (signal: AbortSignal, everyMs = POLL_INTERVAL_MS) => ({
   nowMs: () => performance.now(),
-  lookAfterMs: () => everyMs,
+  pollAfterMs: () => everyMs,
   async sleep(ms: number) {
     await sleepUnlessAborted(ms, signal);
     signal.throwIfAborted();

@@ -123,7 +123,7 @@ export async function submitJobsUntilRecovered(testbed: Testbed, time: RecoveryD
       // Extend the deadline for the confirming check, because it can take several batches of jobs to reach every worker again.
       boundMs += Math.max(0, 2 * missingJobWaitMs(testbed) - leftMs());
     }
-    const pauseMs = Math.max(3 * clock.lookAfterMs(elapsedMs() - excusedMs()), elapsedMs() / 10);
+    const pauseMs = Math.max(3 * clock.pollAfterMs(elapsedMs() - excusedMs()), elapsedMs() / 10);
     await clock.sleep(Math.max(0, Math.min(pauseMs, leftMs())));
   }
 }

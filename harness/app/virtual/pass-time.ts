@@ -95,7 +95,7 @@ async function pauseWorkers({ plan, clock, workers, place: { scene } }: Service,
   const endMs = clock.nowMs() + ms;
   // Pause the workers only when no database command is in flight, because that command would time out during the pause.
   const isSilent = () => [...scene.traffic.uses.values()].every(({ activeMs }) => clock.nowMs() - activeMs > 2);
-  await waitUntil({ ...clock, lookAfterMs: () => 3 }, isSilent, Math.min(ms, 100));
+  await waitUntil({ ...clock, pollAfterMs: () => 3 }, isSilent, Math.min(ms, 100));
   const { assumptions } = scene.remarks;
   if (!plan.assume?.[PAUSES_ARE_HARMLESS_ASSUMPTION.name] && !assumptions.includes(PAUSES_ARE_HARMLESS_ASSUMPTION))
     assumptions.push(PAUSES_ARE_HARMLESS_ASSUMPTION);

@@ -1,4 +1,3 @@
-import { createServer } from "node:net";
 import { cpus, freemem, release, type } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createColors } from "picocolors";
@@ -7,6 +6,7 @@ import { toolFacts } from "../../api/version.ts";
 import { flag, listOption, redisUrl, shellQuote, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { findLauncher } from "../../core/own-servers/private-network.ts";
+import { testListen } from "../../core/ports.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { lockOptions } from "../../lock/options.ts";
 import { type FindPostgresOptions, findInstalledPostgres, HOW_TO_INSTALL } from "../../postgres/find.ts";
@@ -178,7 +178,7 @@ function examineMachine(): DoctorFinding {
 }
 
 /** Checks the ports of loopback, on which servers and proxies listen. The proxy recognises workers by addresses such as 127.0.1.2, or by ports. */
-export async function examinePorts(mayUse: (host: string) => Promise<void> = listenOn): Promise<DoctorFinding> {
+export async function examinePorts(mayUse: (host: string) => Promise<void> = testListen): Promise<DoctorFinding> {
   try {
     await mayUse("127.0.0.1");
   } catch (error) {
@@ -196,14 +196,6 @@ export async function examinePorts(mayUse: (host: string) => Promise<void> = lis
         "and faults on the connections of replicas and sentinels, such as redis-failover, are unavailable",
     };
   }
-}
-
-function listenOn(host: string): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const server = createServer();
-    server.once("error", reject);
-    server.listen({ host, port: 0 }, () => server.close(() => resolve()));
-  });
 }
 
 /** Finds Redis in the same way as a run. If a private copy is needed, it is fetched now. */

@@ -78,7 +78,7 @@ export class Service {
       nowMs: () => sim.nowMs,
       sleep: (ms) => sim.sleep(ms),
       // Each look costs real time, so they become ever rarer.
-      lookAfterMs: (waitedMs) => Math.max(100, waitedMs / 4),
+      pollAfterMs: (waitedMs) => Math.max(100, waitedMs / 4),
       stalledMs: () => 0,
       slowdown: () => 1,
     };

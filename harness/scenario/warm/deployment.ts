@@ -11,6 +11,7 @@ import { isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { listUnguarded } from "../../core/own-servers/unguarded.ts";
 import { freePort } from "../../core/ports.ts";
 import { makeOwnedFolder } from "../../core/supervisor/parent.ts";
+import { unlessAborted } from "../../core/waiting.ts";
 import type { Accept, Wire } from "../../core/wire.ts";
 import { ConnectionOwners, sourceEnvironment } from "../../faults/proxy/owners.ts";
 import { MAIN_DATABASE, POSTGRES_PORT } from "../../postgres/address.ts";
@@ -258,18 +259,11 @@ export class Deployment {
   async runUntilAborted<Result>(work: () => Promise<Result>): Promise<Result> {
     const { signal } = this;
     signal.throwIfAborted();
-    let onAbort = () => {};
-    const aborted = new Promise<never>((_, reject) => {
-      onAbort = () => reject(signal.reason);
-    });
-    signal.addEventListener("abort", onAbort);
     try {
-      return await Promise.race([aborted, work()]);
+      return await unlessAborted(signal, work());
     } catch (error) {
       this.surroundings.guard.check();
       throw signal.reason ?? error;
-    } finally {
-      signal.removeEventListener("abort", onAbort);
     }
   }
 

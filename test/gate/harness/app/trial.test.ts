@@ -55,7 +55,7 @@ async function play(harm, { plan: stated = {}, expected = {}, canRetire = false,
     },
     clock: {
       nowMs: () => world.nowMs,
-      lookAfterMs: () => 100,
+      pollAfterMs: () => 100,
       stalledMs: () => 0,
       slowdown: () => 1,
       async sleep(ms) {
