@@ -1,6 +1,6 @@
 import type { CommandFaultName } from "../contracts/command-fault.ts";
 
-export interface FaultTraits {
+export interface FaultSettings {
   /** The simulated faults that implement this fault under `--virtual`. Absent if it can be injected only into real processes. */
   inSearch?: readonly CommandFaultName[];
   isRedisOnly?: true;
@@ -8,8 +8,8 @@ export interface FaultTraits {
   isRare?: true;
 }
 
-/** The traits of each default fault. Do not reorder: the order determines which faults a seed selects. */
-const FAULT_TRAITS = {
+/** Where and how each default fault is used. Do not reorder: the order determines which faults a seed selects. */
+const SETTINGS_BY_FAULT = {
   // Refused connections are simulated with `redis-kill`, because the simulated Redis keeps its data while it is down.
   refuse: { inSearch: ["redis-kill"] },
   "reset-handshake": { inSearch: ["reset-handshake", "close-handshake"] },
@@ -33,15 +33,15 @@ const FAULT_TRAITS = {
   "redis-pause": { isRedisOnly: true },
   // Delivering a job twice is tested by separate code in `scenario/`, so this entry only registers the fault's name.
   redeliver: {},
-} satisfies Record<string, FaultTraits>;
+} satisfies Record<string, FaultSettings>;
 
-export type DefaultFaultName = keyof typeof FAULT_TRAITS;
+export type DefaultFaultName = keyof typeof SETTINGS_BY_FAULT;
 
 /** The default faults, as `--only-faults` and `--skip-faults` name them. */
-export const DEFAULT_FAULTS = Object.keys(FAULT_TRAITS) as [DefaultFaultName, ...DefaultFaultName[]];
+export const DEFAULT_FAULTS = Object.keys(SETTINGS_BY_FAULT) as [DefaultFaultName, ...DefaultFaultName[]];
 
-export const getFaultTraits = (name: string): FaultTraits => FAULT_TRAITS[name as DefaultFaultName] ?? {};
+export const getFaultSettings = (name: string): FaultSettings => SETTINGS_BY_FAULT[name as DefaultFaultName] ?? {};
 
 /** Lists the default faults that are implemented with the given virtual-time fault. */
 export const listDefaultFaultsImplementedBy = (part: string): DefaultFaultName[] =>
-  DEFAULT_FAULTS.filter((name) => getFaultTraits(name).inSearch?.some((other) => other === part));
+  DEFAULT_FAULTS.filter((name) => getFaultSettings(name).inSearch?.some((other) => other === part));

@@ -1,5 +1,5 @@
 // The one table of the modes of `harness app`. The help, the refusals, `--dry-run`, `init --ci` and docs/reference/commands.md derive from it.
-import { DEFAULT_FAULTS, type DefaultFaultName, getFaultTraits } from "../../app/default-faults.ts";
+import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../../app/default-faults.ts";
 import type { appOptions } from "../../app/options.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
 import type { CommandFaultName } from "../../contracts/command-fault.ts";
@@ -80,9 +80,9 @@ const IGNORED_IN_VIRTUAL_TIME = ["showOutput", "duration", "listen", "redisBin",
 const IGNORED_BY_ACTIONS = ["data", "jobs", "rate", "assume"] as const;
 
 const findFaultsWith = (parts: readonly CommandFaultName[]): DefaultFaultName[] =>
-  DEFAULT_FAULTS.filter((name) => getFaultTraits(name).inSearch?.some((part) => parts.includes(part)));
+  DEFAULT_FAULTS.filter((name) => getFaultSettings(name).inSearch?.some((part) => parts.includes(part)));
 
-const VIRTUAL_FAULTS = DEFAULT_FAULTS.filter((name) => getFaultTraits(name).inSearch);
+const VIRTUAL_FAULTS = DEFAULT_FAULTS.filter((name) => getFaultSettings(name).inSearch);
 const VIRTUAL_ACTION_FAULTS = findFaultsWith(listScenarioFaults("virtual"));
 
 /** In a search, each process and each job costs time in every schedule, and two processes show a race. */

@@ -6,20 +6,20 @@ import type { LockHold } from "./locks.ts";
 /** A lock belongs to a periodic task only if the same key was acquired at least this often in the fault-free run. */
 const MIN_ACQUIRES_OF_PERIODIC_LOCK = 3;
 
-const toAssumptionName = (key: string): string => `periodic-lock=${key}`;
+const formatAssumeFlag = (key: string): string => `periodic-lock=${key}`;
 
 /** Finds the locks of periodic tasks, which are acquired repeatedly. Keys with a long number, such as `lock:1205`, are skipped, as that key may never be used again. */
 export function guessPeriodicLocks(holds: readonly LockHold[], stated: UserAssumptions): string[] {
   const isPeriodic = (key: string, grants: number) =>
-    stated?.[toAssumptionName(key)] ?? (grants >= MIN_ACQUIRES_OF_PERIODIC_LOCK && !/\d\d/.test(key));
+    stated?.[formatAssumeFlag(key)] ?? (grants >= MIN_ACQUIRES_OF_PERIODIC_LOCK && !/\d\d/.test(key));
   return [...groupBy(holds, ({ key }) => key)].flatMap(([key, { length }]) => (isPeriodic(key, length) ? key : []));
 }
 
 export const isDeclaredNotPeriodic = (key: string, stated: UserAssumptions): boolean =>
-  stated?.[toAssumptionName(key)] === false;
+  stated?.[formatAssumeFlag(key)] === false;
 
 export const makePeriodicLockAssumption = (key: string): Guess => ({
-  name: toAssumptionName(key),
+  name: formatAssumeFlag(key),
   isAssumed: true,
   evidence: `${key} was treated as the lock of periodic work, because it was acquired repeatedly without faults.`,
 });

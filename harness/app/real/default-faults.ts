@@ -8,7 +8,7 @@ import type { MovedClock } from "../../program/moved-clock.ts";
 import { type AppPlan, findTimetable, listRoles, listWorkers, type Role, servesHttp } from "../../program/plan.ts";
 import { STOP_GRACE_MS } from "../../program/stops.ts";
 import { chooseSkewMs, listGapsMs } from "../../program/timetable.ts";
-import { getFaultTraits } from "../default-faults.ts";
+import { getFaultSettings } from "../default-faults.ts";
 import type { Profile } from "../infer/profile.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
 import { createsOwnJobs } from "../trial/testbed.ts";
@@ -59,7 +59,7 @@ export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTri
         ...roles.flatMap((role) => listWorkerTrials(role, context)),
         ...listServerTrials(context),
       ];
-  const all = trials.filter(({ fault }) => !(profile.usesOnlyPostgres && getFaultTraits(fault).isRedisOnly));
+  const all = trials.filter(({ fault }) => !(profile.usesOnlyPostgres && getFaultSettings(fault).isRedisOnly));
   const isWanted = (fault: string) =>
     !(fault === "worker-kill" && context.hasTestedKills) &&
     (only.length === 0 || only.includes(fault)) &&
@@ -67,7 +67,9 @@ export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTri
     !skipped.includes(fault.split("(")[0]!);
   const wanted = all
     .filter(({ fault }) => isWanted(fault))
-    .map((trial) => (only.length === 0 && getFaultTraits(trial.fault).isRare ? { ...trial, tolerated: true } : trial));
+    .map((trial) =>
+      only.length === 0 && getFaultSettings(trial.fault).isRare ? { ...trial, tolerated: true } : trial,
+    );
   const unfit = only.find((fault) => !all.some((trial) => trial.fault === fault));
   if (unfit !== undefined) {
     const others = [...new Set(all.map(({ fault }) => fault))].join(", ");

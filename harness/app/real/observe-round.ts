@@ -41,7 +41,7 @@ const TOPOLOGY_FALLBACK_WAIT_MS = 3_000;
 export interface Observation {
   effects: EffectObserver;
   periodicCommands: PeriodicCommands;
-  /** Verifies that the workers read the queue that the producer writes. Set only in the fault-free run, if no side effects or responses can prove that. */
+  /** Detects a misconfiguration in which the producer and the workers use different Redis keys. Undefined in runs with faults, and if finished jobs can be observed directly. */
   sharedKeys: QueueMismatchDetector | undefined;
   readLine(worker: number, line: string): void;
   /** Marks the start of job submission. Side effects before this call are ignored, because they come from jobs that a previous run left in a database. */

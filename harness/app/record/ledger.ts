@@ -53,7 +53,7 @@ export function readJobs(
   );
   const takeOpenUnit = matching.isByName
     ? matchEffectsByJobName(offered, matching)
-    : matchEffectsByOrder(offered, matching);
+    : createLatestJobFinder(offered, matching);
 
   const unasked: JobRecord[] = [];
   const known = new Map<string, JobRecord>();
@@ -98,7 +98,7 @@ function matchEffectsByJobName(offered: readonly JobRecord[], { findJobs }: Effe
 }
 
 /** For side effects without a job id: assigns each to the latest submitted job that has none yet, preferring jobs that the program accepted. */
-function matchEffectsByOrder(offered: readonly JobRecord[], { isStray }: EffectToJobMatcher): FindJobForEffect {
+function createLatestJobFinder(offered: readonly JobRecord[], { isStray }: EffectToJobMatcher): FindJobForEffect {
   const open: JobRecord[] = [];
   let next = 0;
   return (effect, atNs) => {

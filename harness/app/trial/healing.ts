@@ -259,8 +259,8 @@ interface BacklogTimes {
 }
 
 /**
- * Time spent on the backlog does not count as recovery time.
- * Example: Redis is back at 0 s, and old jobs run from 2 s until the probe at 9 s. Returns 7,000.
+ * Returns how long the workers spent on jobs that piled up during an outage.
+ * That time does not count against the recovery timeout, because a worker that runs old jobs has already recovered.
  */
 function backlogTimeMs({ sinceNs, firstJobNs, probeNs, hadWorkWaiting }: BacklogTimes): number {
   if (firstJobNs !== undefined) return nsToMs(probeNs - firstJobNs);

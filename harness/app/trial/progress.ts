@@ -13,7 +13,7 @@ const MAX_WITHOUT_PROGRESS_MS = 120_000;
 
 export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, number) => total + number, 0);
 
-/** How long to wait for a job that is not visible in Redis, allowing for the job's duration and the machine's load. */
+/** How long to wait for an unfinished job that is no longer in Redis, since a worker may still be running it. Longer for slow jobs and on a busy machine. */
 export const missingJobWaitMs = ({ expected, clock }: Testbed): number =>
   (MISSING_JOB_WAIT_MS + 2 * expected.paceMs) * clock.slowdown();
 

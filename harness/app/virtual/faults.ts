@@ -1,5 +1,5 @@
 import type { CommandFaultName } from "../../contracts/command-fault.ts";
-import { DEFAULT_FAULTS, type DefaultFaultName, getFaultTraits } from "../default-faults.ts";
+import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../default-faults.ts";
 
 export const REAL_RUN_ONLY_FAULTS = [
   "failovers that lose writes or leave connections open, idle timeouts, a Redis that hangs or loses its data, and the ownership of locks (a run without --virtual has them)",
@@ -15,6 +15,8 @@ export function chooseFaults(
   const hasFailover = !isScenario && !skipped.includes("managed-failover");
   const unwanted = [...skipped, ...(hasFailover ? [] : ["managed-failover(old=closed)"])];
   const wanted =
-    only.length > 0 ? only : DEFAULT_FAULTS.filter((name) => !unwanted.includes(name) && !getFaultTraits(name).isRare);
-  return [...new Set(wanted.flatMap((name) => getFaultTraits(name).inSearch ?? []))];
+    only.length > 0
+      ? only
+      : DEFAULT_FAULTS.filter((name) => !unwanted.includes(name) && !getFaultSettings(name).isRare);
+  return [...new Set(wanted.flatMap((name) => getFaultSettings(name).inSearch ?? []))];
 }

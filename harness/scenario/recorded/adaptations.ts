@@ -5,7 +5,7 @@ import type { TestRunSummary } from "./diagnosis.ts";
 /** If Holdfast's restart of the service took this long, it may have made one of the user's tests time out. The shortest common test timeout is Mocha's 2 s. */
 const SLOW_RESTART_THRESHOLD_MS = 1_000;
 
-export class TestRunWorkarounds {
+export class FailingUserTestFixer {
   /** A prefix such as `/api` to add to each request path, for tests that omit the prefix under which the real service mounts its routes. */
   pathPrefix: string | undefined;
   /** Whether to set PORT to the service's port for the user's tests. Off by default, as tests may start a server on PORT but send requests to a hard-coded default. */

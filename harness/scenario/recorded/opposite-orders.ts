@@ -8,7 +8,7 @@ import { formatNumberedRequestName, type HttpExchange, isFailed, type RecordedRe
 
 /** To find two requests that lock rows in opposite orders, each request is compared with at most this many earlier ones to the same route. */
 const MAX_CANDIDATES_PER_ROUTE = 8;
-/** How many request pairs per route are tested for deadlocks. One is too few, because the values that differ in order may be quantities instead of row ids. */
+/** Two requests can deadlock if they list the same row ids in opposite orders. Several such pairs are tested, because what looks like an id may be just a quantity. */
 const MAX_PAIRS_PER_ROUTE = 3;
 const MAX_VALUES = 10_000;
 

@@ -20,7 +20,7 @@ import type { ScenarioOutline } from "../trial.ts";
 import type { Checkpoint } from "../warm/data.ts";
 import type { Deployment } from "../warm/deployment.ts";
 import type { ActionSource } from "../warm/runner.ts";
-import { TestRunWorkarounds } from "./adaptations.ts";
+import { FailingUserTestFixer } from "./adaptations.ts";
 import { findFieldsWrittenByGets } from "./changes.ts";
 import {
   describeAssumptions,
@@ -62,7 +62,7 @@ export class RecordedRequestSource implements ActionSource {
   bookkeeping: string[] | undefined;
   /** Set if the recording is unusable and the user's tests must run again. The text tells the user why. */
   reasonToRunAgain: string | undefined;
-  readonly adaptations = new TestRunWorkarounds();
+  readonly adaptations = new FailingUserTestFixer();
   /** The request names in the user's known-findings file. Recorded requests keep these names, so that the file's entries still match. */
   knownNames: readonly string[] = [];
   private sourcePaths: UrlPathsInSource | undefined;

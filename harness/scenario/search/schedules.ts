@@ -30,7 +30,7 @@ export function listActionPairs({ actions, isPairOnly }: Profiler["outline"]): [
   );
 }
 
-export function listTasks(profiler: Profiler, allowed: readonly CommandFaultName[]): SearchTask[] {
+export function listRaceAndFaultTests(profiler: Profiler, allowed: readonly CommandFaultName[]): SearchTask[] {
   const { outline, profiles } = profiler;
   const pairs = listActionPairs(outline).filter((pair) => pair.every((action) => profiles.has(action)));
   return [

@@ -35,7 +35,7 @@ import { collectWarnings, listScenarioWarnings, listUncomparedData } from "./rem
 import { RepairWaitQueue } from "./repair-waits.ts";
 import { describeLowRouteCoverage, listPendingRoutes, listRoutes, warnOfServerErrors } from "./routes.ts";
 import type { Run, ScenarioRunner } from "./runner.ts";
-import { listTasks, listTwoPauseSchedules, type SearchTask, sortTasks } from "./schedules.ts";
+import { listRaceAndFaultTests, listTwoPauseSchedules, type SearchTask, sortTasks } from "./schedules.ts";
 
 const REQUIRED_TESTS_LABEL = "each pause and each fault";
 /** The default CPU time limit for trying each pause and each fault once in virtual time. `--time` overrides it. */
@@ -114,7 +114,7 @@ export class ScenarioSearch {
     for await (const profiler of this.profileActions(ordered)) {
       const own = [
         ...this.jobs.listTasks(profiler),
-        ...(profiler.outline.isJob ? [] : listTasks(profiler, this.faults)),
+        ...(profiler.outline.isJob ? [] : listRaceAndFaultTests(profiler, this.faults)),
       ];
       profilers.push(profiler);
       listed.push(...own);

@@ -1,7 +1,7 @@
 import { beforeAll, expect, test } from "vitest";
 import { findAddresses } from "../../../../harness/core/own-servers/addresses.ts";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
-import { TestRunWorkarounds } from "../../../../harness/scenario/recorded/adaptations.ts";
+import { FailingUserTestFixer } from "../../../../harness/scenario/recorded/adaptations.ts";
 import { addPrefix, findPathPrefix } from "../../../../harness/scenario/recorded/path-prefix.ts";
 import { RouteNames } from "../../../../harness/scenario/recorded/route-names.ts";
 import { scanSourceForUrlPaths } from "../../../../harness/scenario/recorded/source-paths.ts";
@@ -52,7 +52,7 @@ test.each([
   [{ statuses: new Set([404]) }, "/shop"],
   [{ statuses: new Set([404, 201]) }, undefined],
 ])("tests run again at most once for each mismatch (%#)", async (more, word) => {
-  const adaptations = new TestRunWorkarounds();
+  const adaptations = new FailingUserTestFixer();
   const adapt = () =>
     adaptations.adaptTo(
       { hasFailed: true, requests: 1, restartMs: 0, statuses: new Set(), ...more },
