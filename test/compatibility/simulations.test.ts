@@ -1,7 +1,7 @@
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { MAX_CLIENT_RECONNECT_DELAY_MS } from "../../harness/app/trial/recovery-bound.ts";
+import { RECONNECT_MS } from "../../harness/app/trial/recovery-bound.ts";
 import { differingRows, failuresOfTests, openCommand, releases, SIMULATED, thisPackage, unpack } from "./package.ts";
 
 /**
@@ -47,7 +47,7 @@ describe.each(projects.filter(({ cwd }) => existsSync(join(cwd, SIMULATED))))(
       expect(ownPart(result.counterexample.message)).toBe(message);
       const waitedSeconds = /^([\d.]+) s after the faults were healed/.exec(result.counterexample.message)?.[1];
       if (message.startsWith("after the faults were healed"))
-        expect(Number(waitedSeconds) * 1_000).toBeGreaterThan(MAX_CLIENT_RECONNECT_DELAY_MS);
+        expect(Number(waitedSeconds) * 1_000).toBeGreaterThan(RECONNECT_MS);
       expect(result).toMatchObject({
         mode: "replay",
         schedules: 1,

@@ -4,13 +4,13 @@ import { extraTimeForCpuLoad, extraTimeForQueueTimeout } from "../infer/timeouts
 import type { ExpectedBehavior, Testbed } from "./testbed.ts";
 
 /** The time that a program gets to reconnect after a fault. This is about the longest retry delay of common database clients. */
-export const MAX_CLIENT_RECONNECT_DELAY_MS = 30_000;
+export const RECONNECT_MS = 30_000;
 
 /** How long work may take to resume after a fault heals: `--recover-within`, or else the reconnect time plus the program's timeouts and two jobs. */
 export const recoveryBoundMs = (
   { recoverWithinMs }: Pick<AppPlan, "recoverWithinMs">,
   { timeoutsMs, paceMs }: Pick<ExpectedBehavior, "timeoutsMs" | "paceMs">,
-): number => recoverWithinMs ?? Math.ceil((MAX_CLIENT_RECONNECT_DELAY_MS + timeoutsMs + 2 * paceMs) / 1000) * 1000;
+): number => recoverWithinMs ?? Math.ceil((RECONNECT_MS + timeoutsMs + 2 * paceMs) / 1000) * 1000;
 
 export interface RecoveryTimeLimit {
   boundMs: number;

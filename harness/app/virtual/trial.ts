@@ -16,7 +16,7 @@ import { learnJobNames } from "../infer/job-names.ts";
 import type { QueueInspector } from "../infer/stored-work.ts";
 import { isMissing, lacksEffect } from "../judge/guarantee.ts";
 import { readJobs } from "../record/ledger.ts";
-import { MAX_CLIENT_RECONNECT_DELAY_MS } from "../trial/recovery-bound.ts";
+import { RECONNECT_MS } from "../trial/recovery-bound.ts";
 import { createsOwnJobs, msToNs, nsToMs } from "../trial/testbed.ts";
 import { playTrial } from "../trial/trial.ts";
 import { trackJobsInterruptedByShutdown } from "./deploys.ts";
@@ -172,7 +172,7 @@ async function runBaseline(
 async function runUserCheck(service: Service, command: string): Promise<void> {
   const { plan, clock, recorder } = service;
   const { healedNs } = listMarks(recorder.events, "healing")[0]!.detail;
-  const waitMs = service.hasHadFaults ? (plan.recoverWithinMs ?? MAX_CLIENT_RECONNECT_DELAY_MS) : 0;
+  const waitMs = service.hasHadFaults ? (plan.recoverWithinMs ?? RECONNECT_MS) : 0;
   await clock.sleep(Math.max(0, nsToMs(healedNs) + waitMs - clock.nowMs()));
   await service.check(command);
 }
