@@ -61,7 +61,9 @@ export async function killAtEachStep(
       listWithExcuses(index)
         .filter(isCrashFailure)
         .map(({ outcome }) => outcome);
-    if (listFailures().every((outcome) => confirmed.has(outcome))) continue;
+    // A duplicate needs a rerun only if the job has stored data of its own, such as a deduplication key that a clock jump may have expired.
+    const hasOwnData = listJobLocations(recording, state.snapshot).some((place) => !library?.owns(place));
+    if (listFailures().every((outcome) => confirmed.has(outcome) || (outcome === "repeated" && !hasOwnData))) continue;
     results[index] = await test(state);
     for (const outcome of listFailures()) confirmed.add(outcome);
   }
