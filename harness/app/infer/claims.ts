@@ -1,12 +1,11 @@
 // Learns from the fault-free run which SQL statements workers use to claim jobs, meaning to mark them as taken.
 import { kindOf, onlyReads } from "../record/redis-commands.ts";
-import { hasMatchedRows, type SentStatement, tablesOf } from "../record/statements.ts";
+import { hasMatchedRows, type SentStatement } from "../record/statements.ts";
 
 export interface SqlJobClaims {
   /** The kinds of statements that claim a job, or that a job uses to write. */
   kinds: ReadonlySet<string>;
-  tables: readonly string[];
-  /** True if workers get their jobs from these tables. */
+  /** True if workers get their jobs with these statements. */
   isQueue: boolean;
 }
 
@@ -16,7 +15,7 @@ export class StatementProfiler {
   /** The workers' committed SQL writes. Only these matter for crash tests, because a crash rolls back all others. */
   readonly writes: SentStatement[] = [];
 
-  private readonly tables = new Map<string, readonly string[]>();
+  private readonly kinds = new Set<string>();
   /** The SQL statements that workers sent before any job existed. Those that matched no row are queue polls, and the others are housekeeping. */
   private readonly polls = new Set<string>();
   private readonly housekeepingKinds = new Set<string>();
@@ -25,7 +24,7 @@ export class StatementProfiler {
   note(statement: SentStatement, hasWorkBegun: boolean): void {
     const { isCommitted, parts } = statement;
     const kind = kindOf(statement);
-    this.tables.set(kind, tablesOf(statement));
+    this.kinds.add(kind);
     if (!hasWorkBegun) (hasMatchedRows(statement) ? this.housekeepingKinds : this.polls).add(kind);
     if (!hasMatchedRows(statement) || this.housekeepingKinds.has(kind)) return;
     if ([statement, ...parts].some((one) => this.polls.has(kindOf(one)))) {
@@ -36,7 +35,7 @@ export class StatementProfiler {
   }
 
   has(kind: string): boolean {
-    return this.tables.has(kind);
+    return this.kinds.has(kind);
   }
 
   /** Guesses which SQL statements dequeue jobs, for use when no row contains a job id: the polling queries that found nothing until jobs were submitted. */
@@ -44,12 +43,11 @@ export class StatementProfiler {
     return this.answeredPolls;
   }
 
-  /** Finds the statements and tables with which workers claim jobs. Returns undefined if they claim none in PostgreSQL. */
+  /** Finds the statements with which workers claim jobs. Returns undefined if they claim none in PostgreSQL. */
   findClaims(takes: ReadonlyMap<string, boolean>, jobWrites: readonly { kind: string }[]): SqlJobClaims | undefined {
     const kinds = [...takes.keys(), ...jobWrites.map(({ kind }) => kind)].filter((kind) => this.has(kind));
     if (kinds.length === 0) return undefined;
-    const tables = [...new Set(kinds.flatMap((kind) => this.tables.get(kind) ?? []))];
     const isQueue = kinds.some((kind) => takes.get(kind) || this.answeredPolls.has(kind));
-    return { kinds: new Set(kinds), tables, isQueue };
+    return { kinds: new Set(kinds), isQueue };
   }
 }

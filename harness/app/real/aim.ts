@@ -34,9 +34,6 @@ export interface TargetedFault {
   endsWhenTakenOver?: boolean;
 }
 
-/** A fault that must interrupt a job, with the index of the trial under which its result is reported. */
-type FaultWithTrialIndex = TargetedFault & { trial: number };
-
 const POLL_MS = 20;
 /** How long a worker may take to start and to get a job, in ms. */
 const WAIT_FOR_JOB_TIMEOUT_MS = 15_000;
@@ -96,14 +93,14 @@ export function createTrafficGate(
 
 interface ArmedFaults {
   /** Resolves once every fault has begun or given up, with the faults that found no job to hit. */
-  fired: Promise<readonly FaultWithTrialIndex[]>;
+  fired: Promise<readonly TargetedFault[]>;
   over: Promise<void>;
 }
 
 /** Prepares each fault to hit the first worker that reaches the chosen point in a job. Resolves when the caller may start submitting jobs. */
 export async function armTargetedFaults(
   testbed: ProfiledTestbed,
-  aims: readonly FaultWithTrialIndex[],
+  aims: readonly TargetedFault[],
   hasBacklog = false,
 ): Promise<ArmedFaults> {
   const { plan, profile, activity, load, workers, journal, observation } = testbed;
@@ -145,8 +142,7 @@ export async function armTargetedFaults(
     }
     const isOverdue = journal.now() - Math.max(startedNs, lastHitNs) > INJECT_ANYWAY_AFTER_MS * 1e6;
     const receivesJobs = targets.some((worker) => observation.receivers.has(worker));
-    if (at === "any command" && !receivesJobs) return held.length > 0 || isOverdue;
-    if (at === "any command") return held.some(observation.deliversJob);
+    if (at === "any command") return receivesJobs ? held.some(observation.deliversJob) : held.length > 0 || isOverdue;
     if (held.length === 0 && profile.usesKeys) return false;
     // Prefer a later job if the worker did not await the write's reply, and has had its effect meanwhile.
     if (typeof at === "object")
@@ -273,7 +269,7 @@ export async function armTargetedFaults(
       return isDone();
     }
 
-    async function fire(aim: FaultWithTrialIndex): Promise<InjectedFault> {
+    async function fire(aim: TargetedFault): Promise<InjectedFault> {
       const fault = parseFault(testbed, aim.fault(worker));
       const isKill = fault.name === "worker-kill";
       // A worker has a job if the reply that delivers it is paused, or if the worker has had no effect since that reply.
@@ -303,7 +299,7 @@ export async function armTargetedFaults(
       const holds = holdsOf(worker);
       inJob ||= holds.length > 0;
       for (const { key } of holds) if (!leaders.has(keyPattern(key))) hitNs.set(key, journal.now());
-      const one = inject(testbed, fault, aim.trial, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
+      const one = inject(testbed, fault, aim.endsWhenTakenOver ? takenOver(holds, held) : undefined);
       testbed.recorder.mark("aimed", {
         fault: one.id,
         heldSinceNs,
@@ -345,12 +341,6 @@ export async function armTargetedFaults(
           lastHitNs = journal.now();
           await openAll();
           await Promise.race([over, until(ending, () => own().length === 0, Number.POSITIVE_INFINITY).catch(() => {})]);
-          // Give a resumed worker time to act on its stale read before the next fault hits it.
-          if (aim.at === "last read" && own().length > 0)
-            await sleepUnlessAborted(
-              Math.min(2 * profile.jobMs + MAX_STDOUT_LAG_MS, LONG_JOB_THRESHOLD_MS) * testbed.clock.slowdown(),
-              ending,
-            );
           freeNs = journal.now();
         }
         // Keep holding the worker's replies until it claims the queued jobs. If they were released now, the claim could complete before the fault is injected.

@@ -11,7 +11,6 @@ import { chooseSkewMs, listGapsMs } from "../../program/timetable.ts";
 import { getFaultSettings } from "../default-faults.ts";
 import type { Profile } from "../infer/profile.ts";
 import { recoveryBoundMs } from "../trial/recovery-bound.ts";
-import { createsOwnJobs } from "../trial/testbed.ts";
 import type { TargetedFault } from "./aim.ts";
 import { isSentinelOrCluster } from "./servers.ts";
 import type { PlannedTrial } from "./steps.ts";
@@ -44,10 +43,10 @@ const MAX_KILLED_WRITES = 8;
 const formatMs = (ms: number) => formatDurationMs(Math.ceil(ms));
 
 /**
- * Plans which default faults to test, grouped into rounds that each get fresh workers, and lists the skipped faults.
+ * Plans which default faults to test, each in a round with fresh workers, and lists the skipped faults.
  * @throws UsageError if a fault of `--only-faults` does not apply
  */
-export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTrial[][]; leftOut: string[] } {
+export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTrial[]; leftOut: string[] } {
   const { plan, profile, skipped, only } = context;
   const roles = listRoles(plan);
   const clocks = profile.ticks ? [] : roles.map((role) => clockSkewTrial(role, context));
@@ -77,7 +76,7 @@ export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTri
   }
   const reasons = new Set(clocks.filter((clock) => typeof clock === "string"));
   return {
-    rounds: profile.ticks ? wanted.map((trial) => [trial]) : groupIntoRounds(wanted, context),
+    rounds: wanted,
     leftOut: [
       ...(profile.ticks ? listSkippedCronFaults(profile) : []),
       ...(!profile.ticks && isWanted("worker-kill") ? listSkippedKills(profile) : []),
@@ -89,31 +88,8 @@ export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTri
   };
 }
 
-/** Whether the trial's fault interrupts a running job, which is then redelivered only after the program's timeouts. */
-const interruptsJob = ({ aims, graceful }: PlannedTrial): boolean => aims !== undefined && !graceful;
-
-/** Normally gives each fault its own round with fresh workers. Faults that must wait out a long queue timeout are combined, so that they share that wait. */
-function groupIntoRounds(trials: readonly PlannedTrial[], context: FaultPlanInput): PlannedTrial[][] {
-  const { profile, topology } = context;
-  // A Redis pause can be combined with other faults, except under Sentinel. There it causes a failover, whose lost writes would mask their failures.
-  const endsLeases = ({ fault }: PlannedTrial) => fault === "redis-pause" && topology !== "sentinel";
-  const canSkipWaits =
-    context.clock &&
-    topology === "single" &&
-    context.plan.check === undefined &&
-    !profile.reusesNames &&
-    profile.canRepeat &&
-    !createsOwnJobs(context);
-  const isWaitLong = !canSkipWaits && profile.timeoutsMs > LONGER_THAN_CLIENT_TIMEOUT_MS && trials.some(interruptsJob);
-  const together = isWaitLong ? trials.filter((trial) => interruptsJob(trial) || endsLeases(trial)) : [];
-  return trials.flatMap((trial) => {
-    if (together.includes(trial)) return trial === together[0] ? [together] : [];
-    return [[endsLeases(trial) ? triggerWhileLockHeld(trial, context) : trial]];
-  });
-}
-
 /** Times a Redis pause to start while a worker holds a job's lock, which random timing would often miss. */
-function triggerWhileLockHeld(trial: PlannedTrial, { plan, profile }: FaultPlanInput): PlannedTrial {
+function triggerWhileLockHeld(trial: PlannedTrial, plan: AppPlan, profile: Profile): PlannedTrial {
   const { text, ...rest } = trial;
   if (text === undefined || !profile.jobLocks.some(({ isLeaderLock }) => !isLeaderLock)) return trial;
   return { ...rest, aimed: true, aims: [{ at: "take", workers: listWorkers(plan), fault: () => text }] };
@@ -156,15 +132,14 @@ function listConnectionTrials({ plan, profile, topology }: FaultPlanInput): Plan
 function listServerTrials({ plan, profile, topology, hasPostgres }: FaultPlanInput): PlannedTrial[] {
   const target = formatAllWorkersTarget(plan);
   const awayMs = (profile.leaseMs ?? LONGER_THAN_CLIENT_TIMEOUT_MS - 1_000) + 1_000;
-  const away =
-    topology === "sentinel"
-      ? makeTrial("redis-pause", "for=1h, target=node:1", LONGER_THAN_CLIENT_TIMEOUT_MS, "until replaced")
-      : makeTrial("redis-pause", `for=${formatMs(awayMs)}`, awayMs, "amid");
   const isPausable = topology !== "external" && topology !== "cluster";
+  const text = isPausable ? `redis-pause(for=${formatMs(awayMs)})` : `partition(for=${formatMs(awayMs)}, ${target})`;
   const isManaged = !isSentinelOrCluster(topology);
   return [
     hasPostgres && makeTrial("postgres-restart", `for=${formatMs(POSTGRES_RESTART_MS)}`, POSTGRES_RESTART_MS, "amid"),
-    isPausable ? away : { ...away, text: `partition(for=${formatMs(awayMs)}, ${target})` },
+    topology === "sentinel"
+      ? makeTrial("redis-pause", "for=1h, target=node:1", LONGER_THAN_CLIENT_TIMEOUT_MS, "until replaced")
+      : triggerWhileLockHeld({ fault: "redis-pause", lastsMs: awayMs, timing: "amid", text }, plan, profile),
     isManaged && makeTrial("managed-failover(old=closed)", `old=closed, ${target}`, 0, "idle"),
     isManaged && makeTrial("managed-failover", target, OUTAGE_MS, "idle"),
     topology === "cluster" && makeTrial("redis-reshard", "slots=16", 2_000, "amid"),
@@ -182,7 +157,7 @@ function listSkippedKills({ jobWrites }: Profile): string[] {
 }
 
 function listWorkerTrials({ name: role, workers }: Role, { plan, profile }: FaultPlanInput): PlannedTrial[] {
-  const { timeoutsMs, paceMs, leaseMs, lateWrite, consumerWorkers } = profile;
+  const { timeoutsMs, paceMs, consumerWorkers } = profile;
   // Faults normally target a point within a job. A process type that consumes no jobs, such as an API or a scheduler, is hit at any command instead.
   const takesJobs = role === undefined || workers.some((worker) => consumerWorkers.includes(worker));
   const aimed = (fault: string, parameters: string, ...moments: Pick<TargetedFault, "at" | "endsWhenTakenOver">[]) => ({
@@ -207,9 +182,8 @@ function listWorkerTrials({ name: role, workers }: Role, { plan, profile }: Faul
     ...(profile.withoutTtl.size > 0 && !hasJobLock ? [{ at: "before the TTL" } as const] : []),
     { at: "take" },
   );
-  // The longest pause of a worker, during which others should take over its job. It allows for concurrent kills, each of which can block a shared key for one TTL.
-  const pauseMs =
-    LONGER_THAN_CLIENT_TIMEOUT_MS + (takesJobs ? timeoutsMs + 2 * paceMs + (lateWrite ? 2 * (leaseMs ?? 0) : 0) : 0);
+  // The longest pause of a worker, during which others should take over its job.
+  const pauseMs = LONGER_THAN_CLIENT_TIMEOUT_MS + (takesJobs ? timeoutsMs + 2 * paceMs : 0);
   const stop = `grace=${formatMs(STOP_GRACE_MS)}, target=worker`;
   // Pub/Sub subscribers and servers without a load balancer keep receiving work after SIGTERM, so they are shut down between jobs instead of during one.
   const getsWorkUnasked = (servesHttp(plan) && !plan.http && profile.jobLocks.length === 0) || !profile.usesKeys;

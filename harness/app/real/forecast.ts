@@ -15,13 +15,9 @@ export const FAILED_RUN_TIME_LIMIT_MS = 210_000;
 const FAULTS_TO_TEST_FIRST = ["worker-kill", "worker-stop", "worker-terminate", "refuse"];
 
 /** Sorts fault tests so that those that find the most bugs come first. When run in parallel, the longest come next, so that none runs alone at the end. */
-export function orderRounds(rounds: readonly PlannedTrial[][], lanes: number): PlannedTrial[][] {
-  function rank(trials: readonly PlannedTrial[]): number {
-    const faults = trials.map(({ fault }) => fault);
-    const place = FAULTS_TO_TEST_FIRST.findIndex((name) => faults.includes(name));
-    return place < 0 ? FAULTS_TO_TEST_FIRST.length : place;
-  }
-  return rounds.toSorted((a, b) => rank(a) - rank(b) || (lanes > 1 ? b[0]!.lastsMs - a[0]!.lastsMs : 0));
+export function orderRounds(rounds: readonly PlannedTrial[], lanes: number): PlannedTrial[] {
+  const rank = ({ fault }: PlannedTrial) => [...FAULTS_TO_TEST_FIRST, fault].indexOf(fault);
+  return rounds.toSorted((a, b) => rank(a) - rank(b) || (lanes > 1 ? b.lastsMs - a.lastsMs : 0));
 }
 
 interface DurationEstimateInputs {

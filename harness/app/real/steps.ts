@@ -215,7 +215,7 @@ async function freezeRedisPrimary(
   const { servers, recorder, clock, signal } = testbed;
   const isReplaced = async () => (await servers.topology.sentinelGroup?.primary().catch(() => 0)) !== 0;
   const hanging = untilJobsRun(testbed).then(async () => {
-    const injected = inject(testbed, parseFault(testbed, text), 0, release.signal);
+    const injected = inject(testbed, parseFault(testbed, text), release.signal);
     if (await until(signal, isReplaced, FAILOVER_TIMEOUT_MS * clock.slowdown())) return injected;
     recorder.mark("missed", { trial: 0, why: "did not trigger a Sentinel failover. Run it on a quieter machine" });
     release.abort();
@@ -227,68 +227,54 @@ async function freezeRedisPrimary(
 }
 
 /** Injects a fault that need not hit a particular point in a job, such as a Redis or connection fault. */
-async function injectUntargetedFault(
-  testbed: ProfiledTestbed,
-  { text = "", timing }: PlannedTrial,
-  trial: number,
-): Promise<void> {
+async function injectUntargetedFault(testbed: ProfiledTestbed, { text = "", timing }: PlannedTrial): Promise<void> {
   if (timing === "amid" || (timing === "after" && testbed.load.isClient())) {
-    const over = untilJobsRun(testbed).then(() => inject(testbed, parseFault(testbed, text), trial).over);
+    const over = untilJobsRun(testbed).then(() => inject(testbed, parseFault(testbed, text)).over);
     return await addJobsUntil(testbed, over);
   }
-  const { begun, over } = inject(testbed, parseFault(testbed, text), trial);
+  const { begun, over } = inject(testbed, parseFault(testbed, text));
   await begun;
   await (timing === "idle" ? over : addJobsUntil(testbed, over));
 }
 
-/** Builds a round: one start of the workers, on which these faults are tested. If there are several, those that must interrupt a job are injected first. */
-export function makeFaultRound(trials: readonly PlannedTrial[]): RoundSpec {
-  const [first] = trials as [PlannedTrial];
-  const aims = trials.flatMap(({ aims = [] }, trial) => aims.map((aim) => ({ ...aim, trial })));
-  return {
-    name: trials.length > 1 ? "crash" : [first.fault, first.role, first.nth].filter(Boolean).join("-"),
-    lastsMs: Math.max(...trials.map(({ lastsMs }) => lastsMs)) + TRIAL_OVERHEAD_MS,
-    environmentOf: first.environmentOf,
-    clockBehindS: first.clockBehindS,
-    async play(round) {
-      const testbed = round as ProfiledTestbed;
-      const again: PlannedTrial[] = [];
-      const unaimed = [...trials.entries()].filter(([, { text }]) => text !== undefined);
-      async function injectAimed(): Promise<void> {
-        const takeAim = (hasBacklog = false) => armTargetedFaults(testbed, aims, hasBacklog);
-        const { fired, over } = await (first.graceful ? withBacklog(testbed, takeAim) : takeAim());
-        let isAiming = true;
-        const others = fired.then(async (left) => {
-          isAiming = false;
-          for (const [index, trial] of trials.entries()) {
-            const own = left.filter((aim) => aim.trial === index);
-            const writes = own.filter(({ at }) => typeof at === "object");
-            const [write] = writes.flatMap(({ at }) => (typeof at === "object" ? at.name : []));
-            const isMissed = own.length === trial.aims?.length;
-            if (!isMissed && write === undefined) continue;
-            const what = write ? `could not be injected after ${write}` : "did not hit a running job";
-            testbed.recorder.mark("missed", { trial: index, why: `${what}. Give the program more jobs` });
-            again.push({ ...trial, aims: isMissed ? own : writes });
-          }
-          if (first.graceful && left.length === 0) await submitBatchDuring(testbed, over);
-          await Promise.all(
-            unaimed.map(([index, { text = "" }]) => inject(testbed, parseFault(testbed, text), index).over),
-          );
-        });
-        await addJobsUntil(testbed, Promise.all([over, others]), () => isAiming);
-      }
-      const release = new AbortController();
-      let lasting: InjectedFault | undefined;
-      const isHealthy = await runTrials(testbed, trials, async () => {
-        if (aims.length > 0) await injectAimed();
-        else if (first.timing === "until replaced") lasting = await freezeRedisPrimary(testbed, first.text!, release);
-        else await injectUntargetedFault(testbed, first, 0);
-      }).finally(() => release.abort());
-      await lasting?.over;
-      return { isHealthy, again: again.length > 0 ? makeFaultRound(again) : undefined };
-    },
-  };
+/** Injects the faults that must interrupt a job. Resolves with those that found no job, and must be tried again. */
+async function injectTargetedFaults(testbed: ProfiledTestbed, trial: PlannedTrial): Promise<readonly TargetedFault[]> {
+  const { aims = [], graceful } = trial;
+  const arm = (hasBacklog = false) => armTargetedFaults(testbed, aims, hasBacklog);
+  const { fired, over } = await (graceful ? withBacklog(testbed, arm) : arm());
+  let isAiming = true;
+  const submitted = fired.then(async (left) => {
+    isAiming = false;
+    if (graceful && left.length === 0) await submitBatchDuring(testbed, over);
+  });
+  await addJobsUntil(testbed, Promise.all([over, submitted]), () => isAiming);
+  const left = await fired;
+  const missed = left.length === aims.length ? left : left.filter(({ at }) => typeof at === "object");
+  const at = missed[0]?.at;
+  const what = typeof at === "object" ? `could not be injected after ${at.name}` : "did not hit a running job";
+  if (at) testbed.recorder.mark("missed", { trial: 0, why: `${what}. Give the program more jobs` });
+  return missed;
 }
+
+/** Builds a round: one start of the workers, on which one default fault is tested. */
+export const makeFaultRound = (trial: PlannedTrial): RoundSpec => ({
+  ...trial,
+  name: [trial.fault, trial.role, trial.nth].filter(Boolean).join("-"),
+  lastsMs: trial.lastsMs + TRIAL_OVERHEAD_MS,
+  async play(round) {
+    const testbed = round as ProfiledTestbed;
+    const release = new AbortController();
+    let missed: readonly TargetedFault[] = [];
+    let lasting: InjectedFault | undefined;
+    const isHealthy = await runTrials(testbed, [trial], async () => {
+      if (trial.aims) missed = await injectTargetedFaults(testbed, trial);
+      else if (trial.timing === "until replaced") lasting = await freezeRedisPrimary(testbed, trial.text!, release);
+      else await injectUntargetedFault(testbed, trial);
+    }).finally(() => release.abort());
+    await lasting?.over;
+    return { isHealthy, again: missed.length > 0 ? makeFaultRound({ ...trial, aims: missed }) : undefined };
+  },
+});
 
 /** Builds the test of the user's own `--faults` plan. It has no warm-up jobs, because the plan's times count from the first job. */
 export function userFaultsRound(faults: readonly PlannedFault[], roundMs: number): RoundSpec {

@@ -129,11 +129,11 @@ export interface InjectedFault {
   over: Promise<void>;
 }
 
-/** Injects a fault now, and records it under the trial with index `trial`. Aborting `early` ends the fault before its planned duration. */
-export function inject(testbed: RealTestbed, fault: PlannedFault, trial: number, early?: AbortSignal): InjectedFault {
+/** Injects a fault now. Aborting `early` ends the fault before its planned duration. */
+export function inject(testbed: RealTestbed, fault: PlannedFault, early?: AbortSignal): InjectedFault {
   const { journal, loadStartNs, signal } = testbed;
   const id = `f${testbed.faults.length + 1}`;
-  testbed.recorder.mark("strike", { trial, fault: id });
+  testbed.recorder.mark("strike", { trial: 0, fault: id });
   const trigger = { kind: "at", atMs: Math.floor((journal.now() - loadStartNs) / 1e6) } as const;
   const driver = createFaultDriver(testbed, {
     faults: [{ ...fault, id, trigger }],

@@ -70,12 +70,11 @@ test("a poll that begins to match rows is the claim of a queue, and housekeeping
   expect(profiler.guessTakes()).toEqual(new Map([[kindOf(take), true]]));
   const writes = [{ kind: kindOf(pay) }];
   expect(profiler.findClaims(new Map([[kindOf(take), false]]), writes)).toMatchObject({
-    tables: ["jobs", "paid"],
+    kinds: new Set([take, pay].map(kindOf)),
     isQueue: true,
   });
   expect(profiler.findClaims(new Map(), writes)).toEqual({
     kinds: new Set([kindOf(pay)]),
-    tables: ["paid"],
     isQueue: false,
   });
   expect(profiler.findClaims(new Map([["LPOP jobs", true]]), [])).toBeUndefined();

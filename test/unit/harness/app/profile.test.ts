@@ -89,7 +89,7 @@ test("each stage of a job gets a kill, and those beyond the cap are named", () =
     hasPostgres: false,
     only: ["worker-kill"],
   });
-  expect(rounds[0][0].aims.flatMap(({ at }) => at.stage ?? [])).toEqual(states.slice(0, 8));
+  expect(rounds[0].aims.flatMap(({ at }) => at.stage ?? [])).toEqual(states.slice(0, 8));
   expect(leftOut[0]).toContain("a kill after SET state:* (stage 9) (");
 });
 
@@ -112,7 +112,7 @@ test("a counter that gets its TTL in a second command is known with the reply af
   ).toEqual(new Set(["INCR hits:* 1"]));
 });
 
-/** The default faults of each round, joined by `+`, with `?` after a tolerated one. */
+/** The default fault of each round, with `?` after a tolerated one. */
 function planFaults({ stated = {}, job = "0 RPOP jobs -> J;; 1 does J", ...context }) {
   const temporaryFolder = mkdtempSync(join(tmpdir(), "holdfast-clock-"));
   onTestFinished(() => rmSync(temporaryFolder, { recursive: true }));
@@ -121,7 +121,7 @@ function planFaults({ stated = {}, job = "0 RPOP jobs -> J;; 1 does J", ...conte
     ...{ temporaryFolder, environment: {}, hasPostgres: false, ...context },
   });
   const nameOf = ({ fault, role, tolerated }) => `${fault}${role ? ` ${role}` : ""}${tolerated ? "?" : ""}`;
-  return { faults: rounds.map((trials) => trials.map(nameOf).join("+")), leftOut, rounds };
+  return { faults: rounds.map(nameOf), leftOut, rounds };
 }
 
 test("a wrong clock that the program cannot be given is named as left out", () => {
@@ -130,11 +130,11 @@ test("a wrong clock that the program cannot be given is named as left out", () =
   expect(faults).not.toContain("worker-clock");
   expect(leftOut).toEqual(["worker-clock (install libfaketime, or start the program with node)"]);
   const { rounds } = planFaults({ stated: { command: ["python", "worker.py"] }, clock: {}, only: ["worker-clock"] });
-  expect([1, 2].map(rounds[0][0].clockBehindS)).toEqual([-2, 0]);
+  expect([1, 2].map(rounds[0].clockBehindS)).toEqual([-2, 0]);
 });
 
 test("the outage lasts as long as the repair of a managed Redis, so a client that gives up after 12 s fails", () => {
-  expect(planFaults({ only: ["refuse"] }).rounds[0][0].text).toBe("refuse(for=30s)");
+  expect(planFaults({ only: ["refuse"] }).rounds[0].text).toBe("refuse(for=30s)");
 });
 
 test("the probe that confirms a recovery has a request for each connection of a usual pool", () => {
@@ -170,14 +170,16 @@ test("each topology has its failovers, and a tolerated fault counts once the use
   );
 });
 
-test("faults share a round only if each would wait for a long timeout", () => {
+test("each fault has its own round, however long the timeouts are", () => {
   const lockedFor = (ms: number) => planFaults({ job: `0 locks lock:J ${ms};; 1 does J;; 2 unlocks lock:J` }).faults;
-  expect(lockedFor(30_000)).toContain("worker-stop+worker-kill+reset+partition+redis-pause");
-  expect(lockedFor(5_000).join()).not.toContain("+");
+  expect(lockedFor(30_000)).toEqual(
+    expect.arrayContaining(["worker-stop", "worker-kill", "reset", "partition", "redis-pause"]),
+  );
+  expect(lockedFor(5_000)).toEqual(lockedFor(30_000));
 });
 
 test("a pause of Redis alone waits until a worker has the lock of a job", () => {
-  const planPause = (job: string) => planFaults({ job, only: ["redis-pause"] }).rounds[0][0];
+  const planPause = (job: string) => planFaults({ job, only: ["redis-pause"] }).rounds[0];
   const { aims } = planPause("0 locks lock:J 30000;; 1 does J;; 2 unlocks lock:J");
   expect(aims.map(({ at, fault }) => [at, fault(1)])).toEqual([["take", "redis-pause(for=31s)"]]);
   expect(planPause("1 does J")).toMatchObject({ text: "redis-pause(for=11s)", timing: "amid" });
@@ -185,7 +187,7 @@ test("a pause of Redis alone waits until a worker has the lock of a job", () => 
 
 test("the pause of Redis has its own round with Sentinel, whose failover would excuse the harm of the others", () => {
   const { faults } = planFaults({ topology: "sentinel", job: "0 locks lock:J 30000;; 1 does J;; 2 unlocks lock:J" });
-  expect(faults).toEqual(expect.arrayContaining(["worker-stop+worker-kill+reset+partition", "redis-pause"]));
+  expect(faults).toEqual(expect.arrayContaining(["worker-stop", "worker-kill", "reset", "partition", "redis-pause"]));
 });
 
 test("faults are aimed at each role: at a job where it takes some", () => {
@@ -195,7 +197,7 @@ test("faults are aimed at each role: at a job where it takes some", () => {
   ];
   const { faults, rounds } = planFaults({ stated: { roles }, only: ["worker-kill"] });
   expect(faults).toEqual(["worker-kill mailer", "worker-kill api"]);
-  expect(rounds.map(([{ aims }]) => aims.map(({ at, workers }) => `${at} ${workers}`))).toEqual([
+  expect(rounds.map(({ aims }) => aims.map(({ at, workers }) => `${at} ${workers}`))).toEqual([
     ["effect 1,2", "take 1,2"],
     ["any command 3"],
   ]);

@@ -123,8 +123,8 @@ describe.runIf(process.platform === "linux")("the number of lanes", () => {
 
 test("kills and stops come first, then the outage, and side by side then the longest", () => {
   const lastsMs = { refuse: 30, "drop-idle": 2, "worker-stop": 1, "worker-kill": 1, "redis-pause": 40 };
-  const rounds = Object.entries(lastsMs).map(([fault, ms]) => [{ fault, lastsMs: ms }]);
-  const order = (lanes) => orderRounds(rounds, lanes).map(([{ fault }]) => fault);
+  const rounds = Object.entries(lastsMs).map(([fault, ms]) => ({ fault, lastsMs: ms }));
+  const order = (lanes) => orderRounds(rounds, lanes).map(({ fault }) => fault);
   expect(order(1)).toEqual(["worker-kill", "worker-stop", "refuse", "drop-idle", "redis-pause"]);
   expect(order(2)).toEqual(["worker-kill", "worker-stop", "refuse", "redis-pause", "drop-idle"]);
 });
