@@ -89,6 +89,8 @@ export class Activity {
       if (holder === worker) this.releasedPatterns.add(keyPattern(key));
     }
     const lock = this.held.get(key);
+    // A holder that tries to release its expired lock has finished its job.
+    if (lock?.worker === worker && step === "too late") this.held.delete(key);
     if (lock && step === "extended") Object.assign(lock, { renewedNs: atNs, untilNs });
   }
 

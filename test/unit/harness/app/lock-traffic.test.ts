@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { createLockOperationDetector, type SeenCommand } from "../../../../harness/app/infer/lock-traffic.ts";
+import { Activity } from "../../../../harness/program/record/activity.ts";
 
 type SentRequest = [atMs: number, worker: number, words: string, inScript?: "script"];
 
@@ -144,4 +145,14 @@ test("after a command with an unknown result, nothing is said of the lock until 
       [4, 2, "SET lock c NX PX 500"],
     ]),
   ).toEqual(["1 granted lock 500", "2 granted lock 500"]);
+});
+
+test.each([
+  [1, 0],
+  [2, 1],
+])("a late release by worker %i leaves worker 1 with %i locks", (worker, locks) => {
+  const activity = new Activity(() => 0, new Set(["lock"]));
+  activity.noteLockStep({ step: "granted", key: "lock", worker: 1 }, 1);
+  activity.noteLockStep({ step: "too late", key: "lock", worker }, 1);
+  expect(activity.heldLocks()).toHaveLength(locks);
 });
