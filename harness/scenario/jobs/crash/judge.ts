@@ -131,3 +131,7 @@ export function isLossCausedByQueueLibrary(
   if (!library || !next || next === states.at(-1) || isLost[index - 1] || isLost[index + 1]) return false;
   return next.effectsBefore.length === 0 && next.changed.every(library.owns);
 }
+
+/** Whether a crash has left data besides the queue library's, such as a lock or a deduplication key. The job's fate may then depend on when it returns. */
+export const hasOwnData = (recording: JobRecording, crash: Snapshot): boolean =>
+  listJobLocations(recording, crash).some((place) => !recording.library?.owns(place));

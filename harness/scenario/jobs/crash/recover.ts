@@ -11,7 +11,7 @@ import { type AppPlan, CRASH_IDS } from "../../../program/plan.ts";
 import { keyPattern } from "../../../redis/commands.ts";
 import { addJob } from "../producer.ts";
 import { UntestableJob } from "../source.ts";
-import { listCrashLeftovers, listJobLocations, listResultKeys, RecoveryChecker } from "./judge.ts";
+import { hasOwnData, listCrashLeftovers, listJobLocations, listResultKeys, RecoveryChecker } from "./judge.ts";
 import type { CrashState, JobRecording } from "./record.ts";
 import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
@@ -132,7 +132,12 @@ export class CrashRecovery {
       recording.library?.owns(String(key)) ? [] : ttlMs,
     );
     const leadMs = 2 * (this.jobMs + this.idleLimitMs) + (this.sweeperMs ?? 0);
-    const periods = planRecovery([0, ...JUMPS_MS, ...(earlier ? EXTRA_CLOCK_JUMPS_MS : [])], ttlsMs, leadMs);
+    const immediateMs = earlier || hasOwnData(recording, snapshot) ? [0] : [];
+    const periods = planRecovery(
+      [...immediateMs, ...JUMPS_MS, ...(earlier ? EXTRA_CLOCK_JUMPS_MS : [])],
+      ttlsMs,
+      leadMs,
+    );
     if (recoverWithinMs === undefined) return periods;
     // Confirm a missed deadline by waiting in real time, because timers inside a worker ignore clock jumps.
     const fromMs = recoverWithinMs - (earlier?.isLate && earlier.backAfterMs !== undefined ? MAX_REAL_WAIT_MS : leadMs);

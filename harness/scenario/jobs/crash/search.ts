@@ -1,7 +1,9 @@
 // Tests a worker crash after every command of one job: records the job, checks recovery from each snapshot, and confirms the failures.
+
 import type { AppPlan } from "../../../program/plan.ts";
+import { hasRole } from "../../../program/queues.ts";
 import { type CrashStep, type CrashSteps, isCrashFailure } from "../../../results/app-schema.ts";
-import { isLossCausedByQueueLibrary, listCrashLeftovers, listJobLocations } from "./judge.ts";
+import { hasOwnData, isLossCausedByQueueLibrary, listCrashLeftovers, listJobLocations } from "./judge.ts";
 import { type CrashState, type JobRecording, recordJob } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
 import type { CrashTestbed } from "./testbed.ts";
@@ -22,6 +24,15 @@ export async function killAtEachStep(
   const { fixedClockReason } = testbed;
   const hasDeadline = !fixedClockReason || plan.recoverWithinMs !== undefined;
 
+  /** Whether only the queue library's bookkeeping follows this state. */
+  const isFinished = (state: CrashState) =>
+    states
+      .slice(states.indexOf(state) + 1)
+      .every(
+        ({ changed, effectsAfter }) =>
+          effectsAfter.length === state.effectsAfter.length &&
+          changed.every((place) => library?.owns(place) && hasRole("noJobs", place)),
+      );
   const recoveries = new Map<CrashState, Recovery>();
 
   /** Tests recovery from one crash state. Calling it again for the same state confirms the result with longer waits. */
@@ -31,7 +42,7 @@ export async function killAtEachStep(
     );
     // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job has finished.
     const isKnownSafe =
-      (state === states[0] || (state === states.at(-1) && plan.effects?.in !== "sql" && library)) &&
+      (state === states[0] || (isFinished(state) && plan.effects?.in !== "sql" && library)) &&
       state.effectsBefore.length === state.effectsAfter.length;
     if (isKnownSafe) return [{ after: state.command, outcome: "safe", changed: state.changed }];
     const recovery = await recoverer.recover(state, recoveries.get(state));
@@ -61,9 +72,9 @@ export async function killAtEachStep(
       listWithExcuses(index)
         .filter(isCrashFailure)
         .map(({ outcome }) => outcome);
-    // A duplicate needs a rerun only if the job has stored data of its own, such as a deduplication key that a clock jump may have expired.
-    const hasOwnData = listJobLocations(recording, state.snapshot).some((place) => !library?.owns(place));
-    if (listFailures().every((outcome) => confirmed.has(outcome) || (outcome === "repeated" && !hasOwnData))) continue;
+    const isCertain = (outcome: string) =>
+      confirmed.has(outcome) || (outcome === "repeated" && !hasOwnData(recording, state.snapshot));
+    if (listFailures().every(isCertain)) continue;
     results[index] = await test(state);
     for (const outcome of listFailures()) confirmed.add(outcome);
   }
