@@ -279,7 +279,7 @@ export async function armTargetedFaults(
         deliveredNs > Math.max(activity.workedNs(worker), activity.workedNs(0), lastHitNs);
       const isAfterEffect = aim.at === "effect";
       if (isAfterEffect) {
-        inJob = await untilEffect();
+        inJob = (await untilEffect()) && profile.usesKeys;
       } else if (aim.at === "in the job" && profile.jobMs > MAX_STDOUT_LAG_MS) {
         // Pause the worker's requests, so that it cannot take another job if a short one finishes before the signal arrives.
         if (profile.jobMs < LONG_JOB_THRESHOLD_MS)
