@@ -62,7 +62,8 @@ export class CrashRecovery {
     this.jobMs = run.elapsedMs;
     this.idleLimitMs = 1.2 * Math.max(longestIdleMs, run.longestIdleMs) + IDLE_TIMEOUT_MARGIN_MS;
     const comparesData = finished.journals.size + listResultKeys(this.recording, finished).length > 0;
-    const { snapshot } = comparesData ? await this.runWorkers({}) : run;
+    // A producer without {id} may have added further jobs, which would later look like duplicates.
+    const { snapshot } = comparesData || this.plan.work.from === "command" ? await this.runWorkers({}) : run;
     if (snapshot.effects.length !== finished.effects.length)
       throw new UntestableJob(
         "The job behaved differently on restored data, so it may keep state outside Redis and PostgreSQL.",

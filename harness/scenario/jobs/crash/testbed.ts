@@ -109,11 +109,13 @@ export class CrashTestbed {
 
   /** Returns a function that sleeps, and tells how long the workers were idle since its last call. Waiting for a CPU is not idle time. */
   createIdleMeter(): (sleepMs: number) => Promise<number> {
-    const { processes, signal } = this.deployment;
+    const { processes, traffic, signal } = this.deployment;
     let polledMs = performance.now();
     return async (sleepMs) => {
       await sleep(sleepMs, undefined, { signal });
-      const weight = (await processes.isIdle()) ? 1 : BUSY_FRACTION_COUNTED_AS_IDLE;
+      // A worker whose command is paused waits for Holdfast, and has not finished its job.
+      const isIdle = (await processes.isIdle()) && !traffic.gate.findNext(processes.listWorkerNames("any"));
+      const weight = isIdle ? 1 : BUSY_FRACTION_COUNTED_AS_IDLE;
       const elapsedMs = performance.now() - polledMs;
       polledMs += elapsedMs;
       return weight * elapsedMs;
