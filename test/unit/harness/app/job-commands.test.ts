@@ -1,10 +1,15 @@
 import { expect, test } from "vitest";
 import { StatementProfiler } from "../../../../harness/app/infer/claims.ts";
+import { chooseEffectMatcher, learnJobNames } from "../../../../harness/app/infer/job-names.ts";
 import { findJobWrites, matchesWrite } from "../../../../harness/app/infer/job-writes.ts";
+import { createLockOperationDetector } from "../../../../harness/app/infer/lock-traffic.ts";
 import { StoredPayloads } from "../../../../harness/app/infer/payloads.ts";
+import { findCronClaimWrites } from "../../../../harness/app/infer/tick-profile.ts";
 import { createJobCommandLog } from "../../../../harness/app/real/job-trail.ts";
 import { kindOf, readCommands } from "../../../../harness/app/record/redis-commands.ts";
 import { createStatementReader } from "../../../../harness/app/record/statements.ts";
+import { parseEvents } from "../../../../harness/program/record/events.ts";
+import { roundOf } from "./story.ts";
 
 const request = (line, more = {}) => ({ commands: readCommands([line.split(" ")], 1), worker: 1, texts: [], ...more });
 const statement = (sql, tag, more = {}, read = createStatementReader()) =>
@@ -98,4 +103,31 @@ test("a tick's commands are the successful writes of its period", () => {
     { job: "noon", detail: { command: "LPUSH", gets: false } },
     { job: "noon", detail: { command: "RPOP", gets: true } },
   ]);
+});
+
+test("a tick's claim is the write of the worker that had the effect", () => {
+  const writes = [1, 2].map((worker) => request("INCR tick", { worker, atNs: worker, value: worker }));
+  expect(findCronClaimWrites(writes, 0, { atNs: 9, worker: 2 })).toMatchObject([{ worker: 2 }]);
+});
+
+test.each([
+  ["SET lock:a 1", 1],
+  ["INCR lock:a", 0],
+  ["HSET lock:a owner 1", 0],
+])("%s acquires %i locks", (line, locks) => {
+  expect(
+    createLockOperationDetector()({ serverMs: 0, db: 0, worker: 1, client: "c", words: line.split(" ") }),
+  ).toHaveLength(locks);
+});
+
+test.each([
+  ["3 1 does start;; 4 1 does stop", true],
+  ["3 1 does v3", true],
+  ["3 1 does 3", false],
+])("with the further effects '%s', jobs are matched by name: %s", (more, expected) => {
+  const [plan, events] = [
+    { work: {} },
+    parseEvents(roundOf(1, `0 0 adds 1;; 0 0 adds 2;; 1 1 does 1;; 2 1 does 2;; ${more}`).events),
+  ];
+  expect(chooseEffectMatcher(plan, learnJobNames(plan, events), events, new Set()).isByName).toBe(expected);
 });

@@ -225,3 +225,11 @@ test("a run names both bounds of recovery, since a timeout counts only if a job 
     "within 5s after a fault (--recover-within).",
   );
 });
+
+test("a job's usual duration is the median of all measurements", () => {
+  expect(profileOf("0 locks lock:J 900;; 5 RPOP jobs -> J;; 15 does J;; 50 unlocks lock:J").jobMs).toBe(50);
+});
+
+test("glob characters in a key are escaped in a fault's pattern", () => {
+  expect(profileOf("0 GET a[b] -> 5;; 2 SET a[b] 6;; 3 does J").lateWrite.key).toBe("a\\[b\\]");
+});
