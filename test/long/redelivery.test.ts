@@ -146,7 +146,7 @@ create trigger note after ${events} on jobs for each row execute function note()
     const again = () => harness("app", "--postgres", "schema.sql", "--env", "QUEUE=list", ...ONLY, ...WORKER);
     const stored = counterexample.replay.split(" ").at(-1);
     expect((await harness("replay", stored)).exitCode).toBe(1);
-    expect((await harness("accept", id)).stdout).toContain("the job at the same time");
+    expect((await harness("accept", id)).stdout).toContain("the job concurrently");
     expect((await again()).exitCode).toBe(0);
     writeFileSync(join(cwd, "depot.mjs"), FILES["depot.mjs"].replace('STYLE = "check"', 'STYLE = "claim"'));
     expect((await again()).stdout).toContain("PASSED");

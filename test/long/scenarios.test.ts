@@ -40,7 +40,7 @@ test("a race in the first trial does not hide a half-done request", async () => 
 test("an error of an outside service that nobody reads is found, but not with --faults none", async () => {
   const files = { "server.mjs": serverWith('await charge("order-1");'), "s.mjs": PAYS };
   const { text, exitCode } = await run(files);
-  expect(text).toContain("After an error from pay.example, act left out a POST pay.example/charges");
+  expect(text).toContain("After an error from pay.example, act omitted a POST pay.example/charges");
   expect(text).not.toContain("needed no fault");
   expect(exitCode).toBe(1);
   const calm = await run(files, ["--faults", "none"]);

@@ -106,7 +106,7 @@ createServer(() => process.stdout.write("bye\\n", () => process.exit(4))).listen
   expect(counterexample.message).toBe("server ended with code 4, after it printed: bye");
 });
 
-test("a client in another language reaches a stand-in by the proxy variables", async () => {
+test("a client in another language reaches a stub by the proxy variables", async () => {
   const server = `import { createServer } from "node:http";
 import { exec } from "node:child_process";
 const calls = "curl -sf -d 1 https://pay.example/a && curl -sf -d 2 http://pay.example/b";
@@ -121,7 +121,7 @@ createServer((_, response) => exec(calls, (error) => response.writeHead(error ? 
   expect(said).toMatch(/After a fault, pay .*POST pay.example\/[ab]/);
 });
 
-test.skipIf(!findPython())("Python's smtplib reaches a stand-in by SMTP_HOST, with STARTTLS", async () => {
+test.skipIf(!findPython())("Python's smtplib reaches a stub by SMTP_HOST, with STARTTLS", async () => {
   const server = `import os, smtplib, ssl
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 class Handler(BaseHTTPRequestHandler):
