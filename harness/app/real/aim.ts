@@ -156,7 +156,8 @@ export async function armTargetedFaults(
     if (profile.dequeueCommands.size > 0) return held.some(isTake);
     // If no reply shows that a worker has a job, inject the fault anyway. It may then test only recovery.
     const isBusy = held.some((one) => one.value !== "null" && !profile.idleKinds.has(kindOf(one)));
-    return holdsMessage(sinceNs) || (activity.workedNs() > startedNs && (isBusy || isOverdue));
+    const isInvisible = !(profile.usesKeys || holdsStatements || profile.producerUsesRedis);
+    return holdsMessage(sinceNs) || (activity.workedNs() > startedNs && (isBusy || isInvisible || isOverdue));
   }
 
   /** Whether a Pub/Sub subscriber has a job waiting. It sends no dequeue command, so check whether the producer has published since its traffic was paused. */

@@ -248,8 +248,8 @@ async function injectTargetedFaults(testbed: ProfiledTestbed, trial: PlannedTria
     if (graceful && left.length === 0) await submitBatchDuring(testbed, over);
   });
   await addJobsUntil(testbed, Promise.all([over, submitted]), () => isAiming);
-  const left = await fired;
-  const missed = left.length === aims.length ? left : left.filter(({ at }) => typeof at === "object");
+  // A counter gets its TTL only once per window, so that moment may rightly not recur.
+  const missed = (await fired).filter(({ at }) => at !== "before the TTL");
   const at = missed[0]?.at;
   const what = typeof at === "object" ? `could not be injected after ${at.name}` : "did not hit a running job";
   if (at) testbed.recorder.mark("missed", { trial: 0, why: `${what}. Give the program more jobs` });
