@@ -82,7 +82,14 @@ export const connectionTrials: readonly Scenario[] = [
     "lose-reply",
     LOCK_COMMANDS,
   ),
-  connectionTrial("connection-reset", "Connections are reset before commands reach Redis", BRIEF, "reset"),
+  // The fault `reset` has an `after` parameter of its own, which would let each new connection work for that long.
+  connectionTrial(
+    "connection-reset",
+    "Connections are reset before commands reach Redis",
+    BRIEF,
+    "reset-handshake",
+    "target=node:1",
+  ),
   connectionTrial(
     "lost-reply",
     "Connections are reset between a command and its reply",
