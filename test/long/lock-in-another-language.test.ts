@@ -42,6 +42,7 @@ test.skipIf(python === undefined).each([
   [{ MISTAKE: "open-on-error" }, "mutual exclusion", ["connection-refused", "connection-reset", "lost-reply"]],
   [{ MISTAKE: "open-on-timeout", TIMEOUT_SECONDS: "9" }, "mutual exclusion", ["reply-timeout"]],
   [{ TIMEOUT_SECONDS: "0.9" }, undefined, []],
+  [{ READ_TIMEOUT_SECONDS: "60" }, undefined, []],
 ])("the trials of a Python lock with %o find: %s", async (env, property, trials) => {
   for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
   onTestFinished(() => void vi.unstubAllEnvs());

@@ -17,6 +17,12 @@ const LONG: Durations = { faultMs: 11_000, ttlMs: 13_000, holdMs: 11_500 };
 
 const RIVALS_EVERY_MS = 400;
 
+/**
+ * A call whose reply was lost may wait for its client's read timeout, which is 60 s by default in PHP. Timers in another language cannot be
+ * observed, so a shorter wait does not prove that the call hangs.
+ */
+const CLIENT_READ_TIMEOUT_MS = 60_000;
+
 function connectionTrial(
   name: string,
   summary: string,
@@ -35,8 +41,7 @@ function connectionTrial(
       ttlMs,
       visibilityMs: 1_500,
       onSkip: "drop",
-      // A client without a timeout may wait for the whole fault.
-      ownTimerMs: faultMs,
+      ownTimerMs: faultMs + CLIENT_READ_TIMEOUT_MS,
       load: {
         jobs: [
           ...jobsOfOneKey([{ atMs: 0, forMs: holdMs }, ...rivals]),
