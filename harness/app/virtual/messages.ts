@@ -181,7 +181,7 @@ function formatJobLabel(service: Service, harm: Failure): string {
 function describeOtherJobsAndGuarantee({ guarantee }: AppRecord, { kind, units, trial }: Failure): string {
   const others =
     units.length > 1
-      ? ` This also affects ${count(units.length - 1, units[0]!.tick ? "other run" : "other job")}.`
+      ? ` The same goes for ${count(units.length - 1, units[0]!.tick ? "other run" : "other job")}.`
       : "";
   if (guarantee !== (kind === "lost" ? "at-most-once" : "at-least-once")) return others;
   const allowed = `${guarantee.replaceAll("-", " ")} allows ${kind === "lost" ? "a loss" : "a repeat"} only after a failure`;
