@@ -60,7 +60,7 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOpti
 }
 
 const NOT_BRIDGED =
-  "clock offsets, fencing tokens, lost-lock signals, multiple Redis servers and outages longer than 10 s, because the lock is not in JavaScript";
+  "clock offsets, fencing tokens, lost-lock signals, multiple Redis servers, outages longer than 10 s and calls that hang after a connection fault, because the lock is not in JavaScript";
 
 /** Judges the comparison and each trial, each by its own plan. */
 export function judgeRun(

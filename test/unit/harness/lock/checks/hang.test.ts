@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
+import { connectionTrials } from "../../../../../workloads/scenarios/connections.ts";
 import { attempt, checkNamed, event, execution, fault, milestone, ready, runOf, worker } from "./hand-written.ts";
 
 const hang = checkNamed("hang");
@@ -19,6 +20,19 @@ test("an acquire that never comes back, or comes back beyond the budget", () => 
 test("the library's own statement is the budget", () => {
   expect(classes([ready(0, 1, { budgetMs: 200 }), ...attempt(1, [1000, 1201])])).toEqual(["acquire"]);
   expect(classes([ready(0, 1, { budgetMs: 10_000 }), ...attempt(1, [1000, 9000])])).toEqual([]);
+});
+
+test.each([
+  [6_000, []],
+  [60_000, []],
+  [80_000, ["acquire"]],
+  [600_000, ["acquire"]],
+])("a connection trial allows for a client's read timeout of 60 s: a call of %i ms", (waitMs, expected) => {
+  const events = attempt(1, [1000, 1000 + waitMs], { outcome: "failed" });
+  for (const trial of connectionTrials) {
+    const run = runOf(events, { ownTimerMs: trial.plan().ownTimerMs });
+    expect(hang.check(run).map((finding) => finding.class)).toEqual(expected);
+  }
 });
 
 test("a wait on a held key is no hang; the time in which the key is free counts", () => {
