@@ -156,15 +156,18 @@ function listSkippedKills({ jobWrites }: Profile): string[] {
     : [];
 }
 
-function listWorkerTrials({ name: role, workers }: Role, { plan, profile }: FaultPlanInput): PlannedTrial[] {
+function listWorkerTrials({ name: role, workers }: Role, { plan, profile, clock }: FaultPlanInput): PlannedTrial[] {
   const { timeoutsMs, paceMs, consumerWorkers } = profile;
+  // A clock jump skips the wait for the queue's timeouts, but a paused worker must wait them out in real time.
+  const estimateWaitMs = (fault: string) =>
+    Math.min(0.7 * timeoutsMs, clock && fault !== "worker-stop" ? LONGER_THAN_CLIENT_TIMEOUT_MS : Infinity);
   // Faults normally target a point within a job. A process type that consumes no jobs, such as an API or a scheduler, is hit at any command instead.
   const takesJobs = role === undefined || workers.some((worker) => consumerWorkers.includes(worker));
   const aimed = (fault: string, parameters: string, ...moments: Pick<TargetedFault, "at" | "endsWhenTakenOver">[]) => ({
     fault,
     role,
     aimed: true,
-    lastsMs: Math.max(fault === "partition" ? LONGER_THAN_CLIENT_TIMEOUT_MS : 0, 0.7 * timeoutsMs) + 2 * paceMs,
+    lastsMs: Math.max(fault === "partition" ? LONGER_THAN_CLIENT_TIMEOUT_MS : 0, estimateWaitMs(fault)) + 2 * paceMs,
     aims: (takesJobs ? moments : [{ at: "any command" } as const]).map((moment) => ({
       ...moment,
       workers,

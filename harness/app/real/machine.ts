@@ -35,7 +35,11 @@ export function monitorCpuStalls(
   }, STALL_POLL_MS);
 
   // Monitor this test's processes and Holdfast itself, which proxies their HTTP and SQL. Skip the processes of tests that run in parallel.
-  const listOwn = () => listProcessTree(process.pid).filter((pid) => (groupOf(pid, runId) ?? group) === group);
+  const isOwn = ({ pid }: { pid: number }) => (groupOf(pid, runId) ?? group) === group;
+  const listOwn = () => [
+    process.pid,
+    ...descendantsOf([{ pid: process.pid, startTime: "" }], isOwn).map(({ pid }) => pid),
+  ];
   const readWaits = () => new Map(listOwn().map((pid) => [pid, waitedForProcessorMs(pid)]));
   let before = process.platform === "linux" ? readWaits() : new Map<number, number>();
   let polledNs = 0;

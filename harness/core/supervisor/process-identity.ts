@@ -51,10 +51,19 @@ const ps = (...args: string[]): string =>
 
 const stateFromPs = (pid: number): ProcessState | undefined => parsePs(ps("-o", "stat=,lstart=", "-p", String(pid)));
 
-/** All running processes that these processes started, directly or not. */
-export function descendantsOf(parents: readonly ProcessIdentity[]): ProcessIdentity[] {
+/**
+ * All running processes that these processes started, directly or not.
+ * @param isIncluded returns false to skip a process and its own descendants
+ */
+export function descendantsOf(
+  parents: readonly ProcessIdentity[],
+  isIncluded: (process: ProcessIdentity) => boolean = () => true,
+): ProcessIdentity[] {
   const childrenOf = process.platform === "linux" ? childrenFromProc : childrenFromPs();
-  const below = ({ pid }: ProcessIdentity): ProcessIdentity[] => childrenOf(pid).flatMap((one) => [one, ...below(one)]);
+  const below = ({ pid }: ProcessIdentity): ProcessIdentity[] =>
+    childrenOf(pid)
+      .filter(isIncluded)
+      .flatMap((one) => [one, ...below(one)]);
   return parents.flatMap(below);
 }
 

@@ -29,6 +29,7 @@ test("without /proc, a program ends with the workers that its launcher started",
     await expect.poll(() => lines, { timeout: 30_000 }).toHaveLength(1);
     const worker = identify(Number(lines[0]));
     expect(descendantsOf([identify(program.pid)])).toEqual([worker]);
+    expect(descendantsOf([identify(program.pid)], ({ pid }) => pid !== worker.pid)).toEqual([]);
     expect(await program.end(30_000)).toBe(true);
     expect(isAlive(worker)).toBe(false);
   } finally {
