@@ -54,6 +54,7 @@ function start(tests, server = "serve(env.PORT)", ...flags) {
 }
 
 const OWN_DATABASE = `await pool.query("create database own"); await new pg.Pool({ database: "own" }).query("${SCHEMA}");`;
+const STANDBY = `await (await pool.connect()).query("select pg_advisory_lock(1)"); pool.query("select pg_advisory_lock(1)"); serve(env.PORT)`;
 const SLOW_START = 'await pool.query("select 1"); setTimeout(() => serve(env.PORT), 8000)';
 
 test.each([
@@ -74,6 +75,7 @@ test.each([
     'serve(0, "/metrics"); setTimeout(() => serve(env.PORT), 3000)',
     [],
   ],
+  ["a standby that waits to become the leader", 1, 'await post("/votes")', STANDBY, ["--start-within", "1h"]],
   ["a shared PORT", 2, 'await post("/votes", String(env.PORT))', undefined, []],
   ["a start that outlasts a test", 2, `${OWN_DATABASE} await post("/votes")`, SLOW_START, ["--env", "LIMIT_MS=7000"]],
   ["sessions in memory", 2, 'await post("/login"); await post("/votes")', undefined, ["--env", "NEEDS_SESSION=1"]],

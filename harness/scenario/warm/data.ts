@@ -49,6 +49,7 @@ export class Databases {
   private readonly databases = new Map<number, JournaledDatabase>();
   private readonly preserved = new Map<number, JournaledDatabase>();
   private newest = 0;
+  private standbyPids: number[] = [];
 
   constructor(redis: Redis, database: Database | undefined) {
     this.redis = redis;
@@ -147,9 +148,18 @@ export class Databases {
     return this.server !== undefined && (await isPausedAtRow(this.server.connection));
   }
 
+  /** Remembers the sessions that wait for a lock before any request is sent, so that they are not mistaken for a blocked request. */
+  async noteStandbySessions(): Promise<void> {
+    this.standbyPids = await this.listLockWaiters();
+  }
+
   async hasLockWaiter(): Promise<boolean> {
-    const query = { name: "waiters", text: `select from pg_locks where not granted and not ${IS_ROW_PAUSE_LOCK}` };
-    return Boolean((await this.server?.connection.query(query))?.rowCount);
+    return (await this.listLockWaiters()).some((pid) => !this.standbyPids.includes(pid));
+  }
+
+  private async listLockWaiters(): Promise<number[]> {
+    const query = { name: "waiters", text: `select pid from pg_locks where not granted and not ${IS_ROW_PAUSE_LOCK}` };
+    return (await this.server?.connection.query(query))?.rows.map(({ pid }) => pid) ?? [];
   }
 
   /** Cancels the statements that have been blocked for `afterMs` by an idle transaction. Resolves with the number cancelled. */

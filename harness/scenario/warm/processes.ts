@@ -24,7 +24,6 @@ export interface ServiceProcess extends SendingProcess {
   port: number;
   /** The address on which the process listens. Undefined for workers without an HTTP server. */
   host?: string | undefined;
-  isUp: boolean;
   /** The number of unexpected exits since the process was last ready. */
   ends: number;
   /** The process tree at start-up. The first pid may be a wrapper such as npm. */

@@ -63,6 +63,7 @@ export class RealTimeTestbed implements Testbed {
     await effects.forget();
     await this.serve(checkpoint.served);
     const unrestored = await data.restore(checkpoint);
+    if (traffic.hasSeenElection) await data.noteStandbySessions();
     this.checkpoint = checkpoint;
     this.isRepaired = isRepaired;
     this.duringPause = undefined;

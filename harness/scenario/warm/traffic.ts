@@ -15,6 +15,8 @@ import { WorkerGate } from "./worker-gate.ts";
 export interface SendingProcess {
   name: string;
   group: string;
+  /** False while the process starts or restarts. */
+  isUp: boolean;
   kill(): void;
 }
 
@@ -42,6 +44,8 @@ interface ProxiedConnection {
   isWaiting: boolean;
   /** True if the connection's last command is a blocking read, such as BLPOP. */
   isBlocking: boolean;
+  /** True if the last command asked for an advisory lock during start-up. In a leader election, it waits as long as the leader lives. */
+  isInElection?: boolean;
   isPaused: boolean;
   isInTransaction: boolean;
   isSerializable?: boolean;
@@ -61,6 +65,7 @@ const MAX_RECORDED_COMMANDS = 20_000;
 /** A request whose command fails this many times in a row is assumed to be polling for a lock. */
 const FAILURES_TO_DETECT_LOCK_POLLING = 3;
 const SERIALIZABLE = /\bISOLATION\s+LEVEL\s+SERIALIZABLE\b/i;
+const BLOCKING_ADVISORY_LOCK = /\bpg_advisory_(xact_)?lock\b/i;
 const SQL_WRITE_PATTERN = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
 const LOCK_BUSY_REPLY = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
@@ -113,6 +118,8 @@ export class TrafficProxy {
   readonly routineKinds = new Set<string>();
   /** True until the service gets its first request or job. Until then, every command counts as background traffic. */
   isStarting = true;
+  /** True once a starting process has asked for an advisory lock. */
+  hasSeenElection = false;
   /** Set while Holdfast cancels the workers' blocking Redis reads, such as BLPOP, to pause the workers. Collects the functions that resend those reads. */
   private withdrawn: (() => void)[] | undefined;
   /** The latest database reply that each process received, excluding background traffic. Used to detect a failed attempt to acquire a lock. */
@@ -149,8 +156,8 @@ export class TrafficProxy {
 
   /** Whether any non-blocking command is awaiting its reply. */
   hasPendingCommand(server?: "postgres"): boolean {
-    for (const { isWaiting, isBlocking, link } of this.connections)
-      if (isWaiting && !isBlocking && (!server || link.isToPostgres)) return true;
+    for (const { isWaiting, isBlocking, isInElection, link } of this.connections)
+      if (isWaiting && !isBlocking && !isInElection && (!server || link.isToPostgres)) return true;
     return false;
   }
 
@@ -318,6 +325,8 @@ export class TrafficProxy {
     connection.isSerializable =
       connection.isInTransaction && (connection.isSerializable || SERIALIZABLE.test(batch?.sql ?? ""));
     connection.isBlocking = link.isToRedis && BLOCKING.test(`${plainKind} `);
+    connection.isInElection = !sender.isUp && BLOCKING_ADVISORY_LOCK.test(batch?.sql ?? "");
+    this.hasSeenElection ||= connection.isInElection;
     if (!connection.isPaused) connection.lane = this.lane ?? connection.lane;
     // Count the command as real work, unless it is background traffic, a blocking read, or a BEGIN, which idle polling may send too.
     if (!isIdle && !begins && !connection.isBlocking) this.workCount += 1;
