@@ -6,7 +6,7 @@ import { covers } from "../../harness/verdict/finding-key.ts";
 import { enumerate, plural, visible } from "../format.ts";
 import { listLockCards } from "./cards.ts";
 import { brokenAndNotRun, compareCorrectness, exploreFailures } from "./correctness.ts";
-import { type CompareOptions, judgeMetrics, type MetricPair, type SameOption } from "./judge.ts";
+import { type CompareOptions, judgeMetrics, type MetricPair, ownThresholdOf, type SameOption } from "./judge.ts";
 import {
   isPair,
   isSameTool,
@@ -91,6 +91,7 @@ export function compareResults(
     warnings: [
       ...warnings,
       ...versionWarnings(differences),
+      ...thresholdWarnings(metrics, options),
       ...(notRun.length > 0 ? [`Not compared: the head did not run ${enumerate(notRun)}.`] : []),
       ...notRunWarning(brokenAndNotRun(base, head)),
       ...(base.kind === "explore" && head.kind === "explore"
@@ -312,4 +313,17 @@ function text(value: unknown): string {
 
 function major(version: string | undefined): string | undefined {
   return /\d+/.exec(version ?? "")?.[0];
+}
+
+/** Separate runs are too noisy for a low threshold. Without this warning, a pass would suggest that the user's threshold was met. */
+function thresholdWarnings(metrics: CompareResult["metrics"], { thresholds }: CompareOptions): string[] {
+  const raised = metrics.filter(
+    ({ metric, judgedBy, threshold }) =>
+      judgedBy === "reference" && (ownThresholdOf(metric, thresholds) ?? threshold) < threshold,
+  );
+  if (raised.length === 0) return [];
+  const names = enumerate([...new Set(raised.map(({ metric }) => metric))]);
+  return [
+    `--threshold was not applied to ${names}, because stored reports are too noisy for such a small limit. Use \`harness compare --run\` to test it.`,
+  ];
 }

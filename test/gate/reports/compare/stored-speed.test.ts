@@ -51,6 +51,13 @@ describe("two stored runs with references", () => {
     expect([0.155, 0.175].map((sleepMs) => judge({}, { sleepMs }).status)).toEqual(["passed", "failed"]);
   });
 
+  test("warn of a threshold that is too low to apply", () => {
+    const warnings = (thresholds) => judge({}, {}, { thresholds }).warnings;
+    expect(warnings({ p50: 0.15 })).toEqual([expect.stringContaining("not applied to acquire.p50 and release.p50")]);
+    expect(warnings({ p50: 15 })).toEqual([]);
+    expect(warnings({})).toEqual([]);
+  });
+
   test("do not call a figure the same that is far worse in each round, though within its threshold", () => {
     const { status, verdict, metrics } = judge({}, { tailSleepMs: 1.2 });
     expect([status, verdict]).toEqual(["passed", "inconclusive"]);
