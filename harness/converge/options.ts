@@ -116,7 +116,8 @@ export const convergeOptions = {
   }),
   overlap: flag({
     group: campaign,
-    summary: "Let a replica receive a message while another of its asynchronous calls is still under way",
+    summary:
+      "Let a replica receive a message while another of its asynchronous calls is still under way. Not needed with defineReplicas",
   }),
   schedules: option({
     group: campaign,

@@ -38,7 +38,7 @@ export function listConsequences({ root, findings }: Cause, ofOtherSchedules: re
     .sort((a, b) => countLinks(a) - countLinks(b));
   if (later.length + ofOtherSchedules.length === 0) return [];
   const line = (lead: string) => (one: ShownFinding) =>
-    `${lead}: ${titleOfFinding(one)} (${one.property ?? one.check}).`;
+    `${lead}: ${titleOfFinding(one)} (violates "${one.property ?? one.check}").`;
   return [
     ...new Set([line("First")(root), ...later.map(line("Then")), ...ofOtherSchedules.map(line("In another schedule"))]),
   ];

@@ -11,13 +11,20 @@ const EVERY_MS = 500;
 /** What a round needs besides its load: to start workers, and to connect. */
 const BETWEEN_ROUNDS_MS = 700;
 
-export function showLockProgress(plan: LockPlan, progress: Progress, hasBenchmarks = false) {
+export function showLockProgress(
+  plan: LockPlan,
+  progress: Progress,
+  hasBenchmarks = false,
+  searchEnded?: Promise<void>,
+) {
   const benchmarksMs = hasBenchmarks ? expectedBenchmarksMs(plan) : 0;
   const startedMs = performance.now();
   const turns = turnsInOrder(plan, hasBenchmarks);
   let latest: LockProgress | string = "starting servers and workers";
   let turnStartedMs = startedMs;
   let twice = 0;
+  let isSearching = searchEnded !== undefined;
+  void Promise.allSettled([searchEnded]).then(() => (isSearching = false));
 
   async function draw(): Promise<void> {
     const [now, elapsedMs] = [latest, performance.now() - startedMs];
@@ -37,7 +44,10 @@ export function showLockProgress(plan: LockPlan, progress: Progress, hasBenchmar
     twice = await now.surplusEffects().catch(() => twice);
     if (now !== latest) return;
     progress.update({
-      phase: `${nameOfTurn(plan, now.turn)}: ${now.phase}`,
+      phase:
+        isSearching && now.phase === "end"
+          ? "testing faults in virtual time"
+          : `${nameOfTurn(plan, now.turn)}: ${now.phase}`,
       done: twice > 0 ? plural(twice, "duplicate") : undefined,
       elapsedMs,
       totalMs: turnStartedMs - startedMs + leftMs + benchmarksMs,

@@ -340,7 +340,7 @@ async function runAndStoreHistory(
   const { startedAt } = run;
   const hosts = await remoteHosts(request, io);
   const startedAtMonotonicNs = String(process.hrtime.bigint());
-  const shown = showLockProgress(plan, io.progress, request.hasBenchmarks);
+  const shown = showLockProgress(plan, io.progress, request.hasBenchmarks, search?.ended);
   const repeats: PlannedTrial[] = [];
   async function repeatTrials(played: readonly PlannedTrial[]): Promise<PlannedTrial[]> {
     const planned = request.repeatsTrials ? await planRepeats(played, folder.path, knownScenarios) : [];

@@ -97,7 +97,7 @@ async function observeRenewal(lock: ScenarioLock, play: Player): Promise<Pick<Ob
 }
 
 const LOSS_NOT_TOLD =
-  "This lock renews its key, but cannot tell a job that the lock is lost. Give the work an AbortSignal, and abort it when no renewal " +
+  "This lock renews its key, but cannot tell a job that the lock is lost. Call work(signal) with an AbortSignal, and abort it when no renewal " +
   "has succeeded for nearly a lease. Then the search tests this, too.";
 
 export function holderIn(round: LockRound): Holder | undefined {
