@@ -63,8 +63,10 @@ export class Coverage {
     const needsStub = trial.mode === "refused" || trial.mode.endsWith("-callback");
     const cameAgain = !isRedelivered(trial) || ["ended", "waited", "locked"].includes(outcome?.redelivery ?? "");
     const wasInjected = needsStub ? outcome?.hasStubFault === true : struck.length === faults.length && cameAgain;
+    // A heartbeat coincides with a request only by chance, so missing it leaves no step of the request untested.
+    const targetsHeartbeat = faults.some(({ at }) => task.profiler.idle.kinds.includes(`${at.process} ${at.command}`));
     // A run with two planned pauses is a coverage gap only if neither happened. A correct lock may keep the other request from reaching the second pause.
-    if (!wasInjected && struck.length === 0 && this.planned.includes(task)) this.missed.add(task);
+    if (!wasInjected && struck.length === 0 && !targetsHeartbeat && this.planned.includes(task)) this.missed.add(task);
     if (wasInjected && outcome) this.tried.add(task);
     return this.tried.has(task);
   }

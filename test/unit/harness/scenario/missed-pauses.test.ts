@@ -1,0 +1,28 @@
+import { expect, test } from "vitest";
+import { SERIALIZABLE } from "../../../../harness/contracts/app-scenario.ts";
+import { Coverage } from "../../../../harness/scenario/search/coverage.ts";
+import { makeTask } from "../../../../harness/scenario/search/schedules.ts";
+import { PAUSE } from "../../../../harness/scenario/trial.ts";
+
+const profiler = { outline: { name: "shop" }, idle: { kinds: ["server PING"] } };
+const pauseAt = (command) =>
+  makeTask(
+    profiler,
+    "itself",
+    "interleaved",
+    ["pay", "pay"],
+    [{ name: PAUSE, at: { process: "server", command, nth: 1 } }],
+  );
+
+test.each([
+  [["UPDATE"], ["PING", "PING"], true],
+  [["UPDATE"], ["INSERT", "DELETE"], false],
+  [[], ["PING"], false],
+])("with pauses that hit %j and missed %j, a pair counts as tested: %s", (hit, missed, expected) => {
+  const coverage = new Coverage();
+  const tasks = [...hit, ...missed].map(pauseAt);
+  coverage.plan(tasks);
+  for (const [index, task] of tasks.entries())
+    coverage.noteRun(task, { struck: index < hit.length ? task.faults : [], outcome: { answers: [] } });
+  expect(Object.values(coverage.listTried(SERIALIZABLE))).toEqual([expected]);
+});
