@@ -1,4 +1,5 @@
 import { describe, test } from "vitest";
+import { freePort } from "../../harness/core/ports.ts";
 import { fixture, runApp, sent } from "../e2e/run-app.ts";
 import { atLeastOnce, killAtEachStep, payments } from "../gate/kill-steps.ts";
 
@@ -50,6 +51,19 @@ onLinux("a timed kill", { timeout: 1_800_000 }, () => {
   ])("is %s with %j", async ([status, options, message], { expect }) => {
     const { result, why } = await runApp([...work, ...options], ["node", file]);
     expect([result?.status, why]).toEqual([status, expect.stringMatching(message)]);
+  });
+});
+
+onLinux("a timed reset", { timeout: 1_800_000 }, () => {
+  test("hits a request between its claim and its effect", async ({ expect }) => {
+    const [service, port] = [fixture("claims-request.mjs"), await freePort()];
+    const options = ["--workers", "1", "--env", `PORT=${port}`, "--start", `API_PORT=${port} node ${service} {id}`];
+    const { result, why } = await runApp(
+      [...atMostOnce, ...options, "--jobs", "5", "--rate", "4/s", "--only-faults", "reset"],
+      ["node", service],
+    );
+    expect(result?.status, why).toBe("passed");
+    expect(result.trials.find(({ fault }) => fault === "reset").lost).toBeGreaterThan(0);
   });
 });
 
