@@ -42,7 +42,8 @@ export const compareOptions = {
     group: verdict,
     type: metricThreshold,
     inFile: { key: "thresholds", map: true },
-    whenAbsent: "p50=5, p90=10, p99=10, others 5. Stored reports of real runs need 50 or more, depending on the metric",
+    whenAbsent:
+      "p50=5, p90=10, p99=10, others 5. Stored reports of real runs use higher limits, which this option can only raise",
     examples: ["p99=15", "acquire.p50=8"],
     summary: "The slowdown, in percent, above which a metric fails. Set schedules=N to test the speed of converge",
   }),
