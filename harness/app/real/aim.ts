@@ -153,7 +153,7 @@ export async function armTargetedFaults(
       return held.some((one) => kindOf(one) === profile.lastRead);
     if (lockedJobs) return holds.some((hold) => hold.sinceNs > sinceNs);
     if (receivesJobs) return held.some(observation.deliversJob);
-    // A command that names a finished job is its last step, so wait for the start of the next job.
+    // A fault cannot lose a job that has had its effect, so wait for a command of another job.
     if (!isOverdue && hasEffect(held, profile.reusesNames ? startedNs : 0)) return false;
     if (profile.dequeueCommands.size > 0) return held.some(isTake);
     // If no reply shows that a worker has a job, inject the fault anyway. It may then test only recovery.
