@@ -28,6 +28,14 @@ export function selectShardTasks(tasks: SearchTask[], shard: Shard | undefined):
   return own.length > 0 ? own : tasks.filter((task) => name(task) === name(tasks[0]!));
 }
 
+/** Drops the runs that target a command which the idle service sends too, unless there are no others. Such a command meets a request only by chance. */
+function withoutHeartbeats(tasks: SearchTask[]): SearchTask[] {
+  const ofRequest = tasks.filter(({ faults, profiler }) =>
+    faults.every(({ at }) => !profiler.idle.kinds.includes(`${at.process} ${at.command}`)),
+  );
+  return ofRequest.length > 0 ? ofRequest : tasks;
+}
+
 const NONDETERMINISM_HINT =
   "The service either behaves randomly, or keeps state that Holdfast cannot reset, for example in memory or on disk.";
 
@@ -63,10 +71,8 @@ export class Coverage {
     const needsStub = trial.mode === "refused" || trial.mode.endsWith("-callback");
     const cameAgain = !isRedelivered(trial) || ["ended", "waited", "locked"].includes(outcome?.redelivery ?? "");
     const wasInjected = needsStub ? outcome?.hasStubFault === true : struck.length === faults.length && cameAgain;
-    // A heartbeat coincides with a request only by chance, so missing it leaves no step of the request untested.
-    const targetsHeartbeat = faults.some(({ at }) => task.profiler.idle.kinds.includes(`${at.process} ${at.command}`));
     // A run with two planned pauses is a coverage gap only if neither happened. A correct lock may keep the other request from reaching the second pause.
-    if (!wasInjected && struck.length === 0 && !targetsHeartbeat && this.planned.includes(task)) this.missed.add(task);
+    if (!wasInjected && struck.length === 0 && this.planned.includes(task)) this.missed.add(task);
     if (wasInjected && outcome) this.tried.add(task);
     return this.tried.has(task);
   }
@@ -138,8 +144,8 @@ export class Coverage {
     );
     const entries = [...groupBy(own, formatActionNames)].map(([name, tasks]) => {
       const pauses = tasks.filter(({ faults }) => faults.length > 0 && property !== ATOMIC);
-      const countIn = (set: Set<SearchTask>) =>
-        (pauses.length > 0 ? pauses : tasks).filter((task) => set.has(task)).length;
+      const counted = withoutHeartbeats(pauses.length > 0 ? pauses : tasks);
+      const countIn = (set: Set<SearchTask>) => counted.filter((task) => set.has(task)).length;
       return [name, countIn(this.tried) >= Math.max(1, countIn(this.missed))];
     });
     return Object.fromEntries(entries);

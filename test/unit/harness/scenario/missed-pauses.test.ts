@@ -18,6 +18,7 @@ test.each([
   [["UPDATE"], ["PING", "PING"], true],
   [["UPDATE"], ["INSERT", "DELETE"], false],
   [[], ["PING"], false],
+  [["PING"], ["UPDATE"], false],
 ])("with pauses that hit %j and missed %j, a pair counts as tested: %s", (hit, missed, expected) => {
   const coverage = new Coverage();
   const tasks = [...hit, ...missed].map(pauseAt);
