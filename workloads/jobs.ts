@@ -62,7 +62,7 @@ const jobs = {
   },
 
   "fails-once": {
-    summary: "Throws after its work on the first delivery, and calls a webhook on redelivery",
+    summary: "Throws an error at the end of its first delivery, and calls a webhook on redelivery",
     async perform({ job, attempt, durationMs, signal, work, witness }) {
       await work(durationMs, { signal });
       if (attempt === 1) throw new Error(`${job} fails the first time`);

@@ -18,8 +18,8 @@ export function checksPage(): string {
       ),
     ]),
     "## Replicas",
-    "The checks for [replicas](replicas.md) are called _oracles_. They run in this order, and the first one that fails names " +
-      "the finding. Sampled oracles run in only some schedules, unless you pass `--oracles all`.",
+    "The checks for [replicas](replicas.md) are called _oracles_. Oracles run in the order below, and the first one that fails names " +
+      "the finding. Oracles marked as sampled run in only some schedules, unless you pass `--oracles all`.",
     definitions(
       ORACLES.map(({ name, summary, tier }) => [
         name,

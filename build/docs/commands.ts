@@ -49,7 +49,7 @@ function section(summary: string, command: Command): string {
 const common = (): string =>
   [
     "## Common options",
-    "These options apply to every command that runs a test. In a configuration file, they go at the top level.",
+    "These options apply to every command that runs a test. In a configuration file, common options go at the top level.",
     optionTable(Object.entries(commonOptions)),
   ].join("\n\n");
 

@@ -17,8 +17,8 @@ const groups = { network: "Network", redis: "Redis", worker: "Workers" } as cons
 export function faultsPage(): string {
   return page(
     "Faults",
-    "This page lists the faults for `--faults`. [The fault language](fault-language.md) explains their timing and targets. Instantaneous faults take no `for=`. " +
-      "Redis faults require a private server, unless they are marked as available with `--allow-faults-on-external`.",
+    "This page lists the faults for `--faults`. [The fault language](fault-language.md) explains their timing and targets. A `node` is a Redis server, and a `link` is the network path between one client and one node. Instantaneous faults take no duration (`for=`). " +
+      "Redis faults require a server that Holdfast starts, unless their entry mentions `--allow-faults-on-external`.",
     [
       ...Object.entries(groups).map(([group, title]) =>
         [`## ${title}`, ...faultRegistry.filter((fault) => fault.group === group).map(section)].join("\n\n"),
@@ -34,7 +34,7 @@ export function faultsPage(): string {
 function shortForms(): string {
   return [
     "## Faults in a simulation",
-    "`harness explore FILE --faults` and `defineSimulation` accept the short names below. The search chooses the command and the " +
+    "`harness explore FILE --faults` and `defineSimulation` accept the short names below. The search chooses which command each fault hits, and the fault's " +
       "duration, shown here as 30 ms. The third column gives the name that selects the fault in `harness app --virtual`.",
     table(
       ["short name", "closest equivalent in the fault language", "`--only-faults`", "note"],
@@ -61,11 +61,11 @@ function section({
   topologies,
 }: FaultDescription): string {
   const facts = [
-    `Target: ${targets.map(code).join(", ")}${defaultTarget ? `, by default ${code(defaultTarget)}` : ""}.`,
-    ...(lasts ? [] : ["Instantaneous."]),
+    `Can target: ${targets.map(code).join(", ")}${defaultTarget ? `, by default ${code(defaultTarget)}` : ""}.`,
+    ...(lasts ? [] : ["Instantaneous (no `for=`)."]),
     ...(topologies ? [`Topologies: ${topologies.map(code).join(", ")}.`] : []),
-    ...(needs ? [`It ${machineNeeds[needs]}.`] : []),
-    ...(needsOwnServer === "unless allowed" ? ["Available with `--allow-faults-on-external`."] : []),
+    ...(needs ? [`This fault ${machineNeeds[needs]}.`] : []),
+    ...(needsOwnServer === "unless allowed" ? ["On your own Redis, requires `--allow-faults-on-external`."] : []),
   ];
   return [
     `### ${name}`,

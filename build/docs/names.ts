@@ -49,7 +49,7 @@ function describeCase({ name, summary, correctLock, reach, premises = [] }: Scen
   const conditions = reach.map((condition) => condition.name).join(", and ");
   return {
     name,
-    summary: `${summary}. Expected: ${correctLock}. The verdict is UNKNOWN unless the run shows that ${conditions}${tolerated && `. The case provokes these [findings](checks.md) on purpose, so they do not fail it: ${tolerated}`}`,
+    summary: `${summary}. Expected: ${correctLock}. The verdict is UNKNOWN unless ${conditions}${tolerated && `. A lock can pass this case despite these [findings](checks.md): ${tolerated}`}`,
   };
 }
 

@@ -24,11 +24,11 @@ export function simulatedRedisSection(): string {
     [
       `- Scripts are limited to 64 MB and ${MOST_INSTRUCTIONS / 1e6} million instructions, and never cause \`BUSY\`.`,
       "- Scripts cannot use blocking commands, `os`, `redis.set_repl` without replicas, or `struct` integers over 32 bits.",
-      "- Memory use is estimated, starting from 1 MB. Eviction considers all keys instead of a sample.",
+      "- Memory use is estimated, and is 1 MB for an empty server. Eviction considers all keys instead of a sample.",
       "- `REPLICAOF` makes the server read-only, but copies no data.",
-      "- There is only one user. `INFO` and `CLIENT LIST` have few fields.",
-      "- Unspecified ordering, `SCAN` pages and `MAXLEN ~` trimming may differ. `FUNCTION RESTORE` accepts only the model's own dumps.",
-      `- \`CONFIG\` supports ${names(Object.keys(ACTIVE_DIRECTIVES))}. It stores but ignores ${names(Object.keys(IDLE_DIRECTIVES))}.`,
+      "- The model has only one Redis user. `INFO` and `CLIENT LIST` return fewer fields than in real Redis.",
+      "- The order of unordered replies, `SCAN` pages and `MAXLEN ~` trimming may differ from real Redis. `FUNCTION RESTORE` accepts only the model's own dumps.",
+      `- \`CONFIG\` supports ${names(Object.keys(ACTIVE_DIRECTIVES))}. \`CONFIG SET\` stores but ignores ${names(Object.keys(IDLE_DIRECTIVES))}.`,
     ].join("\n"),
     `In \`testRedis()\`, the model supports all network faults, and these server faults: ${names(MODEL_FAULTS)}.`,
   ].join("\n\n");

@@ -85,7 +85,7 @@ export const workerTerminate = workerFault({
 /** Changes a worker's wall clock (`Date`, `performance.timeOrigin`). Its monotonic clock stays right. */
 export const workerClock = workerFault({
   name: "worker-clock",
-  summary: "The worker's wall clock is wrong by an offset, steps, or runs fast or slow",
+  summary: "The worker's wall clock has a fixed offset, jumps, or runs fast or slow",
   parameters: {
     offset: { type: "signed-duration", summary: "Difference from true time while the fault lasts" },
     step: { type: "signed-duration", summary: "A single clock jump, added to the current offset" },

@@ -30,13 +30,14 @@ export const crdtRegistry: readonly CrdtEntry[] = [
     document: "A document with last-writer-wins fields (by hybrid logical clock), counters and add-wins sets",
     "lww-register": "A last-writer-wins register, ordered by hybrid logical clock",
     "pn-counter": "A counter that every region can increment and decrement; it may go below zero",
-    "or-set": "A set in which an add wins over a concurrent remove; its tombstones stay",
+    "or-set": "A set in which an add wins over a concurrent remove; its tombstones (deletion markers) are kept forever",
     "collected-set": "An add-wins set whose tombstones are deleted once every region is known to have seen them",
     "bounded-counter":
       "Stock that is never oversold: each region sells from its own quota (rights), and may transfer quota to others",
     "delta-counter": "A delta-state counter: only changed entries are sent",
     "delta-set": "A delta-state add-wins set without tombstones",
-    "op-counter": "An operation-based counter with exactly-once causal delivery, and a reset of observed increments",
+    "op-counter":
+      "An operation-based counter with exactly-once causal delivery, and a reset that undoes the increments seen so far",
     "op-set": "An operation-based add-wins set with causal delivery and no tombstones",
     outline: "A movable list, a map and a tree with undo, built on an operation log that is replayed in a total order",
     "unique-home": "Unique e-mail addresses: only an address's home region can register it",
@@ -61,7 +62,7 @@ export const crdtRegistry: readonly CrdtEntry[] = [
   {
     name: "row-handler",
     summary:
-      "Whole rows with a user's conflict handler, as BDR allows; it sees two rows but not the operations that produced them",
+      "A custom conflict handler merges whole rows, as in PostgreSQL BDR; the handler sees two rows but not the operations that produced them",
     module: "crdts/policies/row-handler",
     family: "policy",
     expected: "broken",
@@ -87,7 +88,7 @@ export const crdtRegistry: readonly CrdtEntry[] = [
   },
   {
     name: "crdt-document",
-    summary: "Every part of the row as a CRDT of its own, as in Redis Enterprise active-active",
+    summary: "Each field of a row is a separate CRDT, as in Redis Enterprise active-active",
     module: "crdts/types/document",
     family: "policy",
     expected: "correct",
@@ -95,7 +96,7 @@ export const crdtRegistry: readonly CrdtEntry[] = [
   },
   {
     name: "consensus",
-    summary: "Every write in one agreed order, as in Spanner and CockroachDB",
+    summary: "All regions apply writes in one agreed order, as in Spanner and CockroachDB",
     module: "crdts/policies/consensus",
     family: "policy",
     expected: "correct",

@@ -155,7 +155,7 @@ export const lockRegistry: readonly LockRegistryEntry[] = [
   },
   {
     name: "redlock",
-    summary: "Redlock on independent nodes: acquire succeeds only if a majority agrees within the TTL",
+    summary: "Redlock on independent servers: acquire succeeds only if a majority agrees within the TTL",
     module: "locks/redlock",
     family: "own",
   },

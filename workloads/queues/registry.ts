@@ -14,7 +14,7 @@ export const queueRegistry: readonly QueueRegistryEntry[] = [
   {
     name: "bullmq",
     summary:
-      "BullMQ's Worker class (version 6) with its job locks and stalled jobs; acknowledged when the processor returns",
+      "BullMQ's Worker class (version 6) with its job locks and stalled jobs; a job is acknowledged when its handler returns",
     module: "queues/bullmq#bullmq",
     needsPackage: "bullmq@6.7.0",
     ack: ["after"],

@@ -16,7 +16,7 @@ import { ACQUIRE, DELETE, jobsOfOneKey, MINT, quick, steadyJobs, takeoverWaitMs,
 
 export const lateReplies: Scenario = {
   name: "late-replies",
-  summary: "Every reply arrives 400 ms late, under a TTL of 300 ms",
+  summary: "Every reply arrives 400 ms late, with a lock TTL of 300 ms",
   correctLock: "An acquire that takes longer than the TTL fails, and every job is done once the delay ends",
   notApplicable: firstOf(needsOwnAcquire, needsRedis),
   plan: () => ({
@@ -35,7 +35,7 @@ export const lateReplies: Scenario = {
 export const lateReplyOrphan: Scenario = {
   name: "late-reply-orphan",
   summary:
-    "Replies take 50 ms under a command timeout of 20 ms, so Redis sets keys for acquires that have already failed",
+    "Replies take 50 ms with a command timeout of 20 ms, so Redis sets keys for acquires that have already failed",
   correctLock: "The keys of failed acquires are released or expire, and every job is done in the end",
   notApplicable: firstOf(needsOwnAcquire, needsRedis, needsCommandTimeout),
   plan: () => ({
@@ -254,7 +254,7 @@ export const resetScenarios: readonly Scenario[] = [
     name: "reset-after-mint",
     what: "the command that creates a fencing token",
     operation: "acquire",
-    shows: "one number is skipped, and the next holder still has a higher token",
+    shows: "one fencing token is skipped, and the next holder still has a higher token",
     fault: `reset-after-apply(command='${MINT}', nth=1, target=client:1, for=1.2s)`,
     isAboutTokens: true,
   }),

@@ -19,7 +19,7 @@ export const pauseAfterGrant: Scenario = {
   name: "pause-after-grant",
   summary: "A worker is stopped for 1.6 s, 50 ms after it gets a lock with a TTL of 1 s; then it writes",
   correctLock:
-    "The late write is refused because of its old fencing token; without fencing tokens no lock can help here",
+    "The late write is refused because of its old fencing token; no lock is safe from such a pause without fencing tokens",
   notApplicable: needsOwnAcquire,
   plan: (lock) =>
     firstHolderOfTwo(lock, {
@@ -72,7 +72,7 @@ export const pauseBeforeCheck: Scenario = {
 /** The article's "31 s of work under a 30 s TTL", in short. */
 export const slowJob: Scenario = {
   name: "slow-job",
-  summary: "A job takes 1.5 s under a TTL of 1 s, while another worker waits for the key",
+  summary: "A job takes 1.5 s with a lock TTL of 1 s, while another worker waits for the key",
   correctLock: "The lock is renewed, or the late holder's write is refused by its fencing token",
   notApplicable: needsOwnAcquire,
   plan: () => ({
@@ -202,7 +202,7 @@ export const shortLease: Scenario = {
   name: "short-lease",
   summary:
     "With a TTL of 1 s, one worker is paused until another has taken over its lock, one is killed while it acquires, and one is killed while it holds a lock; other jobs need their keys",
-  correctLock: "No late holder deletes the lock of the next one, and a dead holder's key expires",
+  correctLock: "A worker whose lock has expired does not delete the next holder's key, and a dead holder's key expires",
   notApplicable: firstOf(needsOwnAcquire, needsTtl),
   plan: (lock) => ({
     ...quick,

@@ -37,7 +37,7 @@ const ENOUGH = 40;
 
 export const contention: Scenario = {
   name: "contention",
-  summary: `Four workers compete for ${KEYS} keys, under jitter, a Redis pause of 700 ms and error replies; the clock of one is a minute ahead`,
+  summary: `Four workers compete for ${KEYS} keys, under jitter, a Redis pause of 700 ms and error replies; one worker's clock is a minute ahead`,
   correctLock: "At most one worker holds a key at a time, and an error reply is not treated as a successful acquire",
   notApplicable: needsOwnAcquire,
   plan: (lock) => ({

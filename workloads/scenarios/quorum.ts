@@ -7,7 +7,7 @@ const TTL_MS = 500;
 
 /** Nodes that receive every byte and never answer. A client without a time limit waits for them without end. */
 function hole(nodes: 1 | 3, commandTimeoutMs?: number): Scenario {
-  const limit = commandTimeoutMs === undefined ? "" : `, under a command timeout of ${commandTimeoutMs} ms`;
+  const limit = commandTimeoutMs === undefined ? "" : `, with a command timeout of ${commandTimeoutMs} ms`;
   return {
     name: `hole-${nodes}-of-5${commandTimeoutMs === undefined ? "" : "-timeout"}`,
     summary: `${nodes} of five nodes ${nodes === 1 ? "does" : "do"} not answer for 6.5 s${limit}`,
@@ -90,17 +90,19 @@ function splitView({ name, summary, correctLock, fault, faultName }: SplitView):
 
 export const nodeClockJump = splitView({
   name: "node-clock-jump",
-  summary: "The clock of one of five nodes jumps 10 s ahead while two clients reach different majorities",
-  correctLock: "Redlock relies on clocks that do not jump: without fencing tokens no lock can help here",
+  summary:
+    "The clock of one of five nodes jumps 10 s ahead while a partition lets two clients reach different majorities of the nodes",
+  correctLock: "Redlock relies on clocks that do not jump, so no lock is safe without fencing tokens",
   fault: "redis-clock(step=+10s, target=node:3, at=1.2s)",
   faultName: "redis-clock",
 });
 
 export const nodeAmnesia = splitView({
   name: "node-amnesia",
-  summary: "One of five nodes restarts without its data while two clients reach different majorities",
+  summary:
+    "One of five nodes restarts without its data while a partition lets two clients reach different majorities of the nodes",
   correctLock:
-    "A node that lost its data must stay down for longer than the TTL: without fencing tokens no lock can help here",
+    "Redlock assumes that a node that lost its data stays down for longer than the TTL, so no lock is safe without fencing tokens",
   fault: "redis-restart(target=node:3, at=1.2s)",
   faultName: "redis-restart",
 });
@@ -111,7 +113,8 @@ const BURSTS = 6;
 export const herd: Scenario = {
   name: "herd",
   summary: "Six clients ask five nodes for one key at the same instant, again and again",
-  correctLock: "At most one client gets the lock, and if the votes are split, one gets it soon after",
+  correctLock:
+    "At most one client gets the lock, and if no client wins a majority of the nodes, one succeeds soon after",
   notApplicable: firstOf(needsOwnAcquire, needsQuorum),
   plan: () => ({
     workers: CLIENTS,

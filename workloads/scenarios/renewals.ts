@@ -39,13 +39,13 @@ const held = "on=grant, after=20ms, for=1.9s, target=client:1";
 export const lostRenewalScenarios: readonly Scenario[] = [
   lostRenewals(
     "lost-renewals",
-    "Three of ten renewals get an error reply",
+    "30% of lock renewals get an error reply",
     "error-reply",
     `error-reply(command='${RENEW}', probability=0.3, error=TRYAGAIN, ${held})`,
   ),
   lostRenewals(
     "lost-renewals-reset",
-    "At three of ten renewals the connection breaks before the reply",
+    "In 30% of lock renewals, the connection breaks before the reply",
     "reset-after-apply",
     `reset-after-apply(command='${RENEW}', probability=0.3, ${held})`,
   ),
@@ -53,7 +53,7 @@ export const lostRenewalScenarios: readonly Scenario[] = [
 
 export const slowNetwork: Scenario = {
   name: "slow-network",
-  summary: "A job takes 4.5 s under a TTL of 1.9 s, while every command and every reply takes 30 ms",
+  summary: "A job takes 4.5 s with a lock TTL of 1.9 s, while every command and every reply takes 30 ms",
   correctLock: "The lock is renewed in time, and the next worker gets it after the release",
   notApplicable: firstOf(needsOwnAcquire, needsRedis, needsSomeRenewal),
   plan: () => ({
@@ -83,7 +83,7 @@ const RELEASED_SHARE = 0.9;
 export const releaseRacesRenewal: Scenario = {
   name: "release-races-renewal",
   summary:
-    "2,000 locks (on five nodes 600) are released at random moments between two renewals, under jitter, so that a release and a renewal can be sent at the same time",
+    "2,000 locks (600 for a five-node lock) are released at random moments between two renewals, under jitter, so that a release and a renewal can be sent at the same time",
   correctLock: "Every release works, no lock is renewed after its release, and no error goes unhandled",
   notApplicable: firstOf(needsOwnAcquire, needsRenewal),
   plan: ({ capabilities }) => ({

@@ -47,7 +47,7 @@ const CUT_OFF = 2;
 export const failoverLostWrite: Scenario = {
   name: "failover-lost-write",
   summary: "The replication link is cut, the primary dies after a grant, and the replica is promoted without the key",
-  correctLock: "Replication is asynchronous: without fencing tokens no lock on one primary can help here",
+  correctLock: "Replication is asynchronous, so no single-primary lock is safe without fencing tokens",
   notApplicable: firstOf(needsOwnAcquire, needsOneServer),
   plan: () => ({
     ...quick,
@@ -82,7 +82,7 @@ export const minorityPrimary: Scenario = {
   name: "minority-primary",
   summary:
     "The primary and one client lose their connection to the sentinels, which promote a replica; the old primary still grants locks",
-  correctLock: "Two primaries grant the same key: without fencing tokens no lock on one primary can help here",
+  correctLock: "Two primaries grant the same key, so no single-primary lock is safe without fencing tokens",
   notApplicable: firstOf(needsOwnAcquire, needsOneServer, needsSentinel),
   plan: () => ({
     ...quick,
@@ -119,7 +119,7 @@ export const eviction: Scenario = {
   name: "eviction",
   summary: "The servers run out of memory and evict the key of a lock that is held (volatile-ttl)",
   correctLock:
-    "No lock in Redis can help here, but a counter of fencing tokens has no TTL and stays, so late writes are refused",
+    "The lock is lost, but a fencing token counter has no TTL and is not evicted, so late writes are refused",
   notApplicable: needsOwnAcquire,
   plan: () => ({
     ...quick,
@@ -140,7 +140,7 @@ export const eviction: Scenario = {
 export const flush: Scenario = {
   name: "flush",
   summary: "All keys are deleted from the servers while a lock is held",
-  correctLock: "No lock in Redis can help here: the counter of fencing tokens is deleted too",
+  correctLock: "No Redis lock survives a flush, which also deletes the fencing token counter",
   notApplicable: needsOwnAcquire,
   plan: () => ({
     ...quick,
@@ -183,7 +183,7 @@ export const outage: Scenario = {
 
 export const redisStop: Scenario = {
   name: "redis-stop",
-  summary: "Redis is stopped for 1.3 s, longer than the TTL of 1 s, under a command timeout of 100 ms",
+  summary: "Redis is stopped for 1.3 s, longer than the TTL of 1 s, with a command timeout of 100 ms",
   correctLock: "No two workers hold a key, nothing hangs, and every job is done after Redis resumes",
   plan: () => ({
     workers: 2,

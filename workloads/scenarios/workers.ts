@@ -108,13 +108,13 @@ function bullmq(name: string, summary: string, faultName: string, fault: string)
 export const bullmqScenarios: readonly Scenario[] = [
   bullmq(
     "bullmq-stall",
-    "A worker is stopped for 3 s in the middle of a job of 600 ms, under a lock of 1 s",
+    "A worker is stopped for 3 s in the middle of a job of 600 ms, with a lock TTL of 1 s",
     "worker-stop",
     "worker-stop(on=grant, nth=3, target=worker:1, for=3s)",
   ),
   bullmq(
     "bullmq-blocked",
-    "A worker's event loop is blocked for 2.5 s in the middle of a job of 600 ms, under a lock of 1 s",
+    "A worker's event loop is blocked for 2.5 s in the middle of a job of 600 ms, with a lock TTL of 1 s",
     "worker-block",
     "worker-block(on=grant, nth=3, target=worker:1, for=2.5s)",
   ),

@@ -24,9 +24,10 @@ export interface RefusedOptions {
 /** What a mode may need of the program, in the words of the docs. `obstacles.ts` checks each. */
 export const NEEDS = {
   reachableTicks:
-    "for ticks of `--due` more than 10 s apart: Linux, no `--redis`, and a dynamically linked program that is not written in Go",
-  nodeCommands: "commands that are one Node process each",
-  visibleWork: "an effect option, requests, or jobs that the run adds one by one",
+    "if a cron job (`--due`) runs less often than every 10 s: Linux, no `--redis`, and a dynamically linked program that is not written in Go",
+  nodeCommands: "each command must start a single Node process",
+  visibleWork:
+    "jobs must be visible through an `--effect` option, `--request`, `--http`, `--bullmq` or `--start` with `{id}`",
 } as const;
 
 export interface Mode {

@@ -32,7 +32,10 @@ export const command = defineCommand({
   },
   examples: [
     { command: "accept", does: "accepts the latest run's findings, so that they do not fail later runs" },
-    { command: "accept --reason 'The receiver drops repeated mails'", does: "also says why" },
+    {
+      command: "accept --reason 'The receiver drops repeated mails'",
+      does: "also records why the findings are accepted",
+    },
   ],
   async run({ options: { values, origins }, positionals: [named], file }, io) {
     const context = { cwd: io.cwd, file };

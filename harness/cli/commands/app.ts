@@ -7,12 +7,12 @@ import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "app",
-  note: "Without --virtual, the program really does its jobs, so use test accounts. The run replaces Redis addresses (and, with --postgres, PostgreSQL addresses) in the environment and in .env files. A Node process that uses another address is stopped. For other languages, add --network private, which --tests and --scenario use by default.",
+  note: "Without --virtual, the program really does its jobs, so use test accounts. The run replaces Redis addresses (and, with --postgres, PostgreSQL addresses) in the environment and in .env files. A Node process that connects to another Redis or PostgreSQL address is stopped. For other languages, add --network private, which --tests and --scenario use by default.",
   modes: MODES.map((mode) => [mode.name, `${mode.summary} (${describeChoice(mode)})`]),
   positionals: [
     {
       name: "COMMAND",
-      summary: "After --: the command that starts one worker. With --role, it is optional",
+      summary: "The command that starts one worker, written after --. Optional if you use --role",
       many: true,
     },
   ],

@@ -26,7 +26,7 @@ export const command = defineCommand({
   ],
   options: benchTable,
   examples: [
-    { command: "bench clock measure", does: "measures the clock and the histogram, in a few seconds" },
+    { command: "bench clock measure", does: "measures Holdfast's clock and latency histogram, in a few seconds" },
     {
       command: "bench lock/set-nx lock/redlock --json > bench.json",
       does: "compares two locks with the plain Redis commands",

@@ -28,7 +28,7 @@ export const command = defineCommand({
   examples: [
     {
       command: "completion bash > ~/.local/share/bash-completion/completions/harness",
-      does: "for bash; it works in every new shell",
+      does: "installs completion for new bash shells",
     },
     { command: "completion fish > ~/.config/fish/completions/harness.fish", does: "installs completion for fish" },
   ],

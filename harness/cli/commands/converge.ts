@@ -10,7 +10,7 @@ export const command = defineCommand({
     { command: "converge --regions 3", does: "tests the CRDT that comes with Holdfast, for ten seconds" },
     {
       command: "converge --crdt row-lww --schedules 200 --seed 7",
-      does: "tests a type that loses updates",
+      does: "tests a data type that loses updates",
     },
     { command: "converge --crdt pn-counter --exhaustive --depth 3", does: "runs every schedule of up to three events" },
   ],

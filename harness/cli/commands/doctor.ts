@@ -46,7 +46,7 @@ export const command = defineCommand({
       command: "doctor --redis redis://127.0.0.1:6379",
       does: "also checks your server, and looks for keys left by killed runs",
     },
-    { command: "doctor --json", does: "prints the same as JSON" },
+    { command: "doctor --json", does: "prints the machine check as JSON" },
   ],
   async run({ options: { values } }, io) {
     const { redis, removeKeysOf } = values;

@@ -38,7 +38,7 @@ export const command = defineCommand({
   },
   examples: [
     { command: "init", does: "writes into this folder; existing files do not change" },
-    { command: "init --dir locks-under-test", does: "into another" },
+    { command: "init --dir locks-under-test", does: "writes the files into another folder" },
     { command: "init rate-limiter", does: "writes a simulation and its program, as a template for your own" },
     { command: "init scenario", does: "writes a small service with a race condition, and its scenario" },
     { command: "init python", does: "writes a lock in Python, and the bridge that runs it" },

@@ -24,8 +24,8 @@ export const command = defineCommand({
     color: flag({ group, default: "true", summary: "No colours (NO_COLOR and FORCE_COLOR count too)" }),
   },
   examples: [
-    { command: "lab", does: "shows everything" },
-    { command: "lab 1 2", does: "shows one type that loses data, and one that keeps it" },
+    { command: "lab", does: "shows all scenes of the introduction" },
+    { command: "lab 1 2", does: "shows one merge strategy that loses data, and one that keeps it" },
     {
       command: "lab 5 --step",
       does: "shows a stock below zero, a name used twice and a wrong clock, one step at a time",

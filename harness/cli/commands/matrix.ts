@@ -12,8 +12,8 @@ export const command = defineCommand({
       command: "matrix --lock set-nx --lock set-nx-fenced --scenario slow-job --scenario pause-after-grant",
       does: "shows what a fencing token prevents",
     },
-    { command: "matrix --self-test", does: "tests the checks with broken and correct locks" },
-    { command: "matrix --resume harness-results/latest", does: "runs the missing cells of an interrupted matrix" },
+    { command: "matrix --self-test", does: "tests Holdfast's own checks with broken and correct locks" },
+    { command: "matrix --resume harness-results/latest", does: "runs the remaining tests of an interrupted matrix" },
   ],
   async run({ options, file }, io) {
     const request = await makeMatrixRequest(options, { cwd: io.cwd, argv: io.argv, file });

@@ -17,7 +17,7 @@ export const command = defineCommand({
     { command: "replay harness-results/latest/plan.json --dry-run", does: "shows a stored plan" },
     {
       command: "replay harness-results/latest/defect-1.json --real",
-      does: "runs a defect of harness explore on a real Redis",
+      does: "replays a failure that harness explore found, on a real Redis",
     },
   ],
   async run({ options, positionals: [named], file }, io) {

@@ -24,7 +24,10 @@ export const command = defineCommand({
   },
   examples: [
     { command: "report", does: "shows the latest run, and writes its report.html again" },
-    { command: "report harness-results/latest --reporter markdown,junit", does: "writes other reports" },
+    {
+      command: "report harness-results/latest --reporter markdown,junit",
+      does: "writes the Markdown and JUnit reports",
+    },
     {
       command: "report harness-results/latest --bundle all.html",
       does: "writes one HTML file with the reports of the runs",

@@ -32,7 +32,8 @@ const deltaFull: LawOracle = {
   name: "DELTA-FULL",
   title: "the result depends on how the operations are encoded",
   tier: "deep",
-  summary: "Copies of one replica get the same operations in different encodings, and differ afterwards",
+  summary:
+    "Two copies of a replica differ after receiving the same operations in different encodings, such as deltas and full state",
   *judge(copies) {
     for (const [from, to] of copies.pairs()) {
       if (!copies.isSettled(from) || !copies.isSettled(to)) continue;
@@ -249,7 +250,7 @@ const diverged: EndOracle = {
   name: "DIVERGED",
   title: "replicas that exchanged everything show different values",
   tier: "end",
-  summary: "After the final exchange two replicas show different values",
+  summary: "After the final sync, two replicas show different values",
   judge({ moment, replicas }) {
     if (moment !== "after the exchange") return undefined;
     const agreeing = replicas.map((one) => replicas.filter(({ value }) => same(one.value, value)).length);

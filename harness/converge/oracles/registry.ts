@@ -28,7 +28,7 @@ const RUNNER_ORACLES: readonly Oracle[] = [
     name: REFUSED,
     title: "a replica still refuses messages in the final exchange",
     tier: "end",
-    summary: "In the final exchange, a replica still refuses a message after it has received all the others",
+    summary: "In the final sync, a replica still refuses a message after it has received all the others",
   },
   {
     name: "REJECT-MUTATED",
@@ -40,7 +40,7 @@ const RUNNER_ORACLES: readonly Oracle[] = [
     name: "INPUT-MUTATED",
     title: "a message or an operation was changed",
     tier: "deep",
-    summary: "A message changed after it was sent, or by being received, or apply() changed its operation",
+    summary: "The adapter mutated a message after sending it or while receiving it, or apply() mutated its argument",
   },
   {
     name: "ORDER",
@@ -113,7 +113,7 @@ const APP_ORACLES: readonly Oracle[] = [
     title: "sequential actions give a different result under faults",
     tier: "end",
     summary:
-      "With defineReplicas: no two actions were concurrent, but their sequential baseline ends with a different view",
+      "With defineReplicas: no two actions were concurrent, but the final view differs from that of a run without faults",
   },
   {
     name: "CONCURRENT-LOSS",

@@ -58,7 +58,7 @@ const doubleCount: ValueOracle = {
   title: "a sum is wrong, or an item shows twice",
   tier: "step",
   summary:
-    "An item appears twice, or a sum suggests that an amount was counted twice. A lost amount of the opposite sign can look the same",
+    "An item appears twice, or a sum suggests that an amount was counted twice. A lost decrement can look like a doubled increment",
   explains(mismatch) {
     if (mismatch.repeated) return true;
     return (mismatch.type === "counter" || mismatch.type === "bounded-counter") && countsTooMuch(mismatch);
@@ -102,7 +102,7 @@ const addLost: ValueOracle = {
   name: "ADD-LOST",
   title: "something that was added is missing",
   tier: "step",
-  summary: "An element is missing although the replica received an add that no remove had observed",
+  summary: "A set element is missing although the replica received its addition, and no causally later removal",
   explains: ({ type, shown }) => type === "set" && shown === false,
 };
 

@@ -21,7 +21,7 @@ export const delayParameters = {
   },
   distribution: {
     type: "enum",
-    summary: "Distribution of the random part",
+    summary: "Distribution of the jitter",
     values: ["uniform", "normal", "lognormal", "pareto"] satisfies DistributionName[],
   },
 } as const satisfies Record<string, FaultParameter>;

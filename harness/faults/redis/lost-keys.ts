@@ -41,7 +41,7 @@ export const redisScriptFlush = redisFault({
 export const redisEviction = redisFault({
   name: "redis-eviction",
   aliases: ["eviction"],
-  summary: "The server has too little memory and evicts keys that have a TTL, as locks do",
+  summary: "The server has too little memory and evicts keys that have a TTL, including locks",
   parameters: {
     policy: {
       type: "enum",

@@ -37,13 +37,13 @@ const PAUSE_OVERLAP_MS = 50;
 export const redisClientPause = redisFault({
   name: "redis-client-pause",
   summary:
-    "CLIENT PAUSE: the server holds back writes or all commands, while TTLs keep running. A pause of all commands lifts briefly every 250 ms",
+    "CLIENT PAUSE: the server holds back writes or all commands, while TTLs keep running. With mode=all, the pause is lifted briefly every 250 ms",
   parameters: {
     mode: {
       type: "enum",
       values: ["all", "write"],
       default: "write",
-      summary: "Which commands to pause. With write, GET is still answered but SET waits",
+      summary: "Which commands to pause. With mode=write, GET is still answered but SET waits",
     },
   },
   lasts: true,

@@ -22,7 +22,7 @@ import type { Holders } from "./takeover.ts";
 import { type Explanation, explainTakeover } from "./takeover.ts";
 import { lateGrantOf } from "./valid-grant.ts";
 
-const FENCE = "Let the resource check a fencing token.";
+const FENCE = "Make the protected resource check a fencing token.";
 
 /**
  * In an overlap, more workers believe that they hold a lock than it allows:
@@ -60,12 +60,12 @@ export const mutualExclusion: Checker = {
     },
     "exclusion: same holder": {
       title: "Two jobs of one worker held the same lock at the same time",
-      why: "For both jobs, the lock sent Redis the same value to say who the holder is. So it treated the second job as the holder.",
-      fix: "Make a new random value for each acquire, not one for each process or object. If a job may acquire a lock that it already has, tell the jobs of a process apart, such as with AsyncLocalStorage.",
+      why: "The lock used the same owner token for both jobs, so it treated the second job as the holder.",
+      fix: "Make a new random value for each acquire, not one for each process or object. For a reentrant lock, track the owner per job, for example with AsyncLocalStorage.",
     },
     "exclusion: worker's clock": {
       title: "Two workers held the same lock, because the lock trusted a worker's clock",
-      why: "The wall clock of a worker may be wrong, and it may jump. The lock used it to decide until when a lease runs.",
+      why: "The lock computed the lease's expiry from a worker's wall clock, which may be wrong or jump.",
       fix: "Let Redis end the lease (SET with PX). If a script compares times, take them from Redis (TIME). Measure time in the worker with a monotonic clock, such as performance.now().",
     },
     "exclusion: expired hold": {
@@ -79,8 +79,8 @@ export const mutualExclusion: Checker = {
     },
     "exclusion: broken assumption": {
       title: "Two workers held the same lock, because Redis lost the key or its clock moved",
-      why: "A lock in Redis relies on a server that keeps its keys and measures time correctly. A fault broke this assumption.",
-      fix: `${FENCE} Keep the token counter where such a fault cannot reach it. A longer TTL or renewal does not help.`,
+      why: "A fault broke the lock's assumption that Redis keeps its keys and measures time correctly.",
+      fix: `${FENCE} Keep the token counter in a store that survives Redis data loss. A longer TTL or renewal cannot protect a lost key.`,
     },
     // Only stored results and emitted tests still have this class.
     "linearizability: granted while held": {
@@ -91,12 +91,12 @@ export const mutualExclusion: Checker = {
     "late effects: after a lost signal": {
       title: "A worker wrote although it had been told that its lock was lost",
       why: "The lock reported the loss, and the job went on.",
-      fix: "Pass the lost signal on to the work, and check it again right before each write.",
+      fix: "Pass the lock's abort signal to the job, and check it right before each write.",
     },
     "late effects: after a long stop": {
       title: "A worker wrote after a pause that was longer than its lease",
-      why: "The whole worker was paused, as in a long garbage collection. The lease ended meanwhile.",
-      fix: `Renewal does not help, because it is paused too. ${FENCE}`,
+      why: "The lease expired while the whole worker was paused, as in a long garbage collection.",
+      fix: `Renewal does not help, because a paused worker cannot renew. ${FENCE}`,
       followsFrom: ["exclusion: expired hold"],
       outlivedLease: true,
       harmlessWhenFenced: true,
@@ -105,7 +105,7 @@ export const mutualExclusion: Checker = {
     "late effects: after the promise": {
       title: "A worker wrote after its lease had expired",
       why: "The job ended later than the lease, and the lease was not renewed in time.",
-      fix: "Renew the lock while the job runs, or take a longer TTL. A fencing token that the resource checks stops the writes that are still late.",
+      fix: "Renew the lock while the job runs, or take a longer TTL. Use a fencing token to reject any write that still comes after expiry.",
       followsFrom: ["exclusion: expired hold", "validity: dead grant"],
       outlivedLease: true,
       harmlessWhenFenced: true,

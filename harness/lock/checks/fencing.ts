@@ -6,7 +6,7 @@ import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 
 const COUNT_WITH_THE_KEY =
-  "Increment the token in the same step that takes the key: one Lua script with SET NX and INCR. Keep the counter without a TTL.";
+  "Increment the token in the same step that takes the key: one Lua script with SET NX and INCR. Give the token counter no TTL.";
 
 export const fencing: Checker = {
   property: "fencing",
@@ -14,22 +14,22 @@ export const fencing: Checker = {
     "fencing: worker's clock": {
       title: "The fencing tokens come from the clocks of the workers, and do not rise",
       why: "Each worker takes the time of day as its token. The clocks differ, so a later holder can get a lower token, or the same one.",
-      fix: `Use no time as a fencing token. ${COUNT_WITH_THE_KEY}`,
+      fix: `Do not use a timestamp as a fencing token. ${COUNT_WITH_THE_KEY}`,
     },
     "fencing: counter expires": {
       title: "The counter of the fencing tokens has a TTL",
-      why: "When it expires, the tokens begin at 1 again. The resource then refuses every new holder.",
+      why: "When the counter expires, the tokens restart at 1, so the protected resource refuses every new holder.",
       fix: "Keep the counter in a key of its own, without a TTL.",
       despiteLostWrites: true,
     },
     "fencing: token not unique": {
       title: "Two holders got the same fencing token",
-      why: "The resource cannot tell the old holder from the new one, so it accepts late writes.",
+      why: "The protected resource cannot tell the old holder from the new one, so it accepts late writes.",
       followsFrom: ["fencing: counter expires", "fencing: token went backwards"],
     },
     "fencing: token went backwards": {
       title: "A later holder got a lower fencing token",
-      why: "The resource refuses the new holder and accepts the old one.",
+      why: "The protected resource refuses the new holder's writes and accepts the old holder's.",
       followsFrom: ["fencing: counter expires", "fencing: worker's clock"],
     },
     "fencing: token out of order": {

@@ -29,7 +29,7 @@ export const jobs: Checker = {
     },
     "duplicates: inherent": {
       title: "A job was done again after a crash or a lost acknowledgement",
-      why: "The work was done, but the queue never learned it, so it delivered the job again. No lock can prevent this.",
+      why: "The work was done, but the queue never learned it, so it delivered the job again. No lock can prevent a redelivery.",
       fix: "Make the job idempotent, for example with an idempotency key.",
     },
     "lost work: never executed": {
@@ -48,7 +48,7 @@ export const jobs: Checker = {
     },
     "lost work: acknowledged unexecuted": {
       title: "A job was acknowledged, but never done",
-      why: "A worker told the queue that the job is done, although its work had not taken place. The queue does not deliver such a job again.",
+      why: "A worker told the queue that the job is done, although its work had not taken place. The queue does not redeliver an acknowledged job.",
       timed: true,
     },
     "lost work: lost update": {

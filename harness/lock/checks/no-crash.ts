@@ -10,12 +10,12 @@ export const noCrash: Checker = {
   classes: {
     "hygiene: unhandled error": {
       title: "The lock caused an error that nobody handled",
-      why: "A promise was rejected, or an exception thrown, where no code of the user can catch it. In Node.js this ends the process.",
+      why: "A promise was rejected, or an exception thrown, where your code cannot catch it, which ends a Node.js process.",
       fix: "Catch errors in timers and callbacks, and listen to the error event of the Redis client.",
     },
     "hygiene: unplanned exit": {
       title: "A worker process ended by itself",
-      why: "The test did not kill this worker.",
+      why: "No injected fault caused the worker to exit.",
       followsFrom: ["hygiene: unhandled error"],
     },
     "hygiene: leftovers": {

@@ -27,17 +27,17 @@ export const ownership: Checker = {
   classes: {
     "ownership: replaced": {
       title: "A worker overwrote the lock of another worker",
-      why: "The key belonged to another holder, whose lease still ran.",
+      why: "The key belonged to another holder, whose lease had not expired.",
       followsFrom: ["exclusion: worker's clock"],
     },
     "ownership: deleted": {
       title: "A worker deleted the lock of another worker",
-      why: "The key belonged to another holder, whose lease still ran.",
+      why: "The key belonged to another holder, whose lease had not expired.",
       followsFrom: ["exclusion: worker's clock"],
     },
     "ownership: extended": {
       title: "A worker extended the lock of another worker",
-      why: "The key belonged to another holder, whose lease still ran.",
+      why: "The key belonged to another holder, whose lease had not expired.",
     },
     "ownership: unguarded": {
       title: "A worker changed its lock without checking in the same step that it was still its own",

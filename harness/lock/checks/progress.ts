@@ -53,13 +53,13 @@ export const progress: Checker = {
     },
     "hygiene: one key for two names": {
       title: "Two names of locks share one Redis key",
-      why: "A worker that holds one of the two locks also blocks the other. A job that needs both deadlocks.",
+      why: "Two locks with the same key block each other, so a job that needs both deadlocks.",
       fix: "Use the whole name in the Redis key, or a long hash of it.",
     },
     "hygiene: forgotten script": {
       title: "The lock did not send its script again after Redis had forgotten it",
-      why: "Redis forgets its scripts at a restart, a failover and SCRIPT FLUSH. From then on it answers NOSCRIPT.",
-      fix: "After the answer NOSCRIPT, send the whole script with EVAL. Clients such as ioredis do this for scripts that are defined with defineCommand.",
+      why: "Redis forgets its scripts at a restart, a failover and SCRIPT FLUSH, and then answers EVALSHA with NOSCRIPT.",
+      fix: "After the answer NOSCRIPT, send the whole script with EVAL. Clients such as ioredis automatically resend scripts that are defined with defineCommand.",
       despiteLostWrites: true,
     },
     "hang: acquire": {
@@ -109,13 +109,13 @@ export const progress: Checker = {
     "linearizability: failed release freed the key": {
       title: "A release answered that it had failed, but the key was free after it",
       why: 'The release outcome "failed" means that the worker still has the key.',
-      fix: 'Return "released" if Redis deleted the key. If an error or a lost reply makes that uncertain, return "unknown".',
+      fix: 'Return "released" if Redis deleted the key. If an error or a lost reply hides whether the key was deleted, return "unknown".',
       suspicion: true,
     },
     "linearizability: broken assumption": {
       title: "A worker lost its lock, because Redis lost the key or its clock moved",
-      why: "The key was gone before the end of its lease. Until the worker learnt of it, the job went on without a lock.",
-      fix: "Let the resource check a fencing token, and keep the token counter where such a fault cannot reach it.",
+      why: "The key was gone before the end of its lease. Until the worker noticed the lost key, the job went on without a lock.",
+      fix: "Make the protected resource check a fencing token, and keep the token counter in a store that survives Redis data loss.",
       followsFrom: ["exclusion: broken assumption"],
       suspicion: true,
     },

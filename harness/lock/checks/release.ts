@@ -38,8 +38,8 @@ export const release: Checker = {
     },
     "orphan lock: renewed after a failed release": {
       title: "The lock went on renewing its key after the job had ended",
-      why: "The release did not delete the key, and the renewals did not stop. The key does not expire while they go on.",
-      fix: "Stop the renewals of a key before you send its release. If the release throws, the lines after it do not run.",
+      why: "The release did not delete the key, and the renewals did not stop, so the key cannot expire.",
+      fix: "Stop the renewals of a key before you send its release, because a release that throws skips the code after it.",
     },
     "orphan lock: kept alive": {
       title: "A key that nobody held stayed for longer than its lease",
@@ -60,7 +60,7 @@ export const release: Checker = {
     },
     "renewal: wrong unit": {
       title: "A renewal made the lease a thousand times as long",
-      why: "The renewal gives milliseconds to a command that takes seconds. If the holder dies, nobody gets the lock until this time is over.",
+      why: "The renewal gives milliseconds to a command that takes seconds. If the holder dies, nobody gets the lock until the oversized TTL expires.",
       fix: "Renew with PEXPIRE, which takes milliseconds. EXPIRE and EX take seconds.",
     },
     "renewal: growing lease": {
@@ -84,14 +84,14 @@ export const release: Checker = {
     },
     "orphan lock: left after a refusal": {
       title: "A refused acquire left its keys on some of the servers",
-      why: "Until these keys expire, other workers may not get a majority either.",
+      why: "Until the leftover keys expire, other workers may be unable to lock a majority of the servers.",
       fix: "When acquire fails, delete its keys on every server, including those that did not answer.",
       suspicion: true,
     },
     "orphan lock: taken after giving up": {
       title: "The lock took the key after it had given up",
       why: "The call of acquire had returned without the lock, but its retries continued. The key blocks all other workers until it expires.",
-      fix: "Stop retrying when acquire returns. If a late answer says that the key was taken, delete the key.",
+      fix: "Stop retrying when acquire returns. If a late retry still acquires the key, delete the key.",
       suspicion: true,
       timed: true,
     },

@@ -36,7 +36,7 @@ export const renewal: Checker = {
     },
     "renewal: shortened lease": {
       title: "A renewal made the lease shorter",
-      why: "After the renewal the key had less time than before, or less than had been asked for.",
+      why: "After the renewal the key's TTL was shorter than before, or shorter than requested.",
       fix: "Give the key its whole TTL at each renewal, in milliseconds (PEXPIRE).",
     },
     "linearizability: extended without holding": {
@@ -48,13 +48,13 @@ export const renewal: Checker = {
     },
     "renewal: taken again": {
       title: "A renewal took a lock again that had expired",
-      why: "The key was gone, and the renewal recreated it. Another worker may have held the lock in between.",
-      fix: "Extend the key only if it still has the token (compare and PEXPIRE in one Lua script). Otherwise answer that the worker is not the owner.",
+      why: "The renewal recreated an expired key, so another worker may have held the lock in between.",
+      fix: "Extend the key only if it still has the token (compare and PEXPIRE in one Lua script). If the token is gone, report that the worker is not the owner.",
       suspicion: true,
     },
     "hygiene: too many commands": {
       title: "The lock sent too many commands to Redis",
-      why: "During one acquisition, a server received more than 10 commands, plus 10 for each TTL that the lock was held.",
+      why: "One use of the lock exceeded the limit per server: 10 commands, plus 10 for each TTL period that the lock was held.",
       fix: "Renew after a third of the TTL, and wait between retries.",
       suspicion: true,
     },

@@ -40,7 +40,7 @@ export const validGrant: Checker = {
     },
     "validity: dead grant": {
       title: "The lock was granted after its lease had already ended",
-      why: "It took longer than the TTL until acquire returned, and the lock was granted anyway.",
+      why: "The acquire call took longer than the TTL, and still reported success.",
       fix: "Measure with a monotonic clock how long acquire takes. Refuse the lock if too little of its lease is left.",
       followsFrom: ["validity: used-up lease"],
       harmlessWhenFenced: true,
@@ -48,18 +48,18 @@ export const validGrant: Checker = {
     },
     "validity: used-up lease": {
       title: "The lease was counted from before the wait for the lock",
-      why: "The lock computed its expiry time first, and then waited for the key until after that time.",
+      why: "The lock computed its expiry time before waiting for the key, and that time passed during the wait.",
       fix: "Give Redis a relative TTL (PX), and recompute any deadline for each attempt.",
     },
     "validity: short lease": {
       title: "Redis got a shorter lease than the caller was promised",
-      why: "The worker relies on the TTL that it asked for, and the key expires before that.",
-      fix: 'Give Redis the whole TTL, in the right unit: PX takes milliseconds, EX takes seconds. A lock that chooses its lease on purpose declares `lease: "own"`.',
+      why: "The key expires sooner than the TTL that the worker asked for.",
+      fix: 'Give Redis the whole TTL, in the right unit: PX takes milliseconds, EX takes seconds. If your lock deliberately ignores the requested TTL, declare the capability `lease: "own"`.',
     },
     "validity: long promise": {
       title: "The lock promised more time than it had in Redis",
-      why: "The lock returned a deadline, and the key expires before it.",
-      fix: "Count the deadline from before the command that wrote the key, with the TTL that Redis got.",
+      why: "The key expires before the expiry time that acquire returned.",
+      fix: "Compute the expiry as the time just before the key was written, plus the TTL sent to Redis.",
       followsFrom: ["validity: short lease"],
     },
   },

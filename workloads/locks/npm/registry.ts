@@ -26,13 +26,13 @@ interface NpmEntry extends Pick<LockRegistryEntry, "name" | "summary"> {
 const entries: readonly NpmEntry[] = [
   {
     name: "redlock-4",
-    summary: "redlock 4.2.0 on independent nodes, extended by the holder",
+    summary: "redlock 4.2.0 on independent servers, renewed manually",
     library: npmPackages.redlock4,
   },
   {
     name: "redlock-5",
     file: "redlock-5",
-    summary: "redlock 5.0.0-beta.2 on independent nodes, extended by the holder",
+    summary: "redlock 5.0.0-beta.2 on independent servers, renewed manually",
     library: npmPackages.redlock5,
   },
   {
@@ -44,7 +44,7 @@ const entries: readonly NpmEntry[] = [
   {
     name: "sesamecare-redlock",
     file: "redlock-5",
-    summary: "@sesamecare-oss/redlock 1.4.0 on independent nodes, extended by the holder",
+    summary: "@sesamecare-oss/redlock 1.4.0 on independent servers, renewed manually",
     library: npmPackages.sesamecareRedlock,
   },
   {
@@ -62,13 +62,13 @@ const entries: readonly NpmEntry[] = [
   {
     name: "redis-semaphore-redlock",
     file: "redis-semaphore",
-    summary: "redis-semaphore 5.8.0, RedlockMutex on independent nodes, renewed by the library, with onLockLost",
+    summary: "redis-semaphore 5.8.0, RedlockMutex on independent servers, renewed by the library, with onLockLost",
     library: npmPackages.redisSemaphore,
   },
   {
     name: "redlock-universal",
     file: "redlock-universal",
-    summary: "redlock-universal 0.8.5, createLock on one server with its circuit breaker, extended by the holder",
+    summary: "redlock-universal 0.8.5, createLock on one server with its circuit breaker, renewed manually",
     library: npmPackages.redlockUniversal,
   },
   {
@@ -80,29 +80,29 @@ const entries: readonly NpmEntry[] = [
   {
     name: "redlock-universal-redlock",
     file: "redlock-universal",
-    summary: "redlock-universal 0.8.5, createRedlock on independent nodes, extended by the holder",
+    summary: "redlock-universal 0.8.5, createRedlock on independent servers, renewed manually",
     library: npmPackages.redlockUniversal,
   },
   {
     name: "redlock-universal-redlock-using",
     file: "redlock-universal",
-    summary: "redlock-universal 0.8.5, using() on independent nodes: renewed by the library, with its AbortSignal",
+    summary: "redlock-universal 0.8.5, using() on independent servers: renewed by the library, with its AbortSignal",
     library: npmPackages.redlockUniversal,
   },
   {
     name: "node-redis-warlock",
-    summary: "node-redis-warlock 1.0.2 on one server, extended by the holder",
+    summary: "node-redis-warlock 1.0.2 on one server, renewed manually",
     library: npmPackages.nodeRedisWarlock,
   },
   {
     name: "simple-redis-mutex",
-    summary: "simple-redis-mutex 3.0.0 on one server, fencing tokens by an INCR after the SET",
+    summary: "simple-redis-mutex 3.0.0 on one server, with fencing tokens from an INCR after the SET",
     library: npmPackages.simpleRedisMutex,
   },
   {
     name: "ioredis-lock",
     file: "ioredis-lock",
-    summary: "ioredis-lock 4.0.0 on one server, extended by the holder",
+    summary: "ioredis-lock 4.0.0 on one server, renewed manually",
     library: npmPackages.ioredisLock,
   },
   {
@@ -114,7 +114,7 @@ const entries: readonly NpmEntry[] = [
   {
     name: "redis-kit-lock",
     file: "redis-kit-lock",
-    summary: "@redis-kit/lock 0.1.0-3 on independent nodes, extended by the holder",
+    summary: "@redis-kit/lock 0.1.0-3 on independent servers, renewed manually",
     library: npmPackages.redisKitLock,
   },
   {

@@ -18,11 +18,11 @@ export const latency = networkFault({
   aliases: ["jitter"],
   summary: "Adds network latency: a base delay plus random jitter with a given spread or 99th percentile",
   parameters: {
-    base: { type: "duration", summary: "The delay. If p99 is set, this is the minimum delay", default: "0ms", min: 0 },
+    base: { type: "duration", summary: "The delay, or the minimum delay if p99 is set", default: "0ms", min: 0 },
     ...delayParameters,
     distribution: {
       ...delayParameters.distribution,
-      summary: "Distribution of the random part; with p99 the default is lognormal, else uniform",
+      summary: "Distribution of the jitter; with p99 the default is lognormal, else uniform",
     },
     correlation: {
       type: "number",
@@ -150,7 +150,7 @@ function partitionParameters(mode: "hold" | "lose"): Readonly<Record<string, Fau
       summary:
         "One side of the partition, as names joined by +: client:1+client:2+node:1. If a and b are omitted, the fault's targets are cut off from everything else",
     },
-    b: { type: "endpoints", needs: "a", summary: "The other side" },
+    b: { type: "endpoints", needs: "a", summary: "The other side of the partition" },
     way: {
       type: "enum",
       summary: "Which direction is blocked between the two sides of the partition",

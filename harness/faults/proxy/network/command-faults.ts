@@ -20,7 +20,7 @@ const commandParameters = {
   command: {
     type: "string",
     summary:
-      "Name of the command, with words that must be among its arguments: SET, 'SET NX'; several: 'SET NX|EVAL'. EVAL includes EVALSHA. Default: any command",
+      "The Redis command to match, with any required arguments, such as 'SET NX'. Separate alternatives with |. EVAL also matches EVALSHA. Default: any command",
   },
   key: { type: "string", summary: "Glob pattern, such as lock:*, that at least one of the command's keys must match" },
   script: {
@@ -31,7 +31,7 @@ const commandParameters = {
   probability: { type: "probability", summary: "Fraction of the matching commands to affect", default: "1" },
   nth: {
     type: "integer",
-    summary: "Only the nth matching command, counted over all targets; 0 affects all",
+    summary: "Affect only the nth matching command, counted over all targets; 0 affects every match",
     default: "0",
     min: 0,
   },
@@ -100,7 +100,7 @@ export const delayReply = lateReplyFault({
   name: "delay-reply",
   summary: "The replies to some commands arrive late; later replies on the connection wait, too",
   parameters: {
-    base: { type: "duration", summary: "The delay. If p99 is set, this is the minimum delay", required: true, min: 0 },
+    base: { type: "duration", summary: "The delay, or the minimum delay if p99 is set", required: true, min: 0 },
     ...delayParameters,
   },
   longestDelayMs: (parameters) =>

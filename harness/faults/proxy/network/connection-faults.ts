@@ -60,7 +60,7 @@ export const refuse = networkFault({
 /** A relay that is up while its server is away, such as a published port of Docker, accepts a connection and then breaks it. */
 export const resetHandshake = networkFault({
   name: "reset-handshake",
-  summary: "Open connections are closed. New ones are accepted, and reset when the client sends its first bytes",
+  summary: "Open connections are closed, and new ones are accepted, and reset when the client sends its first bytes",
   parameters: {},
   targets: ["node", "link", "client"],
   onlyByName: true,
@@ -79,7 +79,7 @@ export const dropIdle = networkFault({
   parameters: {
     idle: {
       type: "duration",
-      summary: "Idle timeout, counted from the start of the fault at the earliest",
+      summary: "How long a connection must be idle during the fault before it is dropped",
       default: "1s",
       min: 1,
     },

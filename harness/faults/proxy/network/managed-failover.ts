@@ -14,7 +14,7 @@ export const managedFailover = networkFault({
     old: {
       type: "enum",
       summary:
-        "What open connections get. read-only: READONLY for every write. closed: READONLY once, then the connection closes, as ElastiCache does by default. silent: no answer at all",
+        "How the demoted server answers open connections. read-only: READONLY for every write. closed: READONLY once, then the connection closes, as ElastiCache does by default. silent: no answer at all",
       values: ["read-only", "closed", "silent"],
       default: "read-only",
     },
