@@ -55,6 +55,8 @@ const crashStepSchema = z.object({
   backAfterMs: z.number().optional(),
   /** The effects and writes that are missing or repeated. */
   affected: z.array(z.string()).optional(),
+  /** For a repeated job: the new worker's last commands when its effect was observed. */
+  redeliveryCommands: z.array(z.string()).optional(),
   /** The keys and tables that still hold data of the job. */
   storedIn: z.array(z.string()).optional(),
   /** Why the outcome does not fail the run: `--guarantee` allows it, or the gap is inside the queue library. */

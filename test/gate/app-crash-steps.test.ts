@@ -9,6 +9,7 @@ describe.runIf(process.platform === "linux").concurrent("worker-kill at every st
     expect([exitCode, outcomes], why).toEqual([1, "safe,lost,safe,repeated,safe"]);
     expect(why).toContain("between LPOP waiting and HSET taken");
     expect(steps[2].backAfterMs).toBeGreaterThan(600_000);
+    expect(steps[3].redeliveryCommands).toEqual(expect.arrayContaining(["LPOP waiting", "HSET taken"]));
     expect(result.limits).toMatchObject([{ message: expect.stringContaining("runs twice") }]);
     const checked = await startHarness(["check", `harness-results/${result.id}`, "--json"], home);
     expect(JSON.parse(checked.stdout)).toEqual(result);

@@ -81,15 +81,24 @@ function describeCrashWindow(steps: readonly CrashStep[], same: readonly CrashSt
   return end ? `between ${first.after} and ${end.after}` : `after ${first.after}`;
 }
 
-function explainCrash(
-  plan: AppPlan,
-  { outcome, affected = [], storedIn = [], backAfterMs }: CrashStep,
-  { fixedClockReason }: CrashSteps,
-): string[] {
+/** Shows both deliveries of a repeated job, each by its worker's own commands. */
+function explainRepeat(step: CrashStep, steps: readonly CrashStep[]): string[] {
+  const { affected = [], redeliveryCommands } = step;
+  const writes = steps
+    .slice(0, steps.indexOf(step) + 1)
+    .flatMap(({ after, changed }) => (changed.length > 0 ? after : []));
+  return [
+    ...(writes.length > 0 ? [`The killed worker had sent ${writes.join(", ")}.`] : []),
+    `A new worker ${redeliveryCommands ? `sent ${redeliveryCommands.join(", ")}, and ` : ""}repeated ${affected.join(" and ")}.`,
+  ];
+}
+
+function explainCrash(plan: AppPlan, step: CrashStep, { steps, fixedClockReason }: CrashSteps): string[] {
+  const { outcome, affected = [], storedIn = [], backAfterMs } = step;
   const places = storedIn.slice(0, 3).join(", ");
   const back = backAfterMs === undefined ? [] : [`A new worker ran the job within ${duration(backAfterMs * 1e6)}.`];
   if (outcome === "late") return back;
-  if (outcome === "repeated") return [`A new worker repeated ${affected.join(" and ")}.`];
+  if (outcome === "repeated") return explainRepeat(step, steps);
   if (outcome === "blocks the queue")
     return [`The dead worker left data in ${places}, and a new job then had no effect.`];
   const when = fixedClockReason ? "With a new worker" : "With new workers and the clocks a day ahead";

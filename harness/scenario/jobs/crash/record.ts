@@ -42,6 +42,7 @@ const REPLY_TIMEOUT_MS = 2_000;
 /** How long to wait for a worker's output, which can reach Holdfast later than a command that was sent after it. */
 const MAX_STDOUT_LAG_MS = 10;
 const MAX_CRASH_STATES = 40;
+const MAX_SHOWN_COMMANDS = 5;
 /** If the same write repeats, a crash is tested after only this many repetitions: more for a loop in the job than for a heartbeat or poll. */
 const MAX_SNAPSHOTS_PER_REPEATED_WRITE = { job: 6, background: 1 };
 
@@ -126,11 +127,25 @@ function createCommandStepper({ traffic, processes, effects, data }: Deployment)
 }
 
 /** Summarises commands by name and key or table. Values are omitted, because they may be the user's data. */
-function describeCommands(texts: readonly string[]): string {
-  const names = texts
+function nameCommands(texts: readonly string[]): string[] {
+  return texts
     .filter((text) => !/^(MULTI|BEGIN|PUBLISH)/.test(text))
-    .map((text) => /^\S+( (INTO|FROM|GROUP))?( \S+)?/i.exec(text)?.[0].replace(/[\da-f-]{12,}\S*/, "*"));
-  return cut([...new Set(names)].join(", ").replace(/, EXEC$/, ""), 60);
+    .flatMap((text) => /^\S+( (INTO|FROM|GROUP))?( \S+)?/i.exec(text)?.[0].replace(/[\da-f-]{12,}\S*/, "*") ?? []);
+}
+
+const describeCommands = (texts: readonly string[]): string =>
+  cut([...new Set(nameCommands(texts))].join(", ").replace(/, EXEC$/, ""), 60);
+
+/** Names the last commands that a worker had sent when its latest effect was observed. Undefined if no effect can be attributed to a worker. */
+export function listCommandsUpToEffect({ traffic, effects }: Deployment): string[] | undefined {
+  const { entries } = traffic.log;
+  const effect = entries.find(({ kind, atMs }) => kind === "life" && atMs === effects.lastMs);
+  if (!effect) return undefined;
+  const texts = entries
+    .slice(0, entries.indexOf(effect))
+    .flatMap(({ kind, process, text }) => (kind === "command" && process === effect.process ? text : []));
+  const newestFirst = [...new Set(nameCommands(texts).reverse())];
+  return newestFirst.length > 0 ? newestFirst.slice(0, MAX_SHOWN_COMMANDS).reverse() : undefined;
 }
 
 /** Names a step for the report. Scripts and complex statements are named by the keys and tables that they changed, because their text says little. */

@@ -12,7 +12,7 @@ import { keyPattern } from "../../../redis/commands.ts";
 import { addJob } from "../producer.ts";
 import { UntestableJob } from "../source.ts";
 import { hasOwnData, listCrashLeftovers, listJobLocations, listResultKeys, RecoveryChecker } from "./judge.ts";
-import type { CrashState, JobRecording } from "./record.ts";
+import { type CrashState, type JobRecording, listCommandsUpToEffect } from "./record.ts";
 import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
@@ -21,6 +21,8 @@ export interface Recovery {
   snapshots: Snapshot[];
   /** An upper bound on the time from the crash until a new worker finished the job. Absent if none did. */
   backAfterMs?: number | undefined;
+  /** The last commands of the new worker that did the job. */
+  redeliveryCommands?: string[] | undefined;
   /** Whether the job was still unfinished at the deadline of `--recover-within`. */
   isLate?: boolean;
   /** True if the crash blocked the queue, so that even a newly added job was never executed. */
@@ -105,6 +107,7 @@ export class CrashRecovery {
         isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once",
       });
       recovery.snapshots.push(run.snapshot);
+      recovery.redeliveryCommands ??= listCommandsUpToEffect(testbed.deployment);
       if (untilMs === plan.recoverWithinMs) recovery.isLate = !wasComplete && recovery.backAfterMs === undefined;
       return run;
     };

@@ -100,7 +100,7 @@ function buildCrashReportRows(
   recovery: Recovery,
 ): CrashStep[] {
   const { command, changed, effectsBefore, effectsAfter } = state;
-  const { snapshots, backAfterMs, blocksQueue, isLate } = recovery;
+  const { snapshots, backAfterMs, blocksQueue, isLate, redeliveryCommands } = recovery;
   const last = snapshots.at(-1)!;
   const leftovers = listCrashLeftovers(recording, state.snapshot, last);
   return Array.from({ length: effectsAfter.length - effectsBefore.length + 1 }, (_, newEffects): CrashStep => {
@@ -124,7 +124,7 @@ function buildCrashReportRows(
         storedIn,
       };
     if (repeated.length > 0 && !(isLate && newEffects === 0))
-      return { ...step, outcome: "repeated", affected: repeated };
+      return { ...step, outcome: "repeated", affected: repeated, redeliveryCommands };
     return { ...step, outcome: isLate && newEffects === 0 ? "late" : "safe" };
   });
 }
