@@ -72,6 +72,8 @@ export class ScenarioSearch {
   private readonly unprofiled: Set<ScenarioOutline>;
   private readonly timesMs: number[] = [];
   private profilingMs = 0;
+  /** The time spent on schedules. It excludes one-off work such as starting the service, which would inflate the estimated duration. */
+  private schedulesMs = 0;
   private isEnded = false;
   private crash: Confirmed | undefined;
 
@@ -210,6 +212,7 @@ export class ScenarioSearch {
     const { pending, runner } = this;
     const close = (task: SearchTask) => pending.firstPass.delete(task) || pending.further.delete(task);
     let inFlight = 0;
+    const otherWorkMs = runner.spentMs - this.schedulesMs;
     const campaign = {
       next: () => {
         if (this.isEnded || inFlight >= runner.concurrency) return undefined;
@@ -223,6 +226,7 @@ export class ScenarioSearch {
         await this.judgeWithRestarts(task, run);
         if (!this.repairWaits.tasks.includes(task)) close(task);
         inFlight -= 1;
+        this.schedulesMs = runner.spentMs - otherWorkMs;
         this.showProgress("searching");
         return this.isEnded;
       },
@@ -348,8 +352,7 @@ export class ScenarioSearch {
     const left = pending.firstPass.size + Math.round(perAction * unprofiled.size);
     const remainingMs =
       runner.warm && this.timesMs.length >= MIN_RUNS_FOR_TIME_ESTIMATE
-        ? (left * (runner.spentMs - this.profilingMs)) / tally.schedules +
-          (unprofiled.size * this.profilingMs) / profilers.length
+        ? (left * this.schedulesMs) / tally.schedules + (unprofiled.size * this.profilingMs) / profilers.length
         : undefined;
     onProgress?.({ phase, schedules: tally.schedules, cpuMs: runner.spentMs, budget: { timeMs }, left, remainingMs });
   }
