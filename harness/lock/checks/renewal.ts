@@ -34,6 +34,12 @@ export const renewal: Checker = {
       why: "Redis answered all the time, but the lock sent no further renewal.",
       timed: true,
     },
+    "renewal: not resumed": {
+      title: "The lock did not resume renewing after a fault, and its key expired during the job",
+      why: "An error may have ended the renewal loop, or the lock may wait too long before it retries.",
+      fix: "Catch errors inside the renewal loop, and retry before the key expires.",
+      suspicion: true,
+    },
     "renewal: shortened lease": {
       title: "A renewal made the lease shorter",
       why: "After the renewal the key's TTL was shorter than before, or shorter than requested.",
@@ -82,7 +88,7 @@ export const renewal: Checker = {
   },
   cases: (round) =>
     round.holds.flatMap((hold) =>
-      [lostKey, ignoredLoss, shortened, extendedNothing, takenAgain, flood, lostAfterRelease].flatMap(
+      [lostKey, notResumed, ignoredLoss, shortened, extendedNothing, takenAgain, flood, lostAfterRelease].flatMap(
         (find) => find(round, hold) ?? [],
       ),
     ),
@@ -190,6 +196,35 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     );
   // With several servers, a majority that is counted wrongly leaves the same events. So does a renewal that sets no TTL.
   return caseOf(hold, { ...found, message, ...(round.capabilities.nodes === 1 && !idle && { diagnosis }) }, ...notes);
+}
+
+/** The usual interval between renewals, as a fraction of the TTL. */
+const USUAL_RENEWAL_INTERVAL = 1 / 3;
+
+/**
+ * Finds a lock that sent no renewal after a fault, although the fault ended in time to save the key. A long backoff leaves the same
+ * history as a dead renewal loop, so this is only a warning. `lostKey` judges locks that can abort their job.
+ */
+function notResumed(round: LockRound, hold: Hold): Case | undefined {
+  const key = round.decidingKeyOf(hold);
+  if (round.renewal !== "auto" || tellsHolder(round, hold) || key?.end?.how !== "expired") return undefined;
+  if (key.endNs < hold.startNs || key.endNs >= hold.endNs) return undefined;
+  const last = lastLeaseOf(key, hold.endNs);
+  const faults = round.faultsDuring({ startNs: last.atNs, endNs: hold.endNs }, hold.execution.worker);
+  if (last.ttlMs === null || !faults.some(({ effects }) => effects.link)) return undefined;
+  const recoveredNs = Math.max(...faults.map(({ endNs }) => endNs));
+  const leftNs = key.endNs - recoveredNs;
+  if (leftNs < USUAL_RENEWAL_INTERVAL * last.ttlMs * 1e6) return undefined;
+  const isResumed = round.renewalsOf(hold).some((event) => round.timeOf(event) > recoveredNs);
+  if (isResumed || round.isUnknown(hold.key, { startNs: recoveredNs, endNs: hold.endNs })) return undefined;
+  const message = () =>
+    `${worker(hold.execution)} sent no renewal for ${hold.key} after a connection fault had ended. The key expired ${duration(leftNs)} later, while the job was still running.`;
+  return caseOf(
+    hold,
+    { tag: "renewal: not resumed", atNs: key.endNs, message },
+    [key.end.event, "the key has expired"],
+    [hold.endEvent, "the job ends"],
+  );
 }
 
 /** The server lost the key. A whole lease after its last renewal, the lock has still not told the job. */

@@ -65,6 +65,27 @@ describe("a lock that gives up", () => {
   );
 });
 
+describe("a lock that does not resume renewing", () => {
+  const NOT_RESUMED = "warning: not resumed";
+  const outage = (toMs) => during("partition", "worker:1", 2_100, toMs);
+  rule(
+    "gets a warning if a connection fault left it a third of the TTL",
+    (toMs) => said([until(4_000), outage(toMs)], silent),
+    [2_110, NOT_RESUMED],
+    [2_666, NOT_RESUMED],
+    [2_667, ""],
+    [2_970, ""],
+    [9_000, ""],
+  );
+  rule(
+    "unless it tries again, its job ends in time, or its worker is paused",
+    (events) => said([events, outage(2_400)], silent),
+    [[until(4_000), renew(3_500)], ""],
+    [until(2_900), ""],
+    [[until(4_000), during("worker-stop", "worker:1", 2_400, 3_500)], ""],
+  );
+});
+
 describe("a key that runs out", () => {
   const RAN_OUT = "ran out";
   const [NO_RENEWAL, UNTOLD] = [
