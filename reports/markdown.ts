@@ -157,7 +157,7 @@ function renderCause(cause: ShownCause, isInVerdict: boolean): string {
     inline(shown.message, 1000),
     ...(proof.length === 0 ? [] : [codeBlock(proof.join("\n").replace(/^ {4}/gm, ""))]),
     ...(replay === undefined ? [] : [codeBlock(visible(replay, 2000), "sh")]),
-    `<sub>Seen by ${findings.map((found) => inline(tagOf(found), 120)).join(", ")}</sub>`,
+    `<sub>Finding type: ${findings.map((found) => inline(tagOf(found), 120)).join(", ")}</sub>`,
   ];
   return [
     ...(isInVerdict ? [] : said),

@@ -16,7 +16,7 @@ interface JudgedTrial extends LockCheckResults {
 }
 
 /** The trial of a defect needs nothing but its faults. */
-const SCENARIO_OF_DEFECT = { reach: [] };
+const SCENARIO_OF_DEFECT = { reach: [], summary: "" };
 
 /** Judges each trial that ran. Of several attempts at one trial, only the last can leave it untested, and only if all did. */
 export function judgeTrials(
@@ -43,7 +43,7 @@ export const isSameTrial = (one: PlannedTrial, other: PlannedTrial): boolean =>
 function judgeTrial(
   { scenario: name, plan: planned, defect }: PlannedTrial,
   armRound: ArmRound,
-  options: { scenario: Pick<Scenario, "reach" | "premises">; checks: readonly Check[] },
+  options: { scenario: Pick<Scenario, "reach" | "premises" | "summary">; checks: readonly Check[] },
 ): LockCheckResults & { result: TrialResult } {
   const plan = { ...planned, excusesLimits: true };
   const isSearched = !plan.arms.some(({ lock }) => isBridged(lock));
@@ -59,7 +59,9 @@ function judgeTrial(
     findings.length > 0
       ? undefined
       : (doubts[0]?.message ?? (defect ? missingFault(faults) : unreached(options.scenario, [armRound], plan)));
-  const seen = defect ? "Found in virtual time, and then seen on real processes." : `Seen in the trial ${name}.`;
+  const seen = defect
+    ? "Found in virtual time, and then seen on real processes."
+    : `Seen in round ${armRound.round}, the trial ${name}: ${options.scenario.summary}.`;
   const countLimits = (check: string) => sum(limits, (one) => (one.check === check ? one.count : 0));
   const { arm } = armRound;
   const ofTrial = ({ property = "mutual exclusion", message }: InconclusiveReason) => ({

@@ -121,7 +121,8 @@ export const findTimetable = ({ work }: Pick<AppPlan, "work">): Timetable | unde
 
 /** What a run cannot see with its source of work and of effects, as entries of `leftOut`. Its ticks span less than `unplayed`. */
 export function listUnseenWork({ work, effects }: AppPlan, unplayed: "month" | "year" = "month"): string[] {
-  if (work.from === "requests" && !effects) return ["errors in the body of a success (--effect would show them)"];
+  if (work.from === "requests" && !effects)
+    return ["successful responses whose body reports an error (add --effect to detect them)"];
   if (work.from !== "program" || !effects) return [];
   return work.due
     ? [`failures that need many ticks, such as a key whose name returns each ${unplayed}`]

@@ -35,7 +35,7 @@ const defectSchema = z.object({
   replay: z.string(),
 });
 
-/** A command that looks wrong, but did no harm in any schedule. It does not fail the run. */
+/** A command that looks wrong, but does not fail the run. */
 const suspicionSchema = defectSchema.pick({ tag: true, steps: true, replay: true }).extend({ message: z.string() });
 
 /** How much of one fault the lock tolerates if nothing else goes wrong. */

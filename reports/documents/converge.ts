@@ -160,7 +160,9 @@ export function exampleOf({ crdt, failure }: Example): ShownCause {
 
 /** One event can take several steps, and so does the sync at the end. A reader who counts the steps would otherwise doubt the figure. */
 const describeStepCount = ({ steps, eventsAfter }: ConvergeFailure): string =>
-  steps.length > eventsAfter ? ` That makes ${formatNumber(steps.length)} steps in all.` : "";
+  steps.length > eventsAfter
+    ? ` With messages and the final exchange, the timeline has ${formatNumber(steps.length)} steps.`
+    : "";
 
 const anchorOf = ({ name }: ConvergeCrdt, index: number): string =>
   `counterexample-${name.replace(/[^a-zA-Z0-9-]+/g, "-").slice(0, 60)}${index > 0 ? `-${index + 1}` : ""}`;

@@ -32,7 +32,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
         id: "suspicions",
         title: "Warnings",
         notInTerminal: true,
-        lead: "This behaviour looks wrong, but did no harm in any schedule.",
+        lead: "This behaviour looks wrong, but does not fail the run.",
         blocks: [
           {
             list: suspicions.map(({ steps, message, replay }) =>
@@ -60,7 +60,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
 function warningOf({ tag, message }: { tag: string; message: string }): string {
   const [check = "", kind = ""] = tag.split(": ");
   const title = textOfFinding({ check, class: kind })?.title;
-  return `${title === undefined ? message : `${title}.`} It did no harm in any schedule.`;
+  return `${title === undefined ? message : `${title}.`} This alone does not fail the run.`;
 }
 
 /** The causes of the defects, and of the findings that belong to no defect. */

@@ -30,7 +30,6 @@ import { comparisonTable, roundsTable } from "./lock-tables.ts";
 export function lockDocument(result: LockResult): ReportDocument {
   const { status, plan, findings, suspicions = [] } = result;
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
-  const harm = status === "failed" ? "This alone does not fail the run." : "It did no harm in this run.";
   const { worst, others } = causeBlocks(status, causes);
   return {
     kind: "lock report",
@@ -46,7 +45,7 @@ export function lockDocument(result: LockResult): ReportDocument {
           terminalSummary: result.sweep ? undefined : summariseForTerminal(result),
         }),
     causes,
-    warnings: causesOf(suspicions).map(({ arm, title }) => `${arm}: ${title}. ${harm}`),
+    warnings: causesOf(suspicions).map(({ arm, title }) => `${arm}: ${title}. This alone does not fail the run.`),
     evidence: worst,
     sections: [
       // The table of properties says in a line what these two sections say in full.

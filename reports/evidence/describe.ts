@@ -216,7 +216,7 @@ export function describeEvent(event: Evidence): string {
       if (outcome === "producer") return "sees the producer fail";
       return outcome === "" ? "round" : `round: ${outcome}`;
     case "sample":
-      return "reports on its process";
+      return "reports its status";
     case "reference":
       return "times a plain round trip";
     case "witness":

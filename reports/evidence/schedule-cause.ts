@@ -10,11 +10,11 @@ const ONE_WORKER: Readonly<Record<string, Partial<FindingText>>> = {
     title: `${HELD} at the same time`,
     why: "The lock let another job in, although the first one could still rely on it.",
   },
-  "exclusion: released early": { title: `${HELD}, because it was released while a job still ran` },
+  "exclusion: released early": { title: `${HELD}, because it was released while a job was running` },
   "exclusion: worker's clock": { title: `${HELD}, because the lock trusted a worker's clock` },
   "exclusion: expired hold": {
     title: `${HELD}, because a lease had ended`,
-    why: "One job went on working after its lease had ended. The key was free by then, and another job took it.",
+    why: "One job went on working after its lease had ended. The key had expired, so another job took it.",
   },
   "exclusion: broken assumption": { title: `${HELD}, because Redis lost the key or its clock moved` },
   "ownership: deleted": { title: "A worker deleted the lock of another job" },

@@ -95,7 +95,7 @@ export function causePicture(cause: ShownCause, open: boolean, alreadySaid: stri
       html`${name(tagOf(found), 100)}${found.count > 1 && html` <small>${formatNumber(found.count)} ×</small>`}`,
     ),
   );
-  return html`${!says(alreadySaid, message) && html`<p class="case">${capital(message)}</p>`}${sentences(steps)}${proof(cause, open)}${drawSources(cause.sources)}${sentences(listConsequences(cause, consequences))}<ul class="tags" aria-label="Seen by these checks">${tags}</ul>${replay !== undefined && command(replay)}${test !== undefined && html`<p class="small">A regression test with these steps: <a href="${test}">${test}</a></p>`}`;
+  return html`${!says(alreadySaid, message) && html`<p class="case">${capital(message)}</p>`}${sentences(steps)}${proof(cause, open)}${drawSources(cause.sources)}${sentences(listConsequences(cause, consequences))}<ul class="tags" aria-label="Finding type">${tags}</ul>${replay !== undefined && command(replay)}${test !== undefined && html`<p class="small">A regression test with these steps: <a href="${test}">${test}</a></p>`}`;
 }
 
 function proof({ title, findings, faults, example }: ShownCause, open: boolean): Markup {

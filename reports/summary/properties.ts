@@ -59,6 +59,9 @@ export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; t
 /** Results store a check that passed as "held", which a reader would confuse with holding a lock. */
 export const stateLabel = (state: string): string => (state === "held" ? "passed" : state);
 
+/** Results store the sequential baseline of replicas as "calm run", a name that must stay the same for scripts. */
+const nameLabel = (name: string): string => name.replace(/^calm run(?=s?$)/, "sequential baseline");
+
 /** Without this row, the table of an interrupted run could be that of a pass. */
 const REST_OF_RUN: PropertyRow = {
   name: "the rest of the run",
@@ -86,7 +89,7 @@ export function propertyTableOf(
   const lineOf = ({ arm, message }: Limit) =>
     visible(arms.size > 1 && arm !== undefined ? `${arm}: ${message}` : message, 1000);
   const rowOf = (property: Property): PropertyRow => ({
-    name: visible(property.name),
+    name: visible(nameLabel(property.name)),
     state: isKnownViolation(property) ? "known violation" : property.state,
     detail: property.state === "held" ? testedText([property]) : visible(property.message, 1500),
     causes: causesFor(property, known).slice(0, MAX_CAUSES),
@@ -155,7 +158,9 @@ function testedText(properties: readonly Property[], sample?: Property): string 
   const named = unitsOf(sample ? [sample] : properties);
   return [...unitsOf(properties)]
     .filter(([unit]) => named.get(unit))
-    .map(([unit, count]) => plural(count, visible(unit.replace(/s\b/, ""), 60), visible(unit, 60)))
+    .map(([unit, count]) =>
+      plural(count, visible(nameLabel(unit).replace(/s\b/, ""), 60), visible(nameLabel(unit), 60)),
+    )
     .join(", ");
 }
 
@@ -171,4 +176,6 @@ function causesFor(property: Property, causes: readonly ShownCause[]): ShownCaus
 
 /** `mutual exclusion and jobs`: the names of the properties in this state. */
 export const namesIn = (state: Property["state"], properties: readonly Property[] = []): string =>
-  enumerate([...new Set(properties.filter((one) => one.state === state).map(({ name }) => visible(name, 80)))]);
+  enumerate([
+    ...new Set(properties.filter((one) => one.state === state).map(({ name }) => visible(nameLabel(name), 80))),
+  ]);

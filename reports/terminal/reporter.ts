@@ -181,7 +181,7 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
     // If several defects have steps, only the first defect also shows its events.
     ...(brief ? [] : proofLines(cause, paint, width, verdictText !== undefined)),
     ...listConsequences(cause, consequences).map((line) => paragraph(visible(line, 300), width, "    ", "  ")),
-    paint.quiet(paragraph(`Seen by ${findings.map((found) => visible(tagOf(found))).join(", ")}`, width, "  ")),
+    paint.quiet(paragraph(`Finding type: ${findings.map((found) => visible(tagOf(found))).join(", ")}`, width, "  ")),
     ...again,
   ].join("\n");
 }

@@ -59,7 +59,7 @@ test.for([
   [{ effectSql: "SELECT 1" }, "--effect-sql reads the private PostgreSQL"],
   [{ never: ["a"], assume: ["job-lock="] }, "--assume job-lock=: write job-names"],
   [{ never: ["a"], bullmq: "q", jobOptions: "3" }, "--job-options 3: write an object"],
-  [{ schedules: 3 }, "--schedules belongs to a run in virtual time"],
+  [{ schedules: 3 }, "--schedules applies only with --virtual, --scenario or --tests"],
   // A real run has --bail, too, so it comes to the next mistake.
   [{ bail: true }, "Or specify another check"],
   [{}, "Or specify another check"],

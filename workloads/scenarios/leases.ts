@@ -90,7 +90,7 @@ export const slowJob: Scenario = {
   }),
   reach: [
     {
-      name: "a job of 1.5 s was begun",
+      name: "a job of 1.5 s started",
       reached: ({ events }) => events.some(({ op, phase, job }) => op === "acquire" && phase === "ok" && job === "j1"),
     },
     othersAskedAfterTtl,

@@ -63,7 +63,7 @@ export const contention: Scenario = {
   }),
   reach: [
     {
-      name: `${ENOUGH} times a key went from one holder to the next`,
+      name: `a lock passed from one holder to the next ${ENOUGH} times`,
       usualReason: "Check whether the lock keeps its key after a release, or waits long between retries.",
       reached(round) {
         const holds = holdWindowsOf(round);

@@ -97,7 +97,7 @@ export const releaseRacesRenewal: Scenario = {
   }),
   reach: [
     {
-      name: "nine of ten locks were held and released",
+      name: "at least 90% of the locks were acquired and released",
       reached(round, { load, workers }) {
         const planned = load.kind === "max" ? (load.cycles ?? 0) * workers : 0;
         const released = eventsOf(round, "release").filter(({ phase }) => phase === "invoke").length;

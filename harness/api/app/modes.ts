@@ -64,7 +64,7 @@ export const ONLY_FOR_JOBS: RefusedOptions = {
 };
 const ONLY_FOR_SEARCHES: RefusedOptions = {
   options: ["time", "schedules", "cores", "shard"],
-  reason: "belongs to a run in virtual time",
+  reason: "applies only with --virtual, --scenario or --tests",
   mayBeConfigured: true,
 };
 const NOT_IN_VIRTUAL_TIME: RefusedOptions = {

@@ -111,7 +111,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
 function describeHarmless({ suspicions }: Explored): string | undefined {
   if (suspicions.length === 0) return undefined;
   const titles = new Set(suspicions.map(({ findings }) => causeInSchedule(findings).title));
-  return `${[...titles].join(". ")}. This did no harm in any schedule.`;
+  return `${[...titles].join(". ")}. This alone does not fail the run.`;
 }
 
 const writeCommand = (lock: MatrixLock, seed: number, { cwd }: CommandIo): string =>

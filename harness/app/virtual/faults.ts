@@ -2,7 +2,7 @@ import type { CommandFaultName } from "../../contracts/command-fault.ts";
 import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../default-faults.ts";
 
 export const REAL_RUN_ONLY_FAULTS = [
-  "failovers that lose writes or leave connections open, idle timeouts, a Redis that hangs or loses its data, and the ownership of locks (a run without --virtual has them)",
+  "failovers that lose writes or leave connections open, idle timeouts, a Redis that hangs or loses its data, and lock ownership (run without --virtual to test these)",
 ];
 
 /** Maps the selected default faults to their virtual-time equivalents. */

@@ -245,7 +245,7 @@ export class DeviceCluster implements DeviceObserver {
     });
   }
 
-  /** Guesses whether an error is a deliberate rejection of clock drift. The rejected message is redelivered in the final sync, when clocks agree. */
+  /** Guesses whether an error is a deliberate rejection of clock drift. The rejected message is redelivered in the final exchange, when clocks agree. */
   private isDriftGuard(error: unknown): boolean {
     const { regions, latestMs, coverage } = this.world;
     if (regions.every(({ clock }) => clock.ms >= latestMs) || isProgrammingError(error)) return false;

@@ -1,4 +1,4 @@
-// A full sync: all replicas sync without faults until they are idle. After a schedule's final sync, a new replica joins and must catch up.
+// A full sync: all replicas sync without faults until they are idle. After a schedule's final exchange, a new replica joins and must catch up.
 
 import { fingerprint, same, show, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";

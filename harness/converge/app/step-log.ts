@@ -12,7 +12,7 @@ interface StepLogLine {
   hadEffect: boolean;
 }
 
-/** A failure report shows at most this many steps of the final sync, counted separately for steps that changed a view and steps that did not. */
+/** A failure report shows at most this many steps of the final exchange, counted separately for steps that changed a view and steps that did not. */
 const MAX_NO_OP_STEPS_SHOWN = 12;
 const MAX_VIEW_CHANGES_SHOWN = 20;
 

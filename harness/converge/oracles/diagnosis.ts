@@ -228,7 +228,7 @@ const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
 };
 
 export const LOST_UPDATE_FIX =
-  "Use a CRDT counter for amounts, or merge each field separately. Two concurrent removals of the same item also look like a lost update, and need no fix.";
+  "Merge concurrent writes instead of overwriting one of them. For example, use a CRDT counter for amounts, or merge each field separately. Two concurrent removals of the same item also look like a lost update, and need no fix.";
 
 /** What to look at in a member that should have brought a change to a replica. */
 function adviseOnMember(member: string): string {

@@ -250,7 +250,7 @@ const diverged: EndOracle = {
   name: "DIVERGED",
   title: "replicas that exchanged everything show different values",
   tier: "end",
-  summary: "After the final sync, two replicas show different values",
+  summary: "After the final exchange, two replicas show different values",
   judge({ moment, replicas }) {
     if (moment !== "after the exchange") return undefined;
     const agreeing = replicas.map((one) => replicas.filter(({ value }) => same(one.value, value)).length);

@@ -28,7 +28,7 @@ const RUNNER_ORACLES: readonly Oracle[] = [
     name: REFUSED,
     title: "a replica still refuses messages in the final exchange",
     tier: "end",
-    summary: "In the final sync, a replica still refuses a message after it has received all the others",
+    summary: "In the final exchange, a replica still refuses a message after it has received all the others",
   },
   {
     name: "REJECT-MUTATED",

@@ -54,7 +54,7 @@ export const mutualExclusion: Checker = {
       ],
     },
     "exclusion: released early": {
-      title: "Two workers held the same lock, because it was released while a job still ran",
+      title: "Two workers held the same lock, because it was released while a job was running",
       why: "The worker that had the lock deleted its key before the job had ended.",
       followsFrom: ["exclusion: same holder", "ownership: deleted"],
     },
@@ -70,8 +70,8 @@ export const mutualExclusion: Checker = {
     },
     "exclusion: expired hold": {
       title: "Two workers held the same lock, because a lease had ended",
-      why: "One worker went on working after its lease had ended. The key was free by then, and another worker took it.",
-      fix: "Renew the lock while the job runs, or take a TTL that is longer than the longest job. A paused worker cannot renew: only a fencing token that the resource checks helps then.",
+      why: "One worker went on working after its lease had ended. The key had expired, so another worker took it.",
+      fix: "Renew the lock while the job runs, or take a TTL that is longer than the longest job. A paused worker cannot renew, so use fencing tokens to reject its late writes.",
       followsFrom: ["renewal: ran out", "renewal: shortened lease", "validity: short lease", "validity: dead grant"],
       outlivedLease: true,
       harmlessWhenFenced: true,

@@ -43,7 +43,7 @@ function toFinding(shown: SortedCase, count: number, cases: readonly SortedCase[
     arm: round.index.armRound.arm,
     count,
     ...(round.capabilities.holders > 1 && { title: shown.text.title.replace(/^Two (?=.* held)/, "Too many ") }),
-    message: `${shown.message()}${count > 1 ? ` ${count} cases in all.` : ""}`,
+    message: shown.message(),
     inherent: kind === "limit" || undefined,
     kind,
     property,

@@ -41,7 +41,11 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
   if (clock) return { ...clock, notes: [...clock.notes, ...notes] };
   if (!gone)
     return (
-      sameHolder(round, overlap) ?? { ...plain, reason: "their leases still ran", ...separateKeys(round, overlap) }
+      sameHolder(round, overlap) ?? {
+        ...plain,
+        reason: "their leases had not expired",
+        ...separateKeys(round, overlap),
+      }
     );
   const { hold, key } = gone;
   const { how, by, event } = key.end!;
@@ -73,7 +77,7 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
           "The lock releases the key without waiting for the job.",
           "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.",
         );
-  const reason = `${who} had deleted its own key by ${commandOf(by.event)} while its job still ran`;
+  const reason = `${who} had deleted its own key by ${commandOf(by.event)} while its job was running`;
   return sameHolder(round, overlap) ?? { tag: "exclusion: released early", reason, notes, diagnosis };
 }
 

@@ -47,7 +47,7 @@ export interface Searched {
   further: Finding[];
   /** One example of each limit. */
   limits: Finding[];
-  /** What looked wrong, and did no harm in any schedule. */
+  /** What looked wrong, but does not fail the run. */
   suspicions: Example[];
   /** Why the lock cannot pass even if no defect was found, as a sentence. */
   doubt: string | undefined;

@@ -95,7 +95,7 @@ describe("a trial", () => {
       ...execution(second),
     ]);
     expect(findings[0]).toMatchObject({ check: "exclusion", class: "broken promise", arm: "set-nx" });
-    expect(findings[0]?.message).toMatch(/Seen in the trial late\.$/);
+    expect(findings[0]?.message).toContain(`Seen in round 4, the trial late: ${late.summary}.`);
     expect(judged).toMatchObject([{ verdict: "broke" }]);
   });
 

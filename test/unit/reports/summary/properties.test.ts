@@ -19,3 +19,10 @@ test.each([[["a"]], [["a", "b"]]])("the table of an interrupted run of %j does n
   expect(listRows("passed")).toEqual(arms.map(() => ["jobs: held"]));
   expect(listRows("interrupted").flat()).toEqual([...arms.map(() => "jobs: held"), "the rest of the run: not tested"]);
 });
+
+test("the stored name of the sequential baseline is not shown", () => {
+  const properties = [{ name: "calm run", state: "held", tested: { "calm runs": 2 } }];
+  expect(propertyTableOf({ status: "passed", findings: [], properties }).groups).toMatchObject([
+    { rows: [{ name: "sequential baseline" }], tested: "2 sequential baselines" },
+  ]);
+});

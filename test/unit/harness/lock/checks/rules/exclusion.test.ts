@@ -90,9 +90,9 @@ describe("who counts as a holder", () => {
     [[1_078.9, 20], BROKEN],
   );
   test("the longest overlap is shown", () =>
-    expect(message([hold(1, 100, 900), hold(2, 200, 210), hold(3, 300, 400), hold(4, 800, 850)])).toMatch(
-      /worker 3 both held k1 for 100 ms.* 3 cases/,
-    ));
+    expect(found([hold(1, 100, 900), hold(2, 200, 210), hold(3, 300, 400), hold(4, 800, 850)])).toMatchObject([
+      { count: 3, message: has("worker 3 both held k1 for 100 ms") },
+    ]));
 });
 
 describe("the end of a hold", () => {
@@ -328,7 +328,7 @@ describe("a lost key", () => {
     (loss) => message([hold(1, 100, 600), hold(2, 300, 700), loss]),
     [[keyspace(300, "evicted")], has("an eviction had happened")],
     [[sent(3, 200, "FLUSHALL")], has("a flush had happened")],
-    [[keyspace(301, "evicted")], has("their leases still ran")],
+    [[keyspace(301, "evicted")], has("their leases had not expired")],
   );
   rule(
     "on three servers, explains only a majority that needed the server",
@@ -357,7 +357,7 @@ describe("how the second worker got in", () => {
     (change) => [said([two, change]), message([two, change])?.split(": ")[1]],
     [
       [sent(1, 200, "DEL k1")],
-      ["released early", "worker 1 had deleted its own key by DEL k1 while its job still ran."],
+      ["released early", "worker 1 had deleted its own key by DEL k1 while its job was running."],
     ],
     [[sent(3, 200, "DEL k1")], [BROKEN, "DEL k1 of worker 3 had deleted the key of worker 1."]],
     [[sent(0, 200, "DEL k1", { by: "fault" })], [BROKEN, "DEL k1 had deleted the key of worker 1."]],
@@ -366,7 +366,7 @@ describe("how the second worker got in", () => {
       [sent(3, 150, "PEXPIRE k1 50")],
       [BROKEN, "the key of worker 1 had expired 50 ms after PEXPIRE k1 50, and worker 1 did not know."],
     ],
-    [[blind(250, 50)], [BROKEN, "their leases still ran."]],
+    [[blind(250, 50)], [BROKEN, "their leases had not expired."]],
   );
   rule(
     "a delete counts up to the second grant, and 50 ms longer on real servers",

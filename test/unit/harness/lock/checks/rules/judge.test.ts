@@ -226,7 +226,7 @@ describe("the table", () => {
       arm: "set-nx",
       name: "mutual exclusion",
       state: "violated",
-      message: has("their leases still ran"),
+      message: has("their leases had not expired"),
       findings: ["exclusion: broken promise", "exclusion: expired hold"],
     });
   });
