@@ -10,7 +10,7 @@ import { scriptNames } from "../infer/script-names.ts";
 import { baselineRound } from "./baseline.ts";
 import { describeTimeouts, planDefaultTrials } from "./default-faults.ts";
 import { monitorResourceUsage, type ResourceUsage } from "./footprint.ts";
-import { describeLongRun, estimateRemainingMs, FAILED_RUN_TIME_LIMIT_MS, orderRounds } from "./forecast.ts";
+import { describeLongRun, estimateRemainingMs, isFailedRunOverdue, orderRounds } from "./forecast.ts";
 import { judgeRound } from "./judge-round.ts";
 import { chooseParallelism, type Parallelism } from "./lane-count.ts";
 import { type ServerSet, type ServerSetOptions, ServerSetPool } from "./lanes.ts";
@@ -162,7 +162,7 @@ async function runFaultTests(
     bail,
     tell,
     signal,
-    isOverdue: () => longRun !== undefined && performance.now() - startedMs > FAILED_RUN_TIME_LIMIT_MS,
+    isOverdue: () => isFailedRunOverdue(performance.now() - startedMs, longRun !== undefined),
     discard: (round) => rmSync(journalPath(folder, round, 0, "app"), { force: true }),
     async play({ round, step }, signal, onStarted) {
       const beganMs = performance.now();

@@ -9,7 +9,12 @@ const PRODUCER_RUNS_PER_FAULT_TEST = 4;
 /** The user is warned if the estimated durations of all fault tests add up to more than this. */
 const LONG_RUN_WARNING_MS = 600_000;
 /** Once a long run has found a violation and has taken this long, its remaining faults are skipped. */
-export const FAILED_RUN_TIME_LIMIT_MS = 210_000;
+const FAILED_RUN_TIME_LIMIT_MS = 210_000;
+/** The same limit for a run that was expected to be short. Confirming each stuck job alone could otherwise take an hour. */
+const FAILED_SHORT_RUN_TIME_LIMIT_MS = 1_200_000;
+
+export const isFailedRunOverdue = (elapsedMs: number, wasExpectedLong: boolean): boolean =>
+  elapsedMs > (wasExpectedLong ? FAILED_RUN_TIME_LIMIT_MS : FAILED_SHORT_RUN_TIME_LIMIT_MS);
 
 /** The faults that find the most bugs, and therefore run first. */
 const FAULTS_TO_TEST_FIRST = ["worker-kill", "worker-stop", "worker-terminate", "refuse"];

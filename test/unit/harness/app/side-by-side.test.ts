@@ -1,6 +1,11 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { describeLongRun, estimateRemainingMs, orderRounds } from "../../../../harness/app/real/forecast.ts";
+import {
+  describeLongRun,
+  estimateRemainingMs,
+  isFailedRunOverdue,
+  orderRounds,
+} from "../../../../harness/app/real/forecast.ts";
 import { chooseParallelism } from "../../../../harness/app/real/lane-count.ts";
 import { ProducerThrottle } from "../../../../harness/app/real/producer-turns.ts";
 import { RoundQueue } from "../../../../harness/app/real/round-queue.ts";
@@ -153,4 +158,16 @@ test("the commands of a round wait for a burst of another, but not for ever", as
   expect(started).toEqual([2, 2, 2, 2]);
   await vi.advanceTimersByTimeAsync(200);
   expect(started).toEqual([2, 2, 2, 2, 3]);
+});
+
+test.each([
+  [0.35, true, false],
+  [4, true, true],
+  [35, true, true],
+  [2, false, false],
+  [19, false, false],
+  [21, false, true],
+  [200, false, true],
+])("after %d minutes, a failed run (expected to be long: %s) skips its other trials: %s", (minutes, isLong, skips) => {
+  expect(isFailedRunOverdue(minutes * 60_000, isLong)).toBe(skips);
 });
