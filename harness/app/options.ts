@@ -37,7 +37,7 @@ export const appOptions = {
     split: false,
     examples: ["QUEUE_REDIS={url}"],
     summary:
-      "Set a variable for the program and for every command of the run. {url}, {host}, {port}, {sentinels}, {nodes}, {worker}, {effects} and {http} are replaced, also in the program's arguments and in --data. {effects} needs --effect-http",
+      "Set a variable for the program and for every command of the run. {url}, {host}, {port}, {sentinels}, {nodes}, {pgport}, {worker}, {effects} and {http} are replaced, also in the program's arguments and in --data. {effects} needs --effect-http",
   }),
   postgres: option({
     group: PROGRAM_HELP_GROUP,
