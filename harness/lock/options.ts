@@ -115,7 +115,7 @@ export const lockOptions = {
     type: keys,
     default: "per-job",
     summary:
-      "Number of keys that the jobs share. per-job: each job has its own key. With --rate max, workers compete for them",
+      "Number of keys that the jobs share. The value per-job gives each job its own key. With --rate max, workers compete for the keys",
   }),
   hold: option({
     group: load,

@@ -241,7 +241,7 @@ export function describeSensitivity({ metrics }: CompareResult): string[] {
   });
   const { factor, ms } = BEYOND_ANY_MACHINE;
   return [
-    ...(sizes.length > 0 ? [`Would fail beyond: acquire ${sizes.join(", ")}.`] : []),
+    ...(sizes.length > 0 ? [`Failure thresholds: acquire ${sizes.join(", ")}.`] : []),
     ...(metrics.some(({ judgedBy }) => judgedBy === "factor")
       ? [`Without reference timings, a latency fails only if it is ${factor} times as long and ${ms} ms longer.`]
       : []),

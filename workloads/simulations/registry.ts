@@ -52,6 +52,6 @@ export const simulationRegistry: readonly ShippedSimulation[] = [
   {
     name: "outbox",
     summary: "Relays publish the events of a transactional outbox in PostgreSQL",
-    bug: "The relays resume from the highest id seen, but ids can commit out of order",
+    bug: "The outbox relays resume from the highest id seen, but ids can commit out of order",
   },
 ];

@@ -28,7 +28,7 @@ export const command = defineCommand({
     { command: "lab 1 2", does: "shows one merge strategy that loses data, and one that keeps it" },
     {
       command: "lab 5 --step",
-      does: "shows a stock below zero, a name used twice and a wrong clock, one step at a time",
+      does: "shows how replicas oversell stock, register one name twice and mishandle a wrong clock, one step at a time",
     },
   ],
   async run({ options: { values }, positionals }, io) {

@@ -336,7 +336,7 @@ function runCheck(name: string, check: () => unknown): unknown {
   if (!(value instanceof Promise)) return value;
   value.catch(() => {});
   throw new UsageError(
-    `The check of "${name}" returns a promise, but it runs between two events and cannot wait. Await what it needs in the simulation itself, and assert there.`,
+    `The check of "${name}" returns a promise, but it must be synchronous. Move asynchronous assertions into the simulation's main function.`,
     { code: "BAD_SIMULATION" },
   );
 }

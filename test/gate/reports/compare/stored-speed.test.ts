@@ -46,7 +46,7 @@ describe("two stored runs with references", () => {
   test("fail just beyond the slowdown that they print, and not just below it", () => {
     const same = judge({}, {});
     expect(describeSensitivity(same)).toEqual([
-      expect.stringMatching(/Would fail beyond: acquire p10 \+0.16 ms, throughput −60%/),
+      expect.stringMatching(/Failure thresholds: acquire p10 \+0.16 ms, throughput −60%/),
     ]);
     expect([0.155, 0.175].map((sleepMs) => judge({}, { sleepMs }).status)).toEqual(["passed", "failed"]);
   });
