@@ -21,7 +21,8 @@ const ROUTES = {
   "/votes": () => (hasSession ? addOnce("votes") : 401),
   "/star": () => addOnce("stars"),
 };
-export const serve = (port, mount = "") => createServer(async ({ url }, response) => {
+export const serve = (port, mount = "") => createServer(async ({ url, headers }, response) => {
+  if (process.env.TENANT && headers.host !== process.env.TENANT) return response.writeHead(400).end();
   const route = url.startsWith(mount) && ROUTES[url.slice(mount.length)];
   response.writeHead(route ? ((await route()) ?? 201) : 404).end();
 }).listen(port);`;
@@ -55,6 +56,8 @@ function start(tests, server = "serve(env.PORT)", ...flags) {
 
 const OWN_DATABASE = `await pool.query("create database own"); await new pg.Pool({ database: "own" }).query("${SCHEMA}");`;
 const STANDBY = `await (await pool.connect()).query("select pg_advisory_lock(1)"); pool.query("select pg_advisory_lock(1)"); serve(env.PORT)`;
+const POST_TO_TENANT = `const { request } = await import("node:http");
+await new Promise((done) => request(env.BASE_URL + "/votes", { method: "POST", headers: { host: env.TENANT } }, done).end())`;
 const SLOW_START = 'await pool.query("select 1"); setTimeout(() => serve(env.PORT), 8000)';
 
 test.each([
@@ -76,6 +79,7 @@ test.each([
     [],
   ],
   ["a standby that waits to become the leader", 1, 'await post("/votes")', STANDBY, ["--start-within", "1h"]],
+  ["a tenant in the Host header", 1, POST_TO_TENANT, undefined, ["--env", "TENANT=shop.example"]],
   ["a shared PORT", 2, 'await post("/votes", String(env.PORT))', undefined, []],
   ["a start that outlasts a test", 2, `${OWN_DATABASE} await post("/votes")`, SLOW_START, ["--env", "LIMIT_MS=7000"]],
   ["sessions in memory", 2, 'await post("/login"); await post("/votes")', undefined, ["--env", "NEEDS_SESSION=1"]],

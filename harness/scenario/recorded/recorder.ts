@@ -22,6 +22,7 @@ import {
   readGraphQlOperation,
   SIZE_LIMITS,
 } from "./distinct.ts";
+import { listHeaders } from "./headers.ts";
 import { LastSuccessTracker, MAX_BODY_BYTES } from "./last-successes.ts";
 import { DeadlockPairs } from "./opposite-orders.ts";
 import type { RouteNames } from "./route-names.ts";
@@ -45,9 +46,6 @@ const LONG_POLL_THRESHOLD_MS = { read: 250, write: 3_000 };
 /** After recording a new kind of request, wait up to this long for its background writes before the next test request is let through. */
 const WAIT_AFTER_RESPONSE_MS = 100;
 const MAX_404_SAMPLES = 8;
-/** The headers that are dropped from a replayed request, because `fetch` sets them itself or rejects them. */
-const CONNECTION_HEADERS =
-  /^(host|connection|keep-alive|content-length|transfer-encoding|accept-encoding|upgrade|http2-settings|expect)$/;
 
 export interface RecorderHooks {
   beforeRequest(): Promise<void>;
@@ -333,9 +331,6 @@ export const toRequestInit = ({ method, headers, body }: HttpExchange): RequestI
 /** Normalizes a command for comparing requests. Redis keys are dropped, because they may contain user names that make every request look distinct. */
 const normalizeCommand = ({ words, plainKind }: ProxiedCommand): string =>
   words && !plainKind.startsWith("EVAL ") ? plainKind.split(" ", 1)[0]! : plainKind;
-
-const listHeaders = ({ headers }: IncomingMessage): [string, string][] =>
-  Object.entries(headers).flatMap(([name, value]) => (CONNECTION_HEADERS.test(name) ? [] : [[name, String(value)]]));
 
 /** Buffers a body while it is piped elsewhere. The returned function gives the bytes, or undefined if the body is too large or incomplete. */
 function copyBody(message: Readable, maxBytes: number): () => Buffer | undefined {

@@ -33,6 +33,7 @@ import {
 } from "./diagnosis.ts";
 import { describeOriginalTestRequest, isReadMethod, type RecordedRequest } from "./distinct.ts";
 import { listInstalledFrameworks } from "./frameworks.ts";
+import { restoreRecordedHost } from "./headers.ts";
 import { prepareForwarding } from "./own-process.ts";
 import { addPrefix, findPathPrefix } from "./path-prefix.ts";
 import { Recorder, toRequestInit } from "./recorder.ts";
@@ -237,7 +238,7 @@ export class RecordedRequestSource implements ActionSource {
         return server && connectTo(server.port, [server.host!]);
       },
       rewritePath: (path) => addPrefix(path, this.adaptations.pathPrefix),
-      admit: (request, response) => (isRecording ? recorder.admit(request, response) : undefined),
+      admit: (request, response) => (isRecording ? recorder.admit(request, response) : restoreRecordedHost(request)),
       onAnswer: () => void (isRecording && player.stubs.callBack()),
     });
     signal.addEventListener("abort", proxy.close);
@@ -261,7 +262,7 @@ export class RecordedRequestSource implements ActionSource {
     this.tell(summary);
     await testbed.observe("idle");
     await data.makeCheckpoint();
-    // Replay requests through the recording proxy, so that their Host header matches the recorded Origin and cookies.
+    // Replay requests through the recording proxy, which restores their recorded Host header.
     testbed.frontUrl = proxy.url;
     await recorder.repeatOverlapped();
     return recorder;
