@@ -219,9 +219,11 @@ function notResumed(round: LockRound, hold: Hold): Case | undefined {
   if (isResumed || round.isUnknown(hold.key, { startNs: recoveredNs, endNs: hold.endNs })) return undefined;
   const message = () =>
     `${worker(hold.execution)} sent no renewal for ${hold.key} after a connection fault had ended. The key expired ${duration(leftNs)} later, while the job was still running.`;
+  const tag = "renewal: not resumed";
+  const { why, fix } = renewal.classes[tag]!;
   return caseOf(
     hold,
-    { tag: "renewal: not resumed", atNs: key.endNs, message },
+    { tag, atNs: key.endNs, message, diagnosis: () => likely(why, fix) },
     [key.end.event, "the key has expired"],
     [hold.endEvent, "the job ends"],
   );

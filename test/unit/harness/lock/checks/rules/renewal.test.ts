@@ -77,6 +77,8 @@ describe("a lock that does not resume renewing", () => {
     [2_970, ""],
     [9_000, ""],
   );
+  test("has a likely cause, not a proven one", () =>
+    expect(cause([until(4_000), outage(2_400)], silent)).toMatch(/^likely: /));
   rule(
     "unless it tries again, its job ends in time, or its worker is paused",
     (events) => said([events, outage(2_400)], silent),
