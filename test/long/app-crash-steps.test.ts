@@ -36,7 +36,7 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
 
   test("shows both claims of a job that runs twice", async ({ expect }) => {
     const { why } = await killAtEachStep(sent, "WAY=two commands");
-    expect(why).toMatch(/killed worker had sent LPOP waiting, HSET taken\. A new worker sent .*LPOP waiting.*repeated/);
+    expect(why).toMatch(/the workers had sent LPOP waiting, HSET taken\. A new worker sent .*LPOP waiting.*repeated/);
   });
 
   test("gives way to timed kills if the program keeps state in a file", async ({ expect }) => {

@@ -81,14 +81,14 @@ function describeCrashWindow(steps: readonly CrashStep[], same: readonly CrashSt
   return end ? `between ${first.after} and ${end.after}` : `after ${first.after}`;
 }
 
-/** Shows both deliveries of a repeated job, each by its worker's own commands. */
+/** Shows both deliveries of a repeated job, by the commands that the workers sent. */
 function explainRepeat(step: CrashStep, steps: readonly CrashStep[]): string[] {
   const { affected = [], redeliveryCommands } = step;
   const writes = steps
     .slice(0, steps.indexOf(step) + 1)
     .flatMap(({ after, changed }) => (changed.length > 0 ? after : []));
   return [
-    ...(writes.length > 0 ? [`The killed worker had sent ${writes.join(", ")}.`] : []),
+    ...(writes.length > 0 ? [`Before the kill, the workers had sent ${writes.join(", ")}.`] : []),
     `A new worker ${redeliveryCommands ? `sent ${redeliveryCommands.join(", ")}, and ` : ""}repeated ${affected.join(" and ")}.`,
   ];
 }
