@@ -60,7 +60,7 @@ export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; t
 export const stateLabel = (state: string): string => (state === "held" ? "passed" : state);
 
 /** Results store the sequential baseline of replicas as "calm run", a name that must stay the same for scripts. */
-const nameLabel = (name: string): string => name.replace(/^calm run(?=s?$)/, "sequential baseline");
+export const nameLabel = (name: string): string => name.replace(/^calm run(?=s?$)/, "sequential baseline");
 
 /** Without this row, the table of an interrupted run could be that of a pass. */
 const REST_OF_RUN: PropertyRow = {
