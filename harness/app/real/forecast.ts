@@ -10,7 +10,7 @@ const PRODUCER_RUNS_PER_FAULT_TEST = 4;
 const LONG_RUN_WARNING_MS = 600_000;
 /** Once a long run has found a violation and has taken this long, its remaining faults are skipped. */
 const FAILED_RUN_TIME_LIMIT_MS = 210_000;
-/** The same limit for a run that was expected to be short. Confirming each stuck job alone could otherwise take an hour. */
+/** When a failed run that was expected to be short stops starting trials. Rerunning each trial with a stuck job could otherwise take an hour. */
 const FAILED_SHORT_RUN_TIME_LIMIT_MS = 1_200_000;
 
 export const isFailedRunOverdue = (elapsedMs: number, wasExpectedLong: boolean): boolean =>
