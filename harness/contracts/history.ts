@@ -70,6 +70,8 @@ export interface FaultDetail {
   lasts?: boolean;
   /** An instant fault happened between the time of the event and this time, in ns since the start of the run. */
   doneAtNs?: number | undefined;
+  /** At the `heal` of a fault that selects commands: the first 1,000 commands that it affected, each with a source such as `client:2`. */
+  hits?: readonly { source: string; atNs: number }[] | undefined;
   /** True: the nodes are those of a Redis Cluster. */
   inCluster?: boolean;
   /** What the fault does to the servers, workers and clocks that a lock relies on. It is added when a history of an older version is read. */

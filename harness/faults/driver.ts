@@ -91,7 +91,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     fault: PlannedFault,
     action: "inject" | "heal",
     atNs: number,
-    { error, doneAtNs }: { error?: unknown; doneAtNs?: number } = {},
+    { error, doneAtNs, hits }: { error?: unknown } & Pick<FaultDetail, "doneAtNs" | "hits"> = {},
   ) => {
     if (error !== undefined) options.onError?.(error);
     const detail: FaultDetail = {
@@ -103,6 +103,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
       action,
       plannedAtMs: fault.trigger.kind === "at" ? fault.trigger.atMs : null,
       doneAtNs,
+      hits,
       ...(system.topology.cluster && { inCluster: true }),
     };
     journal?.record({
@@ -141,7 +142,8 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     if (!injection?.heal) return;
     try {
       const endedNs = await injection.heal();
-      record(fault, "heal", typeof endedNs === "bigint" ? Number(endedNs - startNs) : now());
+      const hits = injection.hits?.map(({ source, atNs }) => ({ source, atNs: Number(atNs - startNs) }));
+      record(fault, "heal", typeof endedNs === "bigint" ? Number(endedNs - startNs) : now(), { hits });
     } catch (error) {
       record(fault, "heal", now(), { error });
     }
@@ -258,7 +260,15 @@ async function injectFault(
   if (!network) throw new Error(`${fault.name} needs the fault proxy, and this run has none`);
   const { atNs: injectedAtNs } = await network.setFault(fault.id, fault);
   if (!definition.lasts) return { injectedAtNs };
-  return { injectedAtNs, heal: async () => (await network.clearFault(fault.id)).atNs };
+  const injection: Injection = {
+    injectedAtNs,
+    async heal() {
+      const { atNs, hits } = await network.clearFault(fault.id);
+      injection.hits = hits;
+      return atNs;
+    },
+  };
+  return injection;
 }
 
 function waitingFor(fault: PlannedFault, { workers }: SystemUnderTest): Waiting {

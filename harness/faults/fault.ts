@@ -33,11 +33,23 @@ export interface ClockChange {
   speed?: number | undefined;
 }
 
+/** A command that a fault affected: its source, such as `client:2`, and the monotonic time at which it reached the proxy. */
+export interface CommandHit {
+  source: string;
+  atNs: bigint;
+}
+
+/** The monotonic time at which a network fault ended and, if the fault selects commands, the first ones that it affected. */
+export interface FaultEnd {
+  atNs: bigint;
+  hits?: readonly CommandHit[] | undefined;
+}
+
 /** The network between clients and nodes: the fault proxy. Each fault on it has an id. */
 export interface FaultNetwork {
   /** Resolves once the fault is in force, with the monotonic time of it. */
   setFault(id: string, fault: NetworkFault): Promise<{ atNs: bigint }>;
-  clearFault(id: string): Promise<{ atNs: bigint }>;
+  clearFault(id: string): Promise<FaultEnd>;
   /**
    * Leads new connections to the node `node` to the node `to`, as a DNS name does after a failover. With `to` equal to
    * `node` they go to the node itself again. Absent: the network cannot do this.
@@ -80,6 +92,8 @@ export interface Injection {
   injectedAtNs?: bigint;
   /** Ends the fault. A bigint that it returns is the time of the end, monotonic ns. Otherwise, the fault ended when `heal` returned. */
   heal?(): Promise<unknown>;
+  /** Set by `heal`, for a network fault that selects commands. */
+  hits?: FaultEnd["hits"];
 }
 
 /** A fault of a server or a worker. */

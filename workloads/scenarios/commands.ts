@@ -4,11 +4,12 @@ import { firstOf, needsCommandTimeout, needsFencing, needsOwnAcquire, needsRedis
 import {
   callsOf,
   eventsOf,
-  faultAtRelease,
   faultDuringAcquire,
+  faultHitCall,
   holdWindowsOf,
   isHeldByRival,
   overlap,
+  wasHit,
   windowsOf,
   withinHold,
 } from "./reach.ts";
@@ -139,6 +140,23 @@ const lateDeleteHadRival: ReachCondition = {
   },
 };
 
+const releaseScriptWasReset: ReachCondition = {
+  name: "a release's script lost its connection, or the release used no script",
+  reached(round) {
+    const [reset] = windowsOf(round, "reset-after-apply");
+    const release = callsOf(round, "release").find(({ worker }) => worker === 1);
+    if (!reset || !release) return false;
+    const usedScript = eventsOf(round, "trace").some(
+      ({ atNs, detail }) =>
+        detail?.worker === release.worker &&
+        /^(EVAL|FCALL)/.test(String(detail.command)) &&
+        release.startNs <= atNs &&
+        atNs <= release.endNs,
+    );
+    return wasHit(release, reset) || (reset.startNs <= release.startNs && release.startNs < reset.endNs && !usedScript);
+  },
+};
+
 export const lateDeleteTrials: readonly Scenario[] = [
   lateDelete(
     "two-step-release",
@@ -149,7 +167,7 @@ export const lateDeleteTrials: readonly Scenario[] = [
     "A release script gets a connection error, and any DEL that follows arrives after another worker has taken over the key",
     {
       fault: "reset-after-apply(command='EVAL|FCALL', target=client:1, on=grant, for=1s)",
-      reach: faultAtRelease("reset-after-apply"),
+      reach: releaseScriptWasReset,
     },
   ),
 ];
@@ -223,15 +241,7 @@ function resetAfterApply({ name, what, operation, shows, fault, isAboutTokens = 
       faults: `${worker1First(1)}, ${fault}`,
       roundMs: 1_500,
     }),
-    reach: [
-      {
-        name: `a connection could break while ${operation} waited for its answer`,
-        reached(round) {
-          const calls = callsOf(round, operation).filter(({ worker }) => worker === 1);
-          return windowsOf(round, "reset-after-apply").some((window) => calls.some((call) => overlap(call, window)));
-        },
-      },
-    ],
+    reach: [faultHitCall("reset-after-apply", operation)],
   };
 }
 

@@ -1,6 +1,6 @@
 // Connection faults for locks that cannot be searched in virtual time. Each trial hits an acquire, a held lock and a release.
 import type { ReachCondition, Scenario } from "../../harness/contracts/scenario.ts";
-import { callsOf, faultAtRelease, holdWindowsOf, overlap, windowsOf } from "./reach.ts";
+import { callsOf, faultHitCall, holdWindowsOf, overlap, wasHit, windowsOf } from "./reach.ts";
 import { jobsOfOneKey } from "./timing.ts";
 
 interface Durations {
@@ -53,7 +53,7 @@ function connectionTrial(
       faults: `${fault}(${["on=grant", "after=150ms", `for=${faultMs}ms`, ...parameters].join(", ")})`,
       roundMs: holdMs + 100,
     }),
-    reach: [hitContestedAcquire(fault), faultAtRelease(fault)],
+    reach: [hitContestedAcquire(fault), faultHitCall(fault, "release")],
   };
 }
 
@@ -67,7 +67,7 @@ const hitContestedAcquire = (fault: string): ReachCondition => ({
           hold.startNs <= window.startNs &&
           calls.some(
             (call) =>
-              call.key === hold.key && call.worker !== hold.worker && overlap(call, hold) && overlap(call, window),
+              call.key === hold.key && call.worker !== hold.worker && overlap(call, hold) && wasHit(call, window),
           ),
       ),
     );

@@ -1,6 +1,6 @@
 import type { ArmRound } from "../../harness/contracts/check.ts";
 import { parseTargets } from "../../harness/contracts/fault.ts";
-import type { HistoryEvent } from "../../harness/contracts/history.ts";
+import type { FaultDetail, HistoryEvent } from "../../harness/contracts/history.ts";
 import type { LockCapabilities } from "../../harness/contracts/lock-adapter.ts";
 import type { ReachCondition } from "../../harness/contracts/scenario.ts";
 
@@ -16,7 +16,7 @@ export function faultWithinHold(fault: string): ReachCondition {
 }
 
 /** Each fault of this name with each hold during which it began. */
-export function withinHold(round: ArmRound, fault: string): { window: Window; hold: HoldWindow }[] {
+export function withinHold(round: ArmRound, fault: string): { window: FaultWindow; hold: HoldWindow }[] {
   const holds = holdWindowsOf(round);
   return windowsOf(round, fault).flatMap((window) =>
     holds
@@ -37,13 +37,27 @@ export function faultDuringAcquire(fault: string): ReachCondition {
   };
 }
 
-export const faultAtRelease = (fault: string): ReachCondition => ({
-  name: `${fault} hit a release`,
+export const faultHitCall = (fault: string, operation: "acquire" | "release"): ReachCondition => ({
+  name: `${fault} hit ${operation === "acquire" ? "an acquire" : "a release"}`,
   reached: (round) =>
-    windowsOf(round, fault).some(({ startNs, endNs }) =>
-      callsOf(round, "release").some((call) => startNs <= call.startNs && call.startNs < endNs),
-    ),
+    windowsOf(round, fault).some((window) => callsOf(round, operation).some((call) => wasHit(call, window))),
 });
+
+/** A call that is still waiting when an outage ends must have spent this long in it. Otherwise it may not have sent anything yet. */
+const MIN_WAIT_IN_OUTAGE_MS = 500;
+
+/**
+ * Whether a fault affected one of the call's commands. The proxy records this for a fault that selects commands. It cannot see a
+ * connection that an outage refused, so an outage hit the call if the call ran, or waited, while nothing could reach Redis.
+ */
+export function wasHit(call: Window, fault: FaultWindow): boolean {
+  if (fault.hits)
+    return fault.hits.some(
+      ({ source, atNs }) => source === `client:${call.worker}` && call.startNs <= atNs && atNs <= call.endNs,
+    );
+  const waitedUntilNs = Math.min(call.endNs, call.startNs + MIN_WAIT_IN_OUTAGE_MS * 1e6);
+  return fault.startNs <= call.startNs && waitedUntilNs <= fault.endNs;
+}
 
 export const outlivedTtl: ReachCondition = {
   name: "a lock was held for longer than its TTL",
@@ -141,9 +155,11 @@ interface Window {
   worker: number | undefined;
 }
 
+type FaultWindow = Window & Pick<FaultDetail, "hits">;
+
 /** When the faults of this name were active. An instant fault has no length. An unhealed fault lasts to the end. */
-export function windowsOf({ events }: ArmRound, name: string): Window[] {
-  const windows = new Map<string, Window>();
+export function windowsOf({ events }: ArmRound, name: string): FaultWindow[] {
+  const windows = new Map<string, FaultWindow>();
   // At the end of a round, every lasting fault is healed. So a fault without a heal event was instant.
   const healed = events.some(({ op, outcome }) => op === "round" && outcome === "healed");
   const endNs = events.at(-1)?.atNs ?? 0;
@@ -151,7 +167,7 @@ export function windowsOf({ events }: ArmRound, name: string): Window[] {
     if (op !== "fault" || detail?.name !== name || error !== undefined) continue;
     const id = String(detail.id);
     const open = windows.get(id);
-    if (detail.action === "heal" && open) open.endNs = atNs;
+    if (detail.action === "heal" && open) Object.assign(open, { endNs: atNs, hits: detail.hits });
     else if (detail.action === "inject") {
       const [worker] = parseTargets(String(detail.target)).workers;
       windows.set(id, {

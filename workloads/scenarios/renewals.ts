@@ -29,6 +29,15 @@ function lostRenewals(name: string, summary: string, faultName: string, fault: s
         name: "the fault on renewals lasted for longer than two TTLs",
         reached: (round) => withinHold(round, faultName).some(({ window }) => lengthMs(window) > 2 * TTL_MS),
       },
+      {
+        name: "the fault hit a renewal",
+        usualReason: "It hits 30% of the renewals at random, so try another --seed.",
+        // Histories of releases before 0.6.0 have no `hits`.
+        reached: (round) =>
+          withinHold(round, faultName).some(
+            ({ window: { hits }, hold }) => hits?.some(({ atNs }) => atNs < hold.endNs) ?? true,
+          ),
+      },
       othersAskedAfterTtl,
     ],
   };

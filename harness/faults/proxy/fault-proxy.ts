@@ -4,7 +4,7 @@ import { Channel } from "../../core/channel.ts";
 import { type NodeChild, startNodeChild } from "../../core/node-child.ts";
 import { envWithoutTls } from "../../core/platform.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
-import type { CommandWatch, FaultNetwork } from "../fault.ts";
+import type { CommandWatch, FaultEnd, FaultNetwork } from "../fault.ts";
 import type { Exchange } from "./connection/connection.ts";
 import type { NetworkFault } from "./network-fault.ts";
 import type { Applied, ListenAddress, NodeOptions, ProxyCore, ProxyEvents, ProxyStats } from "./proxy-core.ts";
@@ -87,7 +87,7 @@ export class FaultProxy
   }
 
   /** Ends a fault. Bytes that it held back are passed on in order. Connections that lost bytes are reset. */
-  clearFault(id: string): Promise<Applied> {
+  clearFault(id: string): Promise<FaultEnd> {
     return this.channel.call("clearFault", id);
   }
 

@@ -1,4 +1,5 @@
 import type { FaultParameter, FaultParameters, FaultWithEffects, PlannedFault, Sides } from "../../contracts/fault.ts";
+import type { CommandHit } from "../fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
 import type { Command } from "./resp/command.ts";
 import { isAmong, UNNAMED } from "./sources.ts";
@@ -9,7 +10,7 @@ export const longLatencyMs = 50;
 /** Which way bytes go: from the client to the node, or back. */
 export type Direction = "requests" | "replies";
 
-export interface ProxyBehaviour extends Partial<Pick<FaultWithEffects, "parameters" | "lasts">> {
+export interface ProxyBehaviour extends Partial<Pick<FaultWithEffects, "parameters" | "lasts" | "readsCommands">> {
   /**
    * Runs in the proxy, once for each fault that is set. It reads the parameters and makes what all links share, such as
    * a counter. The function that it returns is called once for each connection, before the connection's first byte.
@@ -140,6 +141,9 @@ export function textParameter<Text extends string = string>(
 /** A fault as the network gets it. Without targets and sides, it applies to every link. */
 export type NetworkFault = Pick<PlannedFault, "name" | "targets" | "parameters" | "sides">;
 
+/** A fault may affect every command of a long run, so the history gets only the first ones. */
+const MAX_RECORDED_HITS = 1_000;
+
 /** A fault that is set on the proxy. It applies to all its links, present and to come. */
 export class ActiveFault {
   readonly id: string;
@@ -149,6 +153,8 @@ export class ActiveFault {
   connections = 0;
   /** Number of commands that the fault affected. */
   commands = 0;
+  /** The first commands that the fault affected. Undefined if the fault does not select commands. */
+  readonly hits: CommandHit[] | undefined;
   /** None: every link. */
   private readonly targets: readonly string[];
   private readonly toxicity: number;
@@ -161,6 +167,12 @@ export class ActiveFault {
     this.targets = sides ? [] : targets;
     this.toxicity = numberParameter(parameters, "toxicity", 1);
     this.attach = behaviour.prepare(withDefaults(behaviour, parameters), sides);
+    this.hits = behaviour.readsCommands ? [] : undefined;
+  }
+
+  noteAffectedCommand(source: string): void {
+    this.commands++;
+    if (this.commands <= MAX_RECORDED_HITS) this.hits?.push({ source, atNs: process.hrtime.bigint() });
   }
 
   /**

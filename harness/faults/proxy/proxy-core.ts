@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Server, type Socket } from "node:net";
 import { messageOf } from "../../core/errors.ts";
-import type { CommandWatch } from "../fault.ts";
+import type { CommandWatch, FaultEnd } from "../fault.ts";
 import { BusyPoll } from "./connection/busy-poll.ts";
 import { Connection, type Exchange, type SharedState, type Upstream } from "./connection/connection.ts";
 import type { DelayErrors } from "./connection/delay-errors.ts";
@@ -189,7 +189,7 @@ export class ProxyCore {
   }
 
   /** Ends a fault. Bytes that it held back are passed on in order. Connections that lost bytes are reset. */
-  async clearFault(id: string): Promise<Applied> {
+  async clearFault(id: string): Promise<FaultEnd> {
     const fault = this.faults.get(id);
     if (!fault && this.instants.delete(id)) {
       this.resetLeftBy(id);
@@ -200,7 +200,7 @@ export class ProxyCore {
     this.onFaultsChanged(this.faults.size > 0);
     this.takeOff(fault);
     if (fault.behaviour.refusesConnections) await this.listenAgain();
-    return { atNs: process.hrtime.bigint() };
+    return { atNs: process.hrtime.bigint(), hits: fault.hits };
   }
 
   /** Resets the connections that a fault which is over has left silent or demoted. */

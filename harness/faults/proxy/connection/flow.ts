@@ -15,6 +15,8 @@ import type { PendingReplies, ReplyFault, Words } from "./pending-replies.ts";
 import { resetSocket } from "./reset-socket.ts";
 
 interface FlowOwner {
+  /** Who opened the connection, such as `client:2`. */
+  readonly source: string;
   readonly shared: { delayLine: DelayLine; scripts: KnownScripts };
   readonly pendingReplies: PendingReplies;
   readonly commandFaults: readonly { fault: ActiveFault; effect: LinkFault }[];
@@ -338,7 +340,7 @@ export class RequestFlow extends Flow {
     for (const { effect, fault } of this.connection.commandFaults) {
       const action = effect.command?.(command);
       if (!action) continue;
-      fault.commands++;
+      fault.noteAffectedCommand(this.connection.source);
       if (isReplyAction(action)) onReply.push({ fault, action });
       else onRequest ??= { fault, action };
     }
