@@ -1,7 +1,7 @@
 // The wall clock of one set of servers and of its workers, which libfaketime sets.
 import { chmodSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { CLOCK_FILE, followClockFile, preloadInRedis, WALL_CLOCK_ONLY } from "../redis/faketime.ts";
+import { CLOCK_FILE, followClockFile, preloadInProgram, preloadInRedis, WALL_CLOCK_ONLY } from "../redis/faketime.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import type { Environment } from "./shell.ts";
 
@@ -54,7 +54,7 @@ export class MovedClock {
     return {
       ...env,
       ...WALL_CLOCK_ONLY,
-      LD_PRELOAD: [this.library, env.LD_PRELOAD].filter(Boolean).join(":"),
+      LD_PRELOAD: preloadInProgram(this.library, env.LD_PRELOAD),
       FAKETIME: formatOffset(this.offsetS - behindS),
     };
   }

@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
@@ -52,7 +52,16 @@ export async function faketimeEnvironment(
 }
 
 /**
- * Resolves with a function that makes the server's LD_PRELOAD. It names libc, too: the plain way ends in a clash with jemalloc.
+ * Makes a program's LD_PRELOAD. libfaketime and jemalloc deadlock at start-up, because each calls the other. So the program gets the
+ * allocator of libc instead, whether it preloads jemalloc, as Rails images do, or links it, as Debian's redis-cli does.
+ */
+export function preloadInProgram(library: string, ownPreload = ""): string {
+  const others = ownPreload.split(/[: ]/).filter((file) => file !== "" && !basename(file).includes("jemalloc"));
+  return [library, ...others, "libc.so.6"].join(":");
+}
+
+/**
+ * Resolves with a function that makes the server's LD_PRELOAD. It names libc for the same reason as `preloadInProgram`.
  * @throws Error with the reason why this server cannot load libfaketime
  */
 export async function preloadInRedis(

@@ -27,9 +27,9 @@ test("a clock moves only forward, and only for its own servers and workers", () 
   const before = [moved, other].map(read);
   expect([moved.advance(60_900), moved.advance(-5_000)]).toEqual([60_000, 0]);
   expect([moved, other].map(read)).toEqual([before[0] + 60, before[1]]);
-  expect(moved.applyTo({ LD_PRELOAD: "own.so" }, 2)).toMatchObject({
+  expect(moved.applyTo({ LD_PRELOAD: "own.so /usr/lib/libjemalloc.so.2" }, 2)).toMatchObject({
     FAKETIME: String(before[0] + 58),
-    LD_PRELOAD: `${moved.library}:own.so`,
+    LD_PRELOAD: `${moved.library}:own.so:libc.so.6`,
   });
 });
 
