@@ -16,6 +16,7 @@ import { STUBS_IN_TRIALS_MESSAGE } from "./warm.ts";
 
 /** After its effect, a job counts as finished when its worker has been idle for this long. */
 const JOB_END_IDLE_MS = 2_000;
+const REDRAW_INTERVAL_MS = 1_000;
 
 /** If the job cannot be stepped, the result says why. The timed trials then test kills, or report what is wrong with the program. */
 export async function runCrashSteps(
@@ -49,8 +50,14 @@ export async function runCrashSteps(
   );
   const testbed = new CrashTestbed(deployment, surroundings.database);
   const startMs = performance.now();
-  const show = (activity: string) =>
-    progress.update({ phase: `worker-kill: ${activity}`, elapsedMs: performance.now() - startMs });
+  let phase = "worker-kill";
+  const draw = () => progress.update({ phase, elapsedMs: performance.now() - startMs });
+  // One step can take minutes, and a progress line that stands still looks like a hang.
+  const redrawing = setInterval(draw, REDRAW_INTERVAL_MS);
+  function show(activity: string): void {
+    phase = `worker-kill: ${activity}`;
+    draw();
+  }
   try {
     const crashSteps = await deployment.runUntilAborted(() => killAtEachStep(testbed, ignore, show));
     return {
@@ -63,6 +70,7 @@ export async function runCrashSteps(
     progress.note(`worker-kill cannot try every step of a job, and uses timed kills instead. ${reason}.`);
     return { leftOut: [`worker-kill at every step (${reason})`] };
   } finally {
+    clearInterval(redrawing);
     await testbed.close();
     // A daemon that a worker started would take the jobs of the trials.
     endForeign(deployment.options.supervisor);

@@ -31,6 +31,13 @@ interface DurationEstimateInputs {
   batchMs: number;
 }
 
+const estimateRoundMs = ({ lastsMs }: RoundSpec, batchMs: number): number =>
+  lastsMs + PRODUCER_RUNS_PER_FAULT_TEST * batchMs;
+
+/** Whether a round has taken twice its estimate. It is then waiting for missing work, and its end cannot be predicted. */
+export const hasOverrunEstimate = (step: RoundSpec, elapsedMs: number, { batchMs }: DurationEstimateInputs): boolean =>
+  elapsedMs > 2 * (WORKER_STARTUP_MS + estimateRoundMs(step, batchMs));
+
 /**
  * Estimates the remaining time for these rounds, given how many run in parallel.
  * @param rounds `beganMs` is a `performance.now()` time, and absent if the round has not begun
@@ -42,7 +49,7 @@ export function estimateRemainingMs(
   const nowMs = performance.now();
   const busyMs = Array.from({ length: lanes }, () => 0);
   for (const { step, beganMs = nowMs } of rounds) {
-    const leftMs = step.lastsMs + PRODUCER_RUNS_PER_FAULT_TEST * batchMs - (nowMs - beganMs);
+    const leftMs = estimateRoundMs(step, batchMs) - (nowMs - beganMs);
     busyMs[busyMs.indexOf(Math.min(...busyMs))]! += WORKER_STARTUP_MS + Math.max(0, leftMs);
   }
   return Math.max(...busyMs);

@@ -82,8 +82,15 @@ export class CrashRecovery {
     );
   }
 
-  /** Tests recovery from a crash at one point in the job. If an `earlier` attempt failed, this one confirms it with more clock jumps and longer waits. */
-  async recover(state: CrashState, earlier?: Recovery): Promise<Recovery> {
+  /**
+   * Tests recovery from a crash at one point in the job. If an `earlier` attempt failed, this one confirms it with more clock jumps and longer waits.
+   * @param onSweeperWait called before the real-time wait for a periodic task that may requeue the job
+   */
+  async recover(
+    state: CrashState,
+    earlier: Recovery | undefined,
+    onSweeperWait: (waitMs: number) => void,
+  ): Promise<Recovery> {
     const { testbed, plan } = this;
     const crash = state.snapshot;
     const recovery: Recovery = { snapshots: [] };
@@ -115,7 +122,9 @@ export class CrashRecovery {
     if (!isSettled() && this.isPending(state, recovery)) {
       const isResolved = (now: Snapshot) =>
         (hasReturned(now) && wasComplete) || !this.isPending(state, { snapshots: [now] });
-      const run = await play({ fromMs: 0, untilMs: elapsedMs() + this.chooseSweeperWaitMs() }, isResolved);
+      const waitMs = this.chooseSweeperWaitMs();
+      onSweeperWait(waitMs);
+      const run = await play({ fromMs: 0, untilMs: elapsedMs() + waitMs }, isResolved);
       this.noteSweeper(isResolved(run.snapshot) ? run.elapsedMs : 0);
       if (!isSettled()) await play({ fromMs: elapsedMs() + RETRY_JUMP_MS, untilMs: 0 });
     }

@@ -37,15 +37,16 @@ export async function killAtEachStep(
 
   /** Tests recovery from one crash state. Calling it again for the same state confirms the result with longer waits. */
   async function test(state: CrashState): Promise<CrashStep[]> {
-    show(
-      `${recoveries.has(state) ? "confirming step" : "step"} ${states.indexOf(state) + 1} of ${states.length}, after ${state.command}`,
-    );
+    const position = `${recoveries.has(state) ? "confirming snapshot" : "snapshot"} ${states.indexOf(state) + 1} of ${states.length}`;
+    show(`${position}, after ${state.command}`);
     // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job has finished.
     const isKnownSafe =
       (state === states[0] || (isFinished(state) && plan.effects?.in !== "sql" && library)) &&
       state.effectsBefore.length === state.effectsAfter.length;
     if (isKnownSafe) return [{ after: state.command, outcome: "safe", changed: state.changed }];
-    const recovery = await recoverer.recover(state, recoveries.get(state));
+    const recovery = await recoverer.recover(state, recoveries.get(state), (waitMs) =>
+      show(`${position}, waiting up to ${Math.round(waitMs / 1_000)} s for the job to be redelivered`),
+    );
     recoveries.set(state, recovery);
     const steps = buildCrashReportRows(recording, recoverer, state, recovery);
     const isOpen = !hasDeadline && (recoverer.isPending(state, recovery) || recovery.blocksQueue);

@@ -3,6 +3,7 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import {
   describeLongRun,
   estimateRemainingMs,
+  hasOverrunEstimate,
   isFailedRunOverdue,
   orderRounds,
 } from "../../../../harness/app/real/forecast.ts";
@@ -137,6 +138,13 @@ test("kills and stops come first, then the outage, and side by side then the lon
 test("no number of lanes makes the forecast shorter than the longest round", () => {
   const rounds = [58_000, 8_000, 8_000].map((lastsMs) => ({ step: { lastsMs } }));
   expect([1, 8].map((lanes) => estimateRemainingMs(rounds, { lanes, batchMs: 0 }))).toEqual([80_000, 60_000]);
+});
+
+test.each([
+  [2_000, false],
+  [200_000, true],
+])("after %i ms, a round of 8 s has overrun its estimate: %s", (elapsedMs, expected) => {
+  expect(hasOverrunEstimate({ lastsMs: 8_000 }, elapsedMs, { lanes: 1, batchMs: 0 })).toBe(expected);
 });
 
 test("a slow producer makes a long run, also if lanes bring it under ten minutes", () => {
