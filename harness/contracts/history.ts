@@ -163,6 +163,13 @@ export type TraceDetail =
       physicalKey: string;
     }
   | {
+      /** The owner of a connection whose first commands were traced before the proxy had reported it. */
+      kind: "connection";
+      node: number;
+      client: string;
+      worker: number;
+    }
+  | {
       /** From here on, the trace does not know what becomes of this key. */
       kind: "unknown";
       node: number;

@@ -43,7 +43,7 @@ interface Traced {
   until(fact: () => boolean): Promise<void>;
 }
 
-async function trace(): Promise<Traced> {
+async function trace(isOwnerKnown = () => true): Promise<Traced> {
   const entries: JournalEntry[] = [];
   const journal: Journal = {
     now: () => 0,
@@ -57,7 +57,7 @@ async function trace(): Promise<Traced> {
     templates: [{ node: 1, db: 0, role: "lock", before: "lock:", after: "" }],
     journal,
     startNs: process.hrtime.bigint(),
-    workerAt: (address) => (address.endsWith(`:${client.stream.localPort}`) ? 2 : undefined),
+    workerAt: (address) => (isOwnerKnown() && address.endsWith(`:${client.stream.localPort}`) ? 2 : undefined),
   });
   onTestFinished(() => recorder.stop(0));
   const details = (kind: TraceDetail["kind"]) =>
@@ -161,4 +161,16 @@ describe("the command trace of a node", () => {
     expect(commands()).toEqual(["SET client", "SET client"]);
     expect(details("gap")).toHaveLength(1);
   });
+});
+
+test("records the owner of a connection that the proxy reported only after its commands", async () => {
+  let isOwnerKnown = false;
+  const { recorder, details, until } = await trace(() => isOwnerKnown);
+  await client.set("lock:k1", "token");
+  await until(() => details("command").length > 0);
+  isOwnerKnown = true;
+  await recorder.stop(5_000);
+  const [{ client: address, worker }] = details("command");
+  expect(worker).toBeUndefined();
+  expect(details("connection")).toEqual([{ kind: "connection", node: 1, client: address, worker: 2 }]);
 });

@@ -89,12 +89,16 @@ function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly Tr
  */
 function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly TraceEvent[] {
   if (!trace.some((event) => isRequest(event) && event.detail.worker === undefined)) return trace;
-  const connectionOf = ({ detail }: CommandEvent) => `${detail.node} ${detail.client}`;
+  const connectionOf = ({ detail }: { detail: { node: number; client: string } }) => `${detail.node} ${detail.client}`;
+  const reportedLate = new Map(
+    trace.flatMap(({ detail }) => (detail.kind === "connection" ? [[connectionOf({ detail }), detail.worker]] : [])),
+  );
   const grants = index.armRound.events.filter(({ op, phase }) => op === "acquire" && phase === "ok");
   const byToken = groupBy(grants, ({ token = "" }) => token);
   const senders = new Map<string, number | undefined>();
   for (const [connection, sent] of groupBy(trace.filter(isRequest), connectionOf)) {
-    const recorded = sent.find(({ detail }) => detail.worker !== undefined)?.detail.worker;
+    const recorded =
+      sent.find(({ detail }) => detail.worker !== undefined)?.detail.worker ?? reportedLate.get(connection);
     const holders = () => sent.flatMap(({ detail }) => wordsOf(detail).flatMap((word) => byToken.get(word) ?? []));
     senders.set(connection, recorded ?? theOnly(holders().map(({ worker }) => worker)) ?? onlyAsker(index, sent));
   }

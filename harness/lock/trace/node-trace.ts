@@ -49,12 +49,17 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
   const events = watchingClient(handle);
   const own = [connectionsOf(client), connectionsOf(events)];
   const harness = connectionsOf(handle.admin);
+  // On a busy machine, MONITOR can show a connection's commands before the proxy's report of its owner arrives.
+  const unattributed = new Set<string>();
   const interpret = createInterpreter({
     node,
     readKey,
     senderOf(address) {
       if (own.some((connections) => connections.has(address))) return "own";
-      return harness.has(address) ? "fault" : workerAt(address);
+      if (harness.has(address)) return "fault";
+      const worker = workerAt(address);
+      if (worker === undefined) unattributed.add(address);
+      return worker;
     },
   });
   const databases = [
@@ -117,6 +122,11 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
       if (blindSinceNs !== undefined || !caughtUp) {
         const forNs = Number(nowNs - (blindSinceNs ?? lastLineNs));
         record(stamp(nowNs), { detail: { kind: "gap", node, forNs } });
+      }
+      for (const address of unattributed) {
+        const worker = workerAt(address);
+        if (worker !== undefined)
+          record(stamp(nowNs), { detail: { kind: "connection", node, client: address, worker } });
       }
       close();
     },

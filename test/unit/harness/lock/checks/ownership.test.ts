@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { judgeLock } from "../../../../../harness/lock/judge.ts";
-import { blind, command, execution, planOf, runOf } from "./hand-written.ts";
+import { blind, command, event, execution, planOf, runOf } from "./hand-written.ts";
 
 const by = (worker: number, atMs: number, text: string) => command(atMs, text, { worker, by: `127.0.0.1:${worker}` });
 const inScript = (worker: number, atMs: number, token: string, ...texts: string[]) => [
@@ -108,4 +108,22 @@ test("a job does not get the entry that another job of its worker wrote and rele
   ];
   const { findings } = judgeLock(runOf(events));
   expect(findings.filter(({ kind, property }) => kind === "violation" && property === "ownership")).toEqual([]);
+});
+
+test.for([
+  [1, []],
+  [2, ["extended"]],
+])("a renewal on a connection that the proxy later reports as worker %i's", ([owner, expected]) => {
+  const client = "127.0.0.1:9";
+  const events = [
+    ...execution({ worker: 1, acquire: [0, 10], release: [900, 910] }),
+    by(1, 5, "SET k1 secret NX PX 1000"),
+    // Worker 2 is the only one that is waiting for an acquire, so a guess would blame it.
+    ...execution({ worker: 2, job: "j2", key: "k2", acquire: [400, 600], release: [700, 710] }),
+    command(500, "EVALSHA renew 1 k1 secret", { by: client }),
+    command(500, "PEXPIRE k1 1000", { by: "lua", scriptArgs: ["secret"] }),
+    event([1_000, "trace", "info", { detail: { kind: "connection", node: 1, client, worker: owner } }]),
+  ].map((one) => (one.op === "trace" ? { ...one, key: undefined } : one));
+  const { findings } = judgeLock(runOf(events));
+  expect(findings.filter(({ check }) => check === "ownership").map((one) => one.class)).toEqual(expected);
 });
