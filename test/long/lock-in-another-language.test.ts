@@ -41,6 +41,9 @@ test.skipIf(python === undefined).each([
   [{ MISTAKE: "del-after-error" }, "ownership", ["failed-release"]],
   [{ MISTAKE: "open-on-error" }, "mutual exclusion", ["connection-refused", "connection-reset", "lost-reply"]],
   [{ MISTAKE: "open-on-timeout", TIMEOUT_SECONDS: "9" }, "mutual exclusion", ["reply-timeout"]],
+  [{ MISTAKE: "renews-after-error" }, "release", ["recovery-after-outage"]],
+  [{ DOWN_SECONDS: "inf" }, "progress", ["recovery-after-outage"]],
+  [{ DOWN_SECONDS: "6" }, undefined, []],
   [{ TIMEOUT_SECONDS: "0.9" }, undefined, []],
   [{ READ_TIMEOUT_SECONDS: "60" }, undefined, []],
 ])("the trials of a Python lock with %o find: %s", async (env, property, trials) => {

@@ -1,4 +1,4 @@
-// Connection faults for locks that cannot be searched in virtual time. Each trial hits an acquire, a held lock and a release.
+// Connection faults for locks that cannot be searched in virtual time. They hit an acquire, a held lock and a release.
 import type { ReachCondition, Scenario } from "../../harness/contracts/scenario.ts";
 import { callsOf, faultHitCall, holdWindowsOf, overlap, wasHit, windowsOf } from "./reach.ts";
 import { jobsOfOneKey } from "./timing.ts";
@@ -74,6 +74,31 @@ const hitContestedAcquire = (fault: string): ReachCondition => ({
   },
 });
 
+/**
+ * With several workers, a healthy one would do the jobs of a worker whose client never reconnects. The only worker's second job is
+ * redelivered until it gets the key that the failed release left behind, so a correct lock ends this trial after one TTL.
+ */
+const recovery: Scenario = {
+  name: "recovery-after-outage",
+  summary: "Redis refuses connections for 1.5 s during a release, and the same worker then requests the key again",
+  correctLock: "The client reconnects, and the key that could not be released expires",
+  plan: () => ({
+    workers: 1,
+    ttlMs: BRIEF.ttlMs,
+    visibilityMs: 300,
+    ownTimerMs: BRIEF.faultMs + CLIENT_READ_TIMEOUT_MS,
+    load: {
+      jobs: jobsOfOneKey([
+        { atMs: 0, forMs: 700 },
+        { atMs: 100, forMs: 50 },
+      ]),
+    },
+    faults: `refuse(on=grant, after=150ms, for=${BRIEF.faultMs}ms, target=node:1)`,
+    roundMs: 2_000,
+  }),
+  reach: [faultHitCall("refuse", "release")],
+};
+
 /** Selects every command that has a key. A new connection's handshake passes, so that a retry reaches the fault too. */
 const LOCK_COMMANDS = "key='*'";
 
@@ -102,4 +127,5 @@ export const connectionTrials: readonly Scenario[] = [
     "reset-after-apply",
     LOCK_COMMANDS,
   ),
+  recovery,
 ];
