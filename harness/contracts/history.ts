@@ -163,6 +163,12 @@ export type TraceDetail =
       physicalKey: string;
     }
   | {
+      /** The server's clock, in ms since the epoch, read just before this event. It relates the commands' times to the run's clock. */
+      kind: "clock";
+      node: number;
+      serverMs: number;
+    }
+  | {
       /** The owner of a connection whose first commands were traced before the proxy had reported it. */
       kind: "connection";
       node: number;

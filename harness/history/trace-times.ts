@@ -45,7 +45,7 @@ export const isTimeKnown = oncePerObject((index: RoundIndex): ((event: HistoryEv
 });
 
 /**
- * How late each command and poll of the trace was received, ns. Each one carries the server's own time. The distance between
+ * How late each command, poll and clock reading of the trace was received, ns. Each one carries the server's own time. The distance between
  * this time and the receipt is compared with the shortest distance on the same server. A fault that moves the server's clock
  * changes the distance, so the commands before and after it are compared separately. While a clock runs too fast or too slow,
  * no delay is known.

@@ -174,3 +174,11 @@ test("records the owner of a connection that the proxy reported only after its c
   expect(worker).toBeUndefined();
   expect(details("connection")).toEqual([{ kind: "connection", node: 1, client: address, worker: 2 }]);
 });
+
+test("begins with a reading of the server's clock", async () => {
+  const beforeMs = Date.now();
+  const { details } = await trace();
+  const [{ serverMs }] = details("clock");
+  expect(serverMs).toBeGreaterThanOrEqual(beforeMs);
+  expect(serverMs).toBeLessThan(Date.now() + 1);
+});

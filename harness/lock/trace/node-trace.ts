@@ -105,6 +105,8 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
         detail: { kind, node, db, physicalKey },
       });
     });
+    const clock = await readServerClock(client);
+    if (clock) record(stamp(clock.receivedNs), { detail: { kind: "clock", node, serverMs: clock.serverMs } });
     for (const { role, db, before, after, ...on } of templates) {
       if (on.node !== node || role !== "lock") continue;
       record(stamp(process.hrtime.bigint()), { detail: { kind: "watching", node, db, before, after } });
@@ -131,6 +133,24 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
       close();
     },
   };
+}
+
+const PROMPT_REPLY_NS = 20e6;
+const MAX_CLOCK_READINGS = 20;
+
+/**
+ * Reads the server's clock until a reply arrives promptly. The checks date each command by the line that arrived fastest, and on a
+ * busy machine every line of a round can be late. Undefined if the server refuses TIME.
+ */
+async function readServerClock(client: Redis): Promise<{ serverMs: number; receivedNs: bigint } | undefined> {
+  for (let reading = 1; ; reading += 1) {
+    const sentNs = process.hrtime.bigint();
+    const [seconds, microseconds] = await client.time().catch(() => []);
+    const receivedNs = process.hrtime.bigint();
+    if (seconds === undefined) return undefined;
+    if (receivedNs - sentNs < PROMPT_REPLY_NS || reading === MAX_CLOCK_READINGS)
+      return { serverMs: Number(seconds) * 1e3 + Number(microseconds) / 1e3, receivedNs };
+  }
 }
 
 /** A client that connects again for ever. Its commands wait while the server does not answer. */

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { blind, checkNamed, command, execution, fault, ready, runOf, watching } from "./hand-written.ts";
+import { blind, checkNamed, command, event, execution, fault, ready, runOf, watching } from "./hand-written.ts";
 
 const validity = checkNamed("validity");
 
@@ -25,6 +25,13 @@ test("a grant without a key: the lock asked nobody, or Redis failed and it grant
   expect(finding).toMatchObject({ class: "no key", count: 1 });
   expect(finding?.message).toBe("worker 1 was granted k1, and its key was on no server.");
   expect(classes(set(1700))).toContain("no key");
+});
+
+test.each([60, 600, 4_000])("a trace whose lines all arrived %i ms late is dated by the clock reading", (lateMs) => {
+  const late = ({ atNs, ...rest }) => ({ ...rest, atNs: rest.op === "trace" ? atNs + lateMs * 1e6 : atNs });
+  const clock = event([1, "trace", "info", { detail: { kind: "clock", node: 1, serverMs: 0 } }]);
+  const events = [watching(0), clock, ...[...before, ...granted, set(510)].map(late)];
+  expect(validity.check(runOf(events, { ttlMs: 1000 }))).toEqual([]);
 });
 
 test("a grant though the server refused: the key stood with another's token", () => {
