@@ -169,11 +169,11 @@ export type TraceDetail =
       serverMs: number;
     }
   | {
-      /** The owner of a connection whose first commands were traced before the proxy had reported it. */
-      kind: "connection";
+      /** The workers that have used a client address, oldest first. It is recorded last, and overrides the `worker` of commands. */
+      kind: "owners";
       node: number;
       client: string;
-      worker: number;
+      owners: readonly { worker?: number | undefined; sinceNs: number }[];
     }
   | {
       /** From here on, the trace does not know what becomes of this key. */

@@ -57,7 +57,8 @@ async function trace(isOwnerKnown = () => true): Promise<Traced> {
     templates: [{ node: 1, db: 0, role: "lock", before: "lock:", after: "" }],
     journal,
     startNs: process.hrtime.bigint(),
-    workerAt: (address) => (isOwnerKnown() && address.endsWith(`:${client.stream.localPort}`) ? 2 : undefined),
+    ownersOf: (address) =>
+      isOwnerKnown() && address.endsWith(`:${client.stream.localPort}`) ? [{ worker: 2, sinceNs: 0n }] : [],
   });
   onTestFinished(() => recorder.stop(0));
   const details = (kind: TraceDetail["kind"]) =>
@@ -85,7 +86,8 @@ describe("the command trace of a node", () => {
     expect(details("command").map(({ worker }) => worker)).toEqual([2, 2, 2, 2, 2]);
     expect(details("command")[4]).toMatchObject({ physicalKey: "lock:a", scriptArgs: ["lock:a", "t1"], node: 1 });
     expect(details("gap")).toEqual([]);
-    const times = entries.map(({ atNs }) => atNs!);
+    // The keys of one poll share a time.
+    const times = entries.filter(({ detail }) => detail?.kind !== "state").map(({ atNs }) => atNs!);
     expect(times).toEqual([...new Set(times)].sort((a, b) => a - b));
     // A key that the lock does not declare is traced too, without a name.
     const names = entries.filter(({ detail }) => detail?.kind === "command").map(({ key }) => key);
@@ -172,7 +174,7 @@ test("records the owner of a connection that the proxy reported only after its c
   await recorder.stop(5_000);
   const [{ client: address, worker }] = details("command");
   expect(worker).toBeUndefined();
-  expect(details("connection")).toEqual([{ kind: "connection", node: 1, client: address, worker: 2 }]);
+  expect(details("owners")).toMatchObject([{ node: 1, client: address, owners: [{ worker: 2 }] }]);
 });
 
 test("begins with a reading of the server's clock", async () => {

@@ -24,7 +24,7 @@ const core = new ProxyCore(
   Number(process.argv[2] ?? 0),
   {
     watchedCommand: (watchId) => channel.notify("watchedCommand", watchId),
-    connected: (source, address, node) => channel.notify("connected", source, address, node),
+    connected: (...report) => channel.notify("connected", ...report),
     replied: (exchange) => channel.notify("replied", exchange),
   },
   setHighPriority,

@@ -35,13 +35,13 @@ export async function startFaultProxy({ supervisor, seed }: FaultProxyOptions): 
 /**
  * The proxy as its parent process sees it. Every change is confirmed once it has taken effect. When the process of the
  * proxy has ended, every call is rejected, and `died` is emitted unless `close` was called. `connected` reports the
- * source of a new connection, its address as the server sees it, and its node. `replied` reports requests and their replies, for
- * nodes that were added with `reportsCommands`.
+ * source of a new connection, its address as the server sees it, its node, and its monotonic time. `replied` reports requests and
+ * their replies, for nodes that were added with `reportsCommands`.
  */
 export class FaultProxy
   extends EventEmitter<{
     died: [Error];
-    connected: [source: string, address: string, node: string];
+    connected: [source: string, address: string, node: string, atNs: bigint];
     replied: [Exchange];
   }>
   implements FaultNetwork
@@ -56,7 +56,7 @@ export class FaultProxy
     this.child = child;
     this.channel = new Channel(port, {
       watchedCommand: (watchId) => this.watches.get(watchId)?.(),
-      connected: (source, address, node) => void this.emit("connected", source, address, node),
+      connected: (...report) => void this.emit("connected", ...report),
       replied: (exchange) => void this.emit("replied", exchange),
     });
     port.onClose((reason) => {

@@ -52,7 +52,7 @@ export interface Applied {
 export interface ProxyEvents {
   watchedCommand(watchId: string): void;
   /** A server knows a connection of this source by this address, `127.0.0.1:50000`. */
-  connected(source: string, address: string, node: string): void;
+  connected(source: string, address: string, node: string, atNs: bigint): void;
   replied(exchange: Exchange): void;
 }
 

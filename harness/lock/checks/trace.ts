@@ -82,34 +82,48 @@ function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly Tr
   });
 }
 
+const connectionOf = ({ detail }: { detail: { node: number; client: string } }): string =>
+  `${detail.node} ${detail.client}`;
+
 /**
- * Completes the senders. A recorder may learn only after the first commands whose connection it is. Histories of older versions, and
- * runs without the built-in proxy, have none: there a connection belongs to the worker whose token it sent, or to the only worker that
- * was in a call of acquire at each of its tries.
+ * Completes and corrects the senders: a command belongs to the worker that owned its address at that time. Histories of older versions,
+ * and runs without the built-in proxy, record no owners. There, the senders are inferred.
  */
 function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly TraceEvent[] {
-  if (!trace.some((event) => isRequest(event) && event.detail.worker === undefined)) return trace;
-  const connectionOf = ({ detail }: { detail: { node: number; client: string } }) => `${detail.node} ${detail.client}`;
-  const reportedLate = new Map(
-    trace.flatMap(({ detail }) => (detail.kind === "connection" ? [[connectionOf({ detail }), detail.worker]] : [])),
+  const owners = new Map(
+    trace.flatMap(({ detail }) => (detail.kind === "owners" ? [[connectionOf({ detail }), detail.owners]] : [])),
   );
+  const isIncomplete = trace.some((event) => isRequest(event) && event.detail.worker === undefined);
+  if (owners.size === 0 && !isIncomplete) return trace;
+  const inferred = isIncomplete ? inferSenders(index, trace) : undefined;
+  const timeOf = carriedOutNs(index);
+  const callers = new Map<number, number | undefined>();
+  return trace.map((event) => {
+    if (!isCommand(event) || event.detail.client === "fault") return event;
+    const { node, client, worker: recorded } = event.detail;
+    if (client !== "lua") {
+      const owner = owners.get(connectionOf(event))?.findLast(({ sinceNs }) => sinceNs <= timeOf(event) + ROUNDING_NS);
+      callers.set(node, owner?.worker ?? recorded ?? inferred?.get(connectionOf(event)));
+    }
+    const worker = callers.get(node) ?? recorded;
+    return worker === recorded ? event : amended(event, { detail: { ...event.detail, worker } });
+  });
+}
+
+/** A command can follow its connection so closely that the rounding of the server's time puts it first. */
+const ROUNDING_NS = 1e6;
+
+/** A connection belongs to the worker of its other commands, to the one whose token it sent, or to the only one in an acquire at each try. */
+function inferSenders(index: RoundIndex, trace: readonly TraceEvent[]): ReadonlyMap<string, number | undefined> {
   const grants = index.armRound.events.filter(({ op, phase }) => op === "acquire" && phase === "ok");
   const byToken = groupBy(grants, ({ token = "" }) => token);
   const senders = new Map<string, number | undefined>();
   for (const [connection, sent] of groupBy(trace.filter(isRequest), connectionOf)) {
-    const recorded =
-      sent.find(({ detail }) => detail.worker !== undefined)?.detail.worker ?? reportedLate.get(connection);
+    const recorded = sent.find(({ detail }) => detail.worker !== undefined)?.detail.worker;
     const holders = () => sent.flatMap(({ detail }) => wordsOf(detail).flatMap((word) => byToken.get(word) ?? []));
     senders.set(connection, recorded ?? theOnly(holders().map(({ worker }) => worker)) ?? onlyAsker(index, sent));
   }
-  const callers = new Map<number, number | undefined>();
-  return trace.map((event) => {
-    if (!isCommand(event) || event.detail.client === "fault") return event;
-    const { node, client } = event.detail;
-    if (client !== "lua") callers.set(node, senders.get(connectionOf(event)));
-    const worker = event.detail.worker ?? callers.get(node);
-    return worker === event.detail.worker ? event : amended(event, { detail: { ...event.detail, worker: worker! } });
-  });
+  return senders;
 }
 
 function onlyAsker(index: RoundIndex, sent: readonly CommandEvent[]): number | undefined {

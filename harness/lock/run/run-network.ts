@@ -12,6 +12,8 @@ import { ToxiproxyNetwork } from "../../faults/toxiproxy-api/toxiproxy-network.t
 import type { NodeNetwork, Upstream } from "../../redis/node-handle.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import type { ClientMark } from "../messages.ts";
+import { workerOf } from "../trace/interpreter.ts";
+import type { AddressOwner } from "../trace/node-trace.ts";
 
 /** The proxy between the workers and the lock's nodes. */
 export interface RunNetwork {
@@ -20,7 +22,7 @@ export interface RunNetwork {
   /** How a worker must mark its connections, once the nodes are added. Absent: this proxy cannot tell clients apart. */
   markOf?(worker: number): ClientMark;
   /** Whose connections the proxy has made, by the address that a server sees. Absent: this proxy does not tell. */
-  sources?: ReadonlyMap<string, string>;
+  owners?: ReadonlyMap<string, readonly AddressOwner[]>;
   /** Listens to each request and its reply, if the plan takes its trace from the proxy. */
   onExchange?(listener: (exchange: Exchange) => void): void;
   /** Rejects when the proxy ends by itself. */
@@ -45,6 +47,9 @@ export function openNetwork(options: RunNetworkOptions): Promise<RunNetwork> {
 /** The proxy can tell at least this many clients apart, so that the cells of a matrix can share it. */
 export const CLIENTS_AT_LEAST = 8;
 
+/** The system reuses ports, so one address can have several owners in a round. Only the latest ones are kept. */
+const MAX_OWNERS = 8;
+
 async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNetwork> {
   const clients = numbered("client", Math.max(plan.workers, CLIENTS_AT_LEAST));
   const hasAddresses = await canComeFrom([...clients, "node:1", "node:2", "sentinel:1"].map(sourceAddress));
@@ -57,14 +62,16 @@ async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNet
     });
   });
   died.catch(() => {});
-  const sources = new Map<string, string>();
-  proxy.on("connected", (source, address) => sources.set(address, source));
+  const owners = new Map<string, AddressOwner[]>();
+  proxy.on("connected", (source, address, _, sinceNs) =>
+    owners.set(address, [...(owners.get(address) ?? []), { worker: workerOf(source), sinceNs }].slice(-MAX_OWNERS)),
+  );
   const reportsCommands = plan.traceBy === "proxy";
   const addNode: AddNode = (node) => proxy.addNode({ ...node, reportsCommands });
   const marking = hasAddresses && !needsOwnPorts(plan) ? byAddresses(addNode) : byListeners(addNode, clients);
   return {
     faults: proxy,
-    sources,
+    owners,
     onExchange: (listener) => proxy.on("replied", listener),
     died,
     close: () => proxy.close(),

@@ -24,7 +24,7 @@ import { startTopology } from "../../redis/topologies/registry.ts";
 import type { RunningTopology, SentinelGroup } from "../../redis/topologies/topology.ts";
 import { unplannedEnd } from "../../redis/topologies/topology.ts";
 import type { ClientMark } from "../messages.ts";
-import { workerOf } from "../trace/interpreter.ts";
+import type { AddressOwner } from "../trace/node-trace.ts";
 import type { ProxyTrace } from "../trace/proxy-trace.ts";
 import { startMutexServer } from "./mutex-server.ts";
 import { openNetwork, type RunNetwork } from "./run-network.ts";
@@ -38,8 +38,8 @@ export interface RunServers {
   queueNodes(plan: Pick<LockPlan, "queueOn">): QueueNodes;
   witnessNode: LockNode;
   network: FaultNetwork | undefined;
-  /** The worker behind a connection of the proxy, by the address that a server sees. */
-  workerAt(address: string): number | undefined;
+  /** Who has used an address that a server sees, oldest first. */
+  ownersOf(address: string): readonly AddressOwner[];
   /** For each node, if the trace comes from the proxy. */
   proxyTraces: readonly ProxyTrace[] | undefined;
   /** Address of the mutex server, for the lock `mutex-server`. */
@@ -110,7 +110,7 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
     topology,
     lockNodes,
     network: network?.faults,
-    workerAt: (address) => workerOf(network?.sources?.get(address)),
+    ownersOf: (address) => network?.owners?.get(address) ?? [],
     proxyTraces: plan.traceBy === "proxy" ? await traceByProxy(clientNodes, network) : undefined,
     mutexAddress: mutex.address,
     queueNodes({ queueOn }) {

@@ -398,7 +398,7 @@ async function runTurn(turn: Turn, options: TurnOptions, onPhase: (phase: ArmRou
 /** How long the end of a trace may wait for commands that are still being read, ms. */
 const TRACE_END_MS = 2_000;
 
-function armRoundTrace({ topology, workerAt, proxyTraces }: RunServers, startNs: bigint): ArmRoundTrace {
+function armRoundTrace({ topology, ownersOf, proxyTraces }: RunServers, startNs: bigint): ArmRoundTrace {
   const { clientNodes, cluster } = topology;
   let recorder: Promise<TraceRecorder> | undefined;
   return {
@@ -409,7 +409,7 @@ function armRoundTrace({ topology, workerAt, proxyTraces }: RunServers, startNs:
         templates,
         journal,
         startNs,
-        workerAt,
+        ownersOf,
         byProxy: proxyTraces,
       });
       await recorder;

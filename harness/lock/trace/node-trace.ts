@@ -31,7 +31,14 @@ interface NodeTraceOptions {
    */
   stamp(atNs: bigint): number;
   record: RecordTrace;
-  workerAt(address: string): number | undefined;
+  ownersOf: TraceOptions["ownersOf"];
+  startNs: bigint;
+}
+
+/** The worker, if any, for which the proxy opened a connection at the monotonic time `sinceNs`. */
+export interface AddressOwner {
+  worker: number | undefined;
+  sinceNs: bigint;
 }
 
 /** The keyspace events that Redis has to send: expired (x) and evicted (e) keys, with the event as the channel (E). */
@@ -43,23 +50,21 @@ const NEEDED_EVENTS = "Exe";
  * @throws Error when the server does not allow it
  */
 async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
-  const { handle, node, isCluster, templates, stamp, record, workerAt } = options;
+  const { handle, node, isCluster, templates, stamp, record, ownersOf, startNs } = options;
   const readKey = keyReader(templates, node);
   const client = watchingClient(handle);
   const events = watchingClient(handle);
   const own = [connectionsOf(client), connectionsOf(events)];
   const harness = connectionsOf(handle.admin);
-  // On a busy machine, MONITOR can show a connection's commands before the proxy's report of its owner arrives.
-  const unattributed = new Set<string>();
+  const seenAddresses = new Set<string>();
   const interpret = createInterpreter({
     node,
     readKey,
     senderOf(address) {
       if (own.some((connections) => connections.has(address))) return "own";
       if (harness.has(address)) return "fault";
-      const worker = workerAt(address);
-      if (worker === undefined) unattributed.add(address);
-      return worker;
+      seenAddresses.add(address);
+      return ownersOf(address).at(-1)?.worker;
     },
   });
   const databases = [
@@ -125,10 +130,10 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
         const forNs = Number(nowNs - (blindSinceNs ?? lastLineNs));
         record(stamp(nowNs), { detail: { kind: "gap", node, forNs } });
       }
-      for (const address of unattributed) {
-        const worker = workerAt(address);
-        if (worker !== undefined)
-          record(stamp(nowNs), { detail: { kind: "connection", node, client: address, worker } });
+      // On a busy machine, MONITOR can show a connection's commands before the proxy's report of its owner arrives.
+      for (const address of seenAddresses) {
+        const owners = ownersOf(address).map(({ worker, sinceNs }) => ({ worker, sinceNs: Number(sinceNs - startNs) }));
+        if (owners.length > 0) record(stamp(nowNs), { detail: { kind: "owners", node, client: address, owners } });
       }
       close();
     },
@@ -396,8 +401,8 @@ interface TraceOptions {
   journal: Journal;
   /** CLOCK_MONOTONIC at the start of the run, ns. */
   startNs: bigint;
-  /** The worker behind a connection, by the address that the server sees. */
-  workerAt(address: string): number | undefined;
+  /** Who has used an address that the server sees, oldest first. */
+  ownersOf(address: string): readonly AddressOwner[];
   /** If present, the proxy's record of each node is the trace, and the nodes are left alone. */
   byProxy?: readonly ProxyTrace[] | undefined;
 }
@@ -407,7 +412,7 @@ interface TraceOptions {
  * @throws Error when a node does not allow it
  */
 export async function startTrace(options: TraceOptions): Promise<TraceRecorder> {
-  const { nodes, isCluster = false, templates, journal, startNs, workerAt, byProxy } = options;
+  const { nodes, isCluster = false, templates, journal, startNs, ownersOf, byProxy } = options;
   let lastNs = 0;
   // No two events have the same time. So the order of the server stays the same when events are sorted.
   const stamp = (atNs: bigint) => {
@@ -433,7 +438,8 @@ export async function startTrace(options: TraceOptions): Promise<TraceRecorder> 
         isCluster,
         stamp,
         record,
-        workerAt,
+        ownersOf,
+        startNs,
       }),
     ),
   );

@@ -19,7 +19,7 @@ export interface SharedState {
   /** A watch has seen the command that it waits for. */
   onWatchedCommand(watchId: string): void;
   /** The proxy has connected to a server for this source. The server sees the connection under this address. */
-  onConnected(source: string, address: string, node: string): void;
+  onConnected(source: string, address: string, node: string, atNs: bigint): void;
   /** A server has replied to a source whose commands are reported. */
   onReply(exchange: Exchange): void;
   onClose(connection: Connection): void;
@@ -89,7 +89,7 @@ export class Connection {
     });
     this.upstream.once("connect", () => {
       const { localAddress, localPort } = this.upstream;
-      shared.onConnected(source, `${localAddress}:${localPort}`, node);
+      shared.onConnected(source, `${localAddress}:${localPort}`, node, process.hrtime.bigint());
     });
     this.requests = new RequestFlow(client, this.upstream, this);
     this.replies = new ReplyFlow(this.upstream, client, this);

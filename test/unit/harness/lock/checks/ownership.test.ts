@@ -110,19 +110,23 @@ test("a job does not get the entry that another job of its worker wrote and rele
   expect(findings.filter(({ kind, property }) => kind === "violation" && property === "ownership")).toEqual([]);
 });
 
+const owner = (worker, sinceMs) => ({ worker, sinceNs: sinceMs * 1e6 });
+
 test.for([
-  [1, []],
-  [2, ["extended"]],
-])("a renewal on a connection that the proxy later reports as worker %i's", ([owner, expected]) => {
+  ["the holder, reported late", undefined, [owner(1, 490)], []],
+  ["another worker, reported late", undefined, [owner(2, 490)], ["extended"]],
+  ["the holder, after another worker had used it", 2, [owner(2, 0), owner(1, 490)], []],
+  ["another worker, and only later to the holder", 1, [owner(2, 0), owner(1, 800)], ["extended"]],
+])("a renewal from an address that belongs to %s", ([, worker, owners, expected]) => {
   const client = "127.0.0.1:9";
   const events = [
     ...execution({ worker: 1, acquire: [0, 10], release: [900, 910] }),
     by(1, 5, "SET k1 secret NX PX 1000"),
     // Worker 2 is the only one that is waiting for an acquire, so a guess would blame it.
     ...execution({ worker: 2, job: "j2", key: "k2", acquire: [400, 600], release: [700, 710] }),
-    command(500, "EVALSHA renew 1 k1 secret", { by: client }),
-    command(500, "PEXPIRE k1 1000", { by: "lua", scriptArgs: ["secret"] }),
-    event([1_000, "trace", "info", { detail: { kind: "connection", node: 1, client, worker: owner } }]),
+    command(500, "EVALSHA renew 1 k1 secret", { worker, by: client }),
+    command(500, "PEXPIRE k1 1000", { worker, by: "lua", scriptArgs: ["secret"] }),
+    event([1_000, "trace", "info", { detail: { kind: "owners", node: 1, client, owners } }]),
   ].map((one) => (one.op === "trace" ? { ...one, key: undefined } : one));
   const { findings } = judgeLock(runOf(events));
   expect(findings.filter(({ check }) => check === "ownership").map((one) => one.class)).toEqual(expected);
