@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 const findInterpreter = (name: string, ...args: string[]): string | undefined =>
   [name, `/usr/bin/${name}`].find((program) => spawnSync(program, args, { stdio: "ignore" }).status === 0);
 
+export const findGo = () => findInterpreter("go", "version");
 export const findPython = () => findInterpreter("python3", "--version");
 export const findPythonWithRedis = () => findInterpreter("python3", "-c", "import redis");
 export const findPythonWithCelery = () => findInterpreter("python3", "-c", "import celery, redis");

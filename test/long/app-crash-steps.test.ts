@@ -1,6 +1,9 @@
+import { join } from "node:path";
+import { execa } from "execa";
 import { describe, test } from "vitest";
 import { freePort } from "../../harness/core/ports.ts";
-import { fixture, runApp, sent } from "../e2e/run-app.ts";
+import { findGo } from "../e2e/interpreters.ts";
+import { fixture, home, runApp, sent } from "../e2e/run-app.ts";
 import { atLeastOnce, killAtEachStep, payments } from "../gate/kill-steps.ts";
 
 const onLinux = describe.runIf(process.platform === "linux").concurrent;
@@ -38,6 +41,22 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
     const { why } = await killAtEachStep(sent, "WAY=two commands");
     expect(why).toMatch(/the workers had sent LPOP waiting, HSET taken\. A new worker sent .*LPOP waiting.*repeated/);
   });
+
+  test.runIf(findGo()).for([
+    ["", []],
+    ["sweeps at start-up", ["slow recovery"]],
+  ])(
+    "without clock jumps, only a job that returns by the deadline is safe: %j",
+    async ([way, expected], { expect }) => {
+      const [binary, file] = [join(home, `connection-${expected.length}`), fixture("crash-queue.mjs")];
+      await execa(findGo(), ["build", "-o", binary, fixture("connection.go")]);
+      const work = ["--workers", "1", "--only-faults", "worker-kill", "--start", `node ${file} {id}`];
+      const options = [...work, ...within("20s"), "--env", "TIMEOUT_S=10", "--env", `WAY=${way}`];
+      const { result, classes, why } = await runApp(options, ["sh", "-c", `${binary} & exec node ${file}`]);
+      expect(result.crashSteps.fixedClockReason, why).toContain("Go program");
+      expect(classes, why).toEqual(expected);
+    },
+  );
 
   test("gives way to timed kills if the program keeps state in a file", async ({ expect }) => {
     const { result, exitCode, why } = await killAtEachStep(atLeastOnce, "WAY=file");

@@ -106,6 +106,9 @@ export class CrashRecovery {
       return isBack;
     };
     const isSettled = () => recovery.backAfterMs !== undefined && (wasComplete || !this.isPending(state, recovery));
+    const noteDeadline = () => {
+      recovery.isLate = !wasComplete && recovery.backAfterMs === undefined;
+    };
     const play = async ({ fromMs, untilMs }: RecoveryPeriod, stopsWaiting = hasReturned) => {
       await testbed.restartAt(crashMs + fromMs, recovery.snapshots.length === 0 ? crash : undefined);
       const run = await this.runWorkers({
@@ -115,7 +118,7 @@ export class CrashRecovery {
       });
       recovery.snapshots.push(run.snapshot);
       recovery.redeliveryCommands ??= listCommandsUpToEffect(testbed.deployment);
-      if (untilMs === plan.recoverWithinMs) recovery.isLate = !wasComplete && recovery.backAfterMs === undefined;
+      if (untilMs === plan.recoverWithinMs) noteDeadline();
       return run;
     };
     for (const period of this.planPeriods(state, earlier)) if (!isSettled()) await play(period);
@@ -125,6 +128,8 @@ export class CrashRecovery {
       const waitMs = this.chooseSweeperWaitMs();
       onSweeperWait(waitMs);
       const run = await play({ fromMs: 0, untilMs: elapsedMs() + waitMs }, isResolved);
+      // Without clock jumps, this wait is the deadline. The restart below may still bring the job back, but too late.
+      if (testbed.fixedClockReason && plan.recoverWithinMs !== undefined) noteDeadline();
       this.noteSweeper(isResolved(run.snapshot) ? run.elapsedMs : 0);
       if (!isSettled()) await play({ fromMs: elapsedMs() + RETRY_JUMP_MS, untilMs: 0 });
     }
