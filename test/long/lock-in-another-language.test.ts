@@ -42,6 +42,7 @@ test.skipIf(python === undefined).each([
   [{ MISTAKE: "open-on-error" }, "mutual exclusion", ["connection-refused", "connection-reset", "lost-reply"]],
   [{ MISTAKE: "open-on-timeout", TIMEOUT_SECONDS: "9" }, "mutual exclusion", ["reply-timeout"]],
   [{ MISTAKE: "renews-after-error" }, "release", ["recovery-after-outage"]],
+  [{ MISTAKE: "rewrites-after-error" }, "ownership", ["renewal-after-takeover"]],
   [{ DOWN_SECONDS: "inf" }, "progress", ["recovery-after-outage"]],
   [{ DOWN_SECONDS: "6" }, undefined, []],
   [{ TIMEOUT_SECONDS: "0.9" }, undefined, []],
@@ -49,7 +50,8 @@ test.skipIf(python === undefined).each([
 ])("the trials of a Python lock with %o find: %s", async (env, property, trials) => {
   for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
   onTestFinished(() => void vi.unstubAllEnvs());
-  const lock = `${resolve("test/fixtures/locks/bridged/mistakes.py")}(interpreter=${python})`;
+  const renews = /^re(news|writes)/.test(env.MISTAKE);
+  const lock = `${resolve("test/fixtures/locks/bridged/mistakes.py")}(interpreter=${python}, renews=${renews})`;
   const { result } = await runLock(["--lock", lock, "--duration", "5s", "--rounds", "1", "--seed", "1"]);
   const violated = result.properties.filter(({ state }) => state === "violated").map(({ name }) => name);
   expect(violated).toEqual(property ? expect.arrayContaining([property]) : []);

@@ -1,7 +1,7 @@
 // Connection faults for locks that cannot be searched in virtual time. They hit an acquire, a held lock and a release.
 import type { ReachCondition, Scenario } from "../../harness/contracts/scenario.ts";
 import { callsOf, faultHitCall, holdWindowsOf, overlap, wasHit, windowsOf } from "./reach.ts";
-import { jobsOfOneKey } from "./timing.ts";
+import { jobsOfOneKey, quick, takeoverWaitMs } from "./timing.ts";
 
 interface Durations {
   faultMs: number;
@@ -99,6 +99,37 @@ const recovery: Scenario = {
   reach: [faultHitCall("refuse", "release")],
 };
 
+/** A renewal that resumes after the outage must notice that the key now belongs to another worker. */
+const renewalAfterTakeover: Scenario = {
+  name: "renewal-after-takeover",
+  summary: "A holder cannot reach Redis until another worker has taken over its lock, and then resumes renewing",
+  correctLock: "The late renewal does not extend or overwrite the next holder's key",
+  notApplicable: ({ capabilities }) => (capabilities.renewal === "auto" ? undefined : "the lock is not renewed"),
+  plan: (lock) => ({
+    ...quick,
+    workers: 2,
+    ttlMs: 1_000,
+    ownTimerMs: CLIENT_READ_TIMEOUT_MS,
+    load: { jobs: jobsOfOneKey(Array(2).fill({ atMs: 0, forMs: 4_000 })) },
+    // Worker 2 waits until worker 1 has the key.
+    faults: "worker-stop(target=worker:2, at=0ms, for=1s), refuse(target=client:1, on=grant, for=1s)",
+    takeoverWaitsMs: { "worker-stop": takeoverWaitMs(lock), refuse: 4_000 },
+    roundMs: 1_000,
+  }),
+  reach: [
+    {
+      name: "the first holder's job continued for a TTL after the outage, while another worker held its key",
+      usualReason: "Check that the lock expires after the TTL that it is given.",
+      reached(round, { ttlMs }) {
+        const [own, rival] = holdWindowsOf(round);
+        const [outage] = windowsOf(round, "refuse");
+        if (own?.worker !== 1 || !rival || !outage) return false;
+        return Math.max(rival.startNs, outage.endNs) + ttlMs * 1e6 < Math.min(own.endNs, rival.endNs);
+      },
+    },
+  ],
+};
+
 /** Selects every command that has a key. A new connection's handshake passes, so that a retry reaches the fault too. */
 const LOCK_COMMANDS = "key='*'";
 
@@ -107,9 +138,9 @@ export const connectionTrials: readonly Scenario[] = [
   connectionTrial("connection-refused", "Redis refuses connections for 11 s", LONG, "refuse", "target=node:1"),
   connectionTrial(
     "reply-timeout",
-    "Redis runs commands, but does not reply for 11 s",
+    "Redis runs commands, but its replies are held back for 11 s",
     LONG,
-    "lose-reply",
+    "pause-between",
     LOCK_COMMANDS,
   ),
   // The fault `reset` has an `after` parameter of its own, which would let each new connection work for that long.
@@ -128,4 +159,5 @@ export const connectionTrials: readonly Scenario[] = [
     LOCK_COMMANDS,
   ),
   recovery,
+  renewalAfterTakeover,
 ];

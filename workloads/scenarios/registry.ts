@@ -65,7 +65,7 @@ export const scenarioRegistry: readonly Scenario[] = [
 
 const unlessSearched = (scenario: Scenario): Scenario => ({
   ...scenario,
-  notApplicable: ({ isBridged }) => (isBridged ? undefined : "the search in virtual time covers it"),
+  notApplicable: (lock) => (lock.isBridged ? scenario.notApplicable?.(lock) : "the search in virtual time covers it"),
 });
 
 /** The scenarios that `harness lock` runs as trials. */

@@ -30,7 +30,7 @@ test.each([
 ])("a connection trial allows for a client's read timeout of 60 s: a call of %i ms", (waitMs, expected) => {
   const events = attempt(1, [1000, 1000 + waitMs], { outcome: "failed" });
   for (const trial of connectionTrials) {
-    const run = runOf(events, { ownTimerMs: trial.plan().ownTimerMs });
+    const run = runOf(events, { ownTimerMs: trial.plan({ isBridged: true }).ownTimerMs });
     expect(hang.check(run).map((finding) => finding.class)).toEqual(expected);
   }
 });
