@@ -4,7 +4,7 @@ import { messageOf, UsageError } from "../core/errors.ts";
 import { sleepUnlessAborted } from "../core/waiting.ts";
 import { quotedLines, runCommand, type Shell } from "./shell.ts";
 
-interface EffectList {
+export interface EffectList {
   /** One line for each effect so far, in any order. */
   read(): Promise<string[]>;
   /** Resolves when it is worth reading again. @param tookMs how long the last reading took */

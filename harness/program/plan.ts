@@ -168,3 +168,9 @@ export function listCommands(plan: AppPlan): string[] {
   const others = ["command" in work && work.command, effects?.in === "command" && effects.command, check, plan.tests];
   return [...listRoles(plan).map(({ command }) => command.join(" ")), ...others.flatMap((line) => line || [])];
 }
+
+/** Whether effects are found by querying stored data, so that restoring the data restores them too. */
+export const isReadFromData = (
+  effects: AppPlan["effects"],
+): effects is Extract<AppPlan["effects"], { in: "sql" | "command" }> =>
+  effects?.in === "sql" || effects?.in === "command";

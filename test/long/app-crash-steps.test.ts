@@ -58,6 +58,22 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
     },
   );
 
+  const ledger = ["--effect-command", `node ${fixture("crash-queue.mjs")} list`];
+
+  test.for([
+    ["WAY=", "safe,safe,safe,safe"],
+    ["WAY=two commands", "safe,lost,safe,safe,safe"],
+  ])("reads effects in Redis through --effect-command: %s", async ([way, expected], { expect }) => {
+    const { outcomes, why } = await killAtEachStep(ledger, "LEDGER=1", way);
+    expect(outcomes, why).toBe(expected);
+  });
+
+  test("gives way to timed kills if --effect-command reads a file", async ({ expect }) => {
+    const { result, exitCode, why } = await killAtEachStep(ledger, `LEDGER_FILE=${join(home, "ledger.txt")}`);
+    expect(exitCode, why).toBe(0);
+    expect(result.leftOut.join()).toContain("effects are stored outside");
+  });
+
   test("gives way to timed kills if the program keeps state in a file", async ({ expect }) => {
     const { result, exitCode, why } = await killAtEachStep(atLeastOnce, "WAY=file");
     expect(exitCode, why).toBe(0);

@@ -23,9 +23,11 @@ export function findSteppingObstacle(values: AppValues, fault: DefaultFaultName)
   if ((start ?? bullmq) === undefined) return "it needs the jobs of --start or --bullmq";
   if (http) return "with --http, the command of --start sends requests, and adds no job itself";
   if (topology !== "single" || redis) return "it needs one Redis that the run starts itself";
-  if (effectCommand !== undefined) return "it cannot restore the data that --effect-command reads";
   // A command that adds all jobs may have none left for the trials.
   const isBatch = start !== undefined && !start.includes("{id}");
+  if (effectCommand !== undefined && fault === REDELIVER)
+    return "it cannot restore the data that --effect-command reads";
+  if (effectCommand !== undefined && isBatch) return "with --effect-command, --start needs {id}";
   return isBatch && !onlyFaults.includes(fault)
     ? "--start has no {id}, so this fault is tested only if you list it in --only-faults"
     : undefined;
@@ -51,7 +53,8 @@ export function planRedelivery(values: AppValues, mode: Mode): AppPlan["redelive
 export const NO_STEPPED_KILLS = "no-restorable-state";
 
 export function planSteppedKills(values: AppValues): boolean {
-  const hasEffects = (values.effect ?? values.effectFile ?? values.effectSql ?? values.effectHttp) !== undefined;
+  const { effect, effectFile, effectCommand, effectSql, effectHttp } = values;
+  const hasEffects = (effect ?? effectFile ?? effectCommand ?? effectSql ?? effectHttp) !== undefined;
   const isWanted = wantsFault(values, "worker-kill") && !values.assume.includes(NO_STEPPED_KILLS);
   return hasEffects && isWanted && !findSteppingObstacle(values, "worker-kill");
 }

@@ -1,6 +1,6 @@
 // Collects a job's side effects (`--effect`, `--effect-file`, `--effect-http`) in the same format as table rows, so that both are compared in the same way.
 import { type EffectObserver, type SeenEffect, watchEffects } from "../../program/effects.ts";
-import type { AppPlan } from "../../program/plan.ts";
+import { type AppPlan, isReadFromData } from "../../program/plan.ts";
 import type { Tables } from "../outcome.ts";
 import type { ServiceProcess } from "./processes.ts";
 import type { TrafficProxy } from "./traffic.ts";
@@ -13,9 +13,9 @@ export class JobSideEffectLog {
   private seen: { identity: string; key?: string | undefined }[] = [];
   private watch: EffectObserver | undefined;
 
-  /** Starts observing the job's side effects. `--effect-sql` needs no observer, because all table rows are compared anyway. */
+  /** Starts observing the job's side effects. Those that are read from the data need no observer, because the data is compared anyway. */
   async start({ effects, workers }: AppPlan, members: readonly ServiceProcess[], traffic: TrafficProxy): Promise<void> {
-    if (effects === undefined || effects.in === "sql") return;
+    if (effects === undefined || isReadFromData(effects)) return;
     this.watch = await watchEffects(effects, {
       workers,
       onEffect: (effect, worker) => {

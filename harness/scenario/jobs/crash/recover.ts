@@ -7,7 +7,7 @@ import {
   type RecoveryPeriod,
   SWEEPER_WAIT_MS,
 } from "../../../program/clock-jumps.ts";
-import { type AppPlan, CRASH_IDS } from "../../../program/plan.ts";
+import { type AppPlan, CRASH_IDS, isReadFromData } from "../../../program/plan.ts";
 import { keyPattern } from "../../../redis/commands.ts";
 import { addJob } from "../producer.ts";
 import { UntestableJob } from "../source.ts";
@@ -58,7 +58,9 @@ export class CrashRecovery {
   /** Reruns the job from a snapshot without a crash, to verify that restoring works and to learn which data varies between runs. @throws UntestableJob */
   async runControl(ignored: readonly string[]): Promise<void> {
     const { queued, finished, longestIdleMs } = this.recording;
-    await this.testbed.restartAt(queued.timeMs + JUMPS_MS[0]!, queued);
+    const survivingEffects = await this.testbed.restartAt(queued.timeMs + JUMPS_MS[0]!, queued);
+    if (survivingEffects.length > 0)
+      throw new UntestableJob("The job's effects are stored outside this run's Redis and PostgreSQL.");
     const isDone = ({ effects }: Snapshot) => effects.length >= finished.effects.length;
     const run = await this.runWorkers({ idleLimitMs: longestIdleMs + DEQUEUE_TIMEOUT_MS, isDone });
     this.jobMs = run.elapsedMs;
@@ -96,7 +98,7 @@ export class CrashRecovery {
     const recovery: Recovery = { snapshots: [] };
     const crashMs = testbed.fixedClockReason ? testbed.nowMs() : crash.timeMs;
     const elapsedMs = () => testbed.nowMs() - crashMs;
-    const restoredEffects = plan.effects?.in === "sql" ? crash.effects.length : 0;
+    const restoredEffects = isReadFromData(plan.effects) ? crash.effects.length : 0;
     const wasComplete = this.isComplete(state, { ...crash, effects: crash.effects.slice(0, restoredEffects) });
     const hasReturned = (now: Snapshot) => {
       const isBack =

@@ -1,6 +1,6 @@
 // Tests a worker crash after every command of one job: records the job, checks recovery from each snapshot, and confirms the failures.
 
-import type { AppPlan } from "../../../program/plan.ts";
+import { type AppPlan, isReadFromData } from "../../../program/plan.ts";
 import { hasRole } from "../../../program/queues.ts";
 import { type CrashStep, type CrashSteps, isCrashFailure } from "../../../results/app-schema.ts";
 import { hasOwnData, isLossCausedByQueueLibrary, listCrashLeftovers, listJobLocations } from "./judge.ts";
@@ -41,7 +41,7 @@ export async function killAtEachStep(
     show(`${position}, after ${state.command}`);
     // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job has finished.
     const isKnownSafe =
-      (state === states[0] || (isFinished(state) && plan.effects?.in !== "sql" && library)) &&
+      (state === states[0] || (isFinished(state) && !isReadFromData(plan.effects) && library)) &&
       state.effectsBefore.length === state.effectsAfter.length;
     if (isKnownSafe) return [{ after: state.command, outcome: "safe", changed: state.changed }];
     const recovery = await recoverer.recover(state, recoveries.get(state), (waitMs) =>

@@ -2,10 +2,11 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { groupBy } from "../../../core/collections.ts";
-import { type Database, listRows } from "../../../program/effect-lists.ts";
+import { type Database, type EffectList, listLines, listRows } from "../../../program/effect-lists.ts";
 import { jobIn } from "../../../program/effects.ts";
 import { explainFixedProcesses } from "../../../program/fixed-clock.ts";
 import type { MovedClock } from "../../../program/moved-clock.ts";
+import { isReadFromData } from "../../../program/plan.ts";
 import { listKeyCopies } from "../../../redis/key-copies.ts";
 import { subtractMultiset } from "../../judge/compare.ts";
 import { ANY_KEY } from "../../search/access.ts";
@@ -22,14 +23,15 @@ export class CrashTestbed {
   readonly deployment: Deployment;
   /** The reason why this program's clock cannot be faked, for the report. Undefined if it can. */
   fixedClockReason: string | undefined;
-  private readonly effectQuery: ReturnType<typeof listRows> | undefined;
-  private initialEffectRows: { text: string }[] = [];
+  private readonly database: Database | undefined;
+  /** The query of `--effect-sql` or the command of `--effect-command`. */
+  private effectList: EffectList | undefined;
+  private initialEffectLines: { text: string }[] = [];
   private checkpoint!: Checkpoint;
 
   constructor(deployment: Deployment, database: Database | undefined) {
-    const { effects } = deployment.options.plan;
     this.deployment = deployment;
-    this.effectQuery = effects?.in === "sql" && database ? listRows(effects.query, database) : undefined;
+    this.database = database;
   }
 
   private get clock(): MovedClock | undefined {
@@ -50,8 +52,17 @@ export class CrashTestbed {
       : "this system or its Redis cannot use libfaketime";
     await deployment.testbed.deliveries.holdWorkers();
     this.checkpoint = await deployment.data.makeCheckpoint();
-    this.initialEffectRows = await this.readEffectRows();
+    this.effectList = await this.openEffectList();
+    this.initialEffectLines = await this.readEffectLines();
     await deployment.effects.forget();
+  }
+
+  private async openEffectList(): Promise<EffectList | undefined> {
+    const { plan, supervisor, cwd } = this.deployment.options;
+    const { effects } = plan;
+    if (effects?.in === "sql") return this.database && listRows(effects.query, this.database);
+    if (effects?.in !== "command") return undefined;
+    return listLines(effects.command, { supervisor, cwd, env: await this.deployment.makeTestEnvironment() });
   }
 
   async takeSnapshot(): Promise<Snapshot> {
@@ -67,21 +78,26 @@ export class CrashTestbed {
     return { timeMs: this.nowMs(), keys, journals, items, effects, keyTables, tables: await data.readChanges() };
   }
 
-  /** Lists the job's side effects since the data was last restored. With `--effect-sql` they are table rows, so restored ones are included. */
+  /** Lists the job's side effects since the data was last restored. If they are read from the data, restored ones are included. */
   private async listEffects(): Promise<JobEffect[]> {
     const { effects } = this.deployment.options.plan;
-    if (effects?.in !== "sql") return await this.deployment.effects.list();
-    return subtractMultiset(await this.readEffectRows(), this.initialEffectRows)
+    if (!isReadFromData(effects)) return await this.deployment.effects.list();
+    return subtractMultiset(await this.readEffectLines(), this.initialEffectLines)
       .flatMap(({ text }) => jobIn(text, new RegExp(effects.pattern)) ?? [])
       .map((identity) => ({ identity }));
   }
 
-  private async readEffectRows(): Promise<{ text: string }[]> {
-    return ((await this.effectQuery?.read()) ?? []).map((text) => ({ text }));
+  private async readEffectLines(): Promise<{ text: string }[]> {
+    const lines = (await this.effectList?.read()) ?? [];
+    return lines.map((line) => ({ text: line.trim() })).filter(({ text }) => text !== "");
   }
 
-  /** Kills the workers, restores `snapshot` if one is given, and starts new workers no earlier than `timeMs`. */
-  async restartAt(timeMs: number, snapshot?: Snapshot): Promise<void> {
+  /**
+   * Kills the workers, restores `snapshot` if one is given, and starts new workers no earlier than `timeMs`.
+   * Resolves with the effects that existed before the new workers started.
+   */
+  async restartAt(timeMs: number, snapshot?: Snapshot): Promise<JobEffect[]> {
+    let effects: JobEffect[] = [];
     const { processes, traffic, signal } = this.deployment;
     await processes.crashAll(async () => {
       // Wait until the killed workers' connections have closed, because a leftover blocking read could take the restored job.
@@ -89,11 +105,13 @@ export class CrashTestbed {
         await sleep(5, undefined, { signal });
       traffic.gate.open();
       if (snapshot) await this.restore(snapshot);
+      effects = await this.listEffects();
       if (timeMs > this.nowMs()) this.clock?.set(timeMs);
       processes.beginSchedule();
       traffic.begin([], []);
       traffic.isRecording = true;
     });
+    return effects;
   }
 
   private async restore({ timeMs, keys, journals }: Snapshot): Promise<void> {
@@ -123,7 +141,7 @@ export class CrashTestbed {
   }
 
   async close(): Promise<void> {
-    await this.effectQuery?.close?.();
+    await this.effectList?.close?.();
     await this.deployment.close();
   }
 }
