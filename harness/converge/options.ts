@@ -77,7 +77,8 @@ export const convergeOptions = {
     split: false,
     default: ["document"],
     examples: ["document", "yjs", "./my-crdt.ts"],
-    summary: "The replicated data type to test: a name, a library in one version (yjs@13.5.0), or a module of your own",
+    summary:
+      "The replicated data type to test: a name, a specific library version (yjs@13.5.0), or a module of your own",
   }),
   crdtArgs: option({
     group: tested,
@@ -90,7 +91,7 @@ export const convergeOptions = {
     type: regions,
     examples: ["3", "cairo,frankfurt"],
     whenAbsent: `2 to 5, different in each schedule; ${convergeDefaults.exhaustiveRegions} with --exhaustive`,
-    summary: "How many replicas there are, or their names",
+    summary: "Number of replicas, or their names",
   }),
   zoo: flag({
     group: tested,
@@ -100,7 +101,8 @@ export const convergeOptions = {
     group: tested,
     type: oneOf("tiers", "all"),
     default: "tiers",
-    summary: "tiers: run the slow oracles only in some schedules. all: run every oracle after every step",
+    summary:
+      "How often the checks (oracles) run. tiers: slow ones only in some schedules. all: every one after every step",
   }),
 
   ops: option({
@@ -123,7 +125,7 @@ export const convergeOptions = {
     group: campaign,
     type: whole(),
     whenAbsent: "as many as fit into --time",
-    summary: "How many schedules each data type runs",
+    summary: "Number of schedules to run for each data type",
   }),
   time: option({
     group: campaign,
@@ -135,9 +137,9 @@ export const convergeOptions = {
     group: campaign,
     type: whole(convergeBounds.threads),
     whenAbsent: "one for each core",
-    summary: "Number of threads. 0: run everything in the main thread without time limits, for a debugger",
+    summary: "Number of threads. For debugging, 0 runs everything in the main thread without time limits",
   }),
-  seed: option({ group: campaign, type: seed, whenAbsent: "random", summary: "Seed of everything random" }),
+  seed: option({ group: campaign, type: seed, whenAbsent: "random", summary: "Seed for all random choices" }),
   generator: option({
     group: campaign,
     type: whole(),
@@ -153,7 +155,7 @@ export const convergeOptions = {
     group: campaign,
     type: shard,
     examples: ["2/5"],
-    summary: "Run one of n equal parts. Use harness merge to join the results",
+    summary: "Split the run into n shards, and run one. Combine the results with harness merge",
   }),
   journal: option({
     group: campaign,
@@ -165,7 +167,7 @@ export const convergeOptions = {
     group: campaign,
     type: duration(),
     whenAbsent: formatDurationMs(convergeDefaults.stepDeadlineMs),
-    summary: "A step that takes longer than this is a failure",
+    summary: "Timeout for each step of a schedule. A slower step fails the test",
   }),
   emitTest: option({
     group: campaign,
@@ -176,7 +178,10 @@ export const convergeOptions = {
 
   ...agentOptions,
 
-  exhaustive: flag({ group: search, summary: "Run every schedule up to a length, instead of random ones" }),
+  exhaustive: flag({
+    group: search,
+    summary: "Run every possible schedule up to --depth events, instead of random ones",
+  }),
   depth: option({
     group: search,
     type: whole(convergeBounds.depth),

@@ -72,7 +72,7 @@ export function parseReplayFile(text: string, where: string): ReplayFile | Forma
     const isOther = typeof found === "string" && found.startsWith("harness.counterexample/");
     throw new UsageError(
       isOther
-        ? `${where} is a counterexample of another version (${found}); this version of holdfast reads up to ${REPLAY_SCHEMA}. Use the version that wrote it, or a newer one.`
+        ? `${where} is a counterexample in an unsupported format (${found}). This version of Holdfast reads up to ${REPLAY_SCHEMA}. Use the version that wrote it, or a newer one.`
         : `${where} is not a Holdfast counterexample: its "schema" is ${JSON.stringify(found)}, not "${REPLAY_SCHEMA}".`,
       { code: "BAD_REPLAY" },
     );
@@ -84,7 +84,7 @@ export function parseReplayFile(text: string, where: string): ReplayFile | Forma
     const problem =
       missing === undefined
         ? impossibleIndex(parsed.data)
-        : `message ${missing} arrives, and no step before it sends it`;
+        : `message ${missing} is delivered, but no earlier step sends it`;
     if (problem === undefined) return parsed.data;
     throw new UsageError(`${where} is damaged: ${problem}.`, { code: "BAD_REPLAY" });
   }
@@ -111,7 +111,7 @@ function impossibleIndex({ steps }: ReplayFile): string | undefined {
   for (const [at, step] of steps.entries()) {
     if (step.event !== "operation") continue;
     const { kind, index = 0 } = step;
-    if (index > items) return `steps.${at}.index is ${index}, and the list has at most ${items} items there`;
+    if (index > items) return `steps.${at}.index is ${index}, but the list has at most ${items} items at that step`;
     if (kind === "insert" || kind === "undo") items++;
   }
   return undefined;

@@ -148,7 +148,7 @@ function warningsOf({ name, path }: CrdtRef, { broken, interrupted, readsClock }
   const clock =
     readsClock && isOwn
       ? [
-          `${name} reads the clock of this machine (Date.now), which is the same for all replicas. Clock skew was therefore not tested. Use context.clock.now().`,
+          `${name} reads the system clock (Date.now), which is the same for all replicas. Clock skew was therefore not tested. Use context.clock.now().`,
         ]
       : [];
   if (broken === 0 || interrupted) return clock;

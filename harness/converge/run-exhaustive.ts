@@ -68,7 +68,7 @@ function refuseEndless({ schedules, schedulesPerSecond }: Estimate, search: Exha
   const years = seconds / (365.25 * 24 * 3_600);
   const time = years >= 1 ? `${readable(years)} years` : `${Math.round(seconds / 86_400)} days`;
   throw new UsageError(
-    `A search to depth ${search.depth} would be about ${readable(schedules)} schedules with ${search.regions} regions: ` +
+    `A search to depth ${search.depth} would run about ${readable(schedules)} schedules with ${search.regions} regions, and take ` +
       `${time} at ${Math.round(schedulesPerSecond)}/s on ${threads} threads. Choose a smaller depth, fewer regions, or a time limit.`,
     { code: "ENDLESS_SEARCH" },
   );
@@ -139,11 +139,11 @@ const howFar = (partsWhole: number): string =>
 const ALPHABETS: Readonly<Record<ExhaustiveOptions["alphabet"], string>> = {
   standard:
     "one key of each field, one element, increments by 1, clock steps of a second and of two minutes, sending, restarts, " +
-    "and for each message those that deliver, repeat and forward it",
+    "and delivering, duplicating or forwarding each message",
   full:
     "two keys of a field and two elements, increments by 1 and -1, deletions, clock steps of a second and of two minutes, " +
-    "every encoding, restarts, losses of everything, links that break, and for each message those that deliver, repeat, " +
-    "forward and lose it",
+    "every encoding, restarts, total data loss, partitions, and delivering, duplicating, " +
+    "forwarding or losing each message",
 };
 
 function notesOf(search: ExhaustiveOptions, reports: readonly ExhaustiveReport[]): string[] {
@@ -154,7 +154,7 @@ function notesOf(search: ExhaustiveOptions, reports: readonly ExhaustiveReport[]
     `${orders} branches were skipped: they only reorder independent events`,
     search.symmetry
       ? `${names} branches were skipped: they only swap the regions' roles, so behaviour that depends on the order of ids is not covered`
-      : "regions were not renamed: the order of ids is covered",
+      : "schedules that swap the regions' roles also ran, so behaviour that depends on the order of ids is covered",
     "schedules stop at their first failure; longer schedules, other keys and values are not covered",
   ];
 }

@@ -270,7 +270,7 @@ export function storeValue(value: unknown): Json {
     const isPlain = entries.every(([key]) => key !== MARK && key !== "__proto__");
     return isPlain ? Object.fromEntries(entries) : { [MARK]: "object", of: entries.map((entry) => [...entry]) };
   }
-  throw new UnstorableValue(`${show(value)} cannot be written into a file`);
+  throw new UnstorableValue(`${show(value)} cannot be serialized to a file`);
 }
 
 export function readValue(stored: Json): unknown {

@@ -60,11 +60,11 @@ function whyNotTested(run: CrdtRun, property: string): string | undefined {
   if (schedules === 0 || (events === 0 && Object.keys(run.crdt.failed).length === 0))
     return `No step of ${name} ran: give it more time, schedules or operations.`;
   if (run.wasStarved) {
-    return `The machine was too busy. Only ${count(schedules)} schedules of ${name} ran. Set their number with --schedules.`;
+    return `The machine was too busy. Only ${count(schedules)} schedules of ${name} ran. Set a fixed number with --schedules.`;
   }
   if (property === RIGHT_VALUES && alwaysRefused.length > 0) {
     const kinds = alwaysRefused.map((kind) => `"${kind}"`).join(", ");
-    return `${name} refused every operation of the kind ${kinds}. They were not tested. Remove them from its fields, or let apply() accept them.`;
+    return `${name} refused every operation of the kind ${kinds}. These operations were therefore not tested. Remove them from the adapter's fields, or make apply() accept them.`;
   }
   return endedEarly([run]).trim() || undefined;
 }
@@ -76,7 +76,9 @@ const SWITCHED_OFF = {
 
 const leftOutOf = ({ crdt, crdt: { name, untested = [], switchedOff = [], leftOut = [] } }: CrdtRun): string[] => [
   ...leftOut,
-  ...(showsWritesLate(crdt) ? ["own writes between syncs (no action shows before a sync)"] : []),
+  ...(showsWritesLate(crdt)
+    ? ["whether a replica sees its own writes between syncs (no action is visible before a sync)"]
+    : []),
   ...(untested.length === 0 ? [] : [`what ${name} rules out with ${untested.join(", ")}`]),
   ...switchedOff.map((option) => SWITCHED_OFF[option]),
 ];
@@ -99,8 +101,8 @@ function listAssumptions({ crdt: { name, evidence = {} } }: CrdtRun): Assumption
 function limitsOf({ crdt: { name, writesLate, limits = [] } }: CrdtRun): Limit[] {
   const messages = limits.map(({ kind, action, example }) =>
     kind === "restore"
-      ? `A restore of the server loses data: ${example}.`
-      : `${action}() can be lost: ${example}. ${LOST_UPDATE_FIX} losesNoUpdate makes a lost update a violation.`,
+      ? `Restoring the server from a backup loses data: ${example}.`
+      : `${action}() can be lost: ${example}. ${LOST_UPDATE_FIX} To make a lost update fail the run, set losesNoUpdate.`,
   );
   if (writesLate)
     messages.push("The server persists asynchronously, so it may lose a write that it has not acknowledged.");
@@ -173,7 +175,7 @@ export function findingsOf({ mode, crdts }: Pick<ConvergeRun, "mode" | "crdts">)
 
 function survivorOf({ name, mutant, schedules }: ConvergeRun["crdts"][number]): Findings {
   if (mutant?.killed === true) return [];
-  const message = `${name} is broken (${mutant?.wrongThought ?? "on purpose"}) and was not detected in ${schedules} schedules.`;
+  const message = `${name} is broken (${mutant?.wrongThought ?? "on purpose"}), but its bug was not detected in ${schedules} schedules.`;
   return [{ check: "zoo", class: "broken on purpose, and not detected", arm: name, count: 1, evidence: [], message }];
 }
 

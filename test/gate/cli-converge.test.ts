@@ -167,7 +167,7 @@ test("named regions tell the counterexample, also when it is replayed", async ()
   for (const { regionIds, failures } of [found, again]) {
     const story = failures[0].steps.map(({ text }) => text).join("\n");
     expect(regionIds).toEqual(["cairo", "frankfurt"]);
-    expect(story).toMatch(/gives rights .* to (cairo|frankfurt)/);
+    expect(story).toMatch(/transfers a quota .* to (cairo|frankfurt)/);
     expect(story).not.toMatch(/\b(fra|cai)\b/);
   }
   expect(again.failures[0].steps).toEqual(found.failures[0].steps);

@@ -112,7 +112,7 @@ describe("a replica that misbehaves", () => {
 
   test("reads the clock of the machine: it is told that wrong clocks were not tested", async () => {
     const { stdout } = await bad("reads the clock", "--schedules", "3", "--threads", "1", "--json");
-    expect(JSON.parse(stdout).warnings.join()).toContain("reads the clock of this machine (Date.now)");
+    expect(JSON.parse(stdout).warnings.join()).toContain("reads the system clock (Date.now)");
   });
 
   test("does not repeat itself: it is told so first, and nothing that could pass by chance is written", async () => {
@@ -238,7 +238,11 @@ console.log(await converge(options).catch(({ name }) => name));`,
 
 test.each([
   ["torn", (text: string) => text.slice(0, text.length / 2), "its end is missing"],
-  ["of another version", (text: string) => text.replace("counterexample/2", "counterexample/9"), "of another version"],
+  [
+    "of another version",
+    (text: string) => text.replace("counterexample/2", "counterexample/9"),
+    "in an unsupported format",
+  ],
   ["damaged", (text: string) => text.replace('"regions": 2', '"regions": 1'), "is damaged:\n  - regions"],
 ])("a counterexample that is %s is refused", async (_, spoil, message) => {
   await harness("converge", "--crdt", "row-lww", "--seed", "7", "--index", "0", "--out", "results");
@@ -252,7 +256,7 @@ test.each([
 
 test("a depth that would take years is refused, with the number of schedules", async () => {
   const { stderr, exitCode } = await harness("converge", "--exhaustive", "--depth", "20");
-  expect(stderr).toMatch(/A search to depth 20 would be about \d\.\de\+\d+ schedules with 3 regions: .* years/);
+  expect(stderr).toMatch(/A search to depth 20 would run about \d\.\de\+\d+ schedules with 3 regions: .* years/);
   expect(exitCode).toBe(64);
 });
 

@@ -80,7 +80,7 @@ export const crdtRegistry: readonly CrdtEntry[] = [
   },
   {
     name: "home-region",
-    summary: "Each row is written in its home region only; elsewhere a write is refused and must be routed there",
+    summary: "Only a row's home region accepts writes to it; other regions refuse them",
     module: "crdts/policies/home-region",
     family: "policy",
     expected: "correct",
@@ -110,7 +110,7 @@ export const crdtRegistry: readonly CrdtEntry[] = [
     family: "library",
     expected: "correct",
     found:
-      "while updates are missing, a key of a map may vanish (`keepsKeys`), and undo may not bring back a deleted key (`undoesKeys`)",
+      "while updates are missing, a map key may disappear (`keepsKeys`), and undo may not bring back a deleted key (`undoesKeys`)",
   },
   {
     name: "automerge",
@@ -121,7 +121,7 @@ export const crdtRegistry: readonly CrdtEntry[] = [
     family: "library",
     expected: "correct",
     found:
-      "a live document may show a stale value until it is saved and loaded (CAUSALITY), and passages typed at one place may be interleaved (`keepsPassages`)",
+      "a live document may show a stale value until it is saved and loaded (CAUSALITY), and text typed concurrently at one position may be interleaved (`keepsPassages`)",
   },
   {
     name: "loro",
@@ -131,7 +131,7 @@ export const crdtRegistry: readonly CrdtEntry[] = [
     needsPackage: "loro-crdt@1.17.1",
     family: "library",
     expected: "correct",
-    found: "an undo may remove the value of another replica (UNDO), until version 1.20",
+    found: "an undo may remove another replica's value (UNDO), until version 1.20",
   },
   ...Object.entries(zoo).map(
     ([name, [module, wrongThought, ...caughtBy]]): CrdtEntry => ({

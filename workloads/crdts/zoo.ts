@@ -27,7 +27,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
     "The milliseconds and the node's id make a timestamp unique, so the counter need not be compared",
     "CAUSALITY",
   ],
-  "stamps-as-strings": ["clocks", "A timestamp is kept as text, and texts can be compared like numbers", "CAUSALITY"],
+  "stamps-as-strings": ["clocks", "Timestamps stored as strings sort in the same order as numbers", "CAUSALITY"],
   "hlc-without-counter": [
     "clocks",
     "A clock that never goes back is enough: nobody writes twice in a millisecond",
@@ -67,12 +67,12 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "clock-not-saved": [
     "clocks",
-    "A clock need not be saved: after a restart there is the wall clock again",
+    "The logical clock need not be saved, because it can restart from the wall clock",
     "HLC-REGRESSED",
   ],
   "single-map-counter": [
     "counters",
-    "One sum per region is enough, since a negative delta makes it smaller",
+    "One total per region is enough for both increments and decrements",
     "LOST-UPDATE",
   ],
   "slot-by-local-index": [
@@ -83,7 +83,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   "merge-by-sum": ["counters", "Merging two counters means adding them up", "DOUBLE-COUNT"],
   "maximum-of-difference": [
     "counters",
-    "The greater of two values is the later one, so per region the greater difference is kept",
+    "A greater value is always newer, so a merge can keep each region's greater net total",
     "LOST-UPDATE",
   ],
   "remote-slot-wins": ["counters", "Incoming state is always newer than local state", "LOST-UPDATE"],
@@ -91,7 +91,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   "shallow-merge": ["documents", "Object spread is enough to merge two states", "LOST-UPDATE", "DOUBLE-COUNT"],
   "id-reused": [
     "counters",
-    "A replica that lost its disk can come back under its old name, as the others will tell it what it knew",
+    "A replica that lost its disk can rejoin under its old id, because the others will send its data back",
     "LOST-UPDATE",
   ],
   "two-phase-set": [
@@ -100,7 +100,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
     "ADD-LOST",
   ],
   "tag-by-time": ["sets", "The region and the time make a tag unique", "ADD-LOST"],
-  "tag-without-region": ["sets", "A number that counts up makes every add unique", "ADD-LOST"],
+  "tag-without-region": ["sets", "A local counter is enough to give every add a unique tag", "ADD-LOST"],
   "removes-only-own-tags": [
     "sets",
     "A remove only needs to cover the elements that the same region added",
@@ -128,7 +128,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "collects-by-age": [
     "collection",
-    "After the grace period every region has long seen the tombstone",
+    "After a fixed grace period, every region must have seen the tombstone",
     "RESURRECTED",
     "NOT-COMMUTATIVE",
   ],
@@ -140,7 +140,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "collects-by-scalar-clock": [
     "collection",
-    "The lowest of all regions' clocks is a horizon that everyone has passed",
+    "Every region has seen everything that is older than the lowest of the regions' clocks",
     "RESURRECTED",
     "NOT-COMMUTATIVE",
   ],
@@ -152,25 +152,25 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "ignores-only-old-states": [
     "collection",
-    "A state that brings nothing new is ignored, so a collected add cannot come back",
+    "A state with nothing new is ignored, so a garbage-collected add cannot reappear",
     "RESURRECTED",
     "NOT-COMMUTATIVE",
     "NOT-ASSOCIATIVE",
   ],
   "snapshot-shares-live-state": [
     "counters",
-    "A snapshot is the state, and copying it for every message would be a waste",
+    "A message can share the live state object, because copying it would be wasteful",
     "INPUT-MUTATED",
   ],
   "drops-one-sided-keys": ["documents", "A merge only needs to iterate over the local keys", "LOST-UPDATE"],
   "json-key-order": [
     "documents",
-    "States that are equal have the same JSON, so texts can be compared instead",
+    "Equal states have the same JSON, so comparing JSON strings is enough",
     "NOT-COMMUTATIVE",
     "LIVE-RELOAD",
   ],
-  "values-lost-in-codec": ["documents", "JSON can write any value and read it again", "LIVE-RELOAD", "LOST-UPDATE"],
-  "prototype-keys": ["documents", "An object literal is a map from strings to values", "LOST-UPDATE", "CAUSALITY"],
+  "values-lost-in-codec": ["documents", "Every value survives a JSON round trip", "LIVE-RELOAD", "LOST-UPDATE"],
+  "prototype-keys": ["documents", "A plain object works as a map for any string key", "LOST-UPDATE", "CAUSALITY"],
   "sort-by-locale": [
     "sets",
     "Locale-aware comparison orders names the same way on every replica",
@@ -179,7 +179,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "delta-without-gap-check": [
     "deltas-and-operations",
-    "A delta is joined like any state, so it does not matter what came before it",
+    "A delta merges like a full state, so it does not matter whether earlier deltas have arrived",
     "ADD-LOST",
     "RESURRECTED",
     "DELTA-FULL",
@@ -192,7 +192,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "refusal-acknowledged": [
     "deltas-and-operations",
-    "A message that cannot be used is dropped, and acknowledged, so that it does not come again and again",
+    "A message that cannot be applied can be acknowledged and dropped, to stop its redelivery",
     "LOST-UPDATE",
   ],
   "acknowledged-for-ever": [
@@ -233,7 +233,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "reset-applied-again": [
     "deltas-and-operations",
-    "Setting to zero is idempotent, so a reset needs no check whether it came before",
+    "Setting to zero is idempotent, so resets need no deduplication",
     "LOST-UPDATE",
   ],
   "forwarder-replaces-origin": [
@@ -242,7 +242,7 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
     "DOUBLE-COUNT",
     "LOST-UPDATE",
   ],
-  "local-check-on-stock": ["counters", "There is stock as far as this region can see, so it may be sold", "NEGATIVE"],
+  "local-check-on-stock": ["counters", "A region may sell any stock that it sees in its own replica", "NEGATIVE"],
   "transfer-applied-twice": ["counters", "A quota transfer can be added every time that its message arrives", "RIGHTS"],
   "deletion-without-timestamp": ["documents", "A deletion needs no timestamp", "RESURRECTED"],
   "view-without-state": [
@@ -253,14 +253,14 @@ export const zoo: Readonly<Record<string, BrokenEntry>> = {
   ],
   "position-between-neighbours": [
     "lists",
-    "A new item gets the number halfway between its neighbours, and the items are sorted by it",
+    "A new list item can always take the position halfway between its neighbours",
     "INTERLEAVED",
   ],
   "undo-of-anybody": ["lists", "An undo can revert the last log entry, whoever wrote it", "UNDO"],
-  "move-as-erase-and-insert": ["lists", "Moving an item means erasing it here and inserting it there", "DOUBLE-COUNT"],
+  "move-as-erase-and-insert": ["lists", "A move can be implemented as a delete and an insert", "DOUBLE-COUNT"],
   "tree-with-circles": [
     "lists",
-    "A user cannot move a folder into itself, so a move that arrives need not be checked again",
+    "A user cannot move a folder into itself, so moves from other replicas need no cycle check",
     "CIRCLE",
   ],
 };

@@ -54,13 +54,11 @@ export function playPolicies(): PlayedPolicies {
     id: "6",
     title: "One story, six policies",
     setting: [
-      "Scene 1 again, with the conflict policies of real databases. Here both clocks are right, and a third region, Virginia, " +
-        "stays connected to Frankfurt: it sells nothing, and gives Frankfurt a majority. The mug's home is Frankfurt.",
+      "Scene 1 again, with the conflict policies of real databases. Here both clocks are correct. A third region, Virginia, sells nothing but stays connected to Frankfurt, which gives Frankfurt a majority. The mug's home region is Frankfurt.",
     ],
     outcomes: ADAPTERS.map(playPolicy),
     moral:
-      "A database can accept all writes and lose some, refuse writes in some regions, coordinate every write, or use CRDTs. There is " +
-      "no fifth way. One database may well use three of them, for different tables.",
+      "A database can accept all writes and lose some, refuse writes in some regions, coordinate every write, or use CRDTs. One database may use several of these strategies, for different tables.",
   };
 }
 

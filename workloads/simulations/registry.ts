@@ -11,12 +11,12 @@ export const simulationRegistry: readonly ShippedSimulation[] = [
   {
     name: "rate-limiter",
     summary: "Two HTTP servers share a rate limit",
-    bug: "The server reads the counter, and writes it in a second command",
+    bug: "The server reads and writes the counter in two separate commands",
   },
   {
     name: "leader-election",
-    summary: "Three nodes elect a leader by a lease, and the leader writes a log",
-    bug: "The leader checks its lease, and writes in a second command",
+    summary: "Three nodes elect a leader with a lease, and the leader writes a log",
+    bug: "The leader checks its lease and writes to the log in two separate commands",
   },
   {
     name: "idempotency-key",
@@ -30,8 +30,8 @@ export const simulationRegistry: readonly ShippedSimulation[] = [
   },
   {
     name: "bullmq",
-    summary: "BullMQ workers send mails, with retries and a scheduler",
-    bug: "The job notes a mail as sent only after it has sent it",
+    summary: "BullMQ workers send emails, with retries and a scheduler",
+    bug: "The job marks an email as sent only after sending it",
     needsPackage: "bullmq",
   },
   {
@@ -41,12 +41,12 @@ export const simulationRegistry: readonly ShippedSimulation[] = [
   },
   {
     name: "queue-after-commit",
-    summary: "An API stores a user in PostgreSQL, and queues a mail in Redis",
+    summary: "An API stores a user in PostgreSQL, and queues an email in Redis",
     bug: "The API queues the job before the COMMIT, so the worker may find no user",
   },
   {
     name: "cache-and-row",
-    summary: "Redis caches a row of PostgreSQL, and a transaction changes it",
+    summary: "Redis caches a PostgreSQL row, and a transaction changes it",
     bug: "The writer invalidates the cache before the COMMIT, so a read caches the old row again",
   },
   {

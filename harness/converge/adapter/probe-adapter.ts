@@ -86,7 +86,7 @@ export function probeWarnings({ unsupported, undefinedFields = [] }: Probed): st
   const warnings = [...groups.values()].map((group) => {
     const { field, kind } = group[0]!;
     const list = group.map((each) => `${nameOf(each)} (${each.how})`).join(", ");
-    return `${field} does not support ${list}. The search skipped these values. To choose for yourself, declare \`${DECLARATIONS[kind]}\`.`;
+    return `${field} does not support ${list}. The search skipped these values. To choose the tested values yourself, declare \`${DECLARATIONS[kind]}\`.`;
   });
   const shown = undefinedFields.map(
     (field) =>

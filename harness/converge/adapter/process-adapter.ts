@@ -308,10 +308,13 @@ function makePipes(...paths: readonly string[]): void {
   try {
     execFileSync("mkfifo", ["-m", "600", ...paths]);
   } catch (error) {
-    throw new UnavailableError(`Replicas in another process need named pipes, but mkfifo failed: ${messageOf(error)}`, {
-      code: "NO_PIPES",
-      cause: error,
-    });
+    throw new UnavailableError(
+      `Replicas that run in a separate process need named pipes, but mkfifo failed: ${messageOf(error)}`,
+      {
+        code: "NO_PIPES",
+        cause: error,
+      },
+    );
   }
 }
 

@@ -27,7 +27,7 @@ const definitionSchema = z.object({
   view: functionSchema,
   check: optionalFunction,
   checkAtRest: optionalFunction,
-  losesNoUpdate: z.union([z.boolean(), z.array(z.string())], "must be true, or a list of names of actions").optional(),
+  losesNoUpdate: z.union([z.boolean(), z.array(z.string())], "must be true, or a list of action names").optional(),
   yjs: optionalFunction,
   automerge: optionalFunction,
   loro: optionalFunction,
@@ -120,7 +120,8 @@ function findSyncOptionProblem(definition: ReplicasDefinition): OptionProblem | 
       "sync",
       "The replicas have no way to sync. Add `yjs`, `automerge` or `loro`; `state` and `merge`; `receive`; or `server` and `sync`.",
     ];
-  if (other !== undefined) return [other, `\`${way}\` and \`${other}\` are two ways to sync. Keep one.`];
+  if (other !== undefined)
+    return [other, `\`${way}\` and \`${other}\` are two ways to sync the replicas. Remove one of them.`];
   return definition.sync && way !== own
     ? ["sync", `With \`${way}\`, Holdfast syncs the replicas itself. Remove \`sync\`.`]
     : undefined;

@@ -271,7 +271,7 @@ export class DeviceCluster implements DeviceObserver {
       throw definitionError(
         this.application.path,
         "server",
-        `A client gives api.${name}() a function, which cannot be sent over a network. Let the server call \`send\`, and add \`receive\`.`,
+        `A client passes a function to api.${name}(), but functions cannot be sent over a network. To push data, call \`send\` on the server, and add \`receive\`.`,
       );
     // The client waits for one response only, so discard the server's response to a duplicate of its request.
     const isCopy = request.hasArrived === true;

@@ -90,7 +90,7 @@ async function runEveryAction(execution: ScheduleExecution): Promise<void> {
     other.process.hasRun = true;
     await execution.settle();
     if (execution.world.mail.pastCount === pastCount && !same(other.view, before) && same(other.view, writer.view)) {
-      const problem = `${name}() at one replica changed the view of another without a message, so they share their data. Give each replica separate storage in create(), or name the database with \`storageName\`.`;
+      const problem = `${name}() at one replica changed the view of another without a message, so the replicas share storage. Give each replica separate storage in create(), or name the database with \`storageName\`.`;
       throw definitionError(path, "create", problem);
     }
   }
@@ -139,9 +139,9 @@ function throwIfDefinitionError({ world: { failure }, devices }: ScheduleExecuti
   const lacksPrivate = isCodingError && /private (member|method)/.test(error.message);
   if (!((isCodingError && isInFile) || lacksPrivate || (!hasBegun && failure.oracle === "CRASH"))) return;
   const hint = lacksPrivate
-    ? " Private fields are not copied: send and save plain data."
+    ? " Private class fields are lost when a value is copied, so send and save only plain data."
     : !hasBegun && error === undefined && definition.receive
-      ? " A replica gets messages only after create() has ended: do not wait there for the first sync."
+      ? " A replica receives messages only after create() has returned, so create() must not wait for the first sync."
       : "";
   throw definitionError(path, call?.name ?? "create", `${failure.actual.replace(/\.$/, "")}.${hint}`, failure.place);
 }

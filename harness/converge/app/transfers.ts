@@ -47,7 +47,7 @@ function createYjsTransfer(find: DocumentGetter, Y: typeof import("yjs")): State
         if (doc instanceof Y.Doc) return;
         throw new TypeError(
           "clientID" in Object(doc)
-            ? 'The Y.Doc comes from a different copy of Yjs than the package "yjs" beside this file. Install one copy, or write `state` and `merge` with yours'
+            ? 'The Y.Doc comes from a different copy of Yjs than the "yjs" package that this file resolves. Install only one copy, or implement `state` and `merge` with your copy'
             : "`yjs` must return the Y.Doc of the application",
         );
       }),

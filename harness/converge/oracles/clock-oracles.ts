@@ -102,14 +102,14 @@ const hlcDrift: ClockOracle = {
     const ahead = remote.l - wallMs;
     if (ahead > maxDriftMs && refusal === undefined) {
       return {
-        expected: `${showStamp(remote)} refused with ${CLOCK_DRIFT}: ${ahead} ms ahead of the wall clock, ${maxDriftMs} are allowed`,
+        expected: `${showStamp(remote)} is refused with ${CLOCK_DRIFT}: it is ${ahead} ms ahead of the wall clock, and the limit is ${maxDriftMs} ms`,
         actual: "accepted",
       };
     }
     // A guard may look at the merged stamp, and so also refuse while its own clock is too far ahead.
     if (Math.max(ahead, before.l - wallMs) <= maxDriftMs && refusal === CLOCK_DRIFT) {
       return {
-        expected: `${showStamp(remote)} accepted: ${ahead} ms ahead of the wall clock, ${maxDriftMs} are allowed`,
+        expected: `${showStamp(remote)} is accepted: it is ${ahead} ms ahead of the wall clock, and the limit is ${maxDriftMs} ms`,
         actual: `refused with ${CLOCK_DRIFT}`,
       };
     }
@@ -122,7 +122,7 @@ const hlcReceive: ClockOracle = {
   title: "its clock did not advance past a received timestamp",
   tier: "step",
   summary:
-    "After receiving a message, the logical clock is not above both the remote and the previous local timestamp, or is behind the wall clock",
+    "After receiving a message, the hybrid logical clock did not advance past both the remote timestamp and its own, or is behind the wall clock",
   judge({ act, remote, before, after, wallMs, refusal }) {
     if (act !== "receive" || remote === undefined || refusal !== undefined) return undefined;
     const isAbove = compareStamps(after, remote) > 0 && compareStamps(after, before) > 0;

@@ -36,7 +36,7 @@ const SEEN: Readonly<Record<string, LikelyCause>> = {
   },
   "INPUT-MUTATED": {
     cause: "A replica mutated an object that belongs to a message or an operation.",
-    fix: "Copy what you take out of a message or an operation, and what you put into a message.",
+    fix: "Clone any object that you take from a message or an operation, or put into a message.",
   },
 };
 
@@ -48,8 +48,8 @@ const earlyAcknowledgement: Rule = (_, needed) => {
   const cause = `The server acknowledged the write of step ${write + 1}`;
   return needed.some(({ kind, region }) => kind === "restore" && region === 0)
     ? {
-        cause: `${cause}, and came back from a backup without it.`,
-        fix: "Make clients resend the writes that a restored server lacks. If the server never goes back to an old backup, declare `survivesOldBackups: false`.",
+        cause: `${cause}, and was then restored from a backup without it.`,
+        fix: "Make clients resend the writes that a restored server lacks. If the server is never restored from an old backup, declare `survivesOldBackups: false`.",
       }
     : { cause: `${cause}, and lost it in a restart.`, fix: "Acknowledge a write only after it is included in save()." };
 };
@@ -57,7 +57,7 @@ const earlyAcknowledgement: Rule = (_, needed) => {
 const overlappingCalls: Rule = (_, needed) =>
   needed.some(({ overlaps }) => overlaps) && {
     cause: "The failure happens only when the two calls overlap.",
-    fix: "Do not wait between reading the state and writing it, or let the calls of a replica run one after the other.",
+    fix: "Do not await anything between reading and writing the state. Alternatively, serialize each replica's calls.",
   };
 
 const copiedSave: Rule = (_, needed) =>
@@ -70,7 +70,7 @@ const clockNotSaved: Rule = ({ oracle, steps, failedAt }) =>
   oracle === "HLC-REGRESSED" &&
   steps[failedAt]?.kind === "restart" && {
     cause: "After the restart, the clock is behind the last timestamp that it issued.",
-    fix: "Save the last timestamp, and let load() continue from it.",
+    fix: "Save the last timestamp, and make load() resume the clock from it.",
   };
 
 /** One write and a clock step: there is no rival whose stamp could explain the loss. */
@@ -79,12 +79,12 @@ const lostAfterClockStep: Rule = ({ oracle, steps, failedAt }, needed) => {
   const isAlone = kinds.filter((kind) => kind === "operation").length === 1 && kinds.includes("clock");
   if (!isAlone || (oracle !== "LOST-UPDATE" && oracle !== "ADD-LOST")) return undefined;
   if (steps[failedAt]?.kind === "restart") {
-    return { cause: "load() drops the write, but only after a wall clock has stepped.", fix: TAKE_SAVED_STAMP };
+    return { cause: "load() drops the write, but only after a wall clock has jumped.", fix: TAKE_SAVED_STAMP };
   }
   return (
     steps[failedAt]?.kind === "deliver" && {
-      cause: "receive() accepts the message and drops its write, but only after a wall clock has stepped.",
-      fix: 'If the error deliberately rejects a clock that is too far ahead, make receive() return "CLOCK_DRIFT", so that the message is sent again.',
+      cause: "receive() accepts the message and drops its write, but only after a wall clock has jumped.",
+      fix: 'If receive() deliberately rejects a timestamp that is too far ahead, make it return "CLOCK_DRIFT", so that the message is sent again.',
     }
   );
 };
@@ -123,8 +123,8 @@ const secondDelivery: Rule = ({ steps, failedAt, fieldType }) => {
   const isRepeated = received !== undefined && before?.received?.number === received.number && !before.refused;
   if (!isRepeated || fieldType === undefined) return undefined;
   return {
-    cause: `The value was right after m${received.number}, and wrong when the same message arrived again.`,
-    fix: "Make receive() idempotent: remember which operations were applied, or merge by the maximum.",
+    cause: `The value was correct after message m${received.number}, but wrong after that message was delivered again.`,
+    fix: "Make receive() idempotent: remember which operations were applied, or merge by taking the maximum.",
   };
 };
 
@@ -134,8 +134,8 @@ const tie: Rule = ({ oracle, fieldType }, needed) => {
   const differs = oracle === "DIVERGED" || oracle === "NOT-COMMUTATIVE";
   if (!isTie || !differs || (fieldType !== "register" && fieldType !== "map")) return undefined;
   return {
-    cause: `Both writes have the timestamp (${one.l}, ${one.c}), and the winner depends on who merges.`,
-    fix: "Break ties by something that is the same on both sides, such as the id of the writer.",
+    cause: `Both writes have the timestamp (${one.l}, ${one.c}), and the winner depends on which replica merges them.`,
+    fix: "Break ties with a value that is the same on every replica, such as the writer's id.",
   };
 };
 
@@ -144,7 +144,7 @@ const cutTo32Bits: Rule = ({ fieldType, expected, actual }) => {
   if (fieldType !== "counter" || right === shown || (right! - shown!) % 2 ** 32 !== 0 || shown === 0) return undefined;
   return {
     cause: "The sum is wrong by a multiple of 2^32.",
-    fix: "Look for a 32-bit integer, or an operator such as `|` that cuts numbers to 32 bits.",
+    fix: "Look for a 32-bit integer, or an operator such as `|` that truncates numbers to 32 bits.",
   };
 };
 
@@ -174,14 +174,14 @@ const RULES: readonly Rule[] = [
 const loadAfterClockStep: Rule = ({ actual }, needed) =>
   actual.startsWith("load() threw") &&
   needed.some(({ kind }) => kind === "clock") && {
-    cause: "load() throws only after a wall clock has stepped.",
+    cause: "load() throws only after a wall clock has jumped.",
     fix: TAKE_SAVED_STAMP,
   };
 
 const undeclaredGuard: Rule = ({ actual }, needed) =>
   /^(receive|apply)\(\) threw .*(drift|skew|clock|future)/i.test(actual) &&
   needed.some(({ kind }) => kind === "clock") && {
-    cause: "The exception is thrown only after a wall clock has stepped.",
+    cause: "The exception is thrown only after a wall clock has jumped.",
     fix: "If the exception deliberately rejects excessive clock drift, declare `hlc` with its limit as `maxDriftMs`, or return CLOCK_DRIFT instead.",
   };
 
@@ -191,10 +191,10 @@ const CRASH_RULES: readonly Rule[] = [loadAfterClockStep, undeclaredGuard];
 const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   overlap: {
     cause: "In this counterexample, two calls overlap.",
-    fix: "Do not wait between reading the state and writing it, or let the calls of a replica run one after the other.",
+    fix: "Do not await anything between reading and writing the state. Alternatively, serialize each replica's calls.",
   },
   restart: {
-    cause: "It needs a restart.",
+    cause: "The failure requires a restart.",
     fix: "Save hidden state too: clocks, counters, tombstones, and changes that are not sent yet.",
   },
   "server restart": {
@@ -207,7 +207,7 @@ const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   },
   "repeated request": {
     cause: "The failure requires a request that arrives twice.",
-    fix: "Give each change an id, and let the server ignore an id that it has applied.",
+    fix: "Give each change an id, and make the server ignore changes that it has already applied.",
   },
   duplicate: {
     cause: "The failure requires a message that arrives twice.",
@@ -215,15 +215,15 @@ const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   },
   loss: {
     cause: "The failure requires a lost message.",
-    fix: "Keep a change until it is confirmed, and make it safe to send it again.",
+    fix: "Keep each change until it is acknowledged, and make resending it safe.",
   },
   clock: {
-    cause: "The failure requires clocks that differ or step back.",
-    fix: "Do not order changes by the wall clock alone. If your clocks stay within a limit, declare `maxClockSkewMs`.",
+    cause: "The failure requires clock skew, or a clock that jumps back.",
+    fix: "Do not order changes by the wall clock alone. If your clock skew is bounded, declare `maxClockSkewMs`.",
   },
   reordering: {
     cause: "In this counterexample, a message overtakes an earlier one.",
-    fix: 'If your transport keeps the order, declare `network: { order: "fifo" }`, or "causal" for a relay.',
+    fix: 'If your transport preserves message order, declare `network: { order: "fifo" }`, or "causal" for a relay.',
   },
 };
 
@@ -268,9 +268,9 @@ function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Like
   }
   if (oracle !== "SYNC-CHANGED") return undefined;
   return {
-    cause: `No other replica has acted.${steps.some(({ kind }) => kind === "wait") ? " The failure requires time to pass." : ""}`,
+    cause: `Only this replica made changes.${steps.some(({ kind }) => kind === "wait") ? " The failure requires time to pass." : ""}`,
     fix: hasServer
-      ? "Keep local changes until the sync has confirmed them. If the server rightly refuses or removes data, declare `syncChangesView: true`."
+      ? "Keep local changes until the sync has confirmed them. If the server is meant to reject or remove data, declare `syncChangesView: true`."
       : "Compare what the writer shows with what it sends, and with what comes back. Receiving its own change or an older state must not change the writer's view.",
   };
 }

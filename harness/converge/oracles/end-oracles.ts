@@ -45,7 +45,8 @@ const deltaFull: LawOracle = {
 };
 
 function* judgePair(copies: ReplicaCopies, from: number, to: number): Task<LawViolation | undefined> {
-  const way = (encoding: string) => `${copies.ids[to]}, given what it lacks of ${copies.ids[from]} as ${encoding},`;
+  const way = (encoding: string) =>
+    `${copies.ids[to]}, after receiving its missing changes from ${copies.ids[from]} as ${encoding},`;
   let first: { replica: PreparedReplica; encoding: string; message: unknown } | undefined;
   for (const [encoding, message] of yield* messages(copies, from, to)) {
     const replica = yield* copies.copy(to);
@@ -102,7 +103,7 @@ const notIdempotent: LawOracle = {
         const message = yield* copies.message(encoding, from, to);
         const copy = yield* copies.copyAfter(to, message);
         if (copy === undefined) continue;
-        const way = `${copies.ids[to]}, given the same ${encoding} of ${copies.ids[from]} again,`;
+        const way = `${copies.ids[to]}, after receiving the same ${encoding} from ${copies.ids[from]} again,`;
         const finding = yield* again(copy, message, way);
         if (finding !== undefined) return { region: to, ...finding };
       }
@@ -307,7 +308,7 @@ function changedAgain({ replicas }: EndFacts): EndViolation | undefined {
     if (state !== stateBefore && !same(state, stateBefore)) {
       return {
         region,
-        expected: `${id} keeps its state in a repeated sync: ${showBeside(stateBefore, state)}`,
+        expected: `${id} keeps its state after a repeated sync: ${showBeside(stateBefore, state)}`,
         actual: showBeside(state, stateBefore),
       };
     }

@@ -26,7 +26,7 @@ export function judgeList(world: World, region: number, cell: Cell, shown: unkno
   const swapped = world.lists!.note(order);
   if (!swapped) return true;
   const [first, second] = swapped.map((operation) => show(written[operation]));
-  const before = `${cell.group.label} has ${first} before ${second}, as was shown before`;
+  const before = `${cell.group.label} has ${first} before ${second}, the order that was shown earlier`;
   world.fail("ORDER", region, before, show(shown), field.name);
   return false;
 }
@@ -109,7 +109,7 @@ export function judgePlace(world: World, region: Region, cell: Cell, { kind, ind
   const canonical = world.written[world.truth.count - 1];
   if (same(item, canonical)) return true;
   const { label, field } = cell.group;
-  const what = `${show(canonical)} is at ${index} of ${label}, where it was ${kind === "move" ? "moved" : "inserted"}`;
+  const what = `${show(canonical)} is at index ${index} of ${label}, where it was ${kind === "move" ? "moved" : "inserted"}`;
   world.fail("ORDER", region.index, what, show(shown), field.name);
   return false;
 }

@@ -335,7 +335,7 @@ function judgeTree(world: World, region: number, cell: Cell, shown: unknown): bo
     if (last === "") continue;
     if (parents.has(last)) return fail("CIRCLE", `${label} has ${show(node)} somewhere under its root`);
     if (!known.isErased(last))
-      return fail("LOST-UPDATE", `${label} has ${show(last)}, below which ${show(node)} stands`);
+      return fail("LOST-UPDATE", `${label} contains ${show(last)}, which is an ancestor of ${show(node)}`);
     return fail("RESURRECTED", `${label} does not have ${show(node)}, since its ancestor ${show(last)} was erased`);
   }
   if (parents.size !== pairs.length) return fail("DOUBLE-COUNT", `${label} has each node once`);

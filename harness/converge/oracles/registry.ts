@@ -6,9 +6,9 @@ import { VALUE_ORACLES } from "./value-oracles.ts";
 /** The runner checks CRASH and `RUNNER_ORACLES` itself. So these entries have only texts. */
 const CRASH: Oracle = {
   name: "CRASH",
-  title: "it threw, hung or broke the contract",
+  title: "it threw, hung or broke the adapter contract",
   tier: "step",
-  summary: "The adapter threw, hung, ended its thread or broke the contract",
+  summary: "The adapter threw, hung, crashed its thread or broke the adapter contract",
 };
 
 /** The oracle of data types whose failures cannot be repeated. */
@@ -34,11 +34,11 @@ const RUNNER_ORACLES: readonly Oracle[] = [
     name: "REJECT-MUTATED",
     title: "a refused message changed something",
     tier: "step",
-    summary: "A message that was refused changed the value, the state or the clock",
+    summary: "A replica refused a message, but still changed its value, state or clock",
   },
   {
     name: "INPUT-MUTATED",
-    title: "a message or an operation was changed",
+    title: "a message or an operation was mutated",
     tier: "deep",
     summary: "The adapter mutated a message after sending it or while receiving it, or apply() mutated its argument",
   },
@@ -82,7 +82,7 @@ const RUNNER_ORACLES: readonly Oracle[] = [
   },
   {
     name: "RIGHTS",
-    title: "a bounded counter allocated more than its value",
+    title: "a bounded counter's quotas exceed its value",
     tier: "step",
     summary:
       "The replicas' quotas for decrementing a bounded counter, including quota in transit, add up to more than its value",
@@ -106,7 +106,7 @@ const APP_ORACLES: readonly Oracle[] = [
     name: "SYNC-CHANGED",
     title: "the only writer no longer sees what it wrote",
     tier: "step",
-    summary: "With defineReplicas: only one replica has acted, and a sync or a restart reverted its changes",
+    summary: "With defineReplicas: only one replica made changes, and a sync or a restart reverted them",
   },
   {
     name: "CALM-RUN",

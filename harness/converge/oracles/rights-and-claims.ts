@@ -41,7 +41,7 @@ function checkRightsOf(world: World, touched: Region, group: Group): boolean {
   world.fail(
     "RIGHTS",
     touched.index,
-    `rights to at most ${value} of ${group.label}, its value`,
+    `the quotas for ${group.label} add up to at most its value, ${value}`,
     `${held + inFlight}: held by ${all}; in flight ${inFlight}`,
   );
   return false;
@@ -57,7 +57,7 @@ export function checkClaims(world: World, region: Region, cell: Cell, claim: num
     world.fail(
       "UNIQUENESS",
       region.index,
-      `the claim of ${cell.group.label} by ${written[claim]} in ${region.id} refused: ${first} has it`,
+      `${region.id} refuses ${written[claim]}'s claim to ${cell.group.label}, because ${first} already has it`,
       `accepted (operation ${operations[claim]!.number})`,
     );
     return;

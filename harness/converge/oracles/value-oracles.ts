@@ -55,7 +55,7 @@ function knownOperations({ truth, written }: World, region: number, cell: Cell):
 
 const doubleCount: ValueOracle = {
   name: "DOUBLE-COUNT",
-  title: "a sum is wrong, or an item shows twice",
+  title: "a sum is wrong, or an item appears twice",
   tier: "step",
   summary:
     "An item appears twice, or a sum suggests that an amount was counted twice. A lost decrement can look like a doubled increment",
@@ -80,7 +80,7 @@ function countsTooMuch({ shown, expected, known }: Mismatch): boolean {
 
 const resurrected: ValueOracle = {
   name: "RESURRECTED",
-  title: "it shows what was removed or never added",
+  title: "a replica shows an element that was removed or never added",
   tier: "step",
   summary: "An element is present although it was never added, or the replica has received its removal",
   explains({ type, shown, expected, known }) {

@@ -105,12 +105,12 @@ export function describeEvent(world: World, kind: EventKind, didSomething: boole
       return `${id} restarts from what it saved${action.lost === undefined ? "" : `, without its ${action.lost}`}`;
     case "amnesia":
       return action.sameId
-        ? `${id} loses everything and comes back empty under the same id`
-        : `${regions[action.region]!.regions[action.region]} loses everything and comes back empty as ${id}`;
+        ? `${id} loses all its data and restarts empty under the same id`
+        : `${regions[action.region]!.regions[action.region]} loses all its data and restarts empty as ${id}`;
     case "collect":
       return `${id} collects garbage`;
     case "forward":
-      return `${id} passes a message of ${sender} on to ${peer} as m${message}`;
+      return `${id} forwards a message from ${sender} to ${peer} as m${message}`;
     case "backup":
       return `${id} makes a backup`;
     case "restore":
@@ -124,7 +124,7 @@ function describeOverlap({ action: { overlap }, mail, regions }: World): string 
   if (!overlap) return "";
   const message = `m${overlap.message} from ${regions[mail.from[overlap.message]!]!.id}`;
   return overlap.isFirst
-    ? `, while its receive() of ${message} still runs`
+    ? `, while its receive() of ${message} is still running`
     : `, and receives ${message} before that call has ended`;
 }
 
@@ -160,7 +160,7 @@ function describeOperation(operation: Operation, isTree: boolean): string {
     case "reset":
       return `resets ${place}`;
     case "transfer":
-      return `gives rights to ${amount} of ${place} to ${to}`;
+      return `transfers a quota of ${amount} for ${place} to ${to}`;
     case "insert":
       return `inserts ${show(value)} at ${index} of ${place}`;
     case "erase":
@@ -180,5 +180,5 @@ function describeTreeOperation({ kind, value, parent }: Operation, place: string
   const where = parent === "" ? "the top" : show(parent);
   if (kind === "insert") return `inserts ${show(value)} below ${where} of ${place}`;
   if (kind === "move") return `moves ${show(value)} below ${where} of ${place}`;
-  return `erases ${show(value)} of ${place} and all below it`;
+  return `erases ${show(value)} and its descendants from ${place}`;
 }

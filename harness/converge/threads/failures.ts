@@ -145,7 +145,7 @@ async function onNewThread(
 }
 
 const PASSED_ON_NEW_THREAD =
-  "it passed in a new thread, where no schedule had run before. So the module keeps state between schedules, or uses random numbers of its own";
+  "it passed in a new thread, where no schedule had run before. So the module either keeps state between schedules, or uses its own source of randomness";
 const PASSED_WITH_TIME =
   "it passed in a new thread with more time. So the module keeps state or timers between schedules, or a step is slow (see --step-deadline)";
 
@@ -161,7 +161,12 @@ function brokeAgain(failure: FoundFailure, error: unknown): Counterexample {
   if (!(error instanceof BrokenThread)) throw error;
   if (!error.wasStopped) return unrepeatableFailure(failure, `it ${error.message}`);
   const { oracle, eventsBefore } = failure;
-  return withoutSteps(oracle, eventsBefore - 1, "no failure", "the run was ended before its steps could be described");
+  return withoutSteps(
+    oracle,
+    eventsBefore - 1,
+    "no failure",
+    "the run was stopped before the failing steps could be described",
+  );
 }
 
 /** @param actual what the schedule did when it ran again */
@@ -258,7 +263,7 @@ export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeF
   if (count === 0) return [];
   const what = count === 1 ? "one counterexample" : `${count} counterexamples`;
   return [
-    `${name}: ${what} could be smaller: shrinking was cut short. To shrink one fully, run the command that is shown with it.`,
+    `${name}: ${what} may not be minimal, because shrinking was cut short. To shrink one fully, run the command that is shown with it.`,
   ];
 }
 

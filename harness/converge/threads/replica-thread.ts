@@ -110,7 +110,7 @@ export async function startWorkerThread(
 function refuseAdapter(error: unknown): never {
   if (!(error instanceof BrokenThread) || error.wasStopped) throw error;
   throw new UsageError(
-    `The data type cannot be used: while it was loaded, it ${error.message}. Look for an endless loop at the top of the module, in createAdapter, or in create.`,
+    `The data type cannot be used: while it was loaded, it ${error.message}. Look for an infinite loop in the module's top-level code, in createAdapter, or in create.`,
     { code: "BAD_ADAPTER", cause: error },
   );
 }

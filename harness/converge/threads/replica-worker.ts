@@ -97,7 +97,7 @@ export class ReplicaWorker {
     if (loaded.application) {
       if (plan.mode !== "fuzz")
         throw impossible(
-          `--${plan.mode} needs an adapter with fields, and ${ref.name} uses defineReplicas. Remove it.`,
+          `--${plan.mode} needs an adapter with fields, and ${ref.name} uses defineReplicas. Remove the option.`,
         );
       this.adapter = loaded as PreparedAdapter;
       loaded.application.profile = await profileApplication(this.adapter, this.heartbeat);
@@ -233,7 +233,7 @@ export class ReplicaWorker {
 }
 
 const NO_STAMP =
-  "`hlc` is declared, but the replicas have no stamp(). Add it, so that the clock and its drift guard are tested.";
+  "`hlc` is declared, but the replicas have no stamp(). Add stamp(), so that the hybrid logical clock and its drift limit are tested.";
 
 function refuseAdapter({ name, argument }: CrdtRef, cause: unknown): never {
   const message = `${argument ?? name}: a replica could not be created: ${messageOf(cause)}`;

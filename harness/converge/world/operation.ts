@@ -180,7 +180,7 @@ function* applyAndCompare(world: World, region: Region, operation: Operation): T
   const refusal = yield* wait(applyTo(world, region, given));
   const name = fingerprint(given.value) === before ? changedProperty(operation, given) : "value";
   if (name !== undefined) {
-    const expected = `apply() leaves the ${name} of its operation at ${show(operation[name])}`;
+    const expected = `apply() does not mutate its argument, whose ${name} stays ${show(operation[name])}`;
     world.fail("INPUT-MUTATED", region.index, expected, `apply() changed it to ${show(given[name])}`);
   }
   return refusal;

@@ -178,7 +178,7 @@ function recordOperation(
 export class StaleStep extends UsageError {
   constructor(number: number, why: string) {
     super(
-      `The counterexample does not apply any more: step ${number + 1}: ${why}. The bug may still exist: search again with harness converge.`,
+      `The counterexample can no longer be replayed: step ${number + 1}: ${why}. The bug may still exist: search again with harness converge.`,
       { code: "STALE_COUNTEREXAMPLE" },
     );
   }
@@ -247,7 +247,7 @@ export class RecordedSteps {
       case "restart":
         action.lost = step.without as Loss | undefined;
         if (action.lost !== undefined && !(adapter.survives ?? []).includes(action.lost)) {
-          this.refuse(`the type does not claim to survive the loss of its ${action.lost}`);
+          this.refuse(`the data type does not declare that it survives the loss of its ${action.lost}`);
         }
         return true;
       case "amnesia":

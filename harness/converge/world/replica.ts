@@ -71,7 +71,7 @@ export function checkReplica(replica: unknown): AsyncReplica {
   const wrong = OPTIONAL.find((name) => !["undefined", "function"].includes(typeof functions[name]));
   if (wrong === undefined) return replica as AsyncReplica;
   throw refuse(
-    `\`${wrong}\` of a replica must be a function, and it is ${show(functions[wrong])}. If it is your own property, rename it`,
+    `a replica's \`${wrong}\` must be a function, but it is ${show(functions[wrong])}. If you use this name for your own data, rename the property`,
   );
 }
 

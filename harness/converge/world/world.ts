@@ -422,7 +422,7 @@ function encodingsOf({ name, encodings }: PreparedAdapter, names: WorldOptions["
       const encoding = encodings.find((each) => each.name === wanted);
       if (encoding !== undefined) return encoding;
       throw new UsageError(
-        `The counterexample does not apply any more: ${name} has no encoding "${wanted}". Search again with harness converge.`,
+        `The counterexample can no longer be replayed: ${name} has no encoding "${wanted}". Search again with harness converge.`,
         { code: "STALE_COUNTEREXAMPLE" },
       );
     }) ?? encodings

@@ -65,7 +65,7 @@ test.each([
   ["slip", "slip:", "set.push is not a function"],
   ["noList", "noList:", "pick needs a list, but got 3"],
   ["noObject", "create:", "must return an object"],
-  ["shared", "create:", "they share their data"],
+  ["shared", "create:", "the replicas share storage"],
   ["file", "file:", "waits for a file"],
   ["leak", "leak:", "Add `close`"],
 ])("the mistake %s gets exit 64 and its line", async (kind, line, words) => {

@@ -187,8 +187,8 @@ const CONVERTED: readonly Encoding[] = [{ name: "own-merged-v2", kind: "operatio
 
 export const adapterOptions = {
   keepsKeys:
-    "true: a key of the Y.Map that vanishes while updates are missing is a failure. This happens in every version: https://github.com/yjs/yjs/issues/591",
-  undoesKeys: "true: undo is tried on the Y.Map too. Yjs 13.6 does not bring back a key that was deleted and set again",
+    "true: fail if a Y.Map key disappears while updates are missing. Every Yjs version does this: https://github.com/yjs/yjs/issues/591",
+  undoesKeys: "true: also test undo on the Y.Map. Yjs 13.6 does not restore a key that was deleted and set again",
 };
 
 export async function createAdapter(

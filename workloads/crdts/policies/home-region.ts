@@ -56,7 +56,7 @@ export class NotHomeError extends Error {
   readonly home: string;
 
   constructor(region: string, home: string) {
-    super(`${region} is not the home of this row: send the write to ${home}.`);
+    super(`${region} is not this row's home region: send the write to ${home}.`);
     this.name = "NotHomeError";
     this.home = home;
   }

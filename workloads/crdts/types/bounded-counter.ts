@@ -27,7 +27,7 @@ export class InsufficientRightsError extends Error {
   readonly code = "INSUFFICIENT_RIGHTS";
 
   constructor(region: string, wanted: number, held: number) {
-    super(`${region} holds the rights to ${held} and wants ${wanted}: it can ask another region for a transfer.`);
+    super(`${region} has a quota of ${held}, but needs ${wanted}. It can ask another region to transfer quota.`);
     this.name = "InsufficientRightsError";
   }
 }

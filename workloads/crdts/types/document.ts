@@ -279,7 +279,7 @@ export function documentAdapter({
 }
 
 export const adapterOptions = {
-  maxDriftMs: "How far a message's clock may be ahead before it is refused, in ms",
+  maxDriftMs: "How far, in ms, a message's timestamp may be ahead before the message is refused",
 };
 
 export function createAdapter(options: Readonly<Record<string, unknown>>): DocumentAdapter {

@@ -45,8 +45,7 @@ export class ClockDriftError extends Error {
 
   constructor(remote: Timestamp, aheadMs: number, maxDriftMs: number, node: string) {
     super(
-      `${node} refuses the timestamp ${formatTimestamp(remote)}: it is ${aheadMs} ms ahead of the wall clock here, and ` +
-        `${maxDriftMs} ms are allowed. Compare the clocks of ${node} and ${remote.node}; the message can be sent again.`,
+      `${node} refuses the timestamp ${formatTimestamp(remote)}: it is ${aheadMs} ms ahead of the local wall clock, and the limit is ${maxDriftMs} ms. Compare the clocks of ${node} and ${remote.node}; the message can be sent again.`,
     );
     this.name = "ClockDriftError";
     this.remote = remote;

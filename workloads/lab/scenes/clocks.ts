@@ -12,8 +12,7 @@ export const clockStepsBack: Scene<Mug> = {
   id: "4",
   title: "A wall clock steps back; the hybrid logical clock does not",
   setting: [
-    "This continues scene 2, with the drift guard at 300,000 ms. The hybrid logical clock is the last line: the " +
-      "greatest wall clock that the region has seen, its own or another's, and a counter for events in the same millisecond. " +
+    "This continues scene 2, with the drift guard at 300,000 ms. The last line shows the hybrid logical clock. It consists of the latest wall-clock time that the region has seen, from any region, and a counter for events in the same millisecond. " +
       "Cairo's hybrid clock still shows 220000, Frankfurt's time, which came with the document.",
   ],
   start: playedToEnd(documents),
@@ -22,14 +21,13 @@ export const clockStepsBack: Scene<Mug> = {
       "cai",
       "Cairo, whose wall clock shows 100000, sets the price to 110.",
       setPrice(110),
-      "A timestamp by the wall clock would be 100000, and lose against Frankfurt's 120 that Cairo has seen and replaced. " +
-        "The timestamp is (220000,2,cai): above everything that Cairo had seen when it wrote.",
+      "With a wall-clock timestamp of 100000, this write would lose to Frankfurt's price of 120, which it is meant to replace. Its hybrid timestamp is (220000,2,cai), which is later than everything that Cairo has seen.",
     ),
     send(
       "cai",
       "The document is replicated to Frankfurt.",
       receive,
-      "Cairo wrote last, and wins: cause before effect.",
+      "Cairo wrote last and wins, so causal order is preserved.",
     ),
     clockMoves("fra", 10_000, "Ten seconds pass in Frankfurt."),
     at(
@@ -43,16 +41,14 @@ export const clockStepsBack: Scene<Mug> = {
       "fra",
       "Frankfurt sets the price to 140.",
       setPrice(140),
-      "By the wall clock, 170000, this write would be older than the one before it, and lost without a trace. The hybrid " +
+      "By the wall clock, 170000, this write would look older than the previous one, and be silently lost. The hybrid " +
         "clock stays at 230000 and increments its counter.",
     ),
     send("fra", "The document is replicated to Cairo.", receive, "Cairo shows the last price that was set: 140."),
   ],
   show: showMug,
   moral:
-    "A hybrid logical clock stays close to the wall clock, so that its timestamps mean something to people, and never goes " +
-    "back: a write that has seen another is always later. Between writes that have not seen each other, the clocks " +
-    "still decide, and one of the two is lost. A register cannot do better.",
+    "A hybrid logical clock stays close to the wall clock, so its timestamps are readable, but it never goes back. A write always gets a later timestamp than the writes that its region has seen. Between concurrent writes, the clocks still decide, and one write is lost. A last-writer-wins register cannot avoid that.",
 };
 
 interface GuardedClock {
@@ -96,8 +92,8 @@ export const clockDrift: Scene<GuardedClock> = {
   title: "The drift guard: a message from a clock that is far ahead is refused",
   setting: [
     "A hybrid logical clock adopts the greatest time that it sees. One region whose clock is an hour ahead would drag " +
-      `all others an hour ahead. Hence a guard: a timestamp more than ${DEFAULT_MAX_DRIFT_MS} ms ahead of the local wall clock ` +
-      "is refused, with an alert. Both guards have this default at the start; Cairo is 120 s behind, as before.",
+      `all others an hour ahead. A drift guard prevents this: a timestamp more than ${DEFAULT_MAX_DRIFT_MS} ms ahead of the local wall clock ` +
+      "is refused, with an alert. Both regions start with this default limit. Cairo is 120 s behind, as before.",
   ],
   start: {
     fra: { wallMs: 220_000, state: { stamp: { l: 0, c: 0, node: "fra" }, guardMs: DEFAULT_MAX_DRIFT_MS, refusals: 0 } },
@@ -110,8 +106,7 @@ export const clockDrift: Scene<GuardedClock> = {
       "fra",
       "The message arrives in Cairo.",
       receiveGuarded,
-      "It is Cairo's clock that is wrong, and Cairo that complains: the guard says that two clocks disagree, not which " +
-        "of them is right. Nothing was changed, and the message will be sent again.",
+      "Cairo raises the alert, although its own clock is the wrong one. The guard shows only that two clocks disagree, not which is right. Nothing was changed, and the message will be sent again.",
     ),
     at("cai", `Someone sets Cairo's guard to ${LAB_GUARD_MS} ms, as in scenes 2 to 4.`, widened),
     send("fra", "The message is sent again.", receiveGuarded, "Cairo now accepts the message, and advances its clock."),
@@ -127,7 +122,7 @@ export const clockDrift: Scene<GuardedClock> = {
       "fra",
       "The message arrives in Cairo.",
       receiveGuarded,
-      "An hour and two minutes ahead: refused under any sane guard.",
+      "The timestamp is an hour and two minutes ahead, so any reasonable limit refuses it.",
     ),
     at("cai", "Cairo writes something.", write, "The refused message did not affect Cairo's clock."),
   ],
@@ -137,6 +132,6 @@ export const clockDrift: Scene<GuardedClock> = {
     { label: "refused", value: String(refusals) },
   ],
   moral:
-    "Refuse the whole message, change nothing, raise an alert, and accept it later: the clock needs fixing, not the data. A clock " +
+    "The guard refuses the whole message, changes nothing, and raises an alert. The message is accepted once the clock is fixed. A clock " +
     "that is behind is detected too, because all other regions' messages appear to be ahead.",
 };

@@ -119,14 +119,13 @@ const { fra, cai } = newMugs();
 
 export const documents: Scene<Mug> = {
   id: "2",
-  title: "The same story with a CRDT for each part of the row",
+  title: "The same writes, with a CRDT for each part of the row",
   setting: [
     "The row is now a document. The price is a register: the greater timestamp wins, where timestamps come from a " +
       "hybrid logical clock, written (ms, counter, region). The stock is a counter in which each region adds up its own " +
       "sales: p holds increments, n decrements. The tags are a set in which every add has a unique id, such " +
       "as fra:1.",
-    "The guard against broken clocks is set to 300,000 ms here, since Cairo is 120,000 ms behind: under the default of " +
-      "60,000 Cairo would refuse Frankfurt's timestamps. Scene 5 shows that.",
+    "The drift guard, which limits clock skew, is set to 300,000 ms here, because Cairo is 120,000 ms behind. With the default of 60,000 ms, Cairo would refuse Frankfurt's timestamps. Scene 5 shows that.",
   ],
   start: { fra: { wallMs: 220_000, state: fra }, cai: { wallMs: 100_000, state: cai }, link: "up" },
   steps: [
@@ -150,7 +149,7 @@ export const documents: Scene<Mug> = {
       "The regions exchange documents, and each merges the other's into its own.",
       receive,
       "Price: only Frankfurt wrote it. Stock: the maximum of each entry, which gives 10 - 2 - 1 = 7. Tags: both adds. " +
-        "Merging twice, late or in another order gives the same.",
+        "Merging twice, late or in another order gives the same result.",
     ),
   ],
   show: showMug,
@@ -163,7 +162,7 @@ export const addWins: Scene<Mug> = {
   id: "3",
   title: "One region removes what the other adds again",
   setting: [
-    "This continues scene 2, with the drift guard at 300,000 ms as before. Both show the tags new and sale. What " +
+    "This continues scene 2, with the drift guard at 300,000 ms as before. Both regions show the tags 'new' and 'sale'. What " +
       "should happen to an element that one region removes while the other concurrently adds it?",
   ],
   start: playedToEnd(documents),
@@ -178,19 +177,18 @@ export const addWins: Scene<Mug> = {
     ),
     at(
       "fra",
-      "Meanwhile Frankfurt adds the tag new again.",
+      "Meanwhile, Frankfurt adds the tag 'new' again.",
       addTag("new"),
-      "This add is called fra:2, and Cairo's remove has never seen it.",
+      "This add has the id fra:2, which Cairo's remove does not cover.",
     ),
     linkHeals(),
     cross(
       "The documents cross.",
       receive,
-      "fra:1 is removed in both regions. fra:2 is in neither's list of removed adds, so the tag stays.",
+      "fra:1 is removed in both regions. Neither region has a tombstone for fra:2, so the tag stays.",
     ),
   ],
   show: showMug,
   moral:
-    "The add wins, by rule and in both regions. Someone who adds knows what they want; someone who removes can only mean " +
-    "what they saw. Removing the tag by its name alone would have thrown away an add that nobody had looked at.",
+    "The add wins in both regions, because a remove applies only to the adds that its region had seen. Removing the tag by name alone would have discarded an add that Cairo never saw.",
 };

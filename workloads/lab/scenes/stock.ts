@@ -59,8 +59,7 @@ export const oversell: Scene<PnCounter> = {
   ],
   show: (counter) => [{ label: "stock", value: String(counterValue(counter)), inside: showSlots(counter) }],
   moral:
-    "The counter is right: two mugs were sold, and one was there. Every write counts, so nothing keeps the sum above " +
-    "zero. That promise needs more than a merge.",
+    "The counter is right: two mugs were sold, but only one was in stock. A counter accepts every write, so merging alone cannot keep it from going negative.",
 };
 
 const THREE_MUGS = transferRights(increase(emptyBoundedCounter(), "fra", 3), "fra", "cai", 1);
@@ -80,8 +79,7 @@ export const escrow: Scene<BoundedCounter> = {
   id: "5b",
   title: "The bounded counter: stock that is never oversold",
   setting: [
-    "Three mugs are in stock. Every mug may be sold by one region only, the one that holds the right to it: Frankfurt " +
-      "holds two rights, Cairo one. Rights can be handed over.",
+    "Three mugs are in stock. Each region may sell only its own quota, with one right for each mug. Frankfurt holds two rights, and Cairo one. Rights can be transferred.",
   ],
   start: { fra: { wallMs: 220_000, state: THREE_MUGS }, cai: { wallMs: 220_000, state: THREE_MUGS }, link: "up" },
   steps: [
@@ -91,7 +89,7 @@ export const escrow: Scene<BoundedCounter> = {
       "cai",
       "A second customer comes to Cairo.",
       sell("cai"),
-      "Cairo believes two mugs to be in stock, and must not sell them: it cannot know what Frankfurt has sold.",
+      "Cairo sees two mugs in stock, but must not sell them, because it cannot know what Frankfurt has sold.",
     ),
     at("fra", "Frankfurt sells one mug.", sell("fra")),
     linkHeals(),
@@ -112,7 +110,7 @@ export const escrow: Scene<BoundedCounter> = {
     { label: "own rights", value: String(rightsOf(counter, region)) },
   ],
   moral:
-    "The stock never goes below zero, with the link up or down. The price: a region may refuse a customer although another one has " +
+    "The stock never goes below zero, with the link up or down. The trade-off is that a region may refuse a customer although another one has " +
     "stock, until rights are transferred. Databases have called this escrow since 1986.",
 };
 
@@ -126,7 +124,9 @@ const signUpAnywhere =
 export const uniqueEverywhere: Scene<Directory> = {
   id: "5c",
   title: "What cannot be merged: one e-mail address, two accounts",
-  setting: [`An address may have one account. Each region checks whether ${ADDRESS} is free, and answers immediately.`],
+  setting: [
+    `An address may have only one account. Each region checks whether ${ADDRESS} is free, and answers immediately.`,
+  ],
   start: {
     fra: { wallMs: 220_000, state: emptyDirectory() },
     cai: { wallMs: 220_000, state: emptyDirectory() },
@@ -140,14 +140,12 @@ export const uniqueEverywhere: Scene<Directory> = {
     cross(
       "The directories cross.",
       ({ state }, sent) => mergeDirectories(state, sent),
-      "Both were told that the address is theirs, and both replies were sent. A merge can keep both, or take an account " +
-        "away from someone who has it. It cannot take back an answer.",
+      "Both users were told that the address is theirs. A merge can keep both accounts or delete one, but it cannot take back a reply.",
     ),
   ],
   show: (directory) => [{ label: ADDRESS, value: `[${ownersOf(directory, ADDRESS).join(", ")}]` }],
   moral:
-    "Uniqueness is decided when the answer is given, not when states are merged. No CRDT can help: someone has to be " +
-    "asked before the answer.",
+    "Uniqueness must be decided before the reply, not when states are merged. No CRDT can do that, because it requires coordination between regions.",
 };
 
 const HOME = homeOfKey(ADDRESS, LAB_REGIONS) as LabRegion;
@@ -169,7 +167,7 @@ export const uniqueAtHome: Scene<Directory> = {
   id: "5d",
   title: "The home region: one place decides",
   setting: [
-    `Every address has a home, computed from the address itself, the same in every region. That of ${ADDRESS} is ` +
+    `Every address has a home region, which all regions compute from the address itself. The home of ${ADDRESS} is ` +
       `${LAB_NAMES[HOME]}. Only the home region can register it.`,
   ],
   start: {
@@ -184,7 +182,7 @@ export const uniqueAtHome: Scene<Directory> = {
       AWAY,
       `Someone else signs up in ${LAB_NAMES[AWAY]} as ${ADDRESS}.`,
       signUpAtHome(AWAY, "Adel"),
-      "With the link up the request would be routed to the home, and pay a round trip to hear that the address is " +
+      "With the link up the request would be routed to the home region, and take a round trip to learn that the address is " +
         "taken. With the link down, the request is refused.",
     ),
     linkHeals(),

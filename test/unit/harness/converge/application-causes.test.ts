@@ -29,7 +29,7 @@ test.each([
 
 test("each fault of a counterexample is named", () => {
   expect(diagnose(failureOf(["add()", "clock", "overlap"])).cause).toBe(
-    "The failure requires clocks that differ or step back. In this counterexample, two calls overlap.",
+    "The failure requires clock skew, or a clock that jumps back. In this counterexample, two calls overlap.",
   );
 });
 

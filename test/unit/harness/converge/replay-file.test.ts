@@ -40,7 +40,11 @@ describe("a replay file", () => {
   test.each([
     ["cut short", formatReplayFile(file).slice(0, 200), /its end is missing/],
     ["something else", '{"schema": "harness.result/1"}', /is not a Holdfast counterexample.*harness\.result\/1/],
-    ["of another version", '{"schema": "harness.counterexample/7"}', /another version \(harness\.counterexample\/7\)/],
+    [
+      "of another version",
+      '{"schema": "harness.counterexample/7"}',
+      /unsupported format \(harness\.counterexample\/7\)/,
+    ],
     [
       "with an event that there is not",
       JSON.stringify({ schema: "harness.counterexample/2", ...file, steps: [{ event: "dance", region: "fra" }] }),
@@ -59,7 +63,7 @@ describe("a replay file", () => {
     [
       "with a message that nobody sends",
       JSON.stringify({ schema: "harness.counterexample/2", ...file, steps: [{ event: "deliver", message: 99 }] }),
-      /damaged: message 99 arrives, and no step before it sends it/,
+      /damaged: message 99 is delivered, but no earlier step sends it/,
     ],
     [
       "with an increment by nothing",
@@ -71,7 +75,7 @@ describe("a replay file", () => {
     [
       "with an insert behind the list",
       withOperation({ kind: "insert", value: 1, index: 50 }),
-      /damaged: steps\.0\.index is 50, and the list has at most 0 items there/,
+      /damaged: steps\.0\.index is 50, but the list has at most 0 items at that step/,
     ],
   ])("that is %s is refused, and the message says so", (_, text, message) => {
     expect(() => parseReplayFile(text, "x.json")).toThrow(message);
@@ -86,14 +90,14 @@ describe("a replay file", () => {
     expect(() => replayRecording(refusing, file)).toThrow(/step 1: the type refuses every "set" now \(READ_ONLY\)/);
   });
 
-  test("does not apply any more, if the type now declares not to survive one of its steps", () => {
+  test("can no longer be replayed, if the type now declares not to survive one of its steps", () => {
     const declaring = { ...documentAdapter(), survivesOldBackups: false };
     const steps: ReplayFile["steps"] = [
       { event: "backup", region: "fra" },
       { event: "restore", region: "fra" },
     ];
     expect(() => replayRecording(declaring, { ...file, steps })).toThrow(
-      /does not apply any more: step 2: the type declares survivesOldBackups: false now/,
+      /can no longer be replayed: step 2: the type declares survivesOldBackups: false now/,
     );
   });
 

@@ -12,7 +12,7 @@ describe("values", () => {
     const { failed, warnings } = await search(register({ replica: throughJson }));
     expect(failed).toEqual({});
     expect(warnings).toEqual([
-      "title does not support NaN (shows null after a message), -0 (shows 0 after a message), undefined (shows nothing after a message). The search skipped these values. To choose for yourself, declare `values`.",
+      "title does not support NaN (shows null after a message), -0 (shows 0 after a message), undefined (shows nothing after a message). The search skipped these values. To choose the tested values yourself, declare `values`.",
     ]);
   });
 

@@ -18,7 +18,7 @@ test.each([
   ["clock-not-saved", /clock is behind the last timestamp/],
   ["prototype-keys", /only applied its own operations/],
   ["drift-refused-too-late", /before it refused/],
-  ["operation-applied-twice", /same message arrived again/],
+  ["operation-applied-twice", /that message was delivered again/],
 ])("the steps of broken/%s prove its cause", async (name, cause) => {
   expect(await causeOf(await loadAdapter(`broken/${name}`))).toMatch(cause);
 });
@@ -39,11 +39,11 @@ test("a load that runs the saved stamp through the drift guard", async () => {
     if (saved.time.l - clock.now() > 60_000) throw new RangeError("clock drift");
     return saved;
   };
-  expect(await causeOf(register({ load }), 200)).toBe("load() throws only after a wall clock has stepped.");
+  expect(await causeOf(register({ load }), 200)).toBe("load() throws only after a wall clock has jumped.");
 });
 
 test("a guard that throws, and is not declared", async () => {
-  expect(await causeOf(register({ declared: { hlc: undefined } }))).toMatch(/only after a wall clock has stepped/);
+  expect(await causeOf(register({ declared: { hlc: undefined } }))).toMatch(/only after a wall clock has jumped/);
 });
 
 test("a guard that drops a message without saying so", async () => {

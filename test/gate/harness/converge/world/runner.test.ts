@@ -142,7 +142,7 @@ test("a counter of 32 bits loses increments, and counts none twice", () => {
 test("items of a list that changed places are named, and which stood first", () => {
   const { found } = search(newestFirst, 200, ["ORDER"]);
   const { expected, actual } = found.get("ORDER")!;
-  const [, first, second] = /^todo has ("\w") before ("\w"), as was shown before$/.exec(expected)!;
+  const [, first, second] = /^todo has ("\w") before ("\w"), the order that was shown earlier$/.exec(expected)!;
   expect(actual.indexOf(second!)).toBeLessThan(actual.indexOf(first!));
   expect(actual).toContain(second);
 });

@@ -80,7 +80,7 @@ test("INPUT-MUTATED: apply() changes its operation, and all other steps stay wha
   expect(run(changing, [add("fra", 3)], { deep: true })).toMatchObject({
     oracle: "INPUT-MUTATED",
     failedAt: 0,
-    expected: "apply() leaves the amount of its operation at 3",
+    expected: "apply() does not mutate its argument, whose amount stays 3",
     actual: "apply() changed it to 0",
   });
 });
@@ -91,7 +91,7 @@ test("a property of a replica that should be a function is a mistake of the set-
       log(() => ({ state: {} })),
       [],
     ),
-  ).toThrow(/^`state` of a replica must be a function, and it is \{\}/);
+  ).toThrow(/^a replica's `state` must be a function, but it is \{\}/);
 });
 
 test("REFUSED: a message that is refused to the end is told by its code, at its step", () => {

@@ -115,7 +115,7 @@ describe("failures are told", () => {
     const [one] = await reportFailures(await pool(async () => "" as never), [failure]);
     expect(one?.counterexample).toMatchObject({
       oracle: "NOT-REPEATABLE",
-      actual: expect.stringMatching(/^it passed in a new thread.*the module keeps state/),
+      actual: expect.stringMatching(/^it passed in a new thread.*the module either keeps state/),
     });
     expect(one?.counterexample.recording).toBeUndefined();
   });
