@@ -30,7 +30,7 @@ export function askAgents<Answer>(
       answers.writeFile(`${shard.index + 1}-of-${shard.count}.json`, `${JSON.stringify(answer, null, 1)}\n`),
     onProgress({ done, of, agents, schedulesPerSecond, failed }) {
       run.showAndSave({
-        phase: `${done} of ${of} shards, ${agents} at work`,
+        phase: `${done} of ${of} shards, active agents: ${agents}`,
         elapsedMs: performance.now() - startedMs,
         rate: { perSecond: schedulesPerSecond, unit: "schedules" },
         violations: failed,

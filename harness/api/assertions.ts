@@ -74,7 +74,7 @@ function judgeProperties(result: Result, name: string | undefined): AssertionOut
   };
 }
 
-const ONLY_COST = "a run without faults measures cost, and cannot show that a lock is safe";
+const ONLY_COST = "a run without faults measures only performance, and cannot show that a lock is safe";
 
 /** Results that say whether a lock holds. */
 export type HoldResult = LockResult | MatrixResult | ExploreResult | SimulationResult;
@@ -125,14 +125,14 @@ function judgeMatrix(result: MatrixResult, name: string | undefined): AssertionO
     });
     const left = bad.length - shown.length;
     const more = left > 0 ? [`${left} more cells broke or hung.`] : [];
-    return no(result, `${bad.length} of ${cells.length} cells broke or hung`, [...shown, ...more]);
+    return no(result, `${bad.length} of ${cells.length} matrix cells broke or hung`, [...shown, ...more]);
   }
   const open = cells.filter(({ verdict }) => verdict === "unknown");
   if (open[0]) {
     const { lock, scenario, reason } = open[0];
     return unknown(
       result,
-      `${open.length} of ${cells.length} cells reached no verdict, such as ${lock} in ${scenario}: ${reason}`,
+      `${open.length} of ${cells.length} matrix cells reached no verdict, such as ${lock} in ${scenario}: ${reason}`,
     );
   }
   if (cells.length === 0) return unknown(result, "no matrix case applies");

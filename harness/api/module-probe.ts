@@ -150,7 +150,7 @@ function startProbe(
     child.on("error", () => settle(() => resolve({})));
     child.on("close", () =>
       settle(() => {
-        const loop = `it has used ${processorS} s of CPU time and still runs. Look for an endless loop`;
+        const loop = `it has used ${processorS} s of CPU time and is still running. Look for an infinite loop`;
         if (begins && !cameBack) {
           resolve({ cannotLoad: `${path} ${howLoadingEnds(exitCode, loop, waitedS)}.` });
         } else if (exitCode === TIME_USED_UP) {
@@ -177,5 +177,5 @@ function howLoadingEnds(exitCode: string, loop: string, waitedS: number | undefi
   }
   if (exitCode === UNSETTLED_AWAIT) return `${hangs} it has a top-level await that never resolves`;
   const how = exitCode === "" ? "a signal to its process group" : `exit code ${exitCode}`;
-  return `exits its process while loading (${how}). A module must not do that. Look for process.exit`;
+  return `exits its process while loading (${how}). Look for a call to process.exit that runs on import`;
 }

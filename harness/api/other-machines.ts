@@ -35,10 +35,14 @@ export function findSentModule(
 ): ModuleRef {
   if (!sent) return findWorkload(kind, name, cwd).ref;
   const path = resolve(cwd, sent.file);
-  const problem = !existsSync(path) ? "is not here" : hashOf(path) !== sent.sha256 ? "is another file here" : undefined;
+  const problem = !existsSync(path)
+    ? "is missing on this machine"
+    : hashOf(path) !== sent.sha256
+      ? "has different contents on this machine"
+      : undefined;
   if (problem === undefined) return { name, path };
   throw new UnavailableError(
-    `The ${kind} ${sent.file} of the run ${problem} (${path}): start harness worker in a checkout of the same files.`,
+    `The run's ${kind} module ${sent.file} ${problem} (${path}): start harness worker in a checkout of the same files.`,
     { code: "OTHER_MODULE" },
   );
 }

@@ -200,7 +200,7 @@ export class Run<Kind extends Result["kind"]> {
 
   /** Stores what the run has recorded until now. Call it when a part of the work is complete. */
   save(reason = STILL_RUNNING): void {
-    if (!this.#resultSoFar) throw new Error("A run must begin before it saves.");
+    if (!this.#resultSoFar) throw new Error("A run cannot be saved before it has begun.");
     this.#hasSaved = true;
     const result = this.#resultSoFar(reason);
     const { request, io } = this.#options;

@@ -22,7 +22,7 @@ export function findRunFolder(
     throw new UsageError(
       named === undefined
         ? `There is no run in ${resolve(cwd, out)} yet. Create one with harness lock, or name a run's folder.`
-        : `There is no run at ${path}, nor one of that name in ${resolve(cwd, out)}.`,
+        : `There is no run at ${path}, and no run with that name in ${resolve(cwd, out)}.`,
       { code: "NO_RUN" },
     );
   }
@@ -106,7 +106,7 @@ function findBesidePage(page: string, named: string, path: string): Result {
     ? "The HTML file is truncated."
     : "Only run reports from Holdfast 0.4 or later embed their result.";
   throw new UsageError(
-    `${named} has no result in it. ${why} Name the ${RESULT_FILE} of its run, or put that file beside it.`,
+    `${named} has no result in it. ${why} Pass the run's ${RESULT_FILE} instead, or copy that file into the same folder.`,
     { code: "NO_RESULT" },
   );
 }

@@ -85,7 +85,7 @@ export function crdtOfCounterexample(
   const place = module === undefined || path === undefined ? undefined : resolve(dirname(path), module);
   if (place !== undefined && !existsSync(place) && !existsSync(resolve(cwd, argument))) {
     throw new UsageError(
-      `${path} belongs to the data type ${argument}, and there is no such file, neither here nor in ${dirname(place)}. Run this in the folder of the data type, or leave the counterexample where it was written.`,
+      `${path} was recorded with the data type ${argument}, but there is no such file here or in ${dirname(place)}. Run this command in the data type's folder, or move the counterexample back to where it was written.`,
       { code: "NO_FILE" },
     );
   }
@@ -148,7 +148,7 @@ export function addCall(
   const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
   if (!locks.some(({ isFile }) => isFile)) refuse("it needs the file of your lock. Add --lock ./my-lock.js");
   if (locks.every((lock) => !lock.isFile || isBridgedText(lock)))
-    refuse(`it is for JavaScript. A lock in another language defines with_lock (${GUIDE})`);
+    refuse(`it applies only to JavaScript locks. A lock in another language must define with_lock (${GUIDE})`);
   return locks.map(({ text, place, isFile, options }) => {
     if (!isFile || isBridgedText({ place, options }) || callIn(options) !== undefined) return text;
     if (Object.keys(options).length > 0) refuse(`only adapters accept options. Put the options of ${text} in the call`);
@@ -214,11 +214,11 @@ function refuseOtherLanguage(found: FoundWorkload, isVirtual: boolean): void {
   const { path } = found.ref;
   if (isBridgedWorkload(found) && isVirtual)
     throw impossible(
-      `${path} is in another language, and only JavaScript runs in virtual time. Use harness lock or harness matrix, with a real Redis and without --virtual.`,
+      `${path} cannot run in virtual time, which supports only JavaScript. Use harness lock or harness matrix, with a real Redis and without --virtual.`,
     );
   if (!isBridgedWorkload(found) && OTHER_SOURCE.test(path))
     throw new UsageError(
-      `--lock: ${path} is in a language for which Holdfast has no bridge. Port the one that \`npx harness init python\` writes, and name your program: --lock './my-lock(bridge=true)' (${GUIDE}).`,
+      `--lock: ${path} is in a language for which Holdfast has no bridge (a small program that calls the lock). Port the bridge that \`npx harness init python\` writes, and pass your program: --lock './my-lock(bridge=true)' (${GUIDE}).`,
       { code: "BAD_MODULE" },
     );
 }

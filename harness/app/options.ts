@@ -16,7 +16,7 @@ export const appOptions = {
     group: PROGRAM_HELP_GROUP,
     type: whole({ max: 64 }),
     default: "3",
-    summary: "How many processes of the command after -- run",
+    summary: "Number of processes to start with the command after --",
   }),
   role: listOption({
     group: PROGRAM_HELP_GROUP,
@@ -37,7 +37,7 @@ export const appOptions = {
     split: false,
     examples: ["QUEUE_REDIS={url}"],
     summary:
-      "Set a variable for the program and for every command of the run. {url}, {host}, {port}, {sentinels}, {nodes}, {pgport}, {worker}, {effects} and {http} are replaced, also in the program's arguments and in --data. {effects} needs --effect-http",
+      "Set an environment variable for the program and all other commands. {url}, {host}, {port}, {sentinels}, {nodes}, {pgport}, {worker}, {effects} and {http} are replaced, also in the program's arguments and in --data. {effects} needs --effect-http",
   }),
   postgres: option({
     group: PROGRAM_HELP_GROUP,
@@ -50,7 +50,7 @@ export const appOptions = {
     group: PROGRAM_HELP_GROUP,
     type: oneOf("host", "private"),
     summary:
-      "private: the run has a network of its own, in which localhost:5432 and localhost:6379 are its private servers. Needs Linux",
+      "private: run in an isolated network, where localhost:5432 and localhost:6379 are the run's own servers. Needs Linux",
   }),
   scenario: option({
     variable: "HARNESS_SCENARIO_FILE",
@@ -58,14 +58,14 @@ export const appOptions = {
     type: text("FILE"),
     examples: ["checkout.scenario.mjs", "scenarios.mjs#coupon"],
     summary:
-      "Run this file's requests concurrently and with faults, and compare the outcome with sequential runs. With --tests, --start or --bullmq, it only adds stubs and what to ignore",
+      "Run this file's requests concurrently and with faults, and compare the outcome with sequential runs. With --tests, --start or --bullmq, the file only supplies stubs and ignore rules",
   }),
   tests: option({
     group: PROGRAM_HELP_GROUP,
     type: text("COMMAND"),
     examples: ["npm run test:e2e", "pytest tests/api"],
     summary:
-      "Your own tests, which call the application in their process or send HTTP to BASE_URL. Each request that writes is then raced against itself, and hit by faults",
+      "Command that runs your API tests, in-process or against BASE_URL. Holdfast then sends each write request twice concurrently, and injects faults into it",
   }),
   backgroundWithin: option({
     group: PROGRAM_HELP_GROUP,
@@ -101,7 +101,8 @@ export const appOptions = {
     group: EFFECTS_HELP_GROUP,
     type: text("QUERY"),
     examples: ["SELECT order_id FROM payouts"],
-    summary: "Query that has one row for each effect so far, with the name of the job first. Needs --postgres",
+    summary:
+      "Query that returns one row for each effect so far, with the job's name in the first column. Needs --postgres",
   }),
   effectHttp: option({
     group: EFFECTS_HELP_GROUP,
@@ -136,7 +137,7 @@ export const appOptions = {
   recoverWithin: option({
     group: PROPERTIES_HELP_GROUP,
     type: duration(),
-    whenAbsent: "30 s plus the TTLs of job locks; a day for an interrupted job",
+    whenAbsent: "30 s plus the TTLs of job locks; an interrupted job may take a day",
     summary: "How soon work must resume after a fault has healed",
   }),
   answerWithin: option({
@@ -152,14 +153,14 @@ export const appOptions = {
     split: false,
     examples: ["job-lock=lock:*", "no-job-names"],
     summary:
-      "Override an inference: job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials. Prefix no- to deny it",
+      "Override what Holdfast infers about the program: job-names, job-lock=PATTERN, periodic-lock=KEY, idle-waits, machine-stalls, restorable-state or separate-trials. Prefix no- to negate one",
   }),
 
   start: option({
     group: WORK_HELP_GROUP,
     type: text("COMMAND"),
     examples: ["node enqueue.js", "node enqueue.js {id}"],
-    whenAbsent: "the program finds its work by itself",
+    whenAbsent: "none; the program finds its own work",
     summary: "Command that adds all jobs. If it contains {id}, it runs once for each job",
   }),
   due: option({
@@ -172,13 +173,13 @@ export const appOptions = {
   jobOptions: option({
     group: WORK_HELP_GROUP,
     type: text("JSON"),
-    whenAbsent: "those of BullMQ; with --effect-sql, 50 attempts 2 s apart",
+    whenAbsent: "BullMQ's defaults; with --effect-sql, 50 attempts 2 s apart",
     examples: ['{"attempts":3,"backoff":1000}'],
     summary: "The options with which --bullmq adds each job",
   }),
   http: flag({
     group: WORK_HELP_GROUP,
-    summary: "The program serves HTTP. Each worker gets a free PORT, and APP_URL balances over them",
+    summary: "The program serves HTTP. Each worker gets a free PORT, and APP_URL is a load balancer for them",
   }),
   request: option({
     group: WORK_HELP_GROUP,
@@ -257,12 +258,12 @@ export const appOptions = {
     group: REDIS_HELP_GROUP,
     type: text("NAME"),
     default: "mymaster",
-    summary: "The name by which the sentinels know the primary",
+    summary: "The primary's name in the Sentinel configuration",
   }),
   redis: option({
     group: REDIS_HELP_GROUP,
     type: redisUrl,
-    whenAbsent: "a server of the run",
+    whenAbsent: "a private server",
     summary: "Use this Redis server. The run removes nothing from it, and does not stop it",
   }),
   listen: option({
@@ -270,7 +271,7 @@ export const appOptions = {
     type: whole({ min: 0, max: 65_535 }),
     examples: ["6380"],
     whenAbsent: "6379, if it is free",
-    summary: "An extra Redis port, for programs with a hard-coded port. 0: none",
+    summary: "An extra Redis port, for programs with a hard-coded port. 0 disables it",
   }),
   redisBin: redisBinOption(REDIS_HELP_GROUP),
 } as const;

@@ -127,7 +127,7 @@ const clockBenchmarks: readonly MicroBenchmark[] = [
     name: "clock/hlc-now",
     group: "clock",
     unit: "ns",
-    summary: "Issues the timestamp of a local event",
+    summary: "Issues a timestamp for a local event",
     prepare() {
       const clock = new HybridLogicalClock({ node: "fra", clock: steadyClock() });
       return { run: () => timeBatch(OPERATIONS, () => clock.now()) };
@@ -230,7 +230,7 @@ function bare(servers: BenchServers): MicroBenchmark {
     name: BARE,
     group: "lock",
     unit: "µs",
-    summary: "SET NX PX and the release script, with ioredis alone",
+    summary: "SET NX PX and the release script, using plain ioredis",
     async prepare() {
       const [node] = await servers.nodes(1);
       const redis = new Redis({ host: node?.host ?? "", port: node?.port ?? 0 });
@@ -284,7 +284,7 @@ async function prepareCycle(name: string, servers: BenchServers): Promise<Prepar
       // A new key each time. So if an acquire fails on a slow machine, it does not block the next one.
       const key = `key:${number++}`;
       const outcome = await lock.acquire(key, TTL_MS, { signal });
-      if (outcome.outcome === "refused") throw new Error(`${name} refused a key that nobody held.`);
+      if (outcome.outcome === "refused") throw new Error(`${name} failed to lock a key that nobody held.`);
       if (outcome.outcome === "granted") await lock.release(key, outcome.token);
       else failed += 1;
       return undefined;
@@ -338,7 +338,7 @@ function applies(entry: CrdtEntry): MicroBenchmark {
 function receives(entry: CrdtEntry): MicroBenchmark {
   return {
     ...common(entry, "receive"),
-    summary: `Receives the state of a peer with ${CRDT_OPERATIONS} operations of its own, and reads the value`,
+    summary: `Merges the state of a peer that has applied ${CRDT_OPERATIONS} operations, and reads the value`,
     async prepare() {
       const adapter = await loadEntry(entry);
       const [ours, theirs] = [filled(adapter, 0), filled(adapter, 1)];

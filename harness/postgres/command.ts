@@ -85,12 +85,12 @@ export async function runSetupCommand(command: string, options: CommandOptions):
     guard.check();
     stop.signal.throwIfAborted();
     const refuse = (what: string) =>
-      new UsageError(`The setup of PostgreSQL, \`${command}\` in ${cwd}, ${what}`, { code: "BAD_SIMULATION" });
+      new UsageError(`The PostgreSQL setup command, \`${command}\` in ${cwd}, ${what}`, { code: "BAD_SIMULATION" });
     const lastOutput = blankSecrets(output).slice(-KEPT_CHARACTERS).trim();
     if (code !== 0) throw refuse(`ended with ${endedBy ?? `exit code ${code}`}:\n${lastOutput}`);
     if (!gateway.wasUsed())
       throw refuse(
-        "never connected to the private server. It must take its address from DATABASE_URL, or from PGHOST and PGPORT.",
+        "never connected to the private server. It must read the server's address from DATABASE_URL, or from PGHOST and PGPORT.",
       );
   } finally {
     guard.close();

@@ -10,7 +10,8 @@ import { asksForEncryption, encode, encodeError, type SqlError } from "./protoco
 export const POSTGRES_RESTART: Omit<ProcessFaultDefinition, "inject"> = {
   name: "postgres-restart",
   group: "postgres",
-  summary: "PostgreSQL ends its connections and their transactions, and refuses new ones until it is back",
+  summary:
+    "PostgreSQL closes its connections, aborts their transactions, and refuses new connections until it has restarted",
   parameters: {},
   targets: ["node"],
   lasts: true,
@@ -90,7 +91,9 @@ export function keepFittingTargets(
       .map((term) => ({ ...term, names: term.names.filter((name) => canTarget(fault, name, node ?? "")) }))
       .filter(({ names }) => names.length > 0);
     if (terms.length > 0 || spec.terms.every(({ names }) => names.length === 0)) return { ...spec, terms };
-    throw refuse(node ? `${fault.name} is a fault of another server` : `${fault.name} needs the option postgres`);
+    throw refuse(
+      node ? `${fault.name} does not apply to the targeted server` : `${fault.name} needs the option postgres`,
+    );
   });
   return { ...plan, specs };
 }

@@ -50,7 +50,7 @@ export async function findPostgres(options: FindPostgresOptions = {}): Promise<P
   let problem = "only on Debian and Ubuntu";
   if (hasApt(system)) {
     onProgress?.(
-      `No PostgreSQL is installed: fetching a private copy from this system's packages, once, into ${cache}`,
+      `No PostgreSQL is installed: downloading a private copy from this system's package repository. It will be cached in ${cache}`,
     );
     try {
       return await makePrivateCopy(POSTGRES_PACKAGES, { system, cache, onProgress, supervisor });
@@ -87,9 +87,12 @@ export async function findInstalledPostgres(
     const bin = /^(postgres|initdb)$/.test(basename(named)) && !system.isFolder(named) ? dirname(named) : named;
     const found = await inspectFolder(system, resolve(bin), "environment");
     if (typeof found !== "string") return found;
-    throw new UsageError(`HARNESS_POSTGRES_BIN: ${found}. Name the folder of postgres and initdb, or unset it.`, {
-      code: "BAD_POSTGRES_BIN",
-    });
+    throw new UsageError(
+      `HARNESS_POSTGRES_BIN: ${found}. Set it to the folder that contains postgres and initdb, or unset it.`,
+      {
+        code: "BAD_POSTGRES_BIN",
+      },
+    );
   }
   const initdb = onPath(system, "initdb");
   if (!initdb) tried.push("initdb: not on PATH");

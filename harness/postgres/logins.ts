@@ -67,7 +67,7 @@ export class Logins {
 
 const describeAmbiguity = (one: string, other: string): string =>
   `The simulation uses the PostgreSQL databases ${one} and ${other}, but its setup created neither. ` +
-  `Only one unknown name can be mapped to the database of DATABASE_URL. For the other, run CREATE DATABASE in the option postgres.`;
+  `Holdfast can map only one unknown name to the DATABASE_URL database. For the other, run CREATE DATABASE in your PostgreSQL setup.`;
 
 /** What ALTER DATABASE and ALTER ROLE have set for a login. Later settings override earlier ones. */
 export function listStoredSettings(login: Login, { settings }: Directory): string[][] {
@@ -92,7 +92,7 @@ export const HAS_POLICIES = "select from pg_policy limit 1";
 
 export const describeHiddenPolicies = (name: string, user: string): string =>
   `${name} connects to PostgreSQL as ${user}, which your setup did not create, so it would be a superuser and bypass row-level security. ` +
-  `Run CREATE ROLE ${user} in the option postgres.`;
+  `Run CREATE ROLE ${user} in your PostgreSQL setup.`;
 
 /** Whether a database has row-level security. @param folder that of the server */
 export async function hasPolicies(folder: string, database: string): Promise<boolean> {

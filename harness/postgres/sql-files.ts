@@ -39,14 +39,14 @@ class LeftOut {
 function listFiles(path: string, leftOut: LeftOut): string[] {
   if (/\bpostgres(ql)?:\//.test(path))
     throw refuse(
-      "it takes no URL. A simulation never uses a server of yours, because each schedule resets the data. Name SQL files, a function or a command.",
+      "it takes no URL. A simulation never uses your own server, because it resets the data for each schedule. Pass SQL files, a function or a command.",
     );
   if (!existsSync(path)) throw refuse(`there is no file ${path}. For a command, write { command: "..." }.`);
   if (!statSync(path).isDirectory()) return [path];
   const all = readdirSync(path, { recursive: true, encoding: "utf8" });
   const { names, undoing, unused } = chooseMigrations(all);
   for (const name of listPrograms(all))
-    leftOut.add("migrations that are not SQL, which need your tool's command in place of the folder", name);
+    leftOut.add("migrations that are not SQL (to run them, pass your migration command instead of the folder)", name);
   for (const name of undoing) leftOut.add("files that undo or verify a migration", name);
   for (const name of unused) leftOut.add("files that Flyway would not run on an empty database", name);
   if (names.length === 0) throw refuse(`the folder ${path} has no .sql file.`);
@@ -55,7 +55,7 @@ function listFiles(path: string, leftOut: LeftOut): string[] {
 
 function readSqlFile(file: string, leftOut: LeftOut): { file: string; text: string; dumped: string | undefined } {
   if (isArchive(file))
-    throw refuse(`${file} is an archive of pg_dump. Convert it to SQL with \`pg_restore -f schema.sql ${file}\`.`);
+    throw refuse(`${file} is a pg_dump archive. Convert it to SQL with \`pg_restore -f schema.sql ${file}\`.`);
   const whole = readTextFile(file);
   const text = IS_DUMP.test(whole) ? whole : cutDownPart(whole);
   if (text !== whole) leftOut.add("the part that undoes a migration, in", basename(file));
@@ -88,7 +88,7 @@ export async function runSqlFiles(
   const files = paths.flatMap((path) => listFiles(path, leftOut)).map((file) => readSqlFile(file, leftOut));
   // Further files may need the dumped database by its name.
   const moved = files.length === 1 && files[0]!.text.match(/^CREATE DATABASE /gm)?.length === 1 && files[0]!.dumped;
-  if (moved) leftOut.add("CREATE DATABASE, and loads the dump into the database of DATABASE_URL", moved);
+  if (moved) leftOut.add("CREATE DATABASE, and loads the dump into the DATABASE_URL database", moved);
   for (const { file, text } of files) {
     const isDump = IS_DUMP.test(text);
     let backend = await open(MAIN_DATABASE);

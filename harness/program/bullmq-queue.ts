@@ -127,8 +127,8 @@ function loadBullmq({
     return { Queue, ioredis: hasIoredis ? (evaluate(resolve("ioredis")) as Ioredis) : { default: Redis, Cluster } };
   } catch (error) {
     throw new UnavailableError(
-      `--bullmq needs the package bullmq of your project, but it cannot be loaded from ${cwd}: ${messageOf(error).split("\n")[0]}. ` +
-        "Install it there, start the run in the folder of your program, or add the jobs with --start.",
+      `--bullmq needs your project's bullmq package, but it cannot be loaded from ${cwd}: ${messageOf(error).split("\n")[0]}. ` +
+        "Install it there, start the run in your program's folder, or add the jobs with --start.",
       { code: "MISSING_PACKAGE", cause: error },
     );
   }

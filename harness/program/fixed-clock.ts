@@ -14,9 +14,11 @@ export function explainFixedClock(file: string): string | undefined {
   const head = readHead(file);
   const name = basename(file);
   if (!head.startsWith("\x7fELF")) return undefined;
-  if (head.includes(GO_NOTE)) return `${name} is a Go program, which asks the kernel for the time`;
-  if (head.includes("/ld-musl")) return `${name} uses musl in place of glibc`;
-  return isStatic(Buffer.from(head, "latin1")) ? `${name} is a static binary, which loads no library` : undefined;
+  if (head.includes(GO_NOTE)) return `${name} is a Go program, which reads the time directly from the kernel`;
+  if (head.includes("/ld-musl")) return `${name} uses musl instead of glibc`;
+  return isStatic(Buffer.from(head, "latin1"))
+    ? `${name} is a static binary, which cannot load libfaketime`
+    : undefined;
 }
 
 /** Like `explainFixedClock`, for a running program. Only processes with a TCP socket count, so a helper such as esbuild does not. */

@@ -125,7 +125,7 @@ export function listUnseenWork({ work, effects }: AppPlan, unplayed: "month" | "
     return ["successful responses whose body reports an error (add --effect to detect them)"];
   if (work.from !== "program" || !effects) return [];
   return work.due
-    ? [`failures that need many ticks, such as a key whose name returns each ${unplayed}`]
+    ? [`failures that need many cron ticks, such as a key name that recurs every ${unplayed}`]
     : ["missed work, because Holdfast submitted no jobs (for a scheduled job, say when it must run with --due)"];
 }
 

@@ -94,7 +94,7 @@ export function outputFile(path: string): OutputFile {
     write(line) {
       if (left <= 0) return;
       left -= line.length + 1;
-      file.write(left > 0 ? `${blankSecrets(line)}\n` : "Later lines were not kept: there were too many.\n");
+      file.write(left > 0 ? `${blankSecrets(line)}\n` : "The output was too long, so later lines were not kept.\n");
     },
     close() {
       left = 0;

@@ -31,7 +31,7 @@ export function parseTimetable(written: string, programZone: string | undefined)
   // The parser would fill up missing fields, and so read a slip as another timetable.
   const fields = cron.split(/\s+/).length;
   if (!cron.startsWith("@") && fields !== 5 && fields !== 6)
-    throw new Error(`cron has five fields, or six with seconds, and this has ${fields}`);
+    throw new Error(`a cron expression needs five fields, or six with seconds, but this one has ${fields}`);
   findNextTick({ cron, timeZone }, Date.now());
   return { cron, timeZone };
 }

@@ -185,7 +185,7 @@ export function startWorkers(options: WorkersOptions): Workers {
 }
 
 /** For faults that act inside a worker. Never called, because a plan with such a fault is refused. */
-const refuseInside = () => Promise.reject(new Error("this fault works only with the workers of Holdfast"));
+const refuseInside = () => Promise.reject(new Error("this fault works only with Holdfast's built-in workers"));
 
 function refusal(
   command: readonly string[],
@@ -196,7 +196,7 @@ function refusal(
   const name = command.join(" ");
   if (error) {
     return new UsageError(
-      `${name} cannot be started: ${messageOf(error)}. Check the path. It is relative to this folder.`,
+      `${name} cannot be started: ${messageOf(error)}. Check the path, which is relative to the working folder.`,
       {
         code: "PROGRAM_NOT_STARTED",
         cause: error,
@@ -208,7 +208,7 @@ function refusal(
     code === 0
       ? "A worker must keep running: if it daemonizes, start it in the foreground."
       : lines.some((line) => /EADDRINUSE|address already in use/i.test(line))
-        ? "Each worker must listen at its own PORT. For a program with a fixed port, add --workers 1 --env PORT=THAT_PORT."
+        ? "Each worker must listen on its own PORT. For a program with a fixed port, add --workers 1 --env PORT=THAT_PORT."
         : "Start the program manually to see whether it works without Holdfast.";
   return new UsageError(
     `${name} ${how} after ${(livedMs / 1000).toFixed(1)} s, before it had done any work. ${advice}${quotedLines(lines)}`,

@@ -75,7 +75,10 @@ function rowWithoutFinding({ status, statusReason }: Result, name: string, { arm
 
 /** A baseline is in the table only if it lost work. */
 function lockRows(result: LockResult): Property[] {
-  const doubt = result.power?.enough === false ? "Too few jobs ran twice without a lock." : undefined;
+  const doubt =
+    result.power?.enough === false
+      ? "Even without a lock, too few jobs ran twice to show that the lock prevents duplicates."
+      : undefined;
   return result.arms.flatMap(({ name: arm, role, jobs }) => {
     const checks = role === "lock" ? (result.checks ?? LOCK_CHECKS) : [];
     return checkRows(result, { arm, checks, tested: { jobs: jobs.offered }, doubt });
@@ -113,7 +116,7 @@ function unconfirmedMistakes({ explored = [], trials = [] }: LockResult): string
     mistakes.flatMap((title) => {
       const verdict = trials.find((trial) => trial.arm === arm && trial.defect?.title === title)?.verdict;
       const unseen = verdict === "held" ? " that was not seen on real processes" : "";
-      return verdict === "broke" ? [] : [`In virtual time, ${arm} made a mistake${unseen}: ${title}.`];
+      return verdict === "broke" ? [] : [`In virtual time, ${arm} had a defect${unseen}: ${title}.`];
     }),
   );
 }

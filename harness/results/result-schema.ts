@@ -46,7 +46,7 @@ export function parseResult(text: string, source: string): Result {
   const version = versionOf(value, source);
   if (version > RESULT_VERSION) {
     throw new UsageError(
-      `${source} has version ${version} of the result format. This version of Holdfast reads up to version ${RESULT_VERSION}. Use the version that wrote the result, or a newer one.`,
+      `${source} uses version ${version} of the result format. This version of Holdfast reads up to version ${RESULT_VERSION}. Use the version that wrote the result, or a newer one.`,
       { code: "NEWER_RESULT" },
     );
   }

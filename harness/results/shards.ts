@@ -82,7 +82,7 @@ export function refuseDifferent<Part extends { source: string }>(
     );
     if (key === undefined) continue;
     throw bad(
-      `${first.source} and ${part.source} do not belong together: ${key} is ${shown(wanted[key])} in the first and ${shown(found[key])} in the second.`,
+      `${first.source} and ${part.source} are not shards of the same run: ${key} is ${shown(wanted[key])} in the first and ${shown(found[key])} in the second.`,
     );
   }
 }

@@ -61,15 +61,15 @@ export function whatIs(value: unknown): string {
   if (Array.isArray(value)) return "a list";
   if (typeof value !== "object" || value === null) return `the value ${JSON.stringify(value)}`;
   const schema = schemaOf(value);
-  if (schema === undefined) return 'a document without the "schema" that every file of Holdfast has';
+  if (schema === undefined) return 'a document without the "schema" field that all Holdfast files have';
   const [, name = "", version = ""] = /^harness\.([a-z-]+)\/(\d+)$/.exec(schema) ?? [];
-  const known = { result: "a result", counterexample: "a counterexample", cell: "the result of one cell of a matrix" };
+  const known = { result: "a result", counterexample: "a counterexample", cell: "the result of a single matrix cell" };
   if (name === "history") return "a history";
   if (name === "plan" && schema === PLAN_SCHEMA) {
     const kind = kindOf(value);
     return isPlanKind(kind) ? `the plan of ${plans[kind]}` : `a plan of the unknown kind ${JSON.stringify(kind)}`;
   }
-  if (name === "plan") return `a plan of version ${version}, and this version of Holdfast reads version 1`;
+  if (name === "plan") return `a plan in format version ${version}, but this version of Holdfast reads only version 1`;
   return known[name as keyof typeof known] ?? `a document of schema "${schema}"`;
 }
 
@@ -85,7 +85,7 @@ function whatToDoWith(value: unknown, file: string): string {
   if (/^harness\.plan\/\d+$/.test(schema) && schema !== PLAN_SCHEMA)
     return "Use the version of Holdfast that wrote it, or a newer one";
   if (schema === PLAN_SCHEMA && kindOf(value) === "matrix")
-    return `Name the plan of one of its cells (${join(folder, "cells", "*", "plan.json")}), or run it all again${commandIn(folder)}`;
+    return `Name the plan of one of its cells (${join(folder, "cells", "*", "plan.json")}), or rerun the whole matrix${commandIn(folder)}`;
   if (schema === PLAN_SCHEMA) return again(undefined, folder);
   return "Name the folder of a run, or its plan.json";
 }
@@ -94,9 +94,9 @@ function whatToDoWith(value: unknown, file: string): string {
 function again(result: unknown, folder: string): string {
   const counterexample = counterexamplesIn(folder)[0];
   const command = commandOf(result) ?? storedCommand(folder);
-  const whole = command === undefined ? "Run it again with the command that made it" : `Run it again with: ${command}`;
+  const whole = command === undefined ? "Repeat the run with its original command" : `Run it again with: ${command}`;
   if (counterexample === undefined) return whole;
-  return `Name one of its counterexamples, such as ${counterexample}, or run all of it again${command === undefined ? "" : ` with: ${command}`}`;
+  return `Name one of its counterexamples, such as ${counterexample}, or repeat the whole run${command === undefined ? "" : ` with: ${command}`}`;
 }
 
 const commandIn = (folder: string): string => {
@@ -129,7 +129,7 @@ function readText(file: string): string {
     const next =
       command === undefined
         ? (hintOfRuns(folder) ?? "Name the folder of a run, or a plan.json")
-        : `This run has none. Run it again with: ${command}`;
+        : `This run stored no plan. Run it again with: ${command}`;
     const missing = (error as NodeJS.ErrnoException).code === "ENOENT";
     throw new UsageError(
       missing ? `There is no plan at ${file}. ${next}.` : `The plan ${file} cannot be read: ${messageOf(error)}.`,
@@ -142,7 +142,7 @@ function readText(file: string): string {
 export function hintOfRuns(folder: string): string | undefined {
   const latest = join(folder, "latest");
   if (!existsSync(latest)) return undefined;
-  return `${resolve(folder)} has the folders of several runs. Name one of them, such as ${latest}`;
+  return `${resolve(folder)} contains several runs. Choose one of them, such as ${latest}`;
 }
 
 const schemaOf = (value: unknown): string | undefined => {

@@ -79,7 +79,7 @@ function validateScenario(value: unknown, name: string, written: string): Scenar
   if (error) throw refuse(`${messageOf(error)}. Its members are ${Object.keys(scenarioSchema.shape).join(", ")}`);
   const scenario = value as Scenario;
   const stray = scenario.idempotent?.find((action) => !Object.hasOwn(scenario.actions, action));
-  if (stray !== undefined) throw refuse(`idempotent names "${stray}", which is not one of its actions`);
+  if (stray !== undefined) throw refuse(`\`idempotent\` lists "${stray}", which is not one of its actions`);
   return scenario;
 }
 

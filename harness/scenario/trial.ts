@@ -114,12 +114,17 @@ export function parseTrial(stored: readonly string[] | undefined, outlines: read
   }
   const [scenario = "", storedMode, ...rest] = stored;
   const mode = (Object.keys(TRIAL_MODES) as Mode[]).find((name) => TRIAL_MODES[name] === storedMode);
-  if (!mode) throw scenarioError(`The counterexample has the unknown trial "${storedMode}". Search again.`);
+  if (!mode)
+    throw scenarioError(
+      `The counterexample has the unknown trial type "${storedMode}". Rerun the search to get a new counterexample.`,
+    );
   const [actions, failingHost] = mode === "refused" ? [rest.slice(0, -1), rest.at(-1)] : [rest, undefined];
   const outline = outlines.find(({ name }) => name === scenario);
   if (outline && actions.every((action) => outline.actions.includes(action)))
     return { scenario, mode, actions, failingHost };
-  throw scenarioError(`There is no longer a scenario "${scenario}" with ${actions.join(" and ")}. Search again.`);
+  throw scenarioError(
+    `There is no longer a scenario "${scenario}" with ${actions.join(" and ")}. Rerun the search to get a new counterexample.`,
+  );
 }
 
 /** Builds a test case's name, such as "pay and refund". Users list these names in their known-findings file, so they must stay stable. */

@@ -20,7 +20,7 @@ export const describeTooFew = (schedules: number, covered: Kinds): string =>
 export function describeNeededTime(left: number, spent: { schedules: number; cpuMs: number }): string {
   const neededMs = (spent.cpuMs / Math.max(1, spent.schedules)) * (spent.schedules + left);
   const seconds = Math.max(1, Math.ceil((TIME_MARGIN * neededMs) / 1000));
-  return `Trying each fault once needs ${count(left, "more schedule")}: give the search --time ${seconds}s.`;
+  return `Trying each fault once needs ${count(left, "more schedule")}: rerun with --time ${seconds}s.`;
 }
 
 /** The schedules that are left may be slower than those that ran. */

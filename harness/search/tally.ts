@@ -170,6 +170,6 @@ function makeViolated(name: string, text: string): Extract<Property, { state: "v
 }
 
 const ALL_CUT_SHORT =
-  "Every schedule ended at a known finding, so nothing after it was tested. Fix it, or check that condition with sim.always, which does not stop a schedule.";
+  "Every schedule ended at a known finding, so nothing after that point was tested. Fix the finding, or check that condition with sim.always, which does not stop a schedule.";
 export const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH || name === NO_BUSY_LOOP;
 export const NOT_REACHED = NEEDS["simulation: situation"].occurrences;

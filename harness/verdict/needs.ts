@@ -13,10 +13,10 @@ export const NEEDS = {
   // Locks.
   "lock: mutual exclusion": {
     "contested acquires":
-      "No two workers asked for the same lock. Use stronger faults, such as `--faults default`, or fewer keys (--keys).",
+      "No two workers competed for the same lock. Use stronger faults, such as `--faults default`, or fewer keys (--keys).",
   },
   "lock: keys": { grants: "The command trace contains no key for any acquired lock." },
-  "lock: renewal": { "long jobs": "No job held the lock for longer than its lease." },
+  "lock: renewal": { "long jobs": "No job held the lock for longer than its TTL, so renewal was never needed." },
   "lock: progress": {
     grants: NEVER_GRANTED,
     "grants after a refusal":
@@ -41,19 +41,21 @@ export const NEEDS = {
 
   // Services.
   "app: guarantee": { jobs: "No job had an effect." },
-  "app: recovery": { probes: "No new job ran after a fault. Give the jobs new names each time that they are added." },
+  "app: recovery": {
+    probes: "No new job ran after a fault, so recovery was not tested. Give each job that you add a new id.",
+  },
   "app: crash steps": { "crash points": "No worker crash was tested between the commands of a job." },
-  "app: check": { checks: "The command of --check never ran." },
+  "app: check": { checks: "The --check command never ran." },
   "app: answers": { requests: "No request reached APP_URL." },
   "app: ownership": { locks: "No worker took a lock." },
   "app: no incident": {
-    "signs of work": "No worker had an effect, answered a request with success, or wrote to Redis.",
+    "signs of work": "No worker completed a job, answered a request successfully, or wrote to Redis.",
   },
 
   // Scheduled jobs.
   "app: ticks": {
     ticks: "No cron tick had an effect.",
-    "later runs": "Only one cron tick had an effect, so the job may never run again.",
+    "later runs": "The cron job took effect only once, so the test cannot tell whether it keeps running.",
   },
   "app: recovery of ticks": { probes: "The run ended before it had tested a cron tick after a fault." },
 
@@ -62,7 +64,7 @@ export const NEEDS = {
   "scenario: atomic": { actions: "Some actions were never hit by a fault." },
   "scenario: idempotent": { jobs: "Some jobs were never delivered twice." },
   "scenario: replay": {
-    trials: "The stored pause or fault was not injected, because its target command was never sent.",
+    trials: "The counterexample's pause or fault was not injected, because its target command was never sent.",
   },
 
   // Replicas.

@@ -22,7 +22,7 @@ describe("harness app --virtual --due", { timeout: 300_000 }, () => {
     );
     expect(exitCode).toBe(0);
     expect(held).toEqual(expect.arrayContaining(["at most once", "recovery"]));
-    expect(JSON.stringify(result.limits)).toContain("no server could run");
+    expect(JSON.stringify(result.limits)).toContain("missed while no server was available");
     expect(JSON.stringify(result.limits)).toMatch(/missed after a worker crash[^}]*Shortest example: [^}]*was killed/);
     expect(JSON.stringify(result.limits)).toContain("although no worker had crashed");
     expect(result.statusReason).toContain("not guaranteed");

@@ -16,7 +16,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     const found = await app(...queue, "--only-faults", "worker-kill", ...worker);
     expect(found.violated).toEqual(["exactly once"]);
     expect(found.result.counterexample.message).toMatch(/^Job \d+ was accepted, and had no effect/);
-    expect(found.result.counterexample.message).toContain("only the line is lost");
+    expect(found.result.counterexample.message).toContain("only its log line lost");
     expect(found.result.counterexample.steps[0]).toMatch(/worker\.mjs:1[46]/);
     cpSync(join(latestRun(cwd), "counterexample.json"), join(cwd, "lost.json"));
     const testFile = readdirSync(latestRun(cwd)).find((name) => name.includes(".regression."))!;
@@ -37,7 +37,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
     );
     const jobs = ["--bullmq", "mail", "--job-options", '{"attempts":3,"backoff":600000}', "--effect", "sent (\\S+)"];
     const { result } = await app(...jobs, "--faults", "none", ...worker);
-    expect(result.warnings).toContainEqual(expect.stringContaining("jobs stayed in bull:mail:delayed"));
+    expect(result.warnings).toContainEqual(expect.stringContaining("jobs remained in bull:mail:delayed"));
   });
 
   test("a package of a workspace reads and writes in its own folder, in virtual time and for real", async () => {
@@ -104,7 +104,7 @@ describe("harness app --virtual", { timeout: 300_000 }, () => {
   });
 
   test.for([
-    [["--", "python3", "worker.py"], "starts python3 in place of node or tsx"],
+    [["--", "python3", "worker.py"], "starts python3 instead of node, tsx"],
     [["--", "node worker.mjs | tee log"], "needs a shell"],
     [["--topology", "cluster", ...worker], "--topology cluster"],
     [["--only-faults", "drop-idle", ...worker], "--only-faults drop-idle"],

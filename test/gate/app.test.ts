@@ -32,7 +32,7 @@ test
       const file = join(home, "elsewhere");
       const { exitCode, stderr } = await runApp([...sent, "--workers", "1", "--start", `echo {id} >> ${file}`], worker);
       expect({ exitCode, added: readFileSync(file, "utf8") }).toEqual({ exitCode: 64, added: "1\n2\n4\n" });
-      expect(stderr).toContain("Neither the Redis of this run nor a worker received anything");
+      expect(stderr).toContain("Neither this run's Redis nor a worker received anything");
     },
   );
 
@@ -54,9 +54,9 @@ test.for([
   [{ never: ["a|"] }, "--never a|: it matches every line"],
   [{ never: ["a"], answerWithin: "2s" }, "--answer-within measures the requests to APP_URL"],
   [{ never: ["a"], role: ["node api.js"] }, "--role node api.js: write NAME=COMMAND"],
-  [{ never: ["a"], role: ["worker=sleep 1"] }, "there is a role worker already"],
+  [{ never: ["a"], role: ["worker=sleep 1"] }, "the role worker is already defined"],
   [{ never: ["a"], onlyFaults: ["reset"], faults: ["none"] }, "--only-faults chooses among the default faults"],
-  [{ effectSql: "SELECT 1" }, "--effect-sql reads the private PostgreSQL"],
+  [{ effectSql: "SELECT 1" }, "--effect-sql queries the run's private PostgreSQL"],
   [{ never: ["a"], assume: ["job-lock="] }, "--assume job-lock=: write job-names"],
   [{ never: ["a"], bullmq: "q", jobOptions: "3" }, "--job-options 3: write an object"],
   [{ schedules: 3 }, "--schedules applies only with --virtual, --scenario or --tests"],

@@ -92,7 +92,7 @@ describe("report", () => {
     writeFileSync(join(folder, "harness-results", "lock-1", "result.json"), JSON.stringify(newer));
     const { exitCode, stderr } = await harness("report");
     expect(exitCode).toBe(64);
-    expect(stderr).toContain("has version 2 of the result format. This version of Holdfast reads up to version 1");
+    expect(stderr).toContain("uses version 2 of the result format. This version of Holdfast reads up to version 1");
   });
 
   test("--json is the stored result, with the table that one of version 0.1 gets", async () => {
@@ -138,7 +138,7 @@ describe("replay", () => {
     ["[]", "it is a list. Name the folder of a run, or its plan.json."],
     [
       '{"schema":"harness.plan/99","kind":"lock"}',
-      "it is a plan of version 99, and this version of Holdfast reads version 1.",
+      "it is a plan in format version 99, but this version of Holdfast reads only version 1.",
     ],
     [JSON.stringify(lockResult()), "it is a result. Name its folder,"],
     [JSON.stringify(matrixResult()), "it is a result. Run it again with: npx harness matrix"],
@@ -184,7 +184,7 @@ describe("replay", () => {
       mkdirSync(join(folder, "harness-results", "lock-1"), { recursive: true });
       symlinkSync("lock-1", join(folder, "harness-results", "latest"));
       const { stderr, exitCode } = await harness(command, "harness-results");
-      expect(stderr).toContain("has the folders of several runs. Name one of them, such as");
+      expect(stderr).toContain("contains several runs. Choose one of them, such as");
       expect(stderr).toContain(join("harness-results", "latest"));
       expect(exitCode).toBe(64);
     },

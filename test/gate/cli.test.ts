@@ -78,7 +78,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
     [["lock", "--faults", faults, "--job-time", "recorded(nowhere.txt)"], "recorded(nowhere.txt) cannot be read"],
     [["lock", "--redis", "redis://localhost", "--faults", faults], "redis-pause would affect other clients"],
     [["lock", "--rate", "max", "--faults", faults], "runs without faults"],
-    [["lock", "--lock", "bullmq", "--keys", "10"], "--lock bullmq locks single jobs"],
+    [["lock", "--lock", "bullmq", "--keys", "10"], "--lock bullmq locks each job separately"],
     [["list", "lokcs"], 'Did you mean "locks"?'],
   ])("%j", async (args, message) => {
     const { stdout, stderr, exitCode } = await harness(args);

@@ -20,7 +20,7 @@ test("a module is judged by the processor time that it uses, not by the time tha
   expect(await Promise.all([waits, loops].map((path) => probeModule(path, { limits })))).toEqual([
     {},
     {
-      cannotLoad: `${loops} never finishes loading: it has used 2 s of CPU time and still runs. Look for an endless loop.`,
+      cannotLoad: `${loops} never finishes loading: it has used 2 s of CPU time and is still running. Look for an infinite loop.`,
     },
   ]);
 });
@@ -28,7 +28,7 @@ test("a module is judged by the processor time that it uses, not by the time tha
 test("so is createLock", async () => {
   const path = moduleOf("export function createLock() { for (;;) {} }");
   expect(await probeModule(path, { limits, lockOptions: {} })).toEqual({
-    noLock: `createLock of ${path} does not return: it has used 2 s of CPU time and still runs. Look for an endless loop`,
+    noLock: `createLock of ${path} does not return: it has used 2 s of CPU time and is still running. Look for an infinite loop`,
   });
 });
 

@@ -170,7 +170,7 @@ test("Ctrl-C keeps what was answered and takes the rest out of the queue", async
   // Nobody had answered yet: the run has a result anyway, and it says so.
   expect(parse(stdout)).toMatchObject({
     status: "interrupted",
-    statusReason: expect.stringContaining("before an agent had answered"),
+    statusReason: expect.stringContaining("before any agent had returned a result"),
     crdts: [],
     shards: [],
   });

@@ -28,7 +28,7 @@ describe.concurrent.skipIf(process.platform !== "linux" || !python)("an hourly j
     const { exitCode, result, why } = await runPython("one-step", "--only-faults", "worker-kill");
     expect(exitCode, why).toBe(0);
     expect(result.jobs.lost).toBe(1);
-    expect(result.leftOut.join()).toContain("the time between two ticks");
+    expect(result.leftOut.join()).toContain("the time between cron ticks");
   });
 
   test("that crashes in an outage is quoted", async ({ expect }) => {

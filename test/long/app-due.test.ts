@@ -139,7 +139,7 @@ describe("late work", { timeout: 300_000 }, () => {
     );
     const flags = ["--due", "10m", "--effect", "report sent", "--only-faults", "worker-kill"];
     const limits = JSON.stringify((await app(...flags, "--", "node", "repeats.mjs")).result.limits);
-    expect(limits).toMatch(/A run counts as late.*A lost run and a later double run/);
+    expect(limits).toMatch(/A cron run counts as late.*A missed cron run followed by a duplicate/);
     expect(limits).not.toContain("not lost");
   });
 

@@ -99,7 +99,7 @@ describe.skipIf(bin === undefined)("the private PostgreSQL of a real run", { tim
     ];
     const { result, classes, why } = await runApp([...orders, ...options, ...blamesProgram], service);
     expect(classes, why).toEqual(["stuck process"]);
-    expect(result?.leftOut).toContainEqual(expect.stringContaining("the faults of Redis"));
+    expect(result?.leftOut).toContainEqual(expect.stringContaining("Redis faults (no worker connected"));
   });
 
   test.concurrent("loses the reply to a statement that a fault names", async ({ expect }) => {

@@ -42,7 +42,7 @@ describe.runIf(process.platform === "linux").concurrent("the trials of a worker"
     ["a fixed port", /listens at port \d+/],
     ["a server", /connects to port \d+/],
     ["a Unix socket", /uses the socket .*a Unix socket/],
-    ["a lock folder", /all trials run again, one at a time/],
+    ["a lock folder", /all trials will run again, one at a time/],
   ])("that uses %s run in a row, and pass", async ([uses, reason], { expect, onTestFinished }) => {
     const port = /port|server/.test(uses) ? await freePort() : undefined;
     const path = join(home, uses);

@@ -36,7 +36,7 @@ test.each([
 test("a worker of another queue does not pass, although no effect is expected", async () => {
   const code = 'setInterval(() => redis.set("alive", 1), 5_000); await redis.duplicate().blpop("other", 0);';
   const { exitCode, stderr } = await runProgram(code, ...queue, ...calm, "--never", "BAD");
-  expect([exitCode, stderr]).toEqual([64, expect.stringContaining("Jobs wait in jobs, but no worker")]);
+  expect([exitCode, stderr]).toEqual([64, expect.stringContaining("Jobs are waiting in jobs, but no worker")]);
 });
 
 test.each([

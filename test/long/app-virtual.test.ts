@@ -39,7 +39,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
       "no crash",
       "exactly once",
     ]);
-    expect(result.counterexample.message).toContain("A promise was rejected with this");
+    expect(result.counterexample.message).toContain("This is an unhandled promise rejection");
     expect(result.warnings.join()).toMatch(/The key hits:\S+ has no TTL.*EXPIRE .* at three\.mjs:7/);
     const again = await harness(["replay", join(latestRun(cwd), "finding-2/counterexample.json"), "--json"]);
     expect(again.violated).toContain("exactly once");
@@ -222,7 +222,7 @@ describe("whole searches of harness app --virtual", { timeout: 300_000 }, () => 
     const { cwd, app } = project();
     writeFileSync(join(cwd, "ends.mjs"), "");
     const { exitCode, stderr } = await app(...orders, "--", "node", "ends.mjs");
-    expect([exitCode, stderr]).toEqual([64, expect.stringContaining("The program ended before it listened at PORT.")]);
+    expect([exitCode, stderr]).toEqual([64, expect.stringContaining("The program exited before it listened on PORT.")]);
   });
 
   test("an end by a signal is a crash, and one key for all jobs loses them", async () => {

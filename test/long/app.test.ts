@@ -124,7 +124,7 @@ test.concurrent("a kill that may have come before the effect is a warning", asyn
   const options = ["--effect-http", "path", "--start", `${program.join(" ")} add`, "--only-faults", "worker-kill"];
   const warnings = async (...variables: string[]) =>
     (await runApp([...options, "--env", "ACK=last", "--env", "ASKS=1", ...variables], program)).result?.warnings;
-  const unsure = expect.stringMatching(/does not show which worker/);
+  const unsure = expect.stringMatching(/cannot tell which worker/);
   expect(await warnings("--env", "WEBHOOK=1")).toContainEqual(unsure);
   expect(await warnings()).not.toContainEqual(unsure);
 });
@@ -263,7 +263,10 @@ test.concurrent.runIf(canBeAlone())(
     const work = ["--effect", "sent invoice (\\S+)", "--start", enqueue, "--faults", "none", "--quiet"];
     const program = ["--", "node", fixture("worker.mjs")];
     const refused = await harnessAlone(["app", ...work, ...program], home, beside);
-    expect(refused).toMatchObject({ exitCode: 64, stderr: expect.stringMatching(/Redis with data runs at port 6379/) });
+    expect(refused).toMatchObject({
+      exitCode: 64,
+      stderr: expect.stringMatching(/Redis server that contains data is running on port 6379/),
+    });
     for (const option of ["--listen=0", "--redis=redis://127.0.0.1:6379"]) {
       const passed = await harnessAlone(["app", ...work, option, ...program], home, beside);
       expect(passed.exitCode, passed.stdout + passed.stderr).toBe(0);
@@ -300,7 +303,7 @@ test.concurrent.for([
     what: "writes to Redis, but serves another queue",
     program: ["node", fixture("other-queue.mjs")],
     options: ["--never", "BAD", "--start", enqueue, "--faults", "none"],
-    says: [/Jobs wait in \S+, but no worker/],
+    says: [/Jobs are waiting in \S+, but no worker/],
   },
   {
     what: "is not there",
@@ -310,13 +313,13 @@ test.concurrent.for([
   {
     what: "does jobs of another Redis",
     program: ["node", "-e", "setInterval(() => console.log('sent invoice ' + Date.now()), 50)"],
-    says: [/did a job before it connected to the Redis of this run/],
+    says: [/did a job before it connected to this run's Redis/],
   },
   {
     what: "does not listen in time",
     program: ["sleep", "60"],
     options: ["--request", "GET /", "--start-within", "1s"],
-    says: [/within 1 s\. If it needs longer: --start-within/],
+    says: [/within 1 s\. If it needs more time, raise --start-within/],
   },
   {
     what: "has a role that does not connect",

@@ -279,7 +279,7 @@ describe("two builds in turns", () => {
 
   test.each([
     [["--run", "base", "head --refuse"], "There is no option --refuse."],
-    [["--run", "base"], "--run needs two sides"],
+    [["--run", "base"], "--run needs two arguments"],
     [["--run", "base lock", "head converge"], "A lock run cannot be compared with a converge run."],
     [["--run", "base", "head", "--gate-unpaired"], "applies only to two stored results"],
   ])("%j is refused", async (args, message) => {

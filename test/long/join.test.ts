@@ -183,7 +183,7 @@ describe("a worker on another host", () => {
     });
     const args = ["--lock", "./mine.mjs", "--workers", "1", "--remote-workers", "1", "--join-port", String(port)];
     const run = await execa(process.execPath, [bin, "lock", ...args], { cwd, env, reject: false });
-    expect(run.stderr).toContain("is not here");
+    expect(run.stderr).toContain("is missing on this machine");
     expect(run.exitCode).not.toBe(0);
     expect((await other).exitCode).toBe(0);
   });

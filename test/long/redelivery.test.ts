@@ -123,7 +123,7 @@ create trigger note after ${events} on jobs for each row execute function note()
 
   test.each([
     ["STYLE=nothing", [], "The job changed no row"],
-    ["QUEUE=elsewhere", ["--start-within", "20s"], "No worker took the job, which is in letters"],
+    ["QUEUE=elsewhere", ["--start-within", "20s"], "No worker took the job, which is waiting in letters"],
     ["STYLE=check", ["--workers", "1"], "No second worker took the job"],
   ])("is UNKNOWN with %s %j", async (variables, flags, reason) => {
     const { exitCode, said } = await run(variables, [...ONLY, ...flags, ...WORKER]);
@@ -178,7 +178,7 @@ describe("a real run", () => {
 
   test.each([
     [[...EFFECT, "--scenario", "post.mjs", ...WORKER], "would call your real providers"],
-    [[...ONLY, "--topology", "sentinel", ...WORKER], "one Redis"],
+    [[...ONLY, "--topology", "sentinel", ...WORKER], "a single Redis server"],
     [[...ONLY, "--request", "POST /orders", "--", "node", "depot.mjs"], "--start or --bullmq"],
   ])("refuses %j", async (flags, reason) => {
     const { exitCode, stderr } = await run("STYLE=check", flags);

@@ -100,7 +100,7 @@ test("a matrix", async () => {
   const result = await runMatrix({ lock: "set-nx", scenario: "slow-job", seed: 1 });
   expect(result.cells.map(({ verdict }) => verdict)).toEqual(["broke"]);
   expect(result).not.toHold();
-  expect(() => expect(result).toHold("set-nx")).toThrow(/1 of 1 cells broke or hung[^]*set-nx in slow-job/);
+  expect(() => expect(result).toHold("set-nx")).toThrow(/1 of 1 matrix cells broke or hung[^]*set-nx in slow-job/);
 });
 
 test("a run without faults shows neither", async () => {

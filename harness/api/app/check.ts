@@ -53,10 +53,10 @@ function applyDefaults(options: AppOptions, { defaults }: Mode): AppOptions {
 
 function refuseMissingServers({ values }: AppOptions, mode: Mode): void {
   if (values.network === "private" && values.redis)
-    throw impossible("A run with --network private cannot reach the server of --redis. Remove one of them.");
+    throw impossible("A run with --network private cannot reach the --redis server. Remove one of these options.");
   if (values.effectSql === undefined || values.postgres !== undefined) return;
   const other = refusesOption(mode, "effectCommand")
     ? ""
-    : ", or replace it by --effect-command for a database of yours";
-  throw impossible(`--effect-sql reads the private PostgreSQL of the run. Add --postgres${other}.`);
+    : ", or replace it with --effect-command to read your own database";
+  throw impossible(`--effect-sql queries the run's private PostgreSQL, but this run has none. Add --postgres${other}.`);
 }

@@ -39,10 +39,13 @@ export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mod
     return addable.length > 0 ? `Add ${joinWithOr(addable)}, or leave out ${flag}.` : `Leave out ${flag}.`;
   };
   const rules: readonly (readonly [isBroken: unknown, message: string])[] = [
-    [values.due !== undefined && !effects, `--due counts the effects of each tick. ${advise(EFFECT_OPTIONS, "due")}`],
+    [
+      values.due !== undefined && !effects,
+      `--due needs a way to see that each scheduled run took effect. ${advise(EFFECT_OPTIONS, "due")}`,
+    ],
     [
       values.redis && values.topology !== "single",
-      "--topology starts servers, and --redis uses yours. Remove one of them.",
+      "--topology starts new Redis servers, but --redis uses an existing one. Remove one of them.",
     ],
     [
       values.faults.length > 0 && values.skipFaults.length > 0,
@@ -58,11 +61,11 @@ export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mod
     ],
     [
       values.header.length > 0 && values.request === undefined,
-      `--header belongs to --request. ${advise(["request"], "header")}`,
+      `--header applies only to --request. ${advise(["request"], "header")}`,
     ],
     [
       values.jobOptions !== undefined && values.bullmq === undefined,
-      `--job-options belongs to --bullmq. ${advise(["bullmq"], "jobOptions")}`,
+      `--job-options applies only to --bullmq. ${advise(["bullmq"], "jobOptions")}`,
     ],
     [
       values.http && values.request === undefined && values.start === undefined,
@@ -70,18 +73,18 @@ export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mod
     ],
     [
       !effects && mode.work === "jobs" && plan.redelivery !== "alone" && values.guarantee !== "exactly-once",
-      `--guarantee counts the effects of jobs. ${advise(EFFECT_OPTIONS, "guarantee")}`,
+      `--guarantee needs a way to see which jobs were done. ${advise(EFFECT_OPTIONS, "guarantee")}`,
     ],
     [
       mode.work === "jobs" && values.scenario !== undefined && plan.redelivery === undefined && !plan.killsAtEachStep,
-      "With jobs, --scenario applies only to redeliver and the step-by-step worker-kill, and this run has neither. Remove --scenario.",
+      "In a test of jobs, --scenario applies only to the faults redeliver and worker-kill (at each step of a job). This run injects neither. Remove --scenario.",
     ],
     [
       mode.work === "jobs" &&
         values.backgroundWithin !== undefined &&
         plan.redelivery === undefined &&
         !plan.killsAtEachStep,
-      "With jobs, --background-within applies only to redeliver and the step-by-step worker-kill, and this run has neither. Remove --background-within.",
+      "In a test of jobs, --background-within applies only to the faults redeliver and worker-kill (at each step of a job). This run injects neither. Remove --background-within.",
     ],
   ];
   for (const [isBroken, message] of rules) if (isBroken) throw impossible(message);
@@ -128,9 +131,9 @@ export function refuseMissingReceiver(plan: AppPlan, mode: Mode): void {
   if (place === undefined) return;
   const remedy = effects ? "Use --effect-http as the only effect option" : "Add --effect-http";
   const advice = refusesOption(mode, "effectHttp")
-    ? `Write an address in place of ${EFFECTS_PLACEHOLDER}, and give the scenario file a stub for it.`
-    : `${remedy}, or write an address in place of ${EFFECTS_PLACEHOLDER}.`;
+    ? `Replace ${EFFECTS_PLACEHOLDER} with an address, and add a stub for that address to the scenario file.`
+    : `${remedy}, or replace ${EFFECTS_PLACEHOLDER} with an address.`;
   throw impossible(
-    `${place} has ${EFFECTS_PLACEHOLDER}, but this run has no HTTP endpoint that records effects. ${advice}`,
+    `${place} contains ${EFFECTS_PLACEHOLDER}, but this run has no HTTP endpoint that records effects. ${advice}`,
   );
 }

@@ -60,7 +60,7 @@ export const ONLY_FOR_JOBS: RefusedOptions = {
     ...(["effect", "effectFile", "effectCommand", "effectSql", "effectHttp"] as const),
     ...(["check", "never", "answerWithin"] as const),
   ],
-  reason: "is for jobs. A scenario, like --tests, brings its own requests and properties",
+  reason: "applies only to tests of jobs. --scenario and --tests define their own requests and properties",
 };
 const ONLY_FOR_SEARCHES: RefusedOptions = {
   options: ["time", "schedules", "cores", "shard"],
@@ -74,7 +74,7 @@ const NOT_IN_VIRTUAL_TIME: RefusedOptions = {
 };
 const NOT_ON_WARM_PROCESSES: RefusedOptions = {
   options: ["faults", "topology", "redis"],
-  reason: "does not work on reused processes, which have one private Redis and faults of their own",
+  reason: "does not work with --scenario or --tests, which use one private Redis and their own set of faults",
 };
 
 const IGNORED_IN_VIRTUAL_TIME = ["showOutput", "duration", "listen", "redisBin", "sentinelName"] as const;
@@ -105,7 +105,7 @@ export const MODES: readonly Mode[] = [
     name: "jobs in virtual time",
     work: "jobs",
     isVirtual: true,
-    summary: "A search with faults at each command, for Node",
+    summary: "Faults at each database command, for Node",
     refuses: [NOT_IN_VIRTUAL_TIME],
     ignores: IGNORED_IN_VIRTUAL_TIME,
     needs: ["nodeCommands", "visibleWork"],
@@ -118,7 +118,7 @@ export const MODES: readonly Mode[] = [
     name: "actions on real processes",
     work: "actions",
     isVirtual: false,
-    summary: "A search for races on reused processes, in any language",
+    summary: "Race conditions between requests, in any language",
     refuses: [ONLY_FOR_JOBS, NOT_ON_WARM_PROCESSES],
     ignores: [...IGNORED_BY_ACTIONS, "duration", "sentinelName", "cores"],
     needs: [],
@@ -131,7 +131,7 @@ export const MODES: readonly Mode[] = [
     name: "actions in virtual time",
     work: "actions",
     isVirtual: true,
-    summary: "The same search with more faults, for Node",
+    summary: "Race conditions, with more faults, for Node",
     refuses: [ONLY_FOR_JOBS, NOT_IN_VIRTUAL_TIME],
     ignores: [...IGNORED_BY_ACTIONS, ...IGNORED_IN_VIRTUAL_TIME],
     needs: ["nodeCommands"],

@@ -58,7 +58,7 @@ export function listMissingFaults(mode: Mode, given: GivenOptions): Obstacle[] {
     return {
       problem: `--only-faults ${name} does not work with ${mode.name}.`,
       remedy: namesake
-        ? `write ${namesake} for it: the ${name} of a search keeps the keys`
+        ? `use ${namesake}, which in this mode injects a ${name} that keeps the keys`
         : `choose among ${mode.faults.join(", ")}`,
       code: mode.isVirtual ? "NOT_VIRTUAL" : "IMPOSSIBLE",
     };
@@ -74,7 +74,9 @@ function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefine
   });
   const system = thisMachine();
   if (system.platform !== "linux")
-    return refuse(`that needs Linux, and this is ${system.platform === "darwin" ? "macOS" : system.platform}`);
+    return refuse(
+      `a fake clock requires Linux, and this is ${system.platform === "darwin" ? "macOS" : system.platform}`,
+    );
   for (const { command } of listRoles(plan)) {
     const [name = ""] = command.length === 1 ? command[0]!.split(" ") : command;
     const file = name.includes("/") ? resolve(cwd, name) : onPath(system, name);
@@ -83,7 +85,7 @@ function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefine
     if (why) return refuse(why);
   }
   if (!given.redis?.length) return undefined;
-  return refuse("the server of --redis keeps the true time", `leave out --redis, or ${SHORTEN_CRON_PERIOD_HINT}`);
+  return refuse("the --redis server uses the real clock", `leave out --redis, or ${SHORTEN_CRON_PERIOD_HINT}`);
 }
 
 async function findOtherCommand({ plan, cwd }: RequestedRun): Promise<Obstacle | undefined> {
@@ -100,7 +102,7 @@ async function findOtherCommand({ plan, cwd }: RequestedRun): Promise<Obstacle |
 export function findHiddenWork({ plan }: Pick<RequestedRun, "plan">): Obstacle | undefined {
   if (plan.effects || plan.http || "jobs" in plan.work) return undefined;
   return {
-    problem: "Without effects or requests, a run in virtual time cannot see whether the program works.",
+    problem: "A run in virtual time needs effects or HTTP requests to tell whether the program does its jobs.",
     remedy: "add --effect",
     code: "NOT_VIRTUAL",
   };

@@ -47,7 +47,7 @@ function readRoles({ role, workers }: AppValues, command: readonly string[]): Ap
   if (role.length === 0) {
     if (command.length > 0) return undefined;
     throw new UsageError(
-      "harness app needs COMMAND: the command that starts one worker, after --. Or name several with --role.",
+      "harness app needs COMMAND: put the command that starts your program after --. For several commands, use --role.",
       {
         code: "MISSING_ARGUMENT",
       },
@@ -60,10 +60,10 @@ function readRoles({ role, workers }: AppValues, command: readonly string[]): Ap
     if (name === undefined || text === undefined)
       throw badValue("role", written, "write NAME=COMMAND or NAME:N=COMMAND, such as 'worker:3=node worker.js'");
     if (roles.some((one) => one.name === name))
-      throw badValue("role", written, `there is a role ${name} already. Choose another name`);
+      throw badValue("role", written, `the role ${name} is already defined. Choose another name`);
     roles.push({ name, command: [text], processes: Number(processes) });
     if (roles.reduce((sum, one) => sum + one.processes, 0) > MAX_WORKERS)
-      throw badValue("role", written, `all roles together may have ${MAX_WORKERS} processes`);
+      throw badValue("role", written, `the roles may have at most ${MAX_WORKERS} processes in total`);
   }
   return roles;
 }

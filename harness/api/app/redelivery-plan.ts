@@ -20,9 +20,9 @@ export const wantsFault = ({ faults, onlyFaults, skipFaults }: AppValues, fault:
 /** Why these options allow no fault that steps through one job. Undefined if they do. */
 export function findSteppingObstacle(values: AppValues, fault: DefaultFaultName): string | undefined {
   const { start, bullmq, http, topology, redis, effectCommand, onlyFaults } = values;
-  if ((start ?? bullmq) === undefined) return "it needs the jobs of --start or --bullmq";
-  if (http) return "with --http, the command of --start sends requests, and adds no job itself";
-  if (topology !== "single" || redis) return "it needs one Redis that the run starts itself";
+  if ((start ?? bullmq) === undefined) return "it needs jobs from --start or --bullmq";
+  if (http) return "with --http, the --start command sends requests instead of adding jobs";
+  if (topology !== "single" || redis) return "it needs a single Redis server that Holdfast starts itself";
   // A command that adds all jobs may have none left for the trials.
   const isBatch = start !== undefined && !start.includes("{id}");
   if (effectCommand !== undefined && fault === REDELIVER)
@@ -40,7 +40,7 @@ export function planRedelivery(values: AppValues, mode: Mode): AppPlan["redelive
   const isNamed = onlyFaults.includes(REDELIVER);
   const obstacle = findSteppingObstacle(values, REDELIVER);
   if (obstacle && isNamed)
-    throw impossible(`--only-faults ${REDELIVER}: ${obstacle}. Change that, or name another fault.`);
+    throw impossible(`--only-faults ${REDELIVER}: ${obstacle}. Change these options, or choose another fault.`);
   if (obstacle) return undefined;
   const hasProperty = [effect, effectFile, effectSql, effectHttp, check, never[0], recoverWithin].some(
     (value) => value !== undefined,

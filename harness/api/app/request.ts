@@ -39,7 +39,7 @@ export async function makeAppRequest({ options, command, context, plan }: Checke
   const { seed } = plan;
   if (values.redis?.tls) {
     throw impossible(
-      "--redis: this does not work with a server that needs TLS. Use a server without TLS for the test.",
+      "--redis: harness app does not support servers that require TLS. Use a server without TLS for the test.",
     );
   }
   const topology = values.redis === undefined ? values.topology : "external";

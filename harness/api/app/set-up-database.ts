@@ -28,7 +28,7 @@ export async function setUpDatabase(
     const project = findProject(file);
     const hasFailed = error instanceof UsageError && error.code === "BAD_SIMULATION";
     if (!hasFailed || !("command" in setup) || project === cwd) throw error;
-    progress.note(`The database setup failed in ${cwd}, so it runs again in ${project}.`);
+    progress.note(`The database setup failed in ${cwd}, so Holdfast retries it in ${project}.`);
     return await startAndSetUp(setup, file, supervisor, { signal, serverEnv }).catch(() => Promise.reject(error));
   }
 }

@@ -104,7 +104,7 @@ export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, 
   );
   if (!keepsDatabase && databases.length > 1)
     progress.note(
-      `Your variables name the Redis databases ${databases.join(", ")}. With --redis or a cluster, they all share one database.`,
+      `Your environment variables refer to the Redis databases ${databases.join(", ")}. With --redis or a cluster, Holdfast maps them all to one database.`,
     );
   const redis: PrivateServer = { ...REDIS_PLACES, password: externalServer?.password, keepsDatabase };
   async function openForLane(owner: Supervisor, shown: CommandIo) {
@@ -166,7 +166,7 @@ function listProtectedAddresses(wanted: SurroundingsOptions, project: Project, {
   const used = all.find((one) => !addresses.includes(one) && one.isInUse && one.file?.isLoaded !== false);
   if (used && !isInPrivateNetwork())
     progress.note(
-      `${used.label} points to your own PostgreSQL, and the program can write to it. For a private one, add --postgres.`,
+      `${used.label} points to your own PostgreSQL, and the program can write to it. To use a private test server instead, add --postgres.`,
     );
   return addresses;
 }

@@ -21,7 +21,7 @@ export async function checkNetwork(network: unknown, plan: AppPlan, { cwd, progr
   const unguarded = listUnguarded({ commands: listRoles(plan).map(({ command }) => command.join(" ")), cwd });
   if (unguarded.length === 0) {
     progress.note(
-      "This system allows no private network. Instead, Holdfast blocks connections from Node processes to external hosts that have no stub.",
+      "This system does not allow Holdfast to create a private network. Instead, Holdfast blocks connections from Node processes to external hosts that have no stub.",
     );
     return true;
   }

@@ -26,7 +26,7 @@ import { readService } from "./virtual/read-options.ts";
 import { checkNetwork } from "./warm-network.ts";
 
 export const STUBS_IN_TRIALS_MESSAGE =
-  "The stubs of --scenario work only with the fault redeliver, so the other trials would call your real providers. Add --only-faults redeliver, or remove services from the file.";
+  "The stubs in the --scenario file work only with the fault redeliver, so tests of other faults would call your real providers. Add --only-faults redeliver, or remove `services` from the file.";
 
 /** The options of a run on reused processes that no counterexample stores. */
 export interface WarmRequest extends JobRedeliveryOptions {

@@ -65,7 +65,7 @@ export async function makeTurnsRequest(
     throw new UsageError(
       calibrate
         ? "--calibrate compares one configuration with itself. Name one configuration, or none."
-        : "--run needs two sides: configuration files, options in quotes, or builds.",
+        : "--run needs two arguments, BASE and HEAD. Each is a configuration file, options in quotes, or a build folder.",
       { code: "MISSING_ARGUMENT" },
     );
   }
@@ -148,7 +148,10 @@ const always = ["seed", "json", "out", "reporter", "dryRun", "printConfig", "qui
 export function readSide(text: string, common: string | undefined, cwd: string): Side {
   const [shared, own] = [readWords(splitWords(common ?? ""), cwd), readWords(splitWords(text), cwd)];
   const kinds = [...new Set([shared.kind, own.kind].filter((kind) => kind !== undefined))];
-  if (kinds.length > 1) throw impossible(`${text}: --common says ${shared.kind}, and this side says ${own.kind}.`);
+  if (kinds.length > 1)
+    throw impossible(
+      `${text}: --common selects the command ${shared.kind}, but this argument selects ${own.kind}. Use the same command in both.`,
+    );
   const kind = kinds[0] ?? "lock";
   const args = [...shared.args, ...own.args];
   refuseDecided(kind, args);
@@ -174,7 +177,7 @@ function readWords(words: readonly string[], cwd: string): Words {
   // For `harness bench`, such words are names of benchmarks.
   if (rest[0] !== undefined && !rest[0].startsWith("-") && kind !== "bench") {
     throw new UsageError(
-      `"${rest[0]}" is neither a build (a folder with dist/harness/cli/bin.js), nor a configuration file, nor one of ${comparedKinds.join(", ")}, nor an option.`,
+      `"${rest[0]}" is not recognized. Expected a build (a folder with dist/harness/cli/bin.js), a configuration file, a command (${comparedKinds.join(", ")}) or an option.`,
       { code: "BAD_VALUE" },
     );
   }

@@ -69,7 +69,7 @@ export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<
     // Virtual time has no noise, so two pairs show a change there.
     if (pairs < needed && !request.head.args.includes("--virtual")) {
       io.progress.note(
-        `${pairs} ${pairs === 1 ? "pair shows" : "pairs show"} only new failures and changed counts. To detect a change in speed, use --pairs ${needed} or more.`,
+        `${pairs} ${pairs === 1 ? "pair of rounds shows" : "pairs of rounds show"} only new failures and changed counts. To detect a change in speed, use --pairs ${needed} or more.`,
       );
     }
     const { folder } = run;
@@ -107,7 +107,7 @@ export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<
     if (reason !== undefined) return cutShort(first, reason);
     const result = judge(first);
     if (!needsConfirmation(result) || request.calibrate) return result;
-    io.progress.note("Possible regression. Running a second batch of pairs to confirm it.");
+    io.progress.note("Possible regression. Running a second batch of rounds to confirm it.");
     const second = await playAll(batch(2), context);
     const confirmed = second.length === pairs ? confirmComparison(result, judge(second), request.statistics) : result;
     const interrupted = run.interruption();
@@ -191,7 +191,9 @@ function metaOf(request: TurnsRequest, run: Run<"compare">): CompareMeta {
 
 function interruption(reason: string, played: number, pairs: number): Pick<CompareResult, "status" | "statusReason"> {
   const compared =
-    played === 0 ? " No pair is complete, so nothing is compared." : " The completed pairs were compared.";
+    played === 0
+      ? " No round finished on both base and head, so nothing is compared."
+      : " The completed pairs were compared.";
   return {
     status: "interrupted",
     statusReason: `Interrupted after ${played} of ${pairs} pairs (${reason.replace(/\.$/, "")}).${compared}`,
@@ -327,7 +329,7 @@ async function* playPairs(
           context,
         );
         if (result.kind === "compare" || result.kind === "explore" || result.kind === "simulation")
-          throw new UsageError(`${side.label} is a run of the kind ${result.kind}, which has no figures to compare.`);
+          throw new UsageError(`${side.label} is a run of kind ${result.kind}, which has no measurements to compare.`);
         results[name] = result;
       }
     } catch (error) {

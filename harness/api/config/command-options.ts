@@ -43,9 +43,10 @@ export const compareOptions = {
     type: metricThreshold,
     inFile: { key: "thresholds", map: true },
     whenAbsent:
-      "p50=5, p90=10, p99=10, others 5. Stored reports of real runs use higher limits, which this option can only raise",
+      "p50=5, p90=10, p99=10, others 5. Comparisons of stored real-time runs use higher thresholds, which this option can only raise",
     examples: ["p99=15", "acquire.p50=8"],
-    summary: "The slowdown, in percent, above which a metric fails. Set schedules=N to test the speed of converge",
+    summary:
+      "The slowdown, in percent, above which a metric fails. For harness converge, schedules=N sets the threshold for schedules per second",
   }),
   strict: flag({ group: verdict, summary: "Exit with code 2 if the result is inconclusive" }),
   force: flag({ group: verdict, summary: "Compare even if the load, the faults or the versions differ" }),
@@ -56,7 +57,7 @@ export const compareOptions = {
 
   run: flag({
     group: runs,
-    summary: "Run both sides now, interleaved, which detects smaller slowdowns than stored results can",
+    summary: "Run BASE and HEAD now, interleaved. This detects smaller slowdowns than comparing stored results",
   }),
   calibrate: flag({
     group: runs,
@@ -72,7 +73,7 @@ export const compareOptions = {
     group: runs,
     type: whole({ max: 1_000 }),
     default: "12",
-    summary: "How many pairs of rounds run. The first is a warm-up, unless there is only one",
+    summary: "Number of rounds that BASE and HEAD each run. The first pair is a warm-up, unless there is only one",
   }),
   round: option({
     group: runs,
@@ -84,7 +85,7 @@ export const compareOptions = {
     group: runs,
     type: seed,
     whenAbsent: "random",
-    summary: "Seed of the rounds. Both sides of a pair use the same seed",
+    summary: "Random seed. In each pair of rounds, BASE and HEAD use the same seed",
   }),
 } as const satisfies OptionTable;
 
@@ -130,27 +131,27 @@ export const exploreOptions = {
   cores: option({
     group: "Search",
     type: whole({ max: 256 }),
-    whenAbsent: "all, if the search is long enough",
+    whenAbsent: "one per core, if the search is long enough",
     summary: "Number of processes that run schedules",
   }),
-  seed: option({ group: "Search", type: seed, whenAbsent: "random", summary: "Seed of everything random" }),
+  seed: option({ group: "Search", type: seed, whenAbsent: "random", summary: "Seed for all random choices" }),
   faults: listOption({
     group: "Search",
     type: { ...oneOf("none", ...COMMAND_FAULTS), argument: "NAME" },
-    whenAbsent: "those that the simulation names, or all",
+    whenAbsent: "the faults that the simulation lists, or else all",
     summary: "For a simulation: the faults to inject at its commands",
   }),
   skipFaults: listOption({
     group: "Search",
     type: { ...oneOf(...LOCK_SEARCH_FAULTS), argument: "NAME" },
     examples: ["worker-clock"],
-    summary: "For a lock: faults that it need not survive. The verdict names them",
+    summary: "For a lock: faults to skip, because it need not survive them. The verdict lists them",
   }),
   shard: option({
     group: "Search",
     type: shard,
     examples: ["2/5"],
-    summary: "For simulations: run one of n equal parts of each search. Use harness merge to join the results",
+    summary: "For simulations: split each search into n shards, and run one. Combine the results with harness merge",
   }),
   ...agentOptions,
 } as const;
@@ -193,7 +194,7 @@ export const matrixOptions = {
     group: course,
     type: shard,
     examples: ["2/5"],
-    summary: "Run one of n equal parts. Use harness merge to join the results",
+    summary: "Split the run into n shards, and run one. Combine the results with harness merge",
   }),
   resume: option({
     group: course,

@@ -8,7 +8,7 @@ export const commonOptions = {
     group,
     type: text("DIR"),
     default: "harness-results",
-    summary: "Folder for results. Each run makes a new folder in it",
+    summary: "Folder for results. Each run creates its own subfolder",
   }),
   json: flag({ group, summary: "Print the result as one JSON document on stdout" }),
   reporter: listOption({
@@ -36,7 +36,7 @@ export const knownOptions = {
   known: option({
     group,
     type: text("FILE"),
-    whenAbsent: `${KNOWN_FILE}, if the working folder has it`,
+    whenAbsent: `${KNOWN_FILE}, if it exists in the working folder`,
     summary: "File of known findings, which do not fail the run. With --known none, every finding fails the run",
   }),
 } as const;

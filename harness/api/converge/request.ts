@@ -129,7 +129,7 @@ const AGENTS_REFUSE = {
   index: "a single schedule cannot be sharded",
   shard: "the run is sharded automatically",
   journal: "agents write no journal",
-  time: "with a time limit, the schedules of a shard depend on the machine",
+  time: "with a time limit, which schedules a shard runs would depend on the machine",
   threads: "each agent has its own --threads",
 } as const;
 
@@ -170,7 +170,7 @@ function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<strin
       ? "--shard requires --seed, so that all shards split the same schedules. Give every shard the same --seed."
       : undefined,
     index !== undefined && crdt.length > 1
-      ? "--index selects a schedule of one CRDT: name one with --crdt."
+      ? "--index works with only one CRDT at a time. Choose one with --crdt."
       : undefined,
     crdt.length === 0 ? "There is no CRDT to test: give --crdt NAME or a file." : undefined,
   ].find((text) => text !== undefined);

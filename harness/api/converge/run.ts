@@ -229,7 +229,11 @@ async function recordOnAgents(
     const parts = answered.map(({ shard, answer }) => ({ shard, run: answer.run as ConvergeRun }));
     const found =
       answered.length === 0
-        ? unfinishedRun({ ...campaign, threads: 0 }, [], "The run was interrupted before an agent had answered.")
+        ? unfinishedRun(
+            { ...campaign, threads: 0 },
+            [],
+            "The run was interrupted before any agent had returned a result.",
+          )
         : { ...mergeRuns(parts, { names, schedules, missing: io.signal.aborted }), threads: threadsOf(answered) };
     const shards = answered.map((one) => describeAnswered(one, one.answer.run.durationMs));
     return { ...convergeResult(request, found, run, io), shards };

@@ -81,7 +81,7 @@ export async function makeExploreRequest(
   );
   if (lock!.queue) {
     throw impossible(
-      `${lock!.name} is a queue's built-in lock, which cannot be searched yet. \`harness matrix --lock ${lock!.name}\` tests it.`,
+      `${lock!.name} is a queue's built-in lock, which harness explore does not support yet. Test it with \`harness matrix --lock ${lock!.name}\`.`,
     );
   }
   const subject = await subjectOf(lock!, await findChecks(values.check, baseFolder(origins.check, context)));

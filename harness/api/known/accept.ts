@@ -32,7 +32,7 @@ export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<
   const tested = readFindingsAndCoverage(result);
   if (!tested)
     throw impossible(
-      `${result.id} has no findings that can be accepted. Name a run of app, explore, lock or converge.`,
+      `${result.id} has no findings that can be accepted. Pass a run of harness app, explore, lock or converge.`,
     );
   const { known: ofRun = "none" } = result.config;
   const path = request.path ?? resolve(io.cwd, ofRun === "none" ? KNOWN_FILE : String(ofRun));

@@ -18,7 +18,11 @@ const entrySchema = z.strictObject({
   property: z.string().min(1),
   kind: z.string().min(1).optional().describe("The kind of violation to accept. If omitted, all kinds are accepted"),
   faults: z
-    .array(z.string().regex(/^[^+\s][^+]*(\+\s*[^+\s][^+]*)*$/, "write the name of a fault, or several as a + b"))
+    .array(
+      z
+        .string()
+        .regex(/^[^+\s][^+]*(\+\s*[^+\s][^+]*)*$/, "expected a fault name, or several joined with +, as in a + b"),
+    )
     .min(1)
     .optional()
     .describe(

@@ -285,7 +285,7 @@ function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[])
   const lock = locks.find((one) => queueOfLock(one) !== undefined);
   if (lock === undefined || keys === "per-job") return;
   throw impossible(
-    `--lock ${lock.ref.name} locks single jobs, and not keys that several jobs share. Remove --keys ${keys}, or use another lock.`,
+    `--lock ${lock.ref.name} locks each job separately, so it cannot protect a key that several jobs share. Remove --keys ${keys}, or use another lock.`,
   );
 }
 
@@ -294,7 +294,7 @@ function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers 
   const path = arms.find(({ lock }) => isBridged(lock))?.lock.path;
   if (path === undefined) return;
   if (remoteWorkers > 0)
-    throw impossible(`${path} is in another language, and runs only on this machine. Remove --remote-workers.`);
+    throw impossible(`${path} is not JavaScript, so it can run only on this machine. Remove --remote-workers.`);
   if (proxied && redis.some(({ tls, tlsSkipsVerification }) => tls && !tlsSkipsVerification))
     throw impossible(
       `The client of ${path} would check the certificate of --redis against the fault proxy's address, and reject it. Use --faults none, or a server without TLS.`,
@@ -308,8 +308,8 @@ function acknowledgement({ values, origins }: LockOptions, queue: FoundWorkload)
   const [instead = values.ack] = possible;
   if (!isGiven(origins.ack)) return instead;
   throw impossible(
-    `--ack ${values.ack} is not possible with --queue ${queue.ref.name}: BullMQ acknowledges after its processor returned. ` +
-      `Use --ack ${instead}, or --queue bullmq-manual, which fetches and completes jobs by hand.`,
+    `--ack ${values.ack} is not possible with --queue ${queue.ref.name}: BullMQ acknowledges a job only after its processor has returned. ` +
+      `Use --ack ${instead}, or --queue bullmq-manual, which fetches and completes jobs manually.`,
   );
 }
 
@@ -387,8 +387,8 @@ function refuseUnfit(
   }
   if (capabilities.nodes > nodes) {
     throw impossible(
-      `The lock ${ref.name} needs ${capabilities.nodes} independent Redis nodes, and this run gives it ${nodes}. ` +
-        `Add --topology redlock, or ${capabilities.nodes} times --redis URL.`,
+      `The lock ${ref.name} needs ${capabilities.nodes} independent Redis nodes, but this run has ${nodes}. ` +
+        `Add --topology redlock, or pass --redis URL ${capabilities.nodes} times.`,
     );
   }
 }
@@ -424,7 +424,7 @@ function refuseOnToxiproxy(
 ): void {
   if (["replicated", "sentinel", "cluster"].includes(plan.topology)) {
     throw impossible(
-      `--toxiproxy cannot tell replicas and sentinels from clients. So --topology ${plan.topology} needs the built-in proxy.`,
+      `--toxiproxy cannot tell replicas and sentinels from clients, so --topology ${plan.topology} needs the built-in proxy. Remove --toxiproxy.`,
     );
   }
   if (externalServers.some(({ path }) => path !== undefined))

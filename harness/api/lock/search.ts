@@ -129,7 +129,7 @@ export async function markLocksThatDoNotExclude(
   for (const lock of locks) {
     // A lock that cannot be simulated stays as the run has judged it.
     if (!(await letsRivalsIn(await subjectOf(lock), owner).catch(() => false))) continue;
-    const message = `The real-time run did not expose a defect in ${lock.name}. In virtual time, it let two workers hold one key without any fault: ${writeCommand(lock, result.seed, io)}`;
+    const message = `The real-time run did not expose a defect in ${lock.name}. In virtual time, two workers held the lock at the same time, even without faults. To reproduce this, run: ${writeCommand(lock, result.seed, io)}`;
     rows.push({ arm: lock.name, name: "mutual exclusion", state: "not tested", message });
   }
   if (rows.length === 0) return result;

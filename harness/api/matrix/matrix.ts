@@ -233,7 +233,7 @@ export function describeMatrix(
 ): string {
   const lines = [
     ...wrap(
-      `${cells.length} cells: ${locks.length} locks x ${scenarios.length} cases, where applicable, ${plan.repeat} x each, ${sideBySide} in parallel; seed ${plan.seed}.`,
+      `${cells.length} cells: ${locks.length} locks x ${scenarios.length} cases, where applicable; runs per cell: ${plan.repeat}, ${sideBySide} in parallel; seed ${plan.seed}.`,
       width,
     ),
     "",

@@ -52,7 +52,7 @@ export function readMergeInputs(named: readonly string[], cwd: string): MergeInp
   const other = inputs.find(({ result }) => result.kind !== first?.result.kind);
   if (first && other) {
     throw new UsageError(
-      `${first.source} is a run of kind ${first.result.kind} and ${other.source} one of kind ${other.result.kind}: only results of one kind can be merged.`,
+      `${first.source} is a run of kind ${first.result.kind}, but ${other.source} is of kind ${other.result.kind}. Only results of the same kind can be merged.`,
       { code: "BAD_SHARDS" },
     );
   }
@@ -157,9 +157,12 @@ function runOf(folder: string, result: ConvergeResult, source: string): Converge
   const files = names.map((name) => {
     const path = join(folder, name);
     if (existsSync(path)) return [name, readText(path)] as const;
-    throw new UsageError(`${source} names the counterexample ${name}, which is missing: copy the whole folder.`, {
-      code: "NO_FILE",
-    });
+    throw new UsageError(
+      `${source} refers to the counterexample ${name}, which is missing. Copy the shard's whole folder.`,
+      {
+        code: "NO_FILE",
+      },
+    );
   });
   return {
     mode: mode as ConvergeRun["mode"],

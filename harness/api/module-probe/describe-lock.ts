@@ -33,7 +33,7 @@ export function describeLock(module: Record<string, unknown>, path: string, call
   const { capabilities, changedDefaults, packages = [] } = module as Partial<LockModule>;
   if (capabilities !== undefined && typeof capabilities?.nodes !== "number") {
     return {
-      refusal: `--lock ${path}: its \`capabilities\` must have renewal, fencing, nodes and client, as LockCapabilities says.`,
+      refusal: `--lock ${path}: its \`capabilities\` must have renewal, fencing, nodes and client. See the type LockCapabilities.`,
     };
   }
   const flaw = capabilities === undefined ? undefined : flawOfCapabilities(capabilities);

@@ -64,6 +64,6 @@ async function judge(made: unknown, path: string): Promise<MadeLock> {
   await withinWait(MAKE_LIMIT_MS, (async () => lock.close())()).catch(() => {});
   if (outside === undefined) return { capabilities: capabilitiesOfLock(lock) };
   return {
-    flaw: `${path} locks the key ${outside.key}, which does not contain the \`keyPrefix\` of createLock. A run writes only keys with its prefix. Put \`keyPrefix\` into the key`,
+    flaw: `${path} locks the key ${outside.key}, which does not contain the \`keyPrefix\` passed to createLock. A run may write only keys with that prefix. Include \`keyPrefix\` in the key`,
   };
 }

@@ -11,7 +11,8 @@ import type { MadeLock } from "./make-lock.ts";
 import { startStubRedis } from "./stub-redis.ts";
 
 const OPTIONS = ["interpreter", "renews", "bridge"];
-const USE_THE_ADDRESS = "Its client must take the address from REDIS_URL, or from REDIS_HOST and REDIS_PORT";
+const USE_THE_ADDRESS =
+  "The lock's Redis client must read the address from REDIS_URL, or from REDIS_HOST and REDIS_PORT";
 
 /** Starts a lock in another language and calls it once, to see that it loads, and that it uses the address that it is given. */
 export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: number): Promise<MadeLock> {

@@ -30,7 +30,7 @@ export async function appReplay(
   const { redis, redisBin, network = given.options.network } = options.texts;
   // A file names no server that a run may touch.
   if (given.options.redis && !redis?.length)
-    throw impossible("This plan ran on a server that Holdfast did not start. Name it with --redis URL.");
+    throw impossible("This plan ran on a server that Holdfast did not start. Pass its address with --redis URL.");
   const texts: Texts = {
     ...given.options,
     seed: [String(stored.seed)],
@@ -78,7 +78,7 @@ function dropEmptyPlaceholder({ options, command }: GivenToApp): GivenToApp {
 /** Older plans do not have the options, but the result beside them does. It has no secrets, so variables come from the plan. */
 function readOlderOptions(path: string, { command, env }: AppPlan): NonNullable<AppPlan["given"]> {
   if (!existsSync(join(dirname(path), RESULT_FILE)))
-    throw impossible(`${path} does not contain the faults of its run. Put the ${RESULT_FILE} of this run beside it.`);
+    throw impossible(`${path} does not list the run's faults. Copy that run's ${RESULT_FILE} into the same folder.`);
   const config = Object.entries(readResult(dirname(path)).config).filter(([key]) => key in appOptions);
   const options = Object.fromEntries(config.map(([key, value]) => [key, [value].flat().map(String)]));
   const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`);

@@ -78,7 +78,7 @@ export async function makeReplay(
   const { kind, path } = findStored(named, cwd);
   if (values.real && kind !== "simulation" && !defectOf(path)) {
     throw impossible(
-      `--real needs a defect file written by harness explore, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. Without --real, a plan runs on real processes, too.`,
+      `--real needs a defect file written by harness explore, such as harness-results/latest/defect-1.json, or counterexample.json for a simulation. ${named ?? path} is not one. To replay a plan on real processes, omit --real.`,
     );
   }
   const debugging =
@@ -87,13 +87,17 @@ export async function makeReplay(
     throw impossible("--inspect-port needs --inspect or --break: add one.");
   if (debugging && kind !== "simulation")
     throw impossible(
-      `--inspect and --break need the counterexample.json of a simulation, and ${named ?? path} is not one. Remove them.`,
+      `--inspect and --break need the counterexample.json of a simulation, and ${named ?? path} is not one. Remove these options.`,
     );
   if (debugging && values.real)
-    throw impossible("--inspect and --break need virtual time, which stops at a breakpoint: remove --real.");
+    throw impossible(
+      "--inspect and --break work only in virtual time, where a breakpoint also stops the clock. Remove --real.",
+    );
   const redisBin = pathOf(values.redisBin, origins.redisBin, context);
   if (values.network === "private" && kind !== "simulation" && kind !== "app plan")
-    throw impossible(`--network private is for a service or a simulation, and ${named ?? path} is neither. Remove it.`);
+    throw impossible(
+      `--network private is for a service or a simulation, and ${named ?? path} is neither. Remove the option.`,
+    );
   switch (kind) {
     case "simulation":
       if (values.redis.length > 0) throw impossible("A simulation starts its own Redis: remove --redis.");
@@ -126,7 +130,7 @@ function replayInNetwork(request: ReplayRequest, cwd: string): PreparedRun {
   };
   if (needs.isPrivate && (request.debugging || request.real?.runtime === "docker"))
     throw impossible(
-      "This replay has a private network, which neither a debugger nor a container can join. If its setup does not connect to any of your own servers, add --network host.",
+      "This replay has a private network, which neither a debugger nor a container can join. If the database setup does not connect to any of your own servers, add --network host.",
     );
   return { ...simulationReplay(request, cwd), record: (io) => recordInNetwork("counterexample", request, io, needs) };
 }

@@ -64,7 +64,7 @@ function rebound(kind: WorkloadKind, { name, path }: ModuleRef): ModuleRef {
 
 function refuseUnfitServers(plan: LockPlan, { redis, redisBin, allowFaultsOnExternal }: ServerValues): void {
   if (plan.topology === "external" && redis.length === 0) {
-    throw impossible("This plan ran on servers that Holdfast did not start. Name them with --redis URL.");
+    throw impossible("This plan ran on servers that Holdfast did not start. Pass their addresses with --redis URL.");
   }
   if (plan.topology !== "external" && redis.length > 0) {
     throw impossible(`This plan starts its own servers (topology ${plan.topology}): remove --redis.`);

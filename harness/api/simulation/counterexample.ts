@@ -38,7 +38,7 @@ const givenSchema = knownSchema.extend({
 export function parseKnown(given: unknown): KnownCounterexample {
   const parsed = givenSchema.safeParse(given);
   if (parsed.success) return fillSecretsIn(parsed.data);
-  throw new UsageError(`This is not a counterexample of a simulation: ${messageOf(parsed.error)}.`, {
+  throw new UsageError(`This is not a valid simulation counterexample: ${messageOf(parsed.error)}.`, {
     code: "BAD_SCHEDULE",
   });
 }

@@ -47,7 +47,10 @@ async function findFiles(text: string, cwd: string): Promise<string[]> {
   const files = found.filter((path) => SIMULATION_FILE.test(path) && !isSkipped(path)).sort();
   if (files.length > 0) return files;
   const where = isFolder ? `in the folder ${base}` : `that matches "${text}" in ${cwd}`;
-  throw new UsageError(`There is no simulation ${where}. Name them like orders.sim.ts, or give their files.`, {
-    code: "NO_FILE",
-  });
+  throw new UsageError(
+    `There is no simulation ${where}. Give simulation files names like orders.sim.ts, or pass their paths.`,
+    {
+      code: "NO_FILE",
+    },
+  );
 }

@@ -36,7 +36,7 @@ export class LiveFindings {
     if (this.hasSuggestedTime || remainingMs < LONG_SEARCH_MS) return;
     this.hasSuggestedTime = true;
     this.io.progress.announce(
-      `This search needs roughly ${Math.round(remainingMs / 60_000)} more minutes. Limit it with --time 2m, or press Ctrl-C: both end with the results so far.`,
+      `This search needs roughly ${Math.round(remainingMs / 60_000)} more minutes. Limit it with --time 2m, or press Ctrl-C. Either way, you get the results so far.`,
     );
   }
 }

@@ -40,7 +40,7 @@ export function prepareOnAgents(
     const { name, file } = simulation;
     if (isShared(simulation, cwd)) return { name, sha256: isShipped(name) ? undefined : hashOf(file) };
     throw impossible(
-      `Agents run only files below the working folder, and ${file} is outside ${cwd}. Start in a folder above it.`,
+      `Agents can run only files inside the working folder, but ${file} is outside ${cwd}. Run the command from a folder that contains the file.`,
     );
   });
   const first = members[0]!;
@@ -76,7 +76,7 @@ export function prepareOnAgents(
         answerSchema: simulationAnswerSchema,
         count: ({ result }) => ({ schedules: result.schedules, failed: Number(result.status === "failed") }),
       });
-      if (answered.length === 0) return unfinished("The run was interrupted before an agent had answered.");
+      if (answered.length === 0) return unfinished("The run was interrupted before any agent had returned a result.");
       const shards = answered.map((one) => describeAnswered(one, one.answer.result.durationMs));
       const parts = answered.map(({ answer }) => readAnswer(answer, members));
       return joinShards(parts, { ...run.envelope(), ...named, shards }, { folder: run.folder, cwd, accepted });
@@ -93,7 +93,9 @@ function readAnswer({ result, files, agent }: SimulationAnswer, members: readonl
     result: { ...result, simulations },
     read(name) {
       if (Object.hasOwn(files, name)) return files[name]!;
-      throw new UnavailableError(`The answer of the agent ${agent.name} lacks the file ${name}. Run the search again.`);
+      throw new UnavailableError(
+        `The result from agent ${agent.name} is missing the file ${name}. Run the search again.`,
+      );
     },
   };
 }

@@ -35,8 +35,8 @@ function findInRun(folder: string, cwd: string): string {
   const commands = paths.map((path) => `\n  npx harness replay ${shellQuote(relative(cwd, path))}`);
   throw impossible(
     paths.length === 0
-      ? `No simulation of the run ${folder} has a counterexample. Search again with harness explore.`
-      : `${paths.length} simulations of this run have a counterexample. Name one:${commands.join("")}`,
+      ? `No simulation in the run ${folder} has a counterexample. Search again with harness explore.`
+      : `${paths.length} simulations in this run have a counterexample. Choose one to replay:${commands.join("")}`,
   );
 }
 

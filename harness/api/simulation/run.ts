@@ -188,7 +188,9 @@ export function recordExplored(
       ...stored,
       ...violated,
       schedules: soFar.schedules,
-      warnings: soFar.found ? [`The search saw "${soFar.found}" violated, and had not yet confirmed it.`] : [],
+      warnings: soFar.found
+        ? [`The search found a violation of "${soFar.found}", but ended before it could reproduce it.`]
+        : [],
     });
     const cutShort = (reason: string): SimulationResult => {
       const routes = soFar.listRoutes?.();

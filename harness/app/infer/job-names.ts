@@ -93,7 +93,7 @@ export function chooseEffectMatcher(
   if (!areOffered) {
     // If only some side effects contain a submitted job's number, those matches may be accidental, so report the decision as an assumption.
     const isMixed = !batch && unknown.length > 0 && names.some((name) => findJobs(name).length === 1);
-    const evidence = `The effect "${unknown[0]}" does not match any job's name, so the effects were only counted.`;
+    const evidence = `The effect "${unknown[0]}" does not match any job's name, so effects were counted instead of matched by name.`;
     return { isByName: false, findJobs, isStray, ...(isMixed && { guess: makeGuess(false, evidence) }) };
   }
   if (
@@ -112,7 +112,7 @@ export function chooseEffectMatcher(
     const evidence = `The effect "${own}" does not match any job's number, so effects were counted instead of matched by name.`;
     return { isByName: false, findJobs, isStray, guess: makeGuess(false, evidence) };
   }
-  const evidence = `Without faults, each effect had the name of its job. So "${unknown[0]}" was not counted for any job.`;
+  const evidence = `Without faults, every effect named its job. So the unmatched effect "${unknown[0]}" was not counted for any job.`;
   // Report a side effect as matching no job only if the submitted job ids are known. They are not known on a batch producer's first run.
   const hasOffers = batch !== undefined || events.some(({ op, job }) => op === "arrive" && job !== undefined);
   return { isByName: true, findJobs, isStray, guess: hasOffers && unknown[0] ? makeGuess(true, evidence) : undefined };

@@ -112,5 +112,5 @@ function mapAcquiresToEffects(events: readonly AppEvent[], pattern: string): Map
 const makeLockAssumption = (name: string, granted: number, returned: number): Guess => ({
   name: lockAssumptionName({ name }),
   isAssumed: true,
-  evidence: `${name} was treated as a lock that must outlast its job, because its holder tried to release it after ${returned} of ${count(granted, "grant")}.`,
+  evidence: `${name} was treated as a lock that must not expire during a job, because its holder tried to release it in ${returned} of ${count(granted, "acquisition")}.`,
 });

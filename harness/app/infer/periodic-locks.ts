@@ -21,5 +21,5 @@ export const isDeclaredNotPeriodic = (key: string, stated: UserAssumptions): boo
 export const makePeriodicLockAssumption = (key: string): Guess => ({
   name: formatAssumeFlag(key),
   isAssumed: true,
-  evidence: `${key} was treated as the lock of periodic work, because it was acquired repeatedly without faults.`,
+  evidence: `${key} was treated as a periodic task's lock, because it was acquired repeatedly in the run without faults.`,
 });

@@ -19,6 +19,9 @@ export class QueueMismatchDetector {
     const produced = [...producer].flatMap(([key, isConfirmed]) => (isConfirmed() ? key : []));
     if (produced.length === 0 || produced.some((key) => worker.has(key))) return undefined;
     const key = [...(await readOpen()).keys()].find((open) => produced.includes(open));
-    return key && `Jobs wait in ${key}, but no worker has asked for them. Check that the program uses this queue.`;
+    return (
+      key &&
+      `Jobs are waiting in ${key}, but no worker has tried to fetch them. Check that the program uses this queue.`
+    );
   }
 }

@@ -65,10 +65,12 @@ export function checkDeliveryGuarantee(record: AppRecord, guarantee: string): In
       undone.some((unit) => !whyLossIsAllowed(unit, plain, guarantee));
     if (trial.aimed && trial.losesWrites && wouldViolate)
       inconclusiveReasons.push(
-        `Redis failed over by itself during the trial of ${trial.fault}, so either may have caused the failure. Run it again.`,
+        `An unplanned Redis failover happened while ${trial.fault} was being tested, so either of them may have caused the failure. Rerun the test.`,
       );
     if (stalled.length > 0)
-      inconclusiveReasons.push("A job ran again while this machine stalled. Run it on a quieter machine.");
+      inconclusiveReasons.push(
+        "A job ran twice, but a stall of this machine may have caused that. Rerun the test on a less busy machine.",
+      );
     if (mayCome && undone.length > 0)
       inconclusiveReasons.push(`${count(undone.length, "job")} remained in the queue when the test ended.`);
     if (trial.missed && (trial.aimed || trial.fault === null)) inconclusiveReasons.push(trial.missed);
@@ -89,12 +91,12 @@ export const interruptedNoJob = (trials: readonly Trial[]): boolean =>
   trials.length > 0 && trials.every(({ faultsInJob }) => faultsInJob === 0);
 
 const describeNoJobHit = (fault: string): string =>
-  `No ${fault} is known to have hit a running job, because no command or statement showed when a job began. If the queue is a table, give its schema to --postgres. Otherwise time the faults yourself with --faults.`;
+  `No ${fault} is known to have hit a running job, because no command or statement showed when a job began. If the queue is a PostgreSQL table, pass its schema to --postgres. Otherwise time the faults yourself with --faults.`;
 
 function describeJobsLeftInTables(units: readonly JobRecord[]): string {
   const { tables, longTimeoutMs } = units[0]!.inRow!;
   const length = longTimeoutMs ? `of ${duration(longTimeoutMs * 1e6)}` : "whose length the run cannot read";
-  return `${count(units.length, "job")} may still wait in ${tables.join(", ")}, where the program seems to have a timeout ${length}. Set a short one for the test, and say with --recover-within how long a job may wait.`;
+  return `${count(units.length, "job")} may still be waiting in ${tables.join(", ")}, where the program seems to have a timeout ${length}. Shorten that timeout for the test, and set --recover-within to the longest acceptable wait.`;
 }
 
 function whyLossIsAllowed({ offeredNs, tick }: JobRecord, trial: Trial, guarantee: string): Failure["excuse"] {
@@ -146,5 +148,5 @@ function detectWrongEffectPattern(units: readonly JobRecord[]): string | undefin
     return done.every(isOneWorker) ? `--effect matched two lines of every job, such as ${texts}.` : undefined;
   }
   const isOneName = !/\d/.test(`${unit.name}`) && first.text !== second.text;
-  return isOneName ? `All effects count as the job "${unit.name}", such as ${texts}.` : undefined;
+  return isOneName ? `All effects were attributed to the same job, "${unit.name}", including ${texts}.` : undefined;
 }

@@ -83,7 +83,7 @@ function checkRejectionRate(units: readonly JobRecord[]): string | undefined {
   const offered = units.filter(({ accepted }) => accepted !== undefined).length;
   const refused = units.filter(({ accepted }) => accepted === false).length;
   if (refused <= Math.max(MAX_REJECTED_REQUESTS.units, MAX_REJECTED_REQUESTS.share * offered)) return undefined;
-  return `${refused} of ${offered} requests were refused without any fault, so the run tests nothing.`;
+  return `${refused} of ${offered} requests were refused even without faults, so the run cannot test fault handling.`;
 }
 
 function groupViolationsIntoFailures<Seen extends ViolationEvent>(

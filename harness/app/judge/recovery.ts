@@ -68,7 +68,7 @@ export function judgeRecovery(record: AppRecord): InvariantResult {
 }
 
 const describeCpuOverload = ({ fault }: Trial): string =>
-  `Work did not resume in time after ${fault}, while this machine was overloaded. Run it on a quieter machine.`;
+  `Work did not resume in time after ${fault}, while this machine was overloaded. Rerun the test on a less busy machine.`;
 
 /** Whether both the original and the restarted workers ran, but lost some jobs. That is a different failure from stuck processes or data. */
 function keepsLosingJobs({ attempts: [first, second] }: Recovery, ledger: readonly JobRecord[]): boolean {
@@ -114,7 +114,7 @@ function judgeTrialRecovery(record: AppRecord, trial: Trial, healing: Recovery):
   if (cures.includes(undefined)) {
     if (healing.stillStored && !failed.includes(works)) return healing.stillStored;
     if (healing.longTimeoutMs && !hasOwnBound && !failed.includes(works))
-      return `Jobs were still waiting, and the program has a timeout of ${duration(healing.longTimeoutMs * 1e6)}. Use a shorter one for the test, or wait for it with --recover-within.`;
+      return `Jobs were still waiting, and the program has a timeout of ${duration(healing.longTimeoutMs * 1e6)}. Shorten that timeout for the test, or set --recover-within to a longer time.`;
     return harm(later.some((one) => one.probe || !isDrained(one)) ? "stuck data" : "stuck");
   }
   if (cures.length > 0) return harm("stuck data", hasOwnBound ? undefined : "long timeout");

@@ -52,7 +52,7 @@ const INJECT_ANYWAY_AFTER_MS = 3_000;
 const JOB_CLAIM_TIMEOUT_MS = 750;
 
 const UNATTRIBUTED_EFFECT_WARNING =
-  "A request to the EFFECTS_URL of the producer does not show which worker sent it. So the kill after an effect may have come too early, and a repeated job may be missed. Let each worker read its own EFFECTS_URL.";
+  "An effect was sent to the producer's EFFECTS_URL, so Holdfast cannot tell which worker sent it. It may therefore have killed a worker too early, and missed a duplicate job. Make each worker read EFFECTS_URL from its own environment.";
 
 /** Whether a text is distinctive enough to identify a job in a reply. A bare number is not, because replies contain many numbers. */
 const isJobName = (text: string): boolean => !/^\d*$/.test(text) && wordsOf(text).length === 1;

@@ -87,8 +87,8 @@ async function verifyFirstJobArrives(testbed: RealTestbed, command: string): Pro
   )
     return;
   throw new UsageError(
-    `Neither the Redis of this run nor a worker received anything from "${command}". If it has added jobs, they are in another Redis. ` +
-      `The address is in REDIS_URL${plan.http ? ", and that of the workers in APP_URL" : ""}. If the command reads another variable: --env 'NAME={url}'.`,
+    `Neither this run's Redis nor a worker received anything from "${command}". If the command added jobs, it used a different Redis. ` +
+      `The Redis address is in REDIS_URL${plan.http ? ", and the workers' address in APP_URL" : ""}. If the command reads another variable, add --env 'NAME={url}'.`,
     { code: "NO_EFFECTS" },
   );
 }
@@ -146,7 +146,7 @@ function explainWhyNoJobRan({ plan, servers, workers, observation, recorder }: R
   const { effects, work } = plan;
   const lines = workers.lastLines();
   const heldBack =
-    " The program wrote nothing. Its output may be buffered, as is usual without a terminal. Flush each line (in Ruby: $stdout.sync = true).";
+    " The program printed nothing. Its output may be buffered, as is usual without a terminal. Flush each line (in Ruby: $stdout.sync = true).";
   const failed = listAnswers(recorder.events).flatMap(({ phase, detail }) => (phase === "fail" ? detail : []));
   const refused = observation.lastError();
   const away = servers.connected.has(0)
@@ -155,15 +155,15 @@ function explainWhyNoJobRan({ plan, servers, workers, observation, recorder }: R
   const names = away.flatMap(({ name, workers }) => workers.map((worker) => formatWorkerName({ worker, role: name })));
   const absent =
     names.length > 0
-      ? ` ${capital(names.join(" and "))} ${names.length === 1 ? "has" : "have"} not connected to Redis. If a start takes longer: --start-within.`
+      ? ` ${capital(names.join(" and "))} ${names.length === 1 ? "has" : "have"} not connected to Redis. If start-up takes longer, raise --start-within.`
       : "";
   function findHint(): string {
     if (failed.length > 0) return "";
     if (refused !== undefined) return ` The last Redis error: ${refused}`;
     if (!servers.node.owned || work.from === "program" || servesHttp(plan)) return "";
     if (depth > 0)
-      return ` Jobs wait in Redis (${depth}), but no worker takes them. Check that the program uses this queue.`;
-    return " No jobs wait in Redis: either the program did them, or none were added.";
+      return ` Jobs are waiting in Redis (${depth}), but no worker takes them. Check that the program uses this queue.`;
+    return " No jobs are waiting in Redis: either the program processed them, or none were added.";
   }
   const withoutLines = effects?.in === "output" && failed.length === 0 ? heldBack : "";
   const output = lines.length > 0 ? quotedLines(lines) : withoutLines;
@@ -178,15 +178,15 @@ function describeMissingEffects({ effects, http }: RealTestbed["plan"]): string 
         ? "No request to APP_URL succeeded."
         : "No worker wrote to Redis. Specify the output line that marks a finished job: --effect 'sent invoice (\\S+)'.";
     case "requests":
-      return "No request arrived. The endpoint's address is in EFFECTS_URL. If the program reads another variable, set it: --env 'NAME={effects}'.";
+      return "No request reached the --effect-http endpoint. Its address is in EFFECTS_URL. If the program reads another variable, set it: --env 'NAME={effects}'.";
     case "command":
-      return `${effects.command} printed no new line that matches ${effects.pattern}. Each job must add a line that an earlier run has not.`;
+      return `${effects.command} printed no new line that matches ${effects.pattern}. Each job must add a line that was not already there before this run.`;
     case "sql":
-      return `${effects.query} gave no new row. Each job must add a row, whose first column names the job.`;
+      return `${effects.query} returned no new row. Each job must add a row whose first column names the job.`;
     case "file":
       return existsSync(effects.path)
         ? `No line of ${effects.path} matched ${effects.pattern}.`
-        : `There is no file ${effects.path}. The program writes to another file, or to none.`;
+        : `There is no file ${effects.path}. Check that --effect-file is the file that the program writes.`;
     case "output":
       return `No line of the output matched ${effects.pattern}.`;
   }

@@ -72,7 +72,9 @@ export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTri
   const unfit = only.find((fault) => !all.some((trial) => trial.fault === fault));
   if (unfit !== undefined) {
     const others = [...new Set(all.map(({ fault }) => fault))].join(", ");
-    throw impossible(`--only-faults ${unfit}: this program and topology have no such trial. They have ${others}.`);
+    throw impossible(
+      `--only-faults ${unfit}: this fault does not apply to this program and topology. Choose from ${others}.`,
+    );
   }
   const reasons = new Set(clocks.filter((clock) => typeof clock === "string"));
   return {
@@ -82,7 +84,7 @@ export function planDefaultTrials(context: FaultPlanInput): { rounds: PlannedTri
       ...(!profile.ticks && isWanted("worker-kill") ? listSkippedKills(profile) : []),
       ...(skipped.length > 0 ? [`${skipped.join(", ")} (--skip-faults)`] : []),
       ...(only.length > 0 ? ["the other default faults (--only-faults)"] : []),
-      ...(profile.usesOnlyPostgres ? ["the faults of Redis (no worker connected to the Redis of this run)"] : []),
+      ...(profile.usesOnlyPostgres ? ["Redis faults (no worker connected to this run's Redis)"] : []),
       ...(isWanted("worker-clock") ? [...reasons].map((reason) => `worker-clock (${reason})`) : []),
     ],
   };
@@ -152,7 +154,7 @@ function listServerTrials({ plan, profile, topology, hasPostgres }: FaultPlanInp
 function listSkippedKills({ jobWrites }: Profile): string[] {
   const names = jobWrites.slice(MAX_KILLED_WRITES).map(({ name }) => name);
   return names.length > 0
-    ? [`a kill after ${names.join(", ")} (only ${MAX_KILLED_WRITES} writes of a job get one)`]
+    ? [`a kill after ${names.join(", ")} (only a job's first ${MAX_KILLED_WRITES} writes are each tested with a kill)`]
     : [];
 }
 

@@ -193,12 +193,13 @@ async function runFaultTests(
   await queue.playAll(width.lanes);
 
   if (queue.waiting.length > 0 && !signal.aborted) {
-    const why = bail ? "--bail" : "the run was long and had failed; --only-faults runs them";
+    const why = bail ? "--bail" : "the run had already failed and reached its time limit; test them with --only-faults";
     leftOut.push(`${queue.waiting.map(({ step }) => step.name).join(", ")} (${why})`);
   }
   const howPlayed = queue.disturbed ? explainSequentialRerun(queue.disturbed) : width.reason;
   const unconfirmed = queue.unconfirmed.map(
-    (name) => `With ${name}, work was missing or late once, but not when the trial ran again alone.`,
+    (name) =>
+      `With ${name}, work was missing or late once, but not when that trial was repeated with no others in parallel.`,
   );
   return { faultsReason: [timeouts, howPlayed, ...unconfirmed].filter(Boolean).join(" "), leftOut };
 }

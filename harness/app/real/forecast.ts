@@ -66,9 +66,9 @@ export function describeLongRun(steps: readonly RoundSpec[], pace: DurationEstim
   const cause = isBatchSlow
     ? `, because --start takes ${duration(batchMs * 1e6)}, and each trial runs it up to four times`
     : "";
-  const smaller = isBatchSlow ? "let --start add fewer jobs, or one job with {id}, or " : "";
+  const smaller = isBatchSlow ? "make --start add fewer jobs, or one job with {id}, or " : "";
   return (
-    `This run will take about ${Math.round(totalMs / 60_000)} minutes${cause}. To shorten it, ${smaller}choose trials with --only-faults. ` +
-    `If it finds a violation, it starts no trial after the first ${duration(FAILED_RUN_TIME_LIMIT_MS * 1e6)}.`
+    `This run will take about ${Math.round(totalMs / 60_000)} minutes${cause}. To shorten it, ${smaller}select fewer faults with --only-faults. ` +
+    `If the run has found a violation, it starts no new trials after ${duration(FAILED_RUN_TIME_LIMIT_MS * 1e6)}.`
   );
 }

@@ -51,20 +51,24 @@ export function chooseParallelism(
     );
   const guess = stated
     ? ""
-    : `, because the workers appear to share no other state (--assume no-${ISOLATION_ASSUMPTION})`;
-  return { lanes, reason: `Up to ${lanes} trials run in parallel on servers of their own${guess}.` };
+    : `, because the workers appear to share no other state (to prevent this, add --assume no-${ISOLATION_ASSUMPTION})`;
+  return { lanes, reason: `Up to ${lanes} trials run in parallel on separate servers${guess}.` };
 }
 
 function findSharedResource({ plan, profile, topology, hasPostgres }: ParallelismInputs): string | undefined {
-  if (topology === "external") return "they share the server of --redis";
-  if (plan.effects?.in === "file") return "they share the file of --effect-file";
+  if (topology === "external") return "they share the --redis server";
+  if (plan.effects?.in === "file") return "they share the --effect-file log";
   if (hasPostgres && isInPrivateNetwork()) return "they share PostgreSQL's usual port in the private network";
-  return topology === "single" && profile.isProducerProxied ? "a command uses a fixed port of Redis" : undefined;
+  return topology === "single" && profile.isProducerProxied
+    ? "one of your commands uses a fixed Redis port"
+    : undefined;
 }
 
 function guessSharedResource({ plan, profile, footprint }: ParallelismInputs): string | undefined {
-  if (!hasProc()) return "only Linux shows which files and servers the program uses";
+  if (!hasProc()) return "Holdfast can detect shared files and servers only on Linux";
   if (footprint.shared) return `the program ${footprint.shared}`;
   if (plan.effects?.in === "command") return "they may share the data that --effect-command reads";
-  return profile.skipsKnownJobs ? "the program remembers jobs whose names are the same in each trial" : undefined;
+  return profile.skipsKnownJobs
+    ? "the program skips jobs that it has seen before, and every trial uses the same job names"
+    : undefined;
 }

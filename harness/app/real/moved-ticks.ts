@@ -107,7 +107,7 @@ export class TickRunner {
     const lastNs = this.findLastNs(tick);
     const wait = (holds: () => boolean, limitMs: number) =>
       waitUntil(clock, holds, Math.min(limitMs, nsToMs(lastNs - recorder.now())));
-    testbed.show("waiting for the effect of the tick");
+    testbed.show("waiting for the cron job to take effect");
     await wait(() => activity.workedNs() >= tick.opensNs, maxWaitMs);
     await wait(() => false, (WAIT_FOR_DUPLICATE_RUN_MS + tickProfile.runMs) * clock.slowdown());
     await this.waitUntilIdle(Math.min(lastNs, recorder.now() + msToNs(this.maxWaitMs)));
@@ -153,7 +153,7 @@ export class TickRunner {
     const { testbed, ticker, clock, tickProfile } = this;
     const spareMs = () => ticker.next.wallMs - tickProfile.leadMs - clock.nowMs();
     if (spareMs() < MISSING_JOB_WAIT_MS) return;
-    testbed.show("moving the clocks to the next tick");
+    testbed.show("advancing the clocks to the next cron tick");
     const before = ticker.next;
     await testbed.restartWorkers(async () => {
       await testbed.catchUp();

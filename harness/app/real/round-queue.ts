@@ -141,4 +141,4 @@ export class RoundQueue {
 }
 
 export const explainSequentialRerun = (name: string): string =>
-  `While other trials were running, ${name} failed in a way that its fault does not explain. Copies of the program may share state, or overload this machine. So all trials run again, one at a time.`;
+  `While other trials were running, ${name} failed in a way that its fault does not explain. Parallel copies of the program may share state or overload this machine, so all trials will run again, one at a time.`;

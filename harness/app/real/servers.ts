@@ -203,8 +203,8 @@ export async function openAppServers(options: AppServerOptions): Promise<AppServ
       isUsualPortTaken = true;
       if (!(await hasRedisDataAtPort(DEFAULT_REDIS_PORT))) return;
       throw new UsageError(
-        `A Redis with data runs at port ${DEFAULT_REDIS_PORT}. If your program always uses this port, it would run the jobs in that Redis. ` +
-          "Stop that Redis during the test, or add --network private. Or, if your program takes the address of Redis from REDIS_URL or from --env, add --listen 0.",
+        `A Redis server that contains data is running on port ${DEFAULT_REDIS_PORT}. If your program hard-codes this port, it would process the jobs stored there. ` +
+          "Stop that Redis during the test, or add --network private. Or, if your program reads the Redis address from REDIS_URL or from --env, add --listen 0.",
         { code: "PORT_IN_USE" },
       );
     },

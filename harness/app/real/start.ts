@@ -41,8 +41,8 @@ export async function untilStarted(
   const waitMs = plan.http || profile ? startTimeoutMs(testbed) : soonMs;
   if (servesHttp(plan) && !(await until(signal, areListening, waitMs)) && plan.http) {
     throw new UsageError(
-      `${plan.roles && listeners.length === 0 ? "No role listened" : `${programName(testbed)} did not listen`} at the port in the variable PORT within ${duration(waitMs * 1e6)}. If it needs longer: --start-within. ` +
-        `If it reads another variable: --env 'NAME={http}'.${quotedLines(workers.lastLines())}`,
+      `${plan.roles && listeners.length === 0 ? "No role listened" : `${programName(testbed)} did not listen`} on the port given in PORT within ${duration(waitMs * 1e6)}. If it needs more time, raise --start-within. ` +
+        `If it reads another variable, add --env 'NAME={http}'.${quotedLines(workers.lastLines())}`,
       { code: "NEVER_CONNECTED" },
     );
   }
@@ -65,8 +65,8 @@ export async function untilStarted(
 }
 
 const REDIS_ADDRESS_HINT =
-  "Its address is in REDIS_URL, REDIS_HOST and REDIS_PORT. If the program reads another variable: --env 'NAME={url}'.";
-const POSTGRES_ONLY_HINT = "If it uses only PostgreSQL: --postgres.";
+  "The Redis address is in REDIS_URL, REDIS_HOST and REDIS_PORT. If the program reads another variable, add --env 'NAME={url}'.";
+const POSTGRES_ONLY_HINT = "If it uses only PostgreSQL, add --postgres.";
 
 /** Whether the program has connected to the run's Redis, or to its PostgreSQL if the jobs are not in BullMQ. */
 export const hasConnected = ({ plan, servers }: Pick<RealTestbed, "plan" | "servers">): boolean =>
@@ -77,7 +77,7 @@ const getRedisAddressHint = ({ servers }: RealTestbed): string =>
 
 export const wrongRedisError = (testbed: RealTestbed): UsageError =>
   new UsageError(
-    `${programName(testbed)} did a job before it connected to the Redis of this run. So it uses another Redis, or none, and was ended. ${getRedisAddressHint(testbed)}${quotedLines(testbed.workers.lastLines())}`,
+    `${programName(testbed)} did a job before it connected to this run's Redis. It must be using another Redis, or none, so Holdfast stopped it. ${getRedisAddressHint(testbed)}${quotedLines(testbed.workers.lastLines())}`,
     { code: "OTHER_REDIS" },
   );
 
@@ -97,9 +97,9 @@ export async function rejectIfNeverConnected(testbed: RealTestbed): Promise<neve
   const advice = getRedisAddressHint(testbed);
   if (isInTime) throw wrongRedisError(testbed);
   throw new UsageError(
-    `${programName(testbed)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs longer: --start-within. ${advice} ` +
-      `${servers.isUsualPortTaken ? "Another program listens at port 6379. If yours always uses this port, stop the other program. " : ""}` +
-      `If it always uses another port: --listen PORT.${lines}`,
+    `${programName(testbed)} has not connected to Redis within ${Math.round(waitMs / 1000)} s. If it needs more time, raise --start-within. ${advice} ` +
+      `${servers.isUsualPortTaken ? "Another program is listening on port 6379. If yours always uses this port, stop the other program. " : ""}` +
+      `If it hard-codes another port, add --listen PORT.${lines}`,
     { code: "NEVER_CONNECTED" },
   );
 }

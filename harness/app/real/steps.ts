@@ -144,7 +144,7 @@ async function throwIfJobsDeduplicated(testbed: ProfiledTestbed): Promise<void> 
   if ((await readQueueSizes(testbed, false)).size > 0 || (await servers.stored.givenUp()).length > 0) return;
   throw new UsageError(
     "The same jobs were added again for the next round, but none of them had an effect. The program probably remembers them, for example in a database. " +
-      "Let the command that adds the jobs empty this database first. Or give each job a new number: --start 'node enqueue.js {id}'." +
+      "Make the --start command clear that data first. Or give each job a new number: --start 'node enqueue.js {id}'." +
       quotedLines(workers.lastLines()),
     { code: "JOBS_KNOWN" },
   );
@@ -217,7 +217,10 @@ async function freezeRedisPrimary(
   const hanging = untilJobsRun(testbed).then(async () => {
     const injected = inject(testbed, parseFault(testbed, text), release.signal);
     if (await until(signal, isReplaced, FAILOVER_TIMEOUT_MS * clock.slowdown())) return injected;
-    recorder.mark("missed", { trial: 0, why: "did not trigger a Sentinel failover. Run it on a quieter machine" });
+    recorder.mark("missed", {
+      trial: 0,
+      why: "did not trigger a Sentinel failover. Rerun the test on a less busy machine",
+    });
     release.abort();
     await injected.over;
     return injected;

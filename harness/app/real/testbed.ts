@@ -157,7 +157,7 @@ export const LONGER_THAN_CLIENT_TIMEOUT_MS = 11_000;
 /** The fault in which the `--effect-http` endpoint accepts requests but never responds. It is not in the shared registry, because only that option has such an endpoint. */
 const effectEndpointHangFault = ({ effects }: Observation): FaultDefinition => ({
   name: RECEIVER_HANG_FAULT_NAME,
-  summary: "The HTTP endpoint for effects executes requests, but does not respond",
+  summary: "The --effect-http endpoint executes requests, but does not respond",
   group: "worker",
   parameters: {},
   targets: ["worker"],

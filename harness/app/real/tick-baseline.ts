@@ -86,11 +86,11 @@ function missedCronRunError(
   { tick }: CronRunResult,
 ): UsageError {
   const lines = [
-    `Work was due at ${formatTime(ticker.timetable, tick.wallMs)}, and no effect came. The workers had started ${duration(tickProfile.leadMs * 1e6)} before, with moved clocks.`,
-    "Check --due, its zone and the effect. If the start takes longer: --start-within. If the job takes longer: --recover-within.",
+    `The cron job was due at ${formatTime(ticker.timetable, tick.wallMs)}, but no effect was seen. The workers had started ${duration(tickProfile.leadMs * 1e6)} earlier, on a fake clock.`,
+    "Check --due, its time zone and your --effect option. For a slow start-up, raise --start-within. For a slow job, raise --recover-within.",
     "If the scheduler keeps its last run in a file, as Celery beat does, remove that file.",
-    `A timer that counts from the start, such as setInterval, ignores the fake clock. Nor does Go, a static binary or a container. For these, ${SHORTEN_CRON_PERIOD_HINT}.`,
-    `The program was ended.${quotedLines(workers.lastLines())}`,
+    `The fake clock does not affect interval timers such as setInterval, Go programs, static binaries or containers. For these, ${SHORTEN_CRON_PERIOD_HINT}.`,
+    `Holdfast stopped the program.${quotedLines(workers.lastLines())}`,
   ];
   return new UsageError(lines.join("\n"), { code: "NO_EFFECTS" });
 }

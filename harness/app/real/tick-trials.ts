@@ -13,7 +13,7 @@ const CLOCK_SKEW_S = 2;
 const MAX_KILL_POINTS = 3;
 
 const SKIPPED_FAULTS_NOTE =
-  "failovers, restarts and pauses of Redis, partitions, idle timeouts and long outages (they need ticks at most 10 s apart)";
+  "failovers, restarts and pauses of Redis, partitions, idle timeouts and long outages (they need a cron job that runs at least every 10 s)";
 
 export function listCronFaultTrials(plan: AppPlan, profile: Profile, hasPostgres: boolean): PlannedTrial[] {
   const { leadMs, runMs, claims } = profile.ticks!;
@@ -78,5 +78,7 @@ export function listCronFaultTrials(plan: AppPlan, profile: Profile, hasPostgres
 
 export const listSkippedCronFaults = ({ ticks }: Profile): string[] => [
   SKIPPED_FAULTS_NOTE,
-  ...(ticks?.claims.length ? [] : ["faults between claim and work (no write was seen between a tick and its effect)"]),
+  ...(ticks?.claims.length
+    ? []
+    : ["faults between claiming a cron tick and doing its work (the program wrote nothing before the effect)"]),
 ];

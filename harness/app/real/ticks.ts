@@ -13,10 +13,10 @@ const MAX_CLOCK_REWIND = { ticks: 100, longestMs: 40 * 365 * 86_400_000 };
 
 /** The advice for users whose program cannot run on a fake clock: make the cron job frequent enough to test in real time. */
 export const SHORTEN_CRON_PERIOD_HINT =
-  "let the job run every 10s or more often in the test, and give that period to --due";
+  "schedule the job every 10s or more often for the test, and pass that interval to --due";
 
 export const describeClockError = (why: string): string =>
-  `--due: a real run cannot move the clocks to the next tick, because ${why}.`;
+  `--due: a real run cannot advance the clocks to the next cron tick, because ${why}.`;
 
 /** Returns the longest interval between two cron runs in ms, or undefined if all intervals are short enough to wait for in real time. */
 export function findLongCronIntervalMs(plan: AppPlan): number | undefined {

@@ -11,7 +11,7 @@ export function makeTimeControl({ plan, servers, workers, ledger }: RealTestbed)
     findObstacle: () =>
       servers.followsClock
         ? explainFixedProcesses(listWorkerPids({ plan, workers }))
-        : "that needs libfaketime, and a Redis of this run without Sentinel or Cluster",
+        : "a fake clock requires libfaketime, and a private Redis without Sentinel or Cluster",
     advance: (ms) => servers.clock?.advance(ms),
     async listTtlsMs() {
       const keys = await listKeyCopies(servers.node.admin).then(

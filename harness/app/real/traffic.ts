@@ -75,7 +75,7 @@ export async function monitorRedisCommands(
   await Promise.all(monitors.map(({ watching }) => watching)).catch((error: unknown) => {
     close();
     throw new UnavailableError(
-      `The run needs the command MONITOR to see the locks of the program, but this Redis refuses it: ${messageOf(error)}. Leave out --redis, or name a server that allows it.`,
+      `Holdfast needs the MONITOR command to observe the program's locks, but this Redis refuses it: ${messageOf(error)}. Remove --redis, or use a server that allows MONITOR.`,
       { code: "NO_MONITOR", cause: error },
     );
   });

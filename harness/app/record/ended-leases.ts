@@ -53,9 +53,9 @@ function describeLockExpiry(
   const rival = next && next.grant.atNs < sign.atNs ? next.grant : undefined;
   const did = sign.op === "effect" ? `did job ${sign.job}` : "tried to release it";
   const text = [
-    `the lock ${key} ran out after ${duration(leaseEndNs - grant.atNs)}, while ${round.nameWorker(sign.worker)} still worked`,
+    `the lock ${key} expired after ${duration(leaseEndNs - grant.atNs)}, while ${round.nameWorker(sign.worker)} was still working`,
     `It ${did} ${duration(sign.atNs - leaseEndNs)} later`,
-    ...(rival ? [`Meanwhile, ${round.nameWorker(rival.worker)} had got the lock`] : []),
+    ...(rival ? [`Meanwhile, ${round.nameWorker(rival.worker)} had acquired the lock`] : []),
   ].join(". ");
   const effects = listEffects(round.events).filter(
     ({ atNs }) => atNs > leaseEndNs && atNs < sign.atNs + MAX_STDOUT_LAG_NS,

@@ -38,10 +38,10 @@ export function describeFault({ name, effects, workers, role, startNs, endNs }: 
   const lasted = duration(endNs - startNs);
   if (effects.worker === "stopped") return `the test paused ${worker} for ${lasted}`;
   if (effects.worker === "killed") return `the test killed ${worker}`;
-  if (effects.worker !== undefined) return `the test told ${worker} to end`;
-  if (effects.clock?.of === "worker") return `the test set the clock of ${worker} ahead`;
+  if (effects.worker !== undefined) return `the test told ${worker} to shut down`;
+  if (effects.clock?.of === "worker") return `the test set ${worker}'s clock ahead`;
   if (name === "refuse") return `the test closed and refused connections for ${lasted}`;
-  if (name === "reset-handshake") return `the test reset each new connection in its handshake for ${lasted}`;
+  if (name === "reset-handshake") return `the test reset each new connection during its handshake for ${lasted}`;
   if (effects.takesKeys === "amnesia") return "the test restarted Redis without its data";
   if (name === "redis-restart") return "the test restarted Redis";
   if (name === "postgres-restart") return `the test restarted PostgreSQL, which took ${lasted}`;

@@ -152,7 +152,7 @@ function checkResponseTimes({ answerWithinMs, assume }: AppPlan, rounds: Rounds)
   };
   const inconclusive = late.find(({ isInconclusive }) => isInconclusive);
   if (!inconclusive) return incidentCheck;
-  const inconclusiveReason = `${inconclusive.found.text}, while this machine was overloaded. Run it on a quieter machine.`;
+  const inconclusiveReason = `${inconclusive.found.text}, while this machine was overloaded. Rerun the test on a less busy machine.`;
   return { ...incidentCheck, inconclusiveReason, guesses: [blameDelayOnCpuLoad(inconclusive.delayMs)] };
 }
 
@@ -166,7 +166,7 @@ function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): PropertyCheck 
     holds.flatMap((hold) => {
       const { isStolen, release: event, key, worker } = hold;
       if (!isStolen || !event) return [];
-      const text = `${nameWorker(event.worker)} deleted the lock ${key} of ${nameWorker(worker)}`;
+      const text = `${nameWorker(event.worker)} deleted ${nameWorker(worker)}'s lock ${key}`;
       return { event, text, evidence: listLockEvents(hold) };
     }),
   );
@@ -181,7 +181,7 @@ function checkLockOwnership({ assume }: AppPlan, rounds: Rounds): PropertyCheck 
     found: [...tooShort, ...stolen],
     inconclusiveReason:
       inconclusive &&
-      `${capital(inconclusive.text)}. This machine may have delayed the holder. Run it on a quieter machine.`,
+      `${capital(inconclusive.text)}. Load on this machine may have delayed the lock holder. Rerun the test on a less busy machine.`,
     guesses: ended.map(({ guess }) => guess),
     support: { claim: "app: ownership", evidence: { locks } },
   };
@@ -204,6 +204,6 @@ function checkCrashes({ assume }: AppPlan, rounds: Rounds): PropertyCheck {
   const incidentCheck: PropertyCheck = { name: "no crash", check: "crashes", class: "worker crashed", found };
   const inconclusive = crashes.find(({ stall }) => stall);
   if (!inconclusive?.stall) return incidentCheck;
-  const inconclusiveReason = `While this machine was overloaded, ${inconclusive.found.text}. Run it on a quieter machine.`;
+  const inconclusiveReason = `While this machine was overloaded, ${inconclusive.found.text}. Rerun the test on a less busy machine.`;
   return { ...incidentCheck, inconclusiveReason, guesses: [inconclusive.stall] };
 }

@@ -147,7 +147,7 @@ function readTrials(plan: AppPlan, round: IndexedRound, names: JobIdFormat, firs
       (faults.length === 0
         ? "did not happen"
         : isGiven && !faults.some((fault) => faultOverlapsWork(plan, fault, round, units))
-          ? "hit no work. Schedule it later or on an event, such as on=effect, or use --only-faults, which injects it into a job"
+          ? "did not overlap any work. Schedule it later or on an event, such as on=effect, or use --only-faults, which injects it during a job"
           : undefined);
     const name = `${kind.fault}${kind.role ? ` of the role ${kind.role}` : ""}`;
     const isOwn = (fault: AppFault) => index === lead || faults.includes(fault);
@@ -285,5 +285,5 @@ function describeStoredJobs(
 ): string | undefined {
   const { obstacle, storedIn = [] } = listMarks(events, "waited-longer")[0]?.detail ?? {};
   if (obstacle === undefined || storedIn.length === 0 || recoverWithinMs !== undefined) return undefined;
-  return `A job may still be stored in ${storedIn.join(", ")}, and come back later. Time could not be moved forward, because ${obstacle}. Give a deadline with --recover-within.`;
+  return `A job may still be stored in ${storedIn.join(", ")}, and be redelivered later. Holdfast could not advance the clocks to check, because ${obstacle}. Set a deadline with --recover-within.`;
 }

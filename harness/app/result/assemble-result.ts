@@ -37,7 +37,7 @@ interface ResultInput {
 }
 
 const FAKE_CLOCK_LIMITATION_NOTE =
-  "the time between two ticks, and a process that is stuck at its next tick (the run moved the clocks, and started new workers for each tick)";
+  "the time between cron ticks, and whether a process still works at its next tick (the run advanced the clocks, and started new workers for each tick)";
 
 /** Computes the result of `harness app` from the run's configuration and event log. This is a pure function. */
 export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppResult {
@@ -149,7 +149,7 @@ function listFaultsOutsideJobs({ trials, guarantee }: RunRecord): string[] {
     interruptedNoJob(same) ? name : [],
   );
   return names.length > 0
-    ? [`${names.join(", ")} during a job (no recorded command shows that the worker had one)`]
+    ? [`${names.join(", ")} during a job (no recorded command shows that the worker was running a job)`]
     : [];
 }
 
@@ -215,7 +215,8 @@ function describePassingRun(
     faults.length === 0
       ? "No faults were injected, so this run does not test failure handling."
       : describeFaults(faults),
-    harmless > 0 && `${count(harmless, "effect")} had a known idempotency key, and did not count as duplicated.`,
+    harmless > 0 &&
+      `${count(harmless, "effect")} repeated an earlier idempotency key, and therefore did not count as duplicated.`,
     guarantee &&
       expected === null &&
       "The run does not know how many jobs were accepted, so it cannot detect a lost job. For a scheduled job, give --due.",

@@ -49,7 +49,7 @@ function listLegacyLostRowAssumptions(record: AppRecord): Assumption[] {
   const { id, sharesWith = id } = record.trials[unit.trial]!;
   const boundMs = record.trials[sharesWith]?.healing?.boundMs;
   if (boundMs === undefined) return [];
-  const message = `A job that did not come back from ${unit.inRow.tables.join(", ")} within ${duration(boundMs * 1e6)} was taken for lost, because no statement named a longer timeout.`;
+  const message = `A job in ${unit.inRow.tables.join(", ")} was not redelivered within ${duration(boundMs * 1e6)}. It was counted as lost, because no SQL statement showed a longer timeout.`;
   return [{ name: "abandoned-row", message, override: "--recover-within" }];
 }
 

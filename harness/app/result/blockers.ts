@@ -71,7 +71,7 @@ export function describeBlockingKeys(round: IndexedRound, [first, ...others]: re
   if (!first) return describeWorkerDeaths(round);
   const { key, command, worker, wasRefused } = first;
   const writer = worker === 0 ? "the producer" : round.nameWorker(worker);
-  const later = wasRefused ? "later tries to set it were refused" : "later commands still found it";
+  const later = wasRefused ? "later attempts to set it were refused" : "later commands still found it";
   const more = others.slice(0, MAX_LISTED_KEYS).map((other) => other.key);
   return [
     describeWorkerDeaths(round, { process: processOf(first) }) || describeWorkerDeaths(round),

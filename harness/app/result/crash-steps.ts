@@ -61,7 +61,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
     if (failure) return { name, state: "violated", message: failure.message };
     if (!open)
       return weighEvidence({ name }, { claim: "app: crash steps", evidence: { "crash points": steps.length } });
-    const message = `After a kill that followed ${open.after}, the job was still stored, and may come back later. Time could not be moved forward, because ${fixedClockReason}. Give a deadline with --recover-within.`;
+    const message = `After a kill that followed ${open.after}, the job was still stored, and may be redelivered later. Holdfast could not advance the clocks to check, because ${fixedClockReason}. Set a deadline with --recover-within.`;
     return { name, state: "not tested", message };
   });
   const countSteps = (...outcomes: string[]) => steps.filter(({ outcome }) => outcomes.includes(outcome)).length;
@@ -101,12 +101,12 @@ function explainCrash(plan: AppPlan, step: CrashStep, { steps, fixedClockReason 
   if (outcome === "repeated") return explainRepeat(step, steps);
   if (outcome === "blocks the queue")
     return [`The dead worker left data in ${places}, and a new job then had no effect.`];
-  const when = fixedClockReason ? "With a new worker" : "With new workers and the clocks a day ahead";
+  const when = fixedClockReason ? "With a new worker" : "Even with new workers and the clocks advanced by a day";
   return [
     `${when}, ${affected.join(" and ")} never happened.`,
     places ? `The job's data is still in ${places}.` : "The job is no longer stored anywhere.",
     ...(places && plan.recoverWithinMs === undefined
-      ? ["If a sweeper runs less often than every two minutes, set --recover-within."]
+      ? ["If a periodic task requeues such jobs less often than every two minutes, set --recover-within."]
       : []),
   ];
 }

@@ -146,7 +146,7 @@ function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: Lo
   const next = (lost.next as LockHold).grant;
   const lock = `lock ${key}${Number.isFinite(leaseEndNs) ? ` (${duration(leaseEndNs - renewal.atNs)})` : ""}`;
   if (release) {
-    const message = `${capital(formatWorkerName(release))} deleted the ${lock} of ${formatWorkerName(lost.grant)}, and ${formatWorkerName(next)} got it.`;
+    const message = `${capital(formatWorkerName(release))} deleted ${formatWorkerName(lost.grant)}'s ${lock}, and ${formatWorkerName(next)} acquired it.`;
     return { class: "lock removed by another", message };
   }
   const endNs = Math.min(leaseEndNs, next.atNs);
@@ -161,7 +161,7 @@ function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: Lo
     ? own.find(({ effects }) => effects.worker !== "stopped")
     : (during.find((one) => own.includes(one)) ??
       during.find((one) => one.process === undefined && reachesWorker(one, lost.worker)));
-  const handOver = `The ${lock} of ${formatWorkerName(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "ran out"}, and ${formatWorkerName(next)} got it.`;
+  const handOver = `The ${lock} of ${formatWorkerName(lost.grant)} ${next.atNs < leaseEndNs - 1e9 ? "disappeared before its TTL ended" : "expired"}, and ${formatWorkerName(next)} acquired it.`;
   const exit = workerEvents("exited").find((one) => processOf(one) === processOf(lost));
   if (ended?.outcome === "stopping" && (exit?.atNs ?? endNs + 1) > endNs) {
     const message = `${capital(describeExit(ended))}. It continued its job, but stopped renewing the lock while it shut down. ${handOver}`;
@@ -170,7 +170,7 @@ function explainLostLock({ faults, endOf, workerEvents }: IndexedRound, lost: Lo
   if (ended)
     return {
       class: "worker ended",
-      message: `${capital(describeExit(ended))} while it had the job. ${handOver}`,
+      message: `${capital(describeExit(ended))} while it was running the job. ${handOver}`,
       fault,
       process: processOf(lost),
     };
@@ -205,7 +205,7 @@ function explainRedelivery(
       (one) => one.process === process && one.endNs >= last.atNs && one.startNs < next.atNs,
     );
     if (!fault || (fault.effects.worker === "stopped" && fault.endNs < next.atNs)) continue;
-    const message = `${capital(describeFault(fault))} while it had the job, and ${formatWorkerName(next)} got it (${formatCommand(next)}).`;
+    const message = `${capital(describeFault(fault))} while it was running the job, and ${formatWorkerName(next)} took the job over (${formatCommand(next)}).`;
     return { class: fault.effects.worker === "stopped" ? "worker stood still" : "worker ended", message, fault };
   }
   return undefined;
@@ -246,7 +246,7 @@ function findDoubleEnqueue(commands: readonly CommandEvent[], holds: readonly Lo
     first.worker === 0
       ? "The producer added the job twice"
       : isFromJob
-        ? `So the job ran again: ${formatWorkerName(first)} and ${formatWorkerName(second)} each added a second job for it`
+        ? `The job therefore ran again, and ${formatWorkerName(first)} and ${formatWorkerName(second)} each added a follow-up job`
         : `${capital(adders)} added the job twice`;
   return { class: "added twice", message: `${by} (${formatCommand(second)}).` };
 }
@@ -270,7 +270,7 @@ function findCheckThenActRace(effects: readonly EffectEvent[], commands: readonl
   if (!miss || writes.length === 0) return undefined;
   return {
     class: "check then act",
-    message: `Both times, ${formatCommand(miss)} had found nothing: this key was written only afterwards.`,
+    message: `Both times, ${formatCommand(miss)} found nothing, because the key was written only afterwards.`,
   };
 }
 
@@ -289,8 +289,8 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
     const knewOfIt = ofWorkers.some((one) => processOf(one) === process && one.atNs < (heldSinceNs ?? end.atNs));
     const later = ofWorkers.findLast((one) => one.atNs > command.atNs && processOf(one) !== process);
     const then = later
-      ? `Later, ${formatWorkerName(later)} sent ${formatCommand(later)}, and had no effect.`
-      : "No other worker got it.";
+      ? `Later, ${formatWorkerName(later)} sent ${formatCommand(later)}, but the job still had no effect.`
+      : "No other worker picked up the job.";
     const message = `${capital(formatWorkerName(command))} sent ${formatCommand(command)} for job ${job}. ${capital(describeExit(end))}. ${then}`;
     const { gets, does } = command.detail;
     // Blame the queue for the lost job if the worker died right after dequeuing it, or before seeing the reply. The job's own code cannot have skipped it then.
@@ -310,6 +310,6 @@ function diagnoseLoss(round: IndexedRound, job: string): JobDiagnosis {
   const last = ofWorkers.at(-1);
   const message = last
     ? `The last command about job ${job} came from ${formatWorkerName(last)}: ${formatCommand(last)}.`
-    : `No command of a worker names job ${job}.`;
+    : `No worker sent a command that mentions job ${job}.`;
   return { class: "no effect", message, evidence };
 }

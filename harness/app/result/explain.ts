@@ -113,11 +113,11 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
     ? "The test froze the primary permanently, and the sentinels promoted a replica"
     : capital(describeFaults(round.faults));
   if (units === trial.late) {
-    const message = `${after}. ${count(units.length, "job")} came back only after the deadline of ${bound}.`;
+    const message = `${after}. ${count(units.length, "job")} took effect only after the deadline of ${bound}.`;
     return { class: "slow recovery", message, evidence: faults };
   }
   if (kind === "slow") {
-    const message = `${after}. Work resumed ${duration(measureRecovery(healing, ledger)! * 1e6)} after this, and not within ${bound}.`;
+    const message = `${after}. Work resumed ${duration(measureRecovery(healing, ledger)! * 1e6)} later, but the deadline is ${bound}.`;
     const resumed = round.events.filter((event) => isWork(event) && event.atNs >= probe!.offeredNs).slice(0, 1);
     return { class: "slow recovery", message, evidence: [...faults, ...resumed] };
   }
@@ -162,7 +162,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
     if (defect) return [defect.class, defect.message];
     if (kind === "stuck process") return [ofProcess, RESTART_OUTCOME_MESSAGES[kind], describeWorkerDeaths(round)];
     if (endless) {
-      const lock = `${capital(formatWorkerName(endless.grant))} ended with the lock ${endless.key}, which has no TTL.`;
+      const lock = `${capital(formatWorkerName(endless.grant))} exited while holding the lock ${endless.key}, which has no TTL.`;
       return ["locked for ever", describeWorkerDeaths(round, { process: processOf(endless) }), lock];
     }
     const keys = findBlockingKeys(round, record.rounds[0]!, stuck);
@@ -170,7 +170,7 @@ function explainRecovery(harm: Failure, trial: RecordedTrial, record: RunRecord)
     const lease = longest && duration(longest.leaseEndNs - (longest.renewal ?? longest.grant).atNs);
     const lock =
       longest &&
-      `${capital(formatWorkerName(longest.grant))} ended with the lock ${longest.key}, whose TTL is ${lease}.`;
+      `${capital(formatWorkerName(longest.grant))} exited while holding the lock ${longest.key}, whose TTL is ${lease}.`;
     return [
       keys.length > 0 ? "key without a TTL" : kind,
       RESTART_OUTCOME_MESSAGES[kind],
@@ -210,7 +210,7 @@ function classifyRedisErrors(errors: string): string {
 }
 
 export const MISSED_CRON_RUN_MESSAGE =
-  "A tick at which no server could run, as in an outage or a deploy of all servers, was not run later.";
+  "A cron run was missed while no server was available, as in an outage or a deploy of all servers, and was not made up later.";
 
 /** Describes tolerated failures that have the same reason, in one message. */
 export function describeToleratedFailures(harms: readonly Failure[], record: RunRecord): string {
@@ -247,9 +247,9 @@ export function describeToleratedFailures(harms: readonly Failure[], record: Run
 export function describeLateJob(waitedNs: number, events: readonly AppEvent[]): string {
   const [later] = listMarks(events, "waited-longer");
   if (later)
-    return `A fault can delay a job. It was done within ${duration(later.detail.elapsedMs * 1e6)}${later.detail.obstacle ? "" : " of moved time, by restarted workers"}. To set a deadline, use --recover-within.`;
+    return `A fault can delay a job. The delayed job was done within ${duration(later.detail.elapsedMs * 1e6)}${later.detail.obstacle ? "" : " on a fast-forwarded clock, by restarted workers"}. To set a deadline, use --recover-within.`;
   const kept = listMarks(events, "hour-passed")[0]?.detail.kept.join(", ");
-  return `A job waits for longer than ${duration(waitedNs)}, in ${kept}. It was redelivered after Holdfast aged the Redis data by an hour.`;
+  return `A job waited in ${kept} for more than ${duration(waitedNs)}. It was redelivered after Holdfast aged the Redis data by an hour.`;
 }
 
 /** Returns the suggested fix for a class of findings. It mentions an ioredis option only if the program identified its client as ioredis. */
@@ -257,7 +257,7 @@ export function findSuggestedFix(name: string, [baseline]: readonly IndexedRound
   const fix = appFindingTexts[name]?.fix;
   const usesIoredis = baseline?.workerEvents("library").some(({ detail }) => detail.name?.startsWith("ioredis"));
   return name === "stays on the replica" && usesIoredis
-    ? `${fix} In ioredis and BullMQ, this option of the connection does it: reconnectOnError: (error) => error.message.includes('READONLY') && 2. Returning 2 resends the rejected command.`
+    ? `${fix} In ioredis and BullMQ, set this connection option: reconnectOnError: (error) => error.message.includes('READONLY') && 2. Returning 2 resends the rejected command.`
     : fix;
 }
 

@@ -7,7 +7,7 @@ const IDEMPOTENCY_ADVICE =
   "Make the job idempotent: send the same key with every attempt of a job, such as an Idempotency-Key or a unique row, so that the receiver can ignore duplicates. Only --effect-http, --effect-sql and --effect-command can verify this fix. If duplicates are acceptable, use --guarantee at-least-once.";
 
 const STOLEN_LOCK_TEXTS = {
-  why: "The worker no longer held the lock, and deleted the key without an atomic check of its token. Then a third worker can get the lock while the second still works.",
+  why: "The worker no longer held the lock, and deleted the key without an atomic check of its token. A third worker can then acquire the lock while the second is still working.",
   fix: "Delete a lock only if it still has your token. Compare and delete in one script.",
 };
 
@@ -15,22 +15,22 @@ const UNKNOWN_CAUSE_TEXT = "The timeline shows the job's commands, but they do n
 
 /** The titles of finding classes that occur only in results from version 0.1. Those results contain their own fix text. */
 const LEGACY_FINDING_TITLES: Readonly<Record<string, string>> = {
-  "taken back at a start": "A worker that was started again took back jobs on which others worked",
-  "taken back too early": "A job was taken back while a worker still worked on it",
-  "taken back twice": "A job was taken back twice, and then it was in the queue twice",
+  "taken back at a start": "A restarted worker requeued jobs that other workers were running",
+  "taken back too early": "A job was requeued while a worker was still running it",
+  "taken back twice": "A job was requeued twice, so the queue had two copies",
   "sent to all copies": "Each worker gets each job",
-  "put back": "A worker put a job back that it had done",
-  "same consumer": "Several workers are the same consumer of a stream",
-  "given back": "A worker that was told to end finished its job, and another did the job, too",
-  "given up": "A worker gave up a job, and did it anyway",
-  "not claimed": "A worker did a job that another had taken",
-  "not looked again": "A worker got the lock of a job that was already done",
+  "put back": "A worker requeued a job that it had completed",
+  "same consumer": "Several workers read a stream under the same consumer name",
+  "given back": "A worker finished its job during shutdown, and another worker repeated it",
+  "given up": "A worker abandoned a job, but still completed it",
+  "not claimed": "A worker ran a job that another worker had claimed",
+  "not looked again": "A worker acquired the lock for a job that was already done",
   "locked for long": "Jobs stay locked for a long time",
   "nobody looks": "Nobody looks for stalled jobs",
-  "taken for done": "A worker took a job for done that nobody had done",
-  "finished too early": "A worker finished a job in Redis before it had done it",
-  "finished without effect": "A worker finished a job without its effect",
-  forgotten: "A worker has a job in Redis, and does not know of it",
+  "taken for done": "A worker treated an unfinished job as done",
+  "finished too early": "A worker marked a job as done in Redis before doing it",
+  "finished without effect": "A worker marked a job as done, but the job had no effect",
+  forgotten: "Redis assigned a job to a worker that does not know about it",
 };
 
 /** The explanations of the findings of `harness app`, by their class. */
@@ -107,15 +107,15 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     fix: "Renew the locks until the last job has ended. If a library does the renewing, look for a newer version.",
   },
   "check then act": {
-    title: "A job was checked twice before it was marked as done",
-    why: "The key that says that the job is done is written only after the effect. Until then, every check finds nothing.",
-    fix: "Claim the key in one command before the effect (SET key value NX), which gives at-most-once. For exactly-once, the receiver must recognise a repetition.",
+    title: "A check-then-act race let a job run twice",
+    why: "The key that marks the job as done is written only after the effect. Until then, every check reports that the job is not done.",
+    fix: "Claim the key in one command before the effect (SET key value NX), which gives at-most-once. For exactly-once, the system that receives the effect must detect duplicates.",
   },
   "without any fault": { title: "Jobs run twice even without faults", why: UNKNOWN_CAUSE_TEXT },
   unexplained: { title: "Jobs were done twice", why: UNKNOWN_CAUSE_TEXT },
   "never done": {
-    title: "Jobs were lost with their worker",
-    why: "The queue forgets a job, or sets it aside, once a worker has taken or acknowledged it.",
+    title: "Jobs were lost when their worker died",
+    why: "Once a worker has taken or acknowledged a job, the queue deletes it or sets it aside, and does not redeliver it.",
     fix: "Keep a job in its queue until it is done, and redeliver it if its worker dies. If lost jobs are acceptable, use --guarantee at-most-once.",
   },
   "half-done": {
@@ -129,28 +129,28 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
     why: "New workers succeeded with the same data, so the problem is in the state of the old processes.",
   },
   "library defect": {
-    title: "A defect of the queue library stopped the workers",
+    title: "A defect in the queue library stopped the workers",
     why: "The library reconnected, but never asked for a job. Your jobs did not cause this, but it stops them in production, too.",
     fix: "Upgrade the library, or use the workaround that the finding names. Then run these trials again, because the defect may hide other findings.",
   },
   "stays on the replica": {
     title: "Workers stayed connected to the old primary after a failover",
-    why: "The address stays the same in such a failover. Open connections stay on the demoted server, which refuses writes with READONLY.",
+    why: "In this kind of failover, the primary's address does not change. Open connections stay on the demoted server, which refuses writes with READONLY.",
     fix: "Reconnect after a READONLY error.",
   },
   "stays on the hung primary": {
     title: "Workers stayed connected to a hung primary after a failover",
-    why: "A server that hangs closes no connection. Many clients ask the sentinels for the primary only when they connect.",
+    why: "A hung server does not close its connections. Many clients ask the sentinels for the primary only when they connect.",
     fix: "Listen to the sentinels for a new primary (in ioredis: failoverDetector: true), or close a connection that does not answer.",
   },
   "script not loaded again": {
-    title: "Workers did not load their script again",
+    title: "Workers did not reload their Lua script",
     why: "Redis forgets its scripts when it restarts, and answers EVALSHA with NOSCRIPT.",
     fix: "After NOSCRIPT, send the script again with EVAL or SCRIPT LOAD.",
   },
   "stuck data": {
     title: "Work was stuck, even with new workers",
-    why: "The likely cause is in the data that the faults left. If the program needs longer to recover, set --recover-within.",
+    why: "The likely cause is data that the faults left behind. If the program needs longer to recover, set --recover-within.",
   },
   stuck: {
     title: "Work did not resume",
@@ -166,7 +166,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   },
   "check failed": {
     title: "The check failed",
-    why: "The command of --check ended with an error. Its output says why.",
+    why: "The --check command exited with an error. Its output says why.",
   },
   "forbidden line": { title: "A worker printed a forbidden line", why: "The line matches a pattern of --never." },
   "late answer": { title: "Requests waited too long", why: "They took longer than --answer-within allows." },
@@ -177,7 +177,7 @@ export const appFindingTexts: Readonly<Record<string, AppFindingText>> = {
   // This finding class occurs only in results from earlier versions.
   "producer failed": {
     title: "The producer failed",
-    why: "The command of --start ended with an error. Its output says why.",
+    why: "The --start command exited with an error. Its output says why.",
   },
   "cross slot": {
     title: "Redis Cluster refused a command",

@@ -23,8 +23,8 @@ export function findLibraryDefect({ kind, trial, units }: Failure, { trials }: R
   const names = new Intl.ListFormat("en-GB").format(affected.map(round.nameWorker));
   return {
     class: "library defect",
-    message: `This is a known defect of ${queue.name}, and not of your code: ${names} connected again and sent heartbeats, but never asked for a job. ${queue.reconnectDefect.advice}`,
-    evidence: signs.map((sign) => ({ ...sign, note: "sends heartbeats, and asks for no job" })),
+    message: `This is a known defect in ${queue.name}, not in your code: ${names} reconnected and sent heartbeats, but never asked for a job. ${queue.reconnectDefect.advice}`,
+    evidence: signs.map((sign) => ({ ...sign, note: "sends heartbeats, but never asks for a job" })),
   };
 }
 

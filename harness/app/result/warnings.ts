@@ -31,7 +31,7 @@ export function warnOfUnrecognizedLock(rounds: readonly IndexedRound[], stated: 
   const ended = rounds.flatMap((round) => readExpiredLeases(round, stated)).find(({ cause }) => cause === "design");
   if (!ended) return [];
   return [
-    `A key expired before its writer deleted it. It was not treated as a lock, because it has no token or lock-like name, and the writer held another lock. If it is one, add --assume '${ended.guess.name}'.`,
+    `A key expired before its writer deleted it. It was not treated as a lock, because it has no token or lock-like name, and the writer held another lock. If it is a lock, add --assume '${ended.guess.name}'.`,
   ];
 }
 
@@ -40,7 +40,7 @@ export function warnOfExpiredLease(rounds: readonly IndexedRound[], stated: User
   const ended = rounds.flatMap((round) => readExpiredLeases(round, stated)).find(({ cause }) => cause === "aftermath");
   if (!ended) return [];
   return [
-    `After the faults had healed, ${ended.text}. To see whether this needs a fault, run more jobs with --faults none.`,
+    `After the faults had healed, ${ended.text}. To see whether this also happens without faults, run more jobs with --faults none.`,
   ];
 }
 
@@ -60,7 +60,12 @@ function warnOfStoppedPeriodicCommands(trials: readonly RecordedTrial[]): string
 /** The growth that counts as a leak. Pools and heaps also grow normally, so a value must both double and increase by `least`. */
 const LEAK_THRESHOLDS = [
   { of: "connections", least: 10, unit: "connections to Redis", advice: "Close a client before you replace it." },
-  { of: "memoryMb", least: 100, unit: "MB of memory", advice: "Look for commands or clients that pile up." },
+  {
+    of: "memoryMb",
+    least: 100,
+    unit: "MB of memory",
+    advice: "Look for queued commands or clients that are never released.",
+  },
 ] as const;
 
 /** Warns of the largest growth in connections and in memory that remained after recovery. */

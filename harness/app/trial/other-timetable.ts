@@ -46,7 +46,7 @@ export function verifyCronSchedule(
   const due = units.map(({ name }) => name!);
   const seen = [...new Set(listEffects(events).map(({ atNs }) => ticker.formatTime(atNs)))];
   const lines = [
-    "Without any fault, the program does not follow --due.",
+    "Even without faults, the job does not run at the times given by --due.",
     `Due at: ${formatFirstFew(due)}`,
     `Effects at: ${formatFirstFew(seen)}`,
     "Pass the program's own cron expression, preceded by its time zone if it has one: --due 'CRON_TZ=Europe/Berlin 0 3 * * *'. If a run takes half an hour or more, add --recover-within.",

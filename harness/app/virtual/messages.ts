@@ -27,25 +27,26 @@ import { isColdStart } from "./loads.ts";
 import { describeInactivity } from "./residue.ts";
 
 const LOG_LINE_MAY_BE_LOST_HINT =
-  "If the program writes first and prints afterwards, the job may be done, and only the line is lost. --effect-sql and --effect-http observe the real effect instead of the log.";
+  "If the program logs a job after doing it, the job may be done, and only its log line lost. --effect-sql and --effect-http observe the real effect instead of the log.";
 const ADD_JOB_ID_HINT =
   "The job cannot be identified, because effects were only counted. Include the job's {id} or {uuid} in each effect.";
 const POOL_EXHAUSTED_HINT =
   "The failure needed several repetitions of the fault, which suggests a leak. A connection is probably not returned to its pool when this command fails.";
 const POSSIBLE_DUPLICATE_HINT =
-  "A lost run and a later double run can look like one late run, unless a group in --effect captures the name of each run.";
+  "A missed cron run followed by a duplicate can look like one late run. To tell them apart, capture each run's name with a group in --effect.";
 const CRON_FIRED_AFTER_PAUSE_ADVICE =
-  "A timer that is due during a pause fires after it. Build each cron tick's lock key from its scheduled time instead of the current time, and use a TTL that is longer than a pause.";
+  "A timer that is due while its process is paused fires late, when the process resumes. Build each cron tick's lock key from its scheduled time instead of the current time, and use a TTL that is longer than a pause.";
 const COLD_START_NOTE = "The workers had been stopped with SIGTERM, and restarted after an idle hour.";
-const SKIPPED_CRON_RUNS_NOTE = "To skip ticks, the test had stopped the workers by SIGTERM, and started them again.";
+const SKIPPED_CRON_RUNS_NOTE =
+  "To skip ahead to a later cron tick, the test had stopped the workers with SIGTERM, and restarted them.";
 const USE_FULL_TIMESTAMP_IN_KEY_HINT =
-  "Earlier ticks had run. If a key or a row claims each tick, include the whole date and time: a minute, an hour, a day or a 12-hour time repeats.";
+  "Earlier ticks had run. If you deduplicate cron runs with a key or a row, put the full date and time in it. A minute, an hour, a day or a 12-hour time alone recurs.";
 const MAX_SHOWN_ITEMS = 4;
 
 const WORKLOAD_NOTES: Record<string, string> = {
-  "clocks forward": "The clocks had gone forward, for summer time.",
-  "clocks back": "The clocks had gone back, at the end of summer time.",
-  burst: "There were more concurrent jobs than a default pool has connections.",
+  "clocks forward": "The clocks had gone forward for daylight saving time.",
+  "clocks back": "The clocks had gone back at the end of daylight saving time.",
+  burst: "There were more concurrent jobs than a default-sized pool has connections.",
 };
 
 export function describeFailure(service: Service, record: AppRecord, harm: Failure): string {
@@ -82,7 +83,7 @@ function describeLateness({ units }: Failure): string {
     ...units.map(({ effects, tick, offeredNs }) => effects[0]!.atNs - (tick?.dueNs ?? offeredNs)),
   );
   return units[0]!.tick
-    ? `A run counts as late, because an effect came ${duration(lateNs)} after it was due. ${POSSIBLE_DUPLICATE_HINT}`
+    ? `A cron run counts as late, because its effect appeared ${duration(lateNs)} after it was due. ${POSSIBLE_DUPLICATE_HINT}`
     : `A job was late, but not lost: it had its effect ${duration(lateNs)} after it was accepted.`;
 }
 
@@ -94,7 +95,7 @@ export function describeToleratedFailure(
 ): string | undefined {
   const { excuse, kind, trial } = harm;
   if (excuse === "long timeout") {
-    if (isLate(harm)) return `${describeLateness(harm)} To set a bound, use --recover-within.`;
+    if (isLate(harm)) return `${describeLateness(harm)} To set a deadline, use --recover-within.`;
     return describeLateJob(listMarks(recorder.events, "attempt")[0]!.atNs - trial.healing!.healedNs, recorder.events);
   }
   if (excuse === "unavoidable")
@@ -118,8 +119,8 @@ function describeCrashOrigin(crash: Crash | undefined): string[] {
   // Detect an unhandled "error" event by the private symbol that Node attaches to such errors.
   const marks = Object.getOwnPropertySymbols(Object(crash?.error)).map(({ description }) => description);
   if (marks.includes("kEnhanceStackBeforeInspector"))
-    return ['A client or a pool emitted this as an "error" event, which has no listener. Add .on("error", …).'];
-  return crash?.isRejection ? ["A promise was rejected with this, and nothing awaits or catches it."] : [];
+    return ['A client or a pool emitted this error as an "error" event, which has no listener. Add .on("error", …).'];
+  return crash?.isRejection ? ["This is an unhandled promise rejection: nothing awaits or catches the promise."] : [];
 }
 
 /** Lists the names and ids that identify the failed job in commands, and those that identify other jobs. */
@@ -194,7 +195,7 @@ function describeLoss(service: Service, record: AppRecord, harm: Failure): strin
   const { plan, recorder, nameWorker } = service;
   const hasRunOn = listMarks(recorder.events, "runs-on").length > 0;
   const waited = hasRunOn
-    ? [`The test waited ${duration(recorder.now() - harm.units[0]!.offeredNs)} of virtual time for it.`]
+    ? [`The test waited ${duration(recorder.now() - harm.units[0]!.offeredNs)} of virtual time for the effect.`]
     : [];
   const lost = `${formatJobLabel(service, harm)} was ${service.ticker ? "due" : "accepted"}, and had no effect.${describeOtherJobsAndGuarantee(record, harm)}`;
   const ignored = listWorkerEvents(recorder.events, "shared-key").find(

@@ -10,7 +10,7 @@ export const virtualOptions = {
   time: option({
     group,
     type: duration(),
-    whenAbsent: "10 s, or until each kind of command has had each fault",
+    whenAbsent: "10 s, or until each fault has hit each kind of command",
     summary: "Total CPU time for the search, across all cores",
   }),
   schedules: option({
@@ -29,6 +29,6 @@ export const virtualOptions = {
     group,
     type: shard,
     examples: ["2/5"],
-    summary: "Run one of n equal parts of the search. Use harness merge to join the results",
+    summary: "Split the search into n shards, and run one. Combine the results with harness merge",
   }),
 } as const;

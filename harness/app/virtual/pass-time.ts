@@ -19,7 +19,7 @@ const MAX_REAL_WAIT_MS = 600_000;
 const PAUSES_ARE_HARMLESS_ASSUMPTION = {
   name: "idle-waits",
   message:
-    "The program polls or keeps short timers, so it was paused during long waits, and its leases expired. Holdfast assumes that these pauses do not change its behaviour.",
+    "The program polls or runs frequent timers, so Holdfast paused it to skip long waits, and its leases expired meanwhile. Holdfast assumes that these pauses do not change its behaviour.",
   override: "--assume no-idle-waits",
 };
 
@@ -52,7 +52,7 @@ export async function fastForwardUntil(
   const leftMs = () => Math.max(0, nsToMs(endNs - recorder.now()));
   if (!scene.stage.countEvents && !isOver && leftMs() > MAX_REAL_WAIT_MS)
     scene.giveUp(
-      `Real processes would wait ${duration(msToNs(leftMs()))} for the next tick. Give the job a shorter period.`,
+      `Real processes would wait ${duration(msToNs(leftMs()))} for the next cron tick. Schedule the job more often for the test.`,
     );
   if (leftMs() > 5 * NO_PAUSE_AROUND_CRON_RUN_MS) {
     await fastForwardUntilJobsDone(service, isOver ?? isIdle, leftMs() - NO_PAUSE_AROUND_CRON_RUN_MS);

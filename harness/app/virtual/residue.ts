@@ -71,7 +71,7 @@ function findAdvisoryLocks(baseline: Inventory, now: Inventory): Leak[] {
   return listHolders(now).map(({ process, pid, advisoryLockSql }) => ({
     subject: "advisory lock",
     identity: `advisory lock ${pid}`,
-    text: `A session of ${process} still has the advisory lock of ${showStatement(advisoryLockSql!)}.`,
+    text: `A session of ${process} still holds the advisory lock that it took with ${showStatement(advisoryLockSql!)}.`,
   }));
 }
 

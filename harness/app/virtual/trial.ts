@@ -45,7 +45,7 @@ export async function runVirtualTrial(sim: Sim, plan: AppPlan, place: AppPlace):
     if (!service.workers.some(({ isExpected }) => isExpected))
       throw usageError(
         service,
-        "The program ended before it listened at PORT. Give the command that starts its server.",
+        "The program exited before it listened on PORT. Pass the command that starts its HTTP server.",
       );
     const limit = duration(msToNs(plan.startWithinMs ?? START_WITHIN_MS));
     throw usageError(service, `No process listened within ${limit}. Try --start-within.`);
@@ -105,7 +105,7 @@ async function runCronBaseline(service: Service, ticks: CronWorkload): Promise<B
     const now = service.ticker!.formatTime(service.recorder.now());
     throw usageError(
       service,
-      `The cron job was due at ${first!.detail.name}, but no effect was seen by ${now}. Check --due and the effect.`,
+      `The cron job was due at ${first!.detail.name}, but no effect was seen by ${now}. Check --due and your --effect option.`,
       "BAD_VALUE",
     );
   }
@@ -164,7 +164,7 @@ async function runBaseline(
   const names = learnJobNames(plan, recorder.events);
   const [later] = createsOwnJobs(service) ? [] : await stored.noteAllDone();
   if (later !== undefined)
-    service.place.scene.remarks.warnings.later = `Without any fault, jobs stayed in ${later}, and the run does not wait for them. If they are retries, they may repeat an effect: shorten their delay for the test.`;
+    service.place.scene.remarks.warnings.later = `Even without faults, jobs remained in ${later}, and the run does not wait for them. If they are retries, they may repeat an effect: shorten their delay for the test.`;
   return { events: recorder.events.length, units: readUnits(), names, inventory: takeInventory(service.place.scene) };
 }
 

@@ -22,8 +22,7 @@ export const command = defineCommand({
       group,
       type: redisUrl,
       default: "redis://127.0.0.1:6379",
-      summary:
-        "The Redis server that has the work queue. Use the same URL as in --agents of harness converge or explore",
+      summary: "The Redis server that has the work queue. Pass the same URL to --agents in harness converge or explore",
     }),
     agentQueue: agentOptions.agentQueue,
     name: option({ group, type: word, whenAbsent: "host name and process", summary: "Name of the agent in results" }),
@@ -31,7 +30,7 @@ export const command = defineCommand({
       group,
       type: whole({ max: 256 }),
       whenAbsent: "one for each core",
-      summary: "Threads that run schedules. For simulations they are processes",
+      summary: "Number of threads that run schedules. Simulations use processes instead",
     }),
     lease: option({
       group,

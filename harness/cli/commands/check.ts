@@ -86,7 +86,7 @@ function refuseRunInParts(folder: string): void {
   const stored = readResult(folder);
   if (stored.kind !== "lock" || ((stored.parts?.done ?? 1) === 1 && !stored.sweep)) return;
   throw impossible(
-    `${basename(folder)} is a long run that was split into parts, and stores the history of one part only. Overwriting the result would lose the figures of the other parts. Remove --write.`,
+    `${basename(folder)} is a long run that was split into parts, and stores only one part's history. Overwriting the result would lose the other parts' measurements. Remove --write.`,
   );
 }
 

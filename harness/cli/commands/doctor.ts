@@ -34,7 +34,7 @@ export const command = defineCommand({
       group: servers,
       type: text("RUN"),
       examples: ["lock-20260131T120005Z-3f9a1c"],
-      summary: "Remove the keys of this run from the servers of --redis. Other keys stay",
+      summary: "Delete the keys that the named run left on the --redis servers. Other keys are kept",
     }),
     redisBin: lockOptions.redisBin,
     json: flag({ group, summary: "One JSON document" }),
@@ -79,7 +79,7 @@ function refuseUnknownRuns(runs: readonly string[], redis: readonly NodeAddress[
     );
   }
   if (runs.length > 0 && redis.length === 0) {
-    throw impossible("--remove-keys-of needs --redis URL, the server with the keys.");
+    throw impossible("--remove-keys-of needs --redis URL, to know which server to delete the keys from.");
   }
 }
 
@@ -193,7 +193,7 @@ export async function examinePorts(mayUse: (host: string) => Promise<void> = tes
       state: "mind",
       text:
         `free ports on 127.0.0.1, but not on 127.0.1.2 (${messageOf(error)}): workers are identified by separate ports, ` +
-        "and faults on the connections of replicas and sentinels, such as redis-failover, are unavailable",
+        "and faults on replica and sentinel connections, such as redis-failover, are unavailable",
     };
   }
 }
@@ -232,7 +232,7 @@ export async function examinePostgres(options: FindPostgresOptions = {}): Promis
     return { topic, state: "mind", text: error.message };
   }
   return hasApt(options.system ?? thisMachine())
-    ? { topic, state: "fine", text: "none yet. The first simulation that needs it fetches a private copy" }
+    ? { topic, state: "fine", text: "none yet. Holdfast downloads a private copy when a run first needs PostgreSQL" }
     : { topic, state: "mind", text: `none. Only simulations with the option postgres need it. ${HOW_TO_INSTALL}` };
 }
 
@@ -254,7 +254,7 @@ export async function examineTimers(count = 150): Promise<DoctorFinding> {
   return {
     topic: "timers",
     state: p99Ms > 20 ? "mind" : "fine",
-    text: p99Ms > 20 ? `${text}: latencies below that say more about this machine than about Redis` : text,
+    text: p99Ms > 20 ? `${text}: latencies below these values mostly reflect this machine, not Redis` : text,
     facts: { p50Ms, p99Ms },
   };
 }
@@ -273,12 +273,12 @@ export function examineNoise(forMs = 300): DoctorFinding {
     before = now;
   }
   const perSecond = Math.round((gaps * 1_000) / forMs);
-  const text = `${perSecond} interruptions of more than 1 ms a second, the longest ${longestMs.toFixed(1)} ms`;
+  const text = `${perSecond} stalls per second that exceed 1 ms, the longest ${longestMs.toFixed(1)} ms`;
   const noisy = perSecond > 20 || longestMs > 30;
   return {
     topic: "noise",
     state: noisy ? "mind" : "fine",
-    text: noisy ? `${text}. This machine is busy. Runs still find mistakes, but latencies are not exact` : text,
+    text: noisy ? `${text}. This machine is busy. Runs still find bugs, but measured latencies are unreliable` : text,
     facts: { perSecond, longestMs },
   };
 }

@@ -84,6 +84,6 @@ function readLockResult(folder: string): LockResult {
   const result = readResult(folder);
   if (result.kind === "lock") return result;
   throw impossible(
-    `--format hlog needs a run of harness lock, and ${folder} is of the kind ${result.kind}. Name another run.`,
+    `--format hlog needs a run of harness lock, but ${folder} is of kind ${result.kind}. Choose another run.`,
   );
 }

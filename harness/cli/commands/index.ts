@@ -59,7 +59,7 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "agent",
-    summary: "Runs shards of converge runs and simulations from a shared queue, on any number of machines",
+    summary: "Takes shards of harness converge or explore from a shared queue, to spread a run over several machines",
     group: "Run",
     load: () => loaded(import("./agent.ts")),
   },
@@ -83,7 +83,7 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "bench",
-    summary: "Measures single operations of locks, CRDTs, clocks, the histogram and the proxy",
+    summary: "Runs microbenchmarks of locks, CRDTs, clocks, the latency histogram and the fault proxy",
     group: "Run",
     load: () => loaded(import("./bench.ts")),
   },
@@ -101,7 +101,7 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "check",
-    summary: "Checks the stored history of a run again",
+    summary: "Rechecks a run's stored event history",
     group: "Look",
     load: () => loaded(import("./check.ts")),
   },
@@ -113,7 +113,7 @@ export const commandIndex: readonly CommandEntry[] = [
   },
   {
     name: "export",
-    summary: "Writes a stored history in other formats, such as CSV or Jepsen's EDN",
+    summary: "Exports a run's event history in other formats, such as CSV or Jepsen's EDN",
     group: "Look",
     load: () => loaded(import("./export.ts")),
   },

@@ -105,7 +105,7 @@ export const command = defineCommand({
 
 const noRun = (commands: string, cwd: string): UsageError =>
   new UsageError(
-    `There is no run of ${commands} in ${cwd} yet, so there are no options to copy. Create one without --out, such as: npx harness app --virtual --request 'GET /' -- npm start`,
+    `There is no run of ${commands} in ${cwd} yet, so there are no options to copy. Run a test first, without --out. For example: npx harness app --virtual --request 'GET /' -- npm start`,
     { code: "NO_RUN" },
   );
 
@@ -144,7 +144,9 @@ const isBridge = (file: string): boolean => file.startsWith("holdfast-bridge.");
 const filesOfLanguage = (name: string): Template[] =>
   readdirSync(shippedBridgeFolder(name)).map((path) => ({
     path,
-    does: isBridge(path) ? "the bridge, which runs the locks of this folder" : "a lock, to replace with yours",
+    does: isBridge(path)
+      ? "the bridge, through which Holdfast calls the locks in this folder"
+      : "a lock, to replace with yours",
     contents: readFileSync(join(shippedBridgeFolder(name), path), "utf8"),
   }));
 

@@ -25,7 +25,7 @@ export const command = defineCommand({
   },
   examples: [
     { command: "lab", does: "shows all scenes of the introduction" },
-    { command: "lab 1 2", does: "shows one merge strategy that loses data, and one that keeps it" },
+    { command: "lab 1 2", does: "compares a merge strategy that loses data with one that does not" },
     {
       command: "lab 5 --step",
       does: "shows how replicas oversell stock, register one name twice and mishandle a wrong clock, one step at a time",

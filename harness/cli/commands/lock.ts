@@ -22,7 +22,7 @@ export const command = defineCommand({
     { command: "lock --sweep rate", does: "finds the highest sustained rate, with and without the lock" },
     {
       command: "lock --faults 'redis-pause(at=1s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)' --dry-run",
-      does: "prints the plan for faults that you choose, and starts nothing",
+      does: "prints the plan for your own faults, without running it",
     },
   ],
   async run({ options, file }, io) {

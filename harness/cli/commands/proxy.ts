@@ -17,7 +17,7 @@ export const command = defineCommand({
       group,
       type: whole({ min: 0, max: 65_535 }),
       default: "8474",
-      summary: "Port of the API. 0: any free port",
+      summary: "Port for the HTTP API. 0 picks a free port",
     }),
     proxies: option({
       group,

@@ -23,7 +23,7 @@ export const command = defineCommand({
     ...storedRunOptions,
   },
   examples: [
-    { command: "report", does: "shows the latest run, and writes its report.html again" },
+    { command: "report", does: "shows the latest run, and regenerates its report.html" },
     {
       command: "report harness-results/latest --reporter markdown,junit",
       does: "writes the Markdown and JUnit reports",

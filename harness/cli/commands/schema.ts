@@ -18,7 +18,7 @@ export const command = defineCommand({
     { command: "schema lock > lock-result.schema.json", does: "describes the result of harness lock" },
     {
       command: "schema config > harness.config.schema.json",
-      does: 'name the file in "$schema" of harness.config.json, and your editor completes the options',
+      does: 'for autocompletion in your editor, set "$schema" in harness.config.json to this file',
     },
   ],
   run({ positionals: [what = ""] }, io) {

@@ -44,7 +44,9 @@ export const command = defineCommand({
     const { join, slots, name, wait, quiet } = values;
     if (join === undefined) throw new UsageError("harness worker needs the address of a run: --join HOST:PORT.");
     if (values.joinToken === undefined) {
-      throw new UsageError("The token is missing. The run printed it. Set it in the variable HARNESS_JOIN_TOKEN.");
+      throw new UsageError(
+        "The join token is missing. Set HARNESS_JOIN_TOKEN to the token that harness lock --remote-workers printed.",
+      );
     }
     const supervisor = await startSupervisor({ runId: `worker-${process.pid}-${Date.now().toString(36)}` });
     try {

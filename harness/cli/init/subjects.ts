@@ -81,7 +81,7 @@ function describeRun(
   const obstacle = notSimulated(plan.topology === "external" ? { ...plan, topology: "single" } : plan);
   if (obstacle === undefined) return { ...subject, ...compared, gate: `${subject.gate} --virtual` };
   if (compared) return subject;
-  const note = `${obstacle} cannot be simulated. The workflow therefore detects only large slowdowns. To detect smaller ones, add harness compare --run.`;
+  const note = `${obstacle} cannot be simulated. The generated workflow therefore detects only large slowdowns. To detect smaller ones, add harness compare --run.`;
   return { ...subject, note };
 }
 

@@ -174,5 +174,5 @@ export const templates: readonly Template[] = [
   { path: "my-lock.ts", does: "an adapter for your lock", contents: lock },
   { path: "my-replicas.ts", does: "a test of your application's sync", contents: replicasExample },
   { path: "my-crdt.ts", does: "an adapter for your replicated data type", contents: crdt },
-  { path: ".github/workflows/harness.yml", does: "tests them on pull requests and on main", contents: workflow },
+  { path: ".github/workflows/harness.yml", does: "runs these tests on pull requests and on main", contents: workflow },
 ];

@@ -90,9 +90,9 @@ function listGateSteps(subjects: readonly Subject[]): object[] {
     'exit "$status"',
   );
   return [
-    { name: "The counterexamples that were copied into the folder counterexamples", run: replayAll },
+    { name: "Replay the saved counterexamples", run: replayAll },
     ...subjects.map((subject) => ({
-      name: `The same seed each time for ${subject.name}`,
+      name: `Test ${subject.name} with a fixed seed`,
       if: EVEN_AFTER_FAILURE,
       run: runHarness(subject.gate, REPORTS, subject),
     })),

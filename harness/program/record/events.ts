@@ -280,7 +280,7 @@ export function parseEvents(stored: readonly HistoryEvent[]): AppEvent[] {
     if (parsed.success) return { ...event, detail: { ...event.detail, ...parsed.data } } as AppEvent;
     const [{ path, message }] = parsed.error.issues as [z.core.$ZodIssue];
     throw new UsageError(
-      `The history has a damaged event at ${event.atNs} ns (${event.outcome ?? event.op}, ${path.join(".")}: ${message}). Use the file as the run wrote it.`,
+      `The history has a damaged event at ${event.atNs} ns (${event.outcome ?? event.op}, ${path.join(".")}: ${message}). Use the original, unmodified history file.`,
     );
   });
 }

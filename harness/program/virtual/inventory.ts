@@ -45,10 +45,10 @@ export function describeStrays({ stage }: Scene): { unlock?: string; begin?: str
   const { unlock, begin } = stage.postgres?.findStrays?.() ?? {};
   return {
     ...(unlock && {
-      unlock: `An advisory lock stayed, because the unlock went to another session: ${unlock.process} sent ${showStatement(unlock.sql)} on a connection that did not have the lock. Lock and unlock on one client, or use pg_advisory_xact_lock in a transaction.`,
+      unlock: `An advisory lock was never released, because the unlock went to another session: ${unlock.process} sent ${showStatement(unlock.sql)} on a connection that did not have the lock. Lock and unlock on one client, or use pg_advisory_xact_lock in a transaction.`,
     }),
     ...(begin && {
-      begin: `${begin.process} sent BEGIN on a connection that was in a transaction already, so two pieces of work commit or roll back together. Take one client from the pool for a whole transaction, and end the transaction before you give it back.`,
+      begin: `${begin.process} sent BEGIN on a connection that was in a transaction already, so two separate transactions commit or roll back as one. Check out one client from the pool for the whole transaction, and end the transaction before you release the client.`,
     }),
   };
 }

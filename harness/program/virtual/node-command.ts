@@ -23,7 +23,7 @@ const RUNS_FILE = /^(node|nodejs|tsx|ts-node)$/;
 const PACKAGE_MANAGER = /^(npm|npx|pnpm|yarn)$/;
 /** A simulation would refuse these anyway, but only after they have built the project. */
 const STARTS_PROCESSES = /^(nest|nodemon|pm2(-runtime)?|turbo|nx|concurrently|npm-run-all|run-[sp]|dotenvx?)$/;
-export const NODE_REMEDY = "give the command of the service itself, such as `node dist/main.js`";
+export const NODE_REMEDY = "pass the command that starts the service directly, such as `node dist/main.js`";
 const ADVICE = `Leave out --virtual, or ${NODE_REMEDY}.`;
 /** The loader of a simulation does what these ask for. */
 const NEEDLESS_FLAG =
@@ -61,7 +61,7 @@ export function readNodeCommand(command: readonly string[], cwd: string, given: 
     if (!call) {
       if (STARTS_PROCESSES.test(program)) throw refuse(`lets ${program} start another process`);
       const script = RUNS_FILE.test(program) ? [] : findNodeProgram(first, folder);
-      if (!script) throw refuse(`starts ${first} in place of node or tsx, or a Node script of node_modules/.bin`);
+      if (!script) throw refuse(`starts ${first} instead of node, tsx or a Node script in node_modules/.bin`);
       return {
         ...readNodeArguments([...script, ...rest], folder, env, refuse),
         ...(folder !== cwd && { cwd: folder }),
@@ -74,7 +74,7 @@ export function readNodeCommand(command: readonly string[], cwd: string, given: 
     const line = scripts[call.name];
     if (typeof line !== "string" && !callsProgram(call))
       throw new UsageError(
-        `${join(folder, "package.json")} has no script "${call.name}". Name another, or give \`node FILE\`.`,
+        `${join(folder, "package.json")} has no script "${call.name}". Choose another script, or use \`node FILE\`.`,
       );
     words = [...(typeof line === "string" ? split(line) : [call.name]), ...call.args];
     nested += 1;
@@ -122,7 +122,7 @@ function readNodeArguments(words: string[], cwd: string, env: Environment, refus
     } else if (existsSync(resolve(cwd, value)))
       Object.assign(fromFiles, parseEnv(readFileSync(resolve(cwd, value), "utf8")));
     else if (flag === "--env-file")
-      throw new UsageError(`There is no file ${value} in ${cwd}, which --env-file names.`);
+      throw new UsageError(`There is no file ${value} in ${cwd}. Check the path after --env-file.`);
   }
   const [path, ...args] = words;
   if (path === undefined) throw refuse("names no file");
@@ -142,4 +142,4 @@ function readNodeArguments(words: string[], cwd: string, env: Environment, refus
 }
 
 const describeLoader = (file: string): string =>
-  `The program has the loader ${file}, whose hooks cannot be simulated. Test it with \`harness app\`, without --virtual.`;
+  `The program uses the module loader ${file}, whose hooks cannot be simulated. Test it with \`harness app\`, without --virtual.`;

@@ -61,7 +61,7 @@ export function readScripts(folder: string): Record<string, unknown> {
   try {
     return Object(Object(parseJson(readTextFile(path))).scripts);
   } catch (error) {
-    throw new UsageError(`${path} cannot be read: ${messageOf(error)}. Give \`node FILE\` in place of the script.`);
+    throw new UsageError(`${path} cannot be read: ${messageOf(error)}. Use \`node FILE\` instead of the script.`);
   }
 }
 
@@ -117,5 +117,5 @@ function selectPackage(selector: string, cwd: string): string {
   const matches = exact.length > 0 ? exact : packages.filter(({ name }) => name.replace(/^@.*\//, "") === selector);
   if (matches.length === 1) return matches[0]!.folder;
   const names = packages.map(({ name }) => name).join(", ");
-  throw new UsageError(`"${selector}" does not name one package of ${root}. Name one of these: ${names}.`);
+  throw new UsageError(`"${selector}" does not match exactly one package in ${root}. Choose one of these: ${names}.`);
 }

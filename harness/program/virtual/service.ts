@@ -208,7 +208,7 @@ export class Service {
   private openDatabase(): Database {
     const { stage, switchboard } = this.place.scene;
     const { postgres } = stage;
-    if (!postgres) throw new UsageError("effectSql needs a PostgreSQL. Give defineSimulation the option postgres.");
+    if (!postgres) throw new UsageError("effectSql needs PostgreSQL. Add the postgres option to defineSimulation.");
     switchboard.services.set(DATABASE_HOST, (client) => postgres.accept(client, TEST, 0));
     let hasChanged = false;
     let wake: (() => void) | undefined;

@@ -95,7 +95,7 @@ export class JobSource implements ActionSource {
     if (processes.pauseTimeout) throw new UntestableJob(processes.pauseTimeout);
     if (sources.length === 0)
       throw new UntestableJob(
-        `No worker took the job, which is in ${added.names.slice(0, 5).join(", ")}. Check the name of the queue. For a slow worker, add --start-within.${processes.quoteOutput()}`,
+        `No worker took the job, which is waiting in ${added.names.slice(0, 5).join(", ")}. Check the queue's name. For a slow worker, add --start-within.${processes.quoteOutput()}`,
       );
     const job = added.narrowTo(sources);
     const seemsBusy = deliveries.completion.trackWorker(job);

@@ -108,7 +108,7 @@ const formatStatuses = (answers: readonly Answer[], between = " and "): string =
 function describeRetries(tries: readonly Answer[], { comparisons }: RunVerdict): string {
   const counts = COUNT_WORDS.filter((_, calls) => comparisons.some(({ order }) => order.actions.length === calls));
   const allowed = new Intl.ListFormat("en-GB", { type: "disjunction" }).format(counts);
-  return `It got ${formatStatuses(tries, ", then ")}. So the result must be as if it had been called ${allowed}, without a fault.`;
+  return `It got ${formatStatuses(tries, ", then ")}. The data must therefore be the same as after calling it ${allowed} without a fault.`;
 }
 
 /** Describes what a half-finished request failed to do. This is needed when the diff is against a run with no request, and so shows only what it did do. */

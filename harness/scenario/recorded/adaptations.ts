@@ -25,7 +25,7 @@ export class FailingUserTestFixer {
   private avoidRestart({ hasFailed, mentionsTimeout, restartMs }: TestRunSummary): string | undefined {
     if (this.movesSessions || !hasFailed || !mentionsTimeout || restartMs < SLOW_RESTART_THRESHOLD_MS) return undefined;
     this.movesSessions = true;
-    return `Holdfast's restart of the service on the tests' database delayed a test by ${formatDuration(restartMs)}, so it moves the service's connections there instead.`;
+    return `Restarting the service on the tests' database delayed a test by ${formatDuration(restartMs)}, so Holdfast moves the service's connections to that database instead.`;
   }
 
   private sharePort({ hasFailed, requests }: TestRunSummary): string | undefined {

@@ -66,14 +66,14 @@ export function explainNoUsableRequests({
   if (rollbacks > 0) reasons.push(ROLLBACK_ADVICE);
   if (madeDatabases.size > 0 && followed.length === 0 && requests > 0)
     reasons.push(
-      `The tests made the database ${formatNames(madeDatabases)}, but the service kept its own database. Holdfast switches it only to a database that has at least half of the service's tables.`,
+      `The tests created the database ${formatNames(madeDatabases)}, but the service kept its own database. Holdfast switches the service only to a database that has at least half of the service's tables.`,
     );
   if (reasons.length > 0) return reasons.join(" ");
   if (requests > 0) return "Choose tests that change data.";
   const unknown =
     "no supported test client called the application. Make the tests send HTTP requests to the address in BASE_URL.";
   return hasFailed
-    ? `Their output may say why. If they also fail without Holdfast, fix that first. Otherwise, ${unknown}`
+    ? `The tests' output may say why. If they also fail without Holdfast, fix that first. Otherwise, ${unknown}`
     : `They passed, but ${unknown}`;
 }
 
@@ -89,7 +89,7 @@ function explainNoRequests({ refused, mock }: ForwardingLog): string[] {
       : []),
     ...(mock.length > 0
       ? [
-          `The server of ${formatNames(mock)} was assumed to be a mock. If it is the application, create it outside the test files, or send requests to BASE_URL.`,
+          `The server in ${formatNames(mock)} was assumed to be a mock. If it is the application, create it outside the test files, or send requests to BASE_URL.`,
         ]
       : []),
   ];
@@ -104,7 +104,7 @@ export const guessWhyTestsFail = ({ statements }: TestRunSummary): string =>
 export const describeAssumptions = ({ notes: { forwarded, mock }, followed, deadlocks }: TestRunSummary): string[] => [
   ...(deadlocks > 0
     ? [
-        `Holdfast cancelled ${count(deadlocks, "statement")} of the service that seemed to wait for an open transaction of a test.`,
+        `Holdfast cancelled ${count(deadlocks, "statement")} of the service that seemed to be blocked by a test's open transaction.`,
       ]
     : []),
   ...(followed.length > 0 ? [`The service was switched to the tests' own database (${formatNames(followed)}).`] : []),

@@ -202,7 +202,9 @@ export function describeOriginalTestRequest({
   const { method: procedure } = Object(body?.[0] === "{".charCodeAt(0) && parseBody(body.toString()));
   const call = typeof procedure === "string" ? ` with the method ${cut(procedure, 40)}` : "";
   const changes = fields.length > 0 ? `, which changes ${cut(fields.join(", "), 100)}` : "";
-  const reason = name.includes(" (before refusal ") ? " It was the last to succeed before one was rejected." : "";
+  const reason = name.includes(" (before refusal ")
+    ? " It was the last such request to succeed before the service rejected one."
+    : "";
   return blankSecrets(`It is request ${place.inTests} of the tests: ${method} ${path}${call}${changes}.${reason}`);
 }
 

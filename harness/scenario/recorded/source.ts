@@ -118,7 +118,7 @@ export class RecordedRequestSource implements ActionSource {
     const { refused, untestedWrites, failedTests, bookkeeping = [] } = this;
     return [
       "races between different requests, unless they follow each other and change the same row (use --scenario for those)",
-      "requests that repeat the statements of an earlier one, except the last success before a rejection",
+      "requests that run the same statements as an earlier request, except the last one to succeed before a rejection",
       ...(untestedWrites.length > 0 ? [`writes that no tested request sent (${untestedWrites.join(", ")})`] : []),
       ...(failedTests ? [`the remaining requests of ${failedTests} that failed`] : []),
       ...(refused.length > 0 ? [`routes that got only errors in the tests (${cut(refused.join(", "), 300)})`] : []),
@@ -202,7 +202,7 @@ export class RecordedRequestSource implements ActionSource {
     // If some of the user's tests failed, continue only if a request succeeded. A rejected request that merely wrote a log row is not worth testing.
     const usable = requests.filter(({ status }) => !this.failedTests || status < 400);
     if (usable.length + this.unrecorded.length > 0) return checkpoints;
-    throw this.refuseRun(`sent ${count(recorder.requestCount, "request")}, and none that succeeded wrote anything`);
+    throw this.refuseRun(`sent ${count(recorder.requestCount, "request")}, but no successful request wrote any data`);
   }
 
   private async record(deployment: Deployment): Promise<Recorder> {

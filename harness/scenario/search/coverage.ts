@@ -86,7 +86,7 @@ export class Coverage {
     if (drift instanceof RestoreFailedError) return void this.leaveOut(profiler, action, drift.message);
     const advice = profiler.outline.recorded
       ? ""
-      : " Disable that state for this run, or add irrelevant tables and columns to ignore.";
+      : " Disable that state for this run, or list irrelevant tables and columns in the scenario's `ignore`.";
     this.leaveOut(profiler, action, `On the same data, it ${drift.message}. ${NONDETERMINISM_HINT}${advice}`);
   }
 
@@ -102,14 +102,15 @@ export class Coverage {
       ...idle.refusals,
       ...all.flatMap(({ answer }) => (isSuccess(answer) ? [] : describeFailure(answer))),
     ];
-    const next = problems.join(" ") || "If the service keeps its state in Redis, read it with observe.";
+    const next =
+      problems.join(" ") || "If the service keeps its state in Redis, read it in the scenario's observe function.";
     // Look for a request in the scenario's `observe` function that always fails. A 404 is allowed, as it may check that something does not exist.
     const failed = listFailedReadStatuses(profiler).find((status) => status !== 404);
     if (failed !== undefined)
       this.leaveOut(
         profiler,
         "observe",
-        `A request in observe always gets status ${failed || "no answer"}, so its data was not compared.`,
+        `A request in the scenario's observe function always gets status ${failed || "no answer"}, so its data was not compared.`,
       );
     for (const [action, { answer }] of profiles) {
       const { status } = (!outline.isPairOnly && outline.recorded) || answer;
@@ -120,7 +121,7 @@ export class Coverage {
         ? JOB_WITHOUT_EFFECT_MESSAGE
         : outline.recorded
           ? "The request changes only data that is not compared, such as keys with a TTL, times or tokens."
-          : `No action of the scenario "${outline.name}" changes a row, calls a stub or affects observe, so nothing was tested. ${next}`;
+          : `No action of the scenario "${outline.name}" changes a row, calls a stub or changes what observe() reads, so nothing was tested. ${next}`;
       this.leaveOut(profiler, action, reason);
     }
   }

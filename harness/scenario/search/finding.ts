@@ -101,8 +101,9 @@ export const affectsOtherTables = ({ subjects }: Violation, other: Violation): b
   (subjects?.harmed ?? []).some((subject) => !other.subjects?.harmed.includes(subject));
 
 const RACE_FIX_BY_SQL_VERB: Readonly<Record<string, string>> = {
-  INSERT: "a unique index with ON CONFLICT, or for a count, to lock a common row with FOR UPDATE before the read",
-  UPDATE: "one UPDATE with its condition, or SELECT … FOR UPDATE in a transaction",
+  INSERT:
+    "a unique index with ON CONFLICT. To enforce a maximum count, lock a shared row with FOR UPDATE before the read",
+  UPDATE: "a single conditional UPDATE, or SELECT … FOR UPDATE in a transaction",
   DELETE: "to continue only if the DELETE has removed a row",
 };
 

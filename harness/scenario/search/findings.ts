@@ -174,7 +174,7 @@ export class Findings {
   private noteUnrepeated(profiler: Profiler, { ruling }: JudgedRun, violation: Violation): void {
     if (profiler.runner.warm && ruling && profiler.isCausedByTimer(ruling))
       this.warnings.push(
-        `One run changed ${listChangedFields(ruling.nearest.data).join(", ")}, and its repeats did not (${violation.kind}). No action writes that data, so Holdfast attributed the change to a background timer.`,
+        `One run changed ${listChangedFields(ruling.nearest.data).join(", ")}, but repeating that run did not (${violation.kind}). No action writes that data, so Holdfast attributed the change to a background timer.`,
       );
     else this.seenOnce.push(violation);
   }

@@ -14,7 +14,7 @@ function suggestIdempotencyFix({ nearest }: RunVerdict, steps: readonly SeenComm
     ? "one statement, such as UPDATE … WHERE NOT done or an INSERT with a unique key"
     : "SET NX";
   if (nearest.data.some(({ source }) => source === "calls"))
-    return `Give the call an idempotency key derived from the job. Or first claim the work with ${claim}; a crash can then lose the call.`;
+    return `Give the external call an idempotency key derived from the job. Or first claim the work with ${claim}, at the risk that a crash loses the call.`;
   return `Claim the work with ${claim}, and continue only if that succeeded.`;
 }
 
@@ -40,8 +40,8 @@ export function explainDuplicateJob(profiler: Profiler, { schedule, run }: Judge
   if (pausedAt > lock.releasedAt)
     return `The first worker had released ${lock.name} before its ${step}, so the second took it. Release the lock last.`;
   if (run.outcome?.redelivery === "waited")
-    return `The second worker waited while the first held ${lock.name}, and then did the work again. Its check must come after the lock, and must see what the first has committed.`;
-  return `The first worker held ${lock.name}, and that did not keep the second out. Check the name of the lock, and what the job does if it cannot acquire the lock.`;
+    return `The second worker waited while the first held ${lock.name}, and then did the work again. Check whether the job is done after you acquire the lock, with a read that sees what the first worker committed.`;
+  return `The first worker held ${lock.name}, and that did not keep the second out. Check that both use the same lock name, and what the job does if it cannot acquire the lock.`;
 }
 
 export interface ToleratedFailure {

@@ -68,7 +68,7 @@ export function collectWarnings({ outline, idle }: Profiler, { schedule: { trial
   for (const field of findDuplicateTokens(run.outcome!, baselines, masks.noise))
     warn(
       `repeats ${field}`,
-      `${played} left the same value twice in ${field}, and no sequential run does. If it must be unique, as an invoice number must, that is a race.`,
+      `${played} left the same value twice in ${field}, which never happens sequentially. If the value must be unique, like an invoice number, this is a race condition.`,
     );
   const rejected = nearest.baseline.answers.find((answer) => !isAccepted(answer));
   if (outline.recorded && rejected && nearest.statuses.length > 0 && answers.every(isAccepted))
@@ -96,11 +96,16 @@ export function listScenarioWarnings(profiler: Profiler): string[] {
       ),
     ),
     ...(listFailedReadStatuses(profiler).includes(404)
-      ? [`A request in observe always gets 404. Check its path. ${describeScenarioAndRoutes(outline, [])}`.trim()]
+      ? [
+          `A request in the scenario's observe function always gets 404. Check its path. ${describeScenarioAndRoutes(outline, [])}`.trim(),
+        ]
       : []),
     ...outline.ignore
       .filter((entry) => !isIgnoreEntryUsed(entry, profiler))
-      .map((entry) => `ignore has "${entry}", which matches no table, column or host in this run. Check its spelling.`),
+      .map(
+        (entry) =>
+          `The scenario's ignore list has "${entry}", which matches no table, column or host in this run. Check its spelling.`,
+      ),
   ];
 }
 

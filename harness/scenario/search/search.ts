@@ -408,7 +408,7 @@ export class ScenarioSearch {
     const routes = this.listRoutes();
     const isCutOff = confirmed && this.isEnded;
     const otherShards = options.shard
-      ? [`all but shard ${shardText(options.shard)} of the search, until harness merge joins them`]
+      ? [`all but shard ${shardText(options.shard)} of the search (combine the shards with harness merge)`]
       : [];
     // Hash the search's inputs, so that only matching shards are merged. Omit request order and priority, because parallel tests vary them between machines.
     const fingerprint = createHash("sha256")
@@ -455,12 +455,12 @@ export class ScenarioSearch {
     const counted: [number, string][] = [
       [pending.firstPass.size, "with one pause or fault"],
       [coverage.missed.size, "whose target command was never sent"],
-      [pending.further.size, "with two pauses or an unlikely one, which need more --time"],
+      [pending.further.size, "with two pauses or an unlikely pause (raise --time to run them)"],
     ];
     return [
       ...counted.filter(([size]) => size > 0).map(([size, what]) => `${count(size, "schedule")} ${what}`),
       this.profilers[0]?.outline.isJob
-        ? "three deliveries, and interleavings that need two pauses"
+        ? "a third delivery of a job, and interleavings that need two pauses"
         : `interleavings that need three pauses, and ${hasFaults ? "two simultaneous faults" : "faults"}`,
       ...this.jobs.listLeftOut(),
       ...((hasFaults && this.runner.warm?.faultsLeftOut) || []),

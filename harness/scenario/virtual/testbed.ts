@@ -61,7 +61,7 @@ export class VirtualTestbed implements Testbed {
     if (this.servers.length > 0) return;
     const lines = sim.output.slice(-12).map(({ process, text }) => `${process} | ${text}`);
     throw scenarioError(
-      `No process listened. A scenario needs an HTTP server. Try --start-within.${quotedLines(lines)}`,
+      `No process listened on a port, but a scenario needs an HTTP server. If the server starts slowly, raise --start-within.${quotedLines(lines)}`,
     );
   }
 

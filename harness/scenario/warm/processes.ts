@@ -142,7 +142,7 @@ export class Processes {
     signal.throwIfAborted();
     member.port = Number(launch.env.PORT);
     if (this.members.some((other) => other !== member && other.group === member.group && other.port === member.port))
-      throw new UsageError(`Two processes cannot listen at port ${member.port}. With a fixed PORT, add --workers 1.`);
+      throw new UsageError(`Two processes cannot listen on port ${member.port}. With a fixed PORT, add --workers 1.`);
     member.runner = startWorkers({
       ...{ supervisor, cwd, workers: 1 },
       programOf: () => ({ ...launch, env: this.options.clock?.applyTo(launch.env) ?? launch.env }),
@@ -194,8 +194,8 @@ export class Processes {
         );
       if (performance.now() > endMs)
         throw new UsageError(
-          `${member.name} did not listen at the port in the variable PORT within ${formatDuration(limitMs)}. ` +
-            `If it needs longer: --start-within. If it reads another variable: --env 'NAME={http}'.${quote()}`,
+          `${member.name} did not listen on the port given in PORT within ${formatDuration(limitMs)}. ` +
+            `If it needs more time, raise --start-within. If it reads another variable, add --env 'NAME={http}'.${quote()}`,
           { code: "NEVER_CONNECTED" },
         );
       hasBeenIdle = mayBeSilent();

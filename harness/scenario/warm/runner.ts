@@ -137,7 +137,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
     const { servers, startCpuMs } = deployment.processes;
     this.servers = servers.length;
     if (this.spentMs === 0 && startCpuMs > SKIP_KILLS_IF_STARTUP_EXCEEDS_MS && !options.killsSlowStarters)
-      this.whyNoKills = `a start takes ${formatDuration(startCpuMs)} of processor time (--time allows them)`;
+      this.whyNoKills = `each restart takes ${formatDuration(startCpuMs)} of CPU time (set --time to test kills anyway)`;
   }
 
   get hasSkippedSetup(): boolean {
@@ -219,7 +219,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       return { ...run, spentMs: performance.now() - startMs };
     } catch (error) {
       if (!(error instanceof RestartFailedError) || schedule.faults.length === 0) throw error;
-      this.whyNoKills = "the command does not start the service a second time";
+      this.whyNoKills = "the start command failed to restart the service";
       await this.stop();
       // The service cannot restart after a kill, so rerun without the fault. The fault is then reported as not tested.
       return await this.play({ ...schedule, faults: [] }, hints, options);

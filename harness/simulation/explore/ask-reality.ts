@@ -48,15 +48,15 @@ export async function askRealityBeforeAccusing(search: Promise<Explored>, questi
   if (gap !== undefined) return { timeline, ...blameSimulation(NO_CRASH, describeRefusal(gap), crash) };
   if (works === undefined) return { ...explored, warnings: [...explored.warnings, NOT_TRIED] };
   if (works) return { timeline, ...blameSimulation(NO_CRASH, AT_FAULT, crash) };
-  question.tell("The program also fails on real processes, with its file writes kept in memory.");
+  question.tell("The program also fails as a real process. (For this check, its file writes were kept in memory.)");
   return explored;
 }
 
 const NOT_TRIED =
-  "The crash was not tried on real processes, so it may be a flaw of the simulation. Try it with harness replay --real.";
+  "The crash was not tried on real processes, so the simulation itself may have caused it. Try it with harness replay --real.";
 
 const describeRefusal = (gap: string): string =>
-  `The simulation may be at fault, because the program does not crash as a real process. That check ended early: ${gap}`;
+  `The simulation may be at fault, because the program does not crash as a real process. However, the real run ended early: ${gap}`;
 
 const blameSimulation = (name: string, why: string, what: string): Explored => ({
   properties: [{ name, state: "not tested", message: `${why} In virtual time: ${what}` }],

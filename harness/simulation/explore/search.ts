@@ -276,7 +276,7 @@ class Search {
       const cause =
         faults.length > 0
           ? `The fault: ${faults.join(" ")}`
-          : "This failure needs no fault, only many concurrent requests.";
+          : "This failure happens without any fault, given enough concurrent requests.";
       warnings.push(`Left behind: ${Object.values(residue).join(" ")} ${cause}`);
     }
     return warnings;
@@ -374,7 +374,7 @@ class Search {
         .split("\n")
         .slice(0, 2)
         .filter((line) => !line.startsWith("at ")),
-      ...(lasting ? [`From then on, the search let ${lasting} last only ${SHORT_MS} ms.`] : []),
+      ...(lasting ? [`For the rest of the search, ${lasting} was limited to ${SHORT_MS} ms.`] : []),
     ];
     this.limits.push({ property: NO_BUSY_LOOP, message: sentences.join(" ") });
   }
@@ -462,11 +462,11 @@ class Search {
 }
 
 const NO_COMMANDS =
-  "No process sent a command during the work (sim.run), so no fault could be injected. Give --faults none, or use harness app without --virtual, whose faults need no command.";
+  "No process sent a database command during the workload (sim.run), so no fault could be injected. Pass --faults none, or use harness app without --virtual, which does not need commands to inject faults.";
 const noPlaceFor = (names: readonly CommandFaultName[]): string =>
   `No process sent a command during sim.run at which ${names.join(" or ")} could be injected. Choose other faults.`;
 const KEEPS_STATE =
-  "The code keeps state from one schedule to the next, such as in a module of Node or a built-in object.";
+  "The code keeps state from one schedule to the next, for example in a Node core module or a built-in object.";
 
 /** The faults of a trial are aimed at the commands of its run without faults. */
 const findOrder = ({ trial, faults }: FaultSchedule): Pick<RunOrder, "keeps"> | undefined =>
@@ -507,6 +507,6 @@ function firstDifference(...timelines: [RecordedTimeline, RecordedTimeline]): st
     const entry = run[index]?.entry;
     return entry ? `${entry.process} at ${entry.atMs.toFixed(1)} ms: ${entry.text}` : "nothing more";
   });
-  const again = first === second ? "it had other bytes" : `it was ${second}`;
-  return `The code is not deterministic. The first difference was ${first}. In another run of the same schedule, ${again}. Look for external inputs, such as memory use, the load of the machine, or a file.`;
+  const again = first === second ? "its bytes differed" : `it was ${second}`;
+  return `The code is not deterministic. The first difference was ${first}. In another run of the same schedule, ${again}. Look for external inputs, such as memory use, machine load, or a file.`;
 }

@@ -22,7 +22,7 @@ export function asShard(
   const isUnreached = (one: Property) => one.state === "not tested" && one.message === NOT_REACHED;
   const unreached = properties.filter(isUnreached).map(({ name }) => name);
   const forOthers = [
-    `all but shard ${shardText(shard)} of the search, until harness merge joins them`,
+    `all but shard ${shardText(shard)} of the search (combine the shards with harness merge)`,
     ...unreached.map((name) => `"${name}", which this shard did not reach`),
   ];
   const commands = plain.commands.map(({ at, traits }) => [at, traits]);

@@ -170,7 +170,9 @@ export class Cluster {
       await observer.query(`drop owned by ${quoteName(role)}`, `drop role ${quoteName(role)}`);
     await observer.query(RESTORE_SETTINGS);
     if (String((await readDirectory(observer)).roles) !== String(atStart.roles))
-      throw new UnavailableError("A schedule drops or renames a role of PostgreSQL. Do that in the option postgres.");
+      throw new UnavailableError(
+        "The simulation drops or renames a PostgreSQL role, which cannot be undone between schedules. Do that in your PostgreSQL setup instead.",
+      );
   }
 }
 

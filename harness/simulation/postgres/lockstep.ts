@@ -221,7 +221,7 @@ export class Lockstep {
     }
     this.refuse(
       session,
-      `a statement that has neither ended nor waited for a lock in ${STATEMENT_TIMEOUT_MS / 1_000} s`,
+      `a statement that runs for more than ${STATEMENT_TIMEOUT_MS / 1_000} s without waiting for a lock`,
     );
   }
 
@@ -252,7 +252,10 @@ export class Lockstep {
       const ms = parseTimeoutMs(value!);
       if (!ms || (isTrigger === "f" && !sql.toLowerCase().includes(name!.toLowerCase()))) continue;
       const refuse = async () =>
-        this.refuse(session, `the lock_timeout of the function ${name}. Call set_config in it`);
+        this.refuse(
+          session,
+          `the lock_timeout of the function ${name}. Call set_config in the function's body instead`,
+        );
       process.time.at(this.nowNs + ms * 1e6, () => session.step === step && this.work(refuse), process);
     }
   }
@@ -263,7 +266,7 @@ export class Lockstep {
     const pids = (await findBlockers(this.cluster.observer, [backend!.pid])).get(backend!.pid)!;
     const blockers = this.sessions.filter((other) => other.backend && pids.includes(other.backend.pid));
     const names = new Set(blockers.map((other) => (other.name === name ? "another of its connections" : other.name)));
-    note(name, `waits for a PostgreSQL lock of ${[...names].join(" and ") || "a prepared transaction"}`);
+    note(name, `waits for a PostgreSQL lock held by ${[...names].join(" and ") || "a prepared transaction"}`);
   }
 
   private findBlockers(): Promise<Map<number, number[]>> {
@@ -282,7 +285,7 @@ export class Lockstep {
     }
     // The cycle goes through the order of a queue. If others are in a true one, their own check ends it.
     if (![...holders.keys()].some((other) => isInCycle(other, holders)))
-      this.refuse(session, "a cycle of lock waits that the server would solve by reordering a queue");
+      this.refuse(session, "a cycle of lock waits that PostgreSQL would resolve by reordering its wait queue");
   }
 
   /** Who gives up a lock also grants it, before its own reply. So the table of locks is right while the new owner is still stopped. */

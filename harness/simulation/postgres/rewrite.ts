@@ -20,7 +20,7 @@ export function rewriteForVirtualTime(sql: string, context: RewriteContext, isBo
   if (!MAY_BE_REAL.test(sql)) return sql;
   const tokens = scanSql(sql);
   const timeout = isBody && findTimeoutInBody(tokens);
-  if (timeout) context.refuse(`SET ${timeout} within a function or a DO. Call set_config there`);
+  if (timeout) context.refuse(`SET ${timeout} within a function or a DO block. Call set_config there instead`);
   const edits = isBody ? [] : renameTimeouts(sql);
   for (const [index, token] of tokens.entries()) {
     const near: Near = (distance) => tokens[index + distance];

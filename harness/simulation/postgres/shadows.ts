@@ -136,7 +136,11 @@ const BUILT_IN = [
     "strict",
   ),
   ...SLEEPS.map((signature) =>
-    shadow(signature, "void", refuse(`${/\w+/.exec(signature)![0]}(), which waits in real time. Wait in the program`)),
+    shadow(
+      signature,
+      "void",
+      refuse(`${/\w+/.exec(signature)![0]}(), which waits in real time. Sleep in your application code instead`),
+    ),
   ),
   ...Object.entries(TRANSACTION_IDS).map(([name, type]) =>
     shadow(`${name}()`, type, refuse(`${name}(), whose value differs from one run to the next`)),

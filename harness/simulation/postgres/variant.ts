@@ -29,7 +29,7 @@ export async function stopClockForSetup(
   clock.set(now, now, now, 0);
   clock.close();
   const refuse = (what: string) => {
-    throw new UsageError(`The option postgres of ${file} uses a feature that cannot be simulated: ${what}.`);
+    throw new UsageError(`The PostgreSQL setup of ${file} uses a feature that cannot be simulated: ${what}.`);
   };
   return (sql) => rewriteForVirtualTime(sql, { now: () => now, refuse });
 }

@@ -133,11 +133,11 @@ export const isSpinning = (error: unknown): error is HarnessError =>
   isStuck(error) && error.message.includes(" without a pause");
 export const isStuck = (error: unknown): error is HarnessError =>
   error instanceof HarnessError && error.code === "NEVER_YIELDS";
-const BLOCKS = `blocked the simulation for ${BLOCKED_MS / 1_000} s. Look for a synchronous call that waits, such as a read from a pipe or a call of native code`;
+const BLOCKS = `blocked the simulation for ${BLOCKED_MS / 1_000} s. Look for a synchronous call that waits, such as a read from a pipe or a call into native code`;
 
 /** The run has no verdict: a loop that waits for the clock ends on real processes, so the lock may be correct. */
 const stuck = (what: string, place: string): HarnessError =>
   new HarnessError(
-    `The lock or the job ${what}. Virtual time cannot advance during such a ${place}, so there is no verdict. \`harness lock\` without --virtual can judge it.`,
+    `The lock or the job ${what}. Virtual time cannot advance during such a ${place}, so there is no verdict. Test it with \`harness lock\`, without --virtual.`,
     { code: "NEVER_YIELDS", exitCode: 2 },
   );

@@ -50,7 +50,7 @@ export async function injectFaults(
     plan.profile !== undefined ||
     plan.specs.some((spec) => "kind" in spec || ("everyMs" in spec.timing && spec.timing.everyMs))
   )
-    throw refused("name single faults, and repeat them with a loop");
+    throw refused("list individual faults only. To repeat a fault, use a loop");
   const fitting = keepFittingTargets(plan, postgresNode, refused);
   const planned = expandFaults(fitting, context, (index) => randomStream(scene.seed, "inject", index)).map((fault) =>
     postgresNode ? sparePostgres(fault, redisNodes) : fault,

@@ -124,7 +124,7 @@ function adviseOnMissing(name: string, from: string): string {
   const isPackage = !/^[./]/.test(name);
   if (isPackage && !folders.some((folder) => existsSync(join(folder, packageName, "package.json"))))
     return TYPESCRIPT.test(from)
-      ? " Install it, or add the file if tsconfig.json maps this import to one."
+      ? " Install it. If tsconfig.json maps this import to a file, check that the file exists."
       : " Install it.";
   if (isPackage) return ` ${packageName} is installed, but lacks that file. Check its version, or install it again.`;
   return IN_PACKAGE.test(from) ? " Run the step that builds or generates this part of the package." : "";

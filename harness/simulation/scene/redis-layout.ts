@@ -39,8 +39,10 @@ export const redisLayoutSchema = z.array(declarationSchema).transform((declared,
     const { address, replicaOf, sameAs } = one;
     if (find(address) !== one) context.addIssue(`${address} is declared twice`);
     else if (replicaOf && sameAs) context.addIssue(`${address} has both replicaOf and sameAs`);
-    else if (find(sameAs)?.sameAs) context.addIssue(`${address} is the same as ${sameAs}, which has a sameAs itself`);
-    else if (replicaOf && address === FIRST_ADDRESS) context.addIssue(`${address} is sim.redis, which is a primary`);
+    else if (find(sameAs)?.sameAs)
+      context.addIssue(`${address} has sameAs: ${sameAs}, which has a sameAs itself. Aliases cannot be chained`);
+    else if (replicaOf && address === FIRST_ADDRESS)
+      context.addIssue(`${address} is sim.redis, which is always a primary and cannot have replicaOf`);
     else if (replicaOf && find(resolve(replicaOf))?.replicaOf)
       context.addIssue(`${address} is a replica of ${replicaOf}, which is a replica itself`);
   }

@@ -223,5 +223,5 @@ function adviseStub(host: string, speaksHttp: boolean): string {
 }
 
 function notSimulated(from: Actor | undefined, address: string, advice: string): string {
-  return `${from?.name ?? "The simulation"} connects to ${address}, which the simulation does not have. ${advice}`;
+  return `${from?.name ?? "The simulation"} connects to ${address}, which does not exist in the simulation. ${advice}`;
 }

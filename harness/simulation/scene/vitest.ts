@@ -37,7 +37,10 @@ export function watchedVitest(
 }
 
 function refusePoll(): never {
-  throw new UsageError("expect.poll needs a test of vitest. In a simulation, await sim.sleep, and then call expect.", {
-    code: "BAD_SIMULATION",
-  });
+  throw new UsageError(
+    "expect.poll works only inside a vitest test. In a simulation, await sim.sleep, and then call expect.",
+    {
+      code: "BAD_SIMULATION",
+    },
+  );
 }

@@ -172,5 +172,5 @@ export const SPEED_OF_CODE = "Without --keys, the speed that --rate max measures
 
 /** The note that every result of a simulation has. */
 export const SIMULATED =
-  "This run was simulated in virtual time: the lock's own code ran, with a model of Redis and of the network, and the figures are " +
-  "those of the model.";
+  "This run was simulated in virtual time: the lock's real code ran against a model of Redis and the network, so all figures come " +
+  "from that model.";

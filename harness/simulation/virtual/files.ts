@@ -38,7 +38,7 @@ export function refuseChangedModule(file: string): void {
   if (changed.has(file))
     refuseCall(
       `import or require of the changed file ${file}`,
-      "Make the file before the simulation, or read it with fs.",
+      "Create the file before the simulation starts, or read it with fs.",
     );
 }
 

@@ -85,7 +85,7 @@ export class Overlay {
     if (!canCopy(stats))
       refuseCall(
         `fs on ${path}`,
-        "Only folders, links and plain files of up to 64 MiB can be changed. Use another path.",
+        "A simulation can change only folders, links and regular files of up to 64 MiB. Use another path.",
       );
     const mode = stats.mode & 0o777;
     if (stats.isSymbolicLink()) memory.symlinkSync(fs.readlinkSync(path), path);

@@ -165,7 +165,11 @@ describe("a file as a process", () => {
 
   test.each([
     ["a.cjs", 'require("absent")', /imports\. Install it\.$/],
-    ["a.ts", 'import "absent"', /Install it, or add the file if tsconfig\.json maps this import to one/],
+    [
+      "a.ts",
+      'import "absent"',
+      /Install it\. If tsconfig\.json maps this import to a file, check that the file exists/,
+    ],
     ["a.cjs", 'require("half/gone")', /half is installed, but lacks that file/],
     ["a.cjs", 'require("half")', /Run the step that builds or generates/],
     ["a.ts", "function logged(method, context: ClassMethodDecoratorContext) {}", /standard \(TC39\) decorator/],

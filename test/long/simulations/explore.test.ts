@@ -77,7 +77,7 @@ test.each([
     'sim.sometimes("never", () => false);',
     /No schedule made this sim.sometimes condition true/,
   ],
-  ["a run without commands", "", "", /No process sent a command/],
+  ["a run without commands", "", "", /No process sent a database command/],
   [
     "state in a built-in object",
     'await redis.get("a"); Math.runs = (Math.runs ?? 0) + 1;',

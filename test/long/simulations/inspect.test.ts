@@ -62,7 +62,7 @@ test("a port that is taken, and flags that do not fit, are refused", async () =>
   const { port } = await usersServer();
   for (const [args, message] of [
     [["--inspect", "--inspect-port", `${port}`], `port ${port} is not free`],
-    [["--inspect", "--real"], "remove --real"],
+    [["--inspect", "--real"], "Remove --real"],
     [["--inspect-port", "0"], "needs --inspect"],
   ]) {
     const { exitCode, stderr } = await startHarness(["replay", "stored.json", ...args], cwd);

@@ -28,7 +28,7 @@ test("sim.inject reaches statements", async () => {
 });
 
 test.each([
-  [OPTIONS, "redis-kill(target=postgres)", "redis-kill is a fault of another server"],
+  [OPTIONS, "redis-kill(target=postgres)", "redis-kill does not apply to the targeted server"],
   ["{}", "postgres-restart(for=1s)", "postgres-restart needs the option postgres"],
 ])("with %s, sim.inject refuses %s", async (options, fault, message) => {
   const run = await startSimulation({ ...PAY, "a.sim.mjs": simulationWith(options, `await sim.inject("${fault}")`) });
@@ -68,8 +68,8 @@ test("harness app tells two crashes apart by their servers, and warns of a BEGIN
   const { stdout } = await startHarness(["app", ...search, ...service], cwd);
   const { counterexample, further, warnings } = JSON.parse(stdout);
   expect([counterexample, ...further].map(({ message }) => message.split("\n").at(-1)).sort()).toEqual([
-    expect.stringContaining('emitted this as an "error" event'),
-    expect.stringContaining("A promise was rejected"),
+    expect.stringContaining('emitted this error as an "error" event'),
+    expect.stringContaining("This is an unhandled promise rejection"),
   ]);
   expect(warnings.join()).toContain("sent BEGIN on a connection that was in a transaction already");
 }, 300_000);

@@ -25,7 +25,7 @@ test("200 contended schedules repeat to the byte on another server, in reverse o
   expect(played.filter(({ run }) => run.gap ?? run.violation)).toEqual([]);
   expect(played.filter(({ run }) => run.struck.length === 1)).toHaveLength(200);
   const isContended = ({ run }) =>
-    run.entries.some(({ text }) => /^waits for a PostgreSQL lock of contention-/.test(text));
+    run.entries.some(({ text }) => /^waits for a PostgreSQL lock held by contention-/.test(text));
   expect(played.filter(isContended).length).toBeGreaterThan(190);
   expect(new Set(played.map(({ run }) => run.lines.join())).size).toBe(200);
 

@@ -75,7 +75,7 @@ COPY public.users (id, name) FROM stdin;\n7\to'neil;\n\\.\n\nSELECT pg_catalog.s
     ['{ command: "echo broken; exit 3" }', /ended with exit code 3:\nbroken/],
     ['{ command: "true" }', /never connected to the private server/],
     ['() => query("select nothing")', /failed: .*column "nothing" does not exist/],
-    ['"postgres://me@db.example/shop"', /never uses a server of yours/],
+    ['"postgres://me@db.example/shop"', /never uses your own server/],
     ["5", /postgres: expected true, a function/],
   ])("%s is refused", async (option, message) => {
     const files = {
@@ -286,7 +286,7 @@ test("what cannot be simulated is refused by name", async () => {
     [
       `${HOLD} await c.query("select pg_advisory_lock(1)"); b.query("begin; lock t"); await sim.sleep(10);
       c.query("table t"); await sim.sleep(10); await a.query("select pg_advisory_lock(1)")`,
-      /reordering a queue/,
+      /reordering its wait queue/,
     ],
   ];
   const body = `await [${cases.map(([code]) => `async () => { ${code} }`)}][new Date().getUTCDate() - 1]();`;

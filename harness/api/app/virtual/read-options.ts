@@ -33,7 +33,9 @@ export function readService(
 ): { plan: AppPlan; mode: Mode } {
   const command = commandSchema.safeParse(given);
   if (!command.success)
-    throw new UsageError(`simulateApp: command is a text such as "node worker.js": ${messageOf(command.error)}.`);
+    throw new UsageError(
+      `simulateApp: command must be a string such as "node worker.js": ${messageOf(command.error)}.`,
+    );
   const code = fromCode(appOptions, options, "simulateApp");
   const other = Object.keys(code.texts).find((key) => !SERVICE_OPTIONS.some((known) => known === key));
   if (other) throw notVirtual(`--${flagName(other)}`);

@@ -11,7 +11,7 @@ const ON_BOTH_TESTBEDS = Object.fromEntries(
 );
 
 const UNCOMPARED_ROWS_NOTE =
-  "writes that --effect-sql does not select (use --check, or worker-kill and redeliver without --virtual)";
+  "writes that --effect-sql does not select (add --check, or run the faults worker-kill and redeliver without --virtual)";
 
 /** A command must keep working when `--virtual` is added. So the report names what has no effect, and nothing is refused. */
 function listIgnored({ mode, options }: CheckedApp): string[] {

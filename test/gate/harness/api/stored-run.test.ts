@@ -28,7 +28,7 @@ test("a run is found by its path, or by the name that it has in the folder for r
   expect(find("latest")).toBe(run);
   expect(find("converge-1")).toBe(run);
   expect(() => find("converge-2")).toThrow(
-    `There is no run at ${join(cwd, "converge-2")}, nor one of that name in ${join(cwd, "results")}.`,
+    `There is no run at ${join(cwd, "converge-2")}, and no run with that name in ${join(cwd, "results")}.`,
   );
 });
 
@@ -51,9 +51,9 @@ test("of a bundle with several runs, one must be named", () => {
 test("an older report needs the result of its own run beside it", () => {
   const result = lockResult();
   const older = reported("html", result).replace(/<template data-result.*/, "");
-  expect(() => findInPage("older.html", older)).toThrow("Name the result.json of its run");
+  expect(() => findInPage("older.html", older)).toThrow("Pass the run's result.json instead");
   writeFileSync(join(cwd, "result.json"), JSON.stringify({ ...result, id: "another" }));
-  expect(() => findInPage("older.html", older)).toThrow("Name the result.json of its run");
+  expect(() => findInPage("older.html", older)).toThrow("Pass the run's result.json instead");
   writeFileSync(join(cwd, "result.json"), JSON.stringify(result));
   expect(findInPage("older.html", older).id).toBe(result.id);
 });

@@ -30,7 +30,7 @@ describe("a lock", () => {
   });
 
   test("a run without faults, without power or cut short shows nothing", () => {
-    expect(judgeHold(lockResult({ faults: false })).message).toContain("measures cost");
+    expect(judgeHold(lockResult({ faults: false })).message).toContain("measures only performance");
     for (const result of [lockResult({ faults: false }), lockResult({ status: "unknown" })]) {
       expect(judgeHold(result).verdict).toBe("unknown");
       expect(judgeHold(result, "set-nx").verdict).toBe("unknown");

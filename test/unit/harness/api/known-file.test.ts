@@ -105,7 +105,9 @@ test.each([
 });
 
 test.each(["[a +]", "[+ a]", "[a ++ b]"])("the faults %s are refused", (written) => {
-  expect(() => readKnownFile(fileWith(edited.replace(/\[.*\]/, written)))).toThrow("several as a + b");
+  expect(() => readKnownFile(fileWith(edited.replace(/\[.*\]/, written)))).toThrow(
+    "several joined with +, as in a + b",
+  );
 });
 
 test("findings share an entry only if subject, property and kind agree", () => {

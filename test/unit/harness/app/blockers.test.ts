@@ -70,7 +70,7 @@ const LOCKS = "1 1 locks lock:a 86400000;; 2 1 unlocks lock:a;; 3 1 locks lock:a
 test("stuck work names the long TTL of a dead worker's lock", () => {
   const story = `${killed};; 990 1 locks lock:a 86400000;; ${stuckUntil("never")}`;
   const [{ message }] = judgeStories([`${CALM};; ${LOCKS}`, story]).findings;
-  expect(message).toMatch(/Worker 1 ended with the lock lock:a, whose TTL is (24 h|1 d)/);
+  expect(message).toMatch(/Worker 1 exited while holding the lock lock:a, whose TTL is (24 h|1 d)/);
 });
 
 test.each([

@@ -78,7 +78,7 @@ test("a lease that ends in a job fails without faults, and the report says what 
   expect(status).toBe("failed");
   expect(findings).toMatchObject([{ property: "ownership", class: "lock too short", fault: null }]);
   expect(findings[0]?.message).toBe(
-    "The lock index ran out after 1 s, while worker 1 still worked. It tried to release it 1 s later. Meanwhile, worker 2 had got the lock. There was no fault.",
+    "The lock index expired after 1 s, while worker 1 was still working. It tried to release it 1 s later. Meanwhile, worker 2 had acquired the lock. There was no fault.",
   );
   expect(assumptions).toMatchObject([{ override: "--assume no-job-lock=index" }]);
   expect(judgeStories([overrun], { assume: { "job-lock=index": false } }).status).toBe("passed");
@@ -124,7 +124,7 @@ test("in a trial, a lease fails before the fault, is excused during it, and is a
   const judge = (story: string) => judgeStories([CALM, `${trialOf("redis-restart", "node:1")};; ${story}`]);
   expect(judge("10 1 locks index 100;; 800 1 unlocks-late index").classes).toEqual(["lock too short"]);
   expect(judge("10 1 locks index 100;; 950 1 unlocks-late index")).toMatchObject({ classes: [], warnings: [] });
-  expect(judge(overrun)).toMatchObject({ classes: [], warnings: [expect.stringContaining("index ran out")] });
+  expect(judge(overrun)).toMatchObject({ classes: [], warnings: [expect.stringContaining("index expired")] });
 });
 
 test.each([

@@ -65,7 +65,7 @@ describe("a job that ran twice", () => {
       check: "duplicates",
       class: "worker stood still",
       message:
-        "Worker 2 did job 7, and worker 1 did it again 2.76 s later. The test paused worker 1 for 3.89 s. The lock lock:7 (1 s) of worker 1 ran out, and worker 2 got it.",
+        "Worker 2 did job 7, and worker 1 did it again 2.76 s later. The test paused worker 1 for 3.89 s. The lock lock:7 (1 s) of worker 1 expired, and worker 2 acquired it.",
     });
     expect(first?.evidence.map(({ op }) => op).join(" ")).toBe(
       "acquire fault trace acquire effect release fault effect",
@@ -137,8 +137,10 @@ describe("a job that ran twice", () => {
     const calm = calmStory.replaceAll("lock:1", "bull:orders:1:lock");
     const { first } = judge(story, {}, calm);
     expect(first?.class).toBe("added twice");
-    expect(first?.message).toContain("The lock bull:orders:19:lock (1 s) of worker 1 ran out, and worker 2 got it.");
-    expect(first?.message).toMatch(/So the job ran again.*\(EVALSHA addStandardJob bull:receipts:wait\)/);
+    expect(first?.message).toContain(
+      "The lock bull:orders:19:lock (1 s) of worker 1 expired, and worker 2 acquired it.",
+    );
+    expect(first?.message).toMatch(/The job therefore ran again.*\(EVALSHA addStandardJob bull:receipts:wait\)/);
     const ofApi = judge(
       `1240 1 ${add};; 1250 3 ${receipt};; 1260 3 does a7;; 3150 1 ${add};; 3160 3 ${receipt};; 3170 3 does a7;; 3200 2 does b8`,
     );
@@ -201,7 +203,7 @@ describe("the guarantee", () => {
     expect(judge(lostByKill).first).toMatchObject({
       class: "never done",
       message:
-        "Job 7 was accepted and never done. Worker 1 sent BLPOP waiting 0 for job 7. The test killed worker 1. No other worker got it.",
+        "Job 7 was accepted and never done. Worker 1 sent BLPOP waiting 0 for job 7. The test killed worker 1. No other worker picked up the job.",
     });
   });
 
@@ -477,7 +479,8 @@ describe("what the user states", () => {
     const story = `${waited(1500)};; ${waited(2000)};; 3500 1 answers 200 2800`;
     expect(judge(undefined, { answerWithinMs: 2_000 }, `${calmStory};; ${story}`)).toMatchObject({
       verdict: "unknown",
-      statusReason: "GET / was answered after 2.8 s, while this machine was overloaded. Run it on a quieter machine.",
+      statusReason:
+        "GET / was answered after 2.8 s, while this machine was overloaded. Rerun the test on a less busy machine.",
       assumptions: [{ override: "--assume no-machine-stalls" }],
     });
     expect(judge(undefined, { answerWithinMs: 1_999 }, `${calmStory};; ${story}`).verdict).toBe("failed");
@@ -488,7 +491,7 @@ describe("what the user states", () => {
     const { verdict, statusReason } = judge(undefined, {}, [calmStory, "5 1 answers 200 4", ...refusals].join(";;"));
     expect(verdict).toBe("unknown");
     expect(statusReason).toBe(
-      "3 of 4 requests were refused without any fault, so the run tests nothing. " +
+      "3 of 4 requests were refused even without faults, so the run cannot test fault handling. " +
         'worker 2, 199 ms after the first request: GET /: status 429, "slow down"; worker 2, 299 ms after the first request: GET /: status 429, "slow down".',
     );
   });

@@ -27,5 +27,5 @@ test("a seed draws the same random faults with a PostgreSQL as without", () => {
 
 test("a fault of a server that it cannot meet is refused", () => {
   expect(() => listTargets("postgres-restart(for=1s)", false)).toThrow("postgres-restart needs the option postgres");
-  expect(() => listTargets("redis-kill(target=postgres)")).toThrow("redis-kill is a fault of another server");
+  expect(() => listTargets("redis-kill(target=postgres)")).toThrow("redis-kill does not apply to the targeted server");
 });

@@ -161,7 +161,7 @@ describe("the guarantee", () => {
     const trial = { aimed: true, losesWrites: true };
     expect(judge({ units: [wrong], trial }).guarantee).toMatchObject({
       state: "not tested",
-      message: expect.stringContaining("failed over by itself during the trial of worker-kill"),
+      message: expect.stringContaining("unplanned Redis failover happened while worker-kill was being tested"),
     });
     expect(judge({ units: [unit(50, [55])], trial }).guarantee.state).toBe("held");
   });

@@ -32,7 +32,7 @@ test("the library's defect fails the run, and is told after the user's own findi
   const crash = `${trialOf("refuse", "node:1")};; 1500 1 is crashed {"code":1}`;
   const { classes, findings } = judgeStories([CALM, stuck(both), crash]);
   expect(classes).toEqual(["worker crashed", "library defect"]);
-  expect(findings[1]?.message).toMatch(/known defect of Celery.*worker 1 and worker 2.*--without-mingle/);
+  expect(findings[1]?.message).toMatch(/known defect in Celery.*worker 1 and worker 2.*--without-mingle/);
   expect(judgeStories([CALM, stuck(both)]).status).toBe("failed");
 });
 

@@ -148,7 +148,7 @@ test("a program that uses only PostgreSQL gets no faults of Redis, and is told s
   const { faults, leftOut } = planFaults({ profile, hasPostgres: true });
   expect(faults).toEqual(expect.arrayContaining(["refuse", "drop-idle", "postgres-restart", "worker-kill"]));
   expect(faults.join()).not.toMatch(/redis|failover/);
-  expect(leftOut).toEqual(["the faults of Redis (no worker connected to the Redis of this run)"]);
+  expect(leftOut).toEqual(["Redis faults (no worker connected to this run's Redis)"]);
 });
 
 test("only a run with a PostgreSQL restarts it", () => {
@@ -166,7 +166,7 @@ test("each topology has its failovers, and a tolerated fault counts once the use
   expect(planFaults({ skipped: ["managed-failover"] }).faults.join()).not.toContain("failover");
   expect(planFaults({ only: ["managed-failover", "reset"] }).faults).toEqual(["reset", "managed-failover"]);
   expect(() => planFaults({ only: ["redis-reshard"] })).toThrow(
-    "--only-faults redis-reshard: this program and topology have no such trial",
+    "--only-faults redis-reshard: this fault does not apply to this program and topology",
   );
 });
 

@@ -172,7 +172,7 @@ test.each([
   const { trials } = read([
     `${step(GIVEN_STEP)};; ${trialsOf({ fault })};; 5000 0 fault ${fault} ${target} 1000;; ${story}`,
   ]);
-  expect(trials[1].missed).toEqual(hasHit ? undefined : expect.stringContaining("hit no work"));
+  expect(trials[1].missed).toEqual(hasHit ? undefined : expect.stringContaining("did not overlap any work"));
 });
 
 test("a fault of an instant hits the work that follows, and any fault hits a program that finds its own work", () => {
@@ -222,7 +222,7 @@ describe("incidents", () => {
     ['1 1 is crashed {"code":3,"lastError":"e"}', expect.stringMatching(/3\): "e"$/)],
     [
       "1 2 locks lock:7 10;; 20 1 locks lock:7 1000;; 30 2 deletes lock:7",
-      "ownership|locks|lock deleted|worker 2 deleted the lock lock:7 of worker 1",
+      "ownership|locks|lock deleted|worker 2 deleted worker 1's lock lock:7",
     ],
   ])("%s", (story, told) => {
     expect(watch(story, { check: "c", never: ["x"], answerWithinMs: 100 }).told).toEqual(told ? [told] : []);

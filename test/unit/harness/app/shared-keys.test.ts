@@ -9,7 +9,7 @@ test("a heartbeat that was first taken for the producer's does not show that the
   keys.note("worker", ["alive"]);
   keys.note("producer", ["waiting"]);
   isKnownWorker = true;
-  expect(await keys.describeUntaken(readOpen)).toMatch(/^Jobs wait in waiting/);
+  expect(await keys.describeUntaken(readOpen)).toMatch(/^Jobs are waiting in waiting/);
   keys.note("worker", ["waiting"]);
   expect(await keys.describeUntaken(readOpen)).toBeUndefined();
 });

@@ -114,8 +114,8 @@ describe.runIf(process.platform === "linux")("the number of lanes", () => {
     [1, "--redis", { topology: "external", plan: stated(true) }],
     [1, "--effect-file", { plan: { ...stated(true), effects: { in: "file" } } }],
     [1, "--effect-command", { plan: { effects: { in: "command" } } }],
-    [1, "fixed port", { profile: { isProducerProxied: true } }],
-    [1, "remembers jobs", { profile: { skipsKnownJobs: true } }],
+    [1, "fixed Redis port", { profile: { isProducerProxied: true } }],
+    [1, "skips jobs that it has seen", { profile: { skipsKnownJobs: true } }],
   ])("is %i (%s) with %j", ([expected, why, { footprint, freeMb = 16_000, ...needs }]) => {
     const usual = { profile: {}, topology: "single", rounds: 12 };
     const measured = { memoryMb: 300, cores: 0.1, ...footprint };

@@ -56,9 +56,9 @@ test("a mistake in virtual time is a warning, unless real processes showed it", 
     const trials = [{ ...shortLeaseTrial, verdict, defect: { tag: "", title: "It hung" } }];
     return withTable({ ...lockResult(), warnings: [], explored, trials }).warnings;
   };
-  expect(warnings("unknown")).toEqual(["In virtual time, set-nx made a mistake: It hung."]);
+  expect(warnings("unknown")).toEqual(["In virtual time, set-nx had a defect: It hung."]);
   expect(warnings("held")).toEqual([
-    "In virtual time, set-nx made a mistake that was not seen on real processes: It hung.",
+    "In virtual time, set-nx had a defect that was not seen on real processes: It hung.",
   ]);
   expect(warnings("broke")).toEqual([]);
 });

@@ -30,7 +30,7 @@ describe("the parts of a whole", () => {
     ];
     const whole = ({ seed }: { seed: number }) => ({ seed });
     expect(() => refuseDifferent(parts, whole)).toThrow(
-      "a and b do not belong together: seed is 1 in the first and 2 in the second.",
+      "a and b are not shards of the same run: seed is 1 in the first and 2 in the second.",
     );
     expect(() => refuseDifferent(parts, ({ ops }) => ({ ops }))).toThrow("ops is not given in the first and 60");
     expect(() => refuseDifferent(parts, () => ({}))).not.toThrow();

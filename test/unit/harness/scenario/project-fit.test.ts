@@ -44,7 +44,7 @@ test("a word that the application spells out stays in the route, unless a stored
 });
 
 test.each([
-  [{ restartMs: 10_000, mentionsTimeout: true }, "restart"],
+  [{ restartMs: 10_000, mentionsTimeout: true }, "Restarting"],
   [{ restartMs: 100, mentionsTimeout: true }, undefined],
   [{ restartMs: 10_000 }, undefined],
   [{ requests: 0 }, "PORT"],

@@ -21,14 +21,14 @@ function explain({ notes, sent = [], statuses = [], hasFailed = false, requests 
 
 test.each([
   [{}, /^They passed, but no supported test client/],
-  [{ hasFailed: true }, /^Their output may say why/],
+  [{ hasFailed: true }, /^The tests' output may say why/],
   [{ sent: ["BEGIN", "INSERT INTO users VALUES (1)", "ROLLBACK"] }, /^The tests roll their transactions back/],
   [{ sent: ["DELETE FROM users", "COMMIT", "SELECT 1", "ROLLBACK"] }, /no supported test client/],
   [{ sent: ["DELETE FROM users", "ROLLBACK TO SAVEPOINT a"] }, /no supported test client/],
   [{ notes: { refused: ["localhost:3000"] } }, /localhost:3000.*NAME={baseUrl}/],
   [{ notes: { mock: ["api.test.js"] } }, /api.test.js was assumed to be a mock/],
   [{ statuses: [404] }, /found no path prefix that works/],
-  [{ statuses: [404, 401], sent: ['CREATE DATABASE "shop_test"'] }, /^The tests made the database shop_test/],
+  [{ statuses: [404, 401], sent: ['CREATE DATABASE "shop_test"'] }, /^The tests created the database shop_test/],
   [{ statuses: [200] }, /^Choose tests that change data/],
 ])("tests that give the search nothing get their reason (%j)", (facts, reason) => {
   expect(explain(facts)).toMatch(reason);

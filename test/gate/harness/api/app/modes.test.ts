@@ -76,11 +76,11 @@ const withQueue = (mode) => ({ ...makeValid(mode), ...(mode.work === "jobs" && {
 /** Each way to follow the advice of a refusal, with the option that it adds or, for `--virtual`, leaves out. */
 function listAdvised(refusal, options) {
   const lists =
-    refusal.match(/(?<=\b([Aa]dd|[Uu]se|give|replace it by|check with|done:) )(--[\w-]+(, | or )?)+/g) ?? [];
+    refusal.match(/(?<=\b([Aa]dd|[Uu]se|give|replace it with|check with|done:) )(--[\w-]+(, | or )?)+/g) ?? [];
   const ways = lists
     .flatMap((list) => list.match(/--[\w-]+/g))
     .map((flag) => {
-      const replaced = refusal.includes(`replace it by ${flag}`) ? ["effectSql"] : [];
+      const replaced = refusal.includes(`replace it with ${flag}`) ? ["effectSql"] : [];
       const isOnly = refusal.includes(`${flag} as the only effect option`);
       const kept = Object.entries(options).filter(
         ([key]) => !replaced.includes(key) && !(isOnly && key.startsWith("effect")),
@@ -166,9 +166,9 @@ describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
   });
 
   test.each([
-    [{ env: "MAIL={effects}/send" }, node, "--env MAIL has {effects}"],
-    [{}, [...node, "{effects}"], "A command has {effects}"],
-    [{ role: "api=node worker.mjs {effects}" }, node, "A command has {effects}"],
+    [{ env: "MAIL={effects}/send" }, node, "--env MAIL contains {effects}"],
+    [{}, [...node, "{effects}"], "A command contains {effects}"],
+    [{ role: "api=node worker.mjs {effects}" }, node, "A command contains {effects}"],
   ])("{effects} in %j %j needs --effect-http", async (options, command, problem) => {
     expect(await findRefusal({ ...makeValid(mode), ...options }, command)).toContain(problem);
     if (mode.work === "jobs")
@@ -209,9 +209,9 @@ test("where the clocks cannot be moved to a nightly job, the advice leads to a r
 });
 
 test.each([
-  [{ virtual, effect, onlyFaults: "redis-kill" }, "write refuse for it"],
+  [{ virtual, effect, onlyFaults: "redis-kill" }, "use refuse, which in this mode injects"],
   [{ virtual, tests: "npm test" }, "--tests does not work in virtual time. Leave out --virtual"],
-  [{ effect, bullmq: "q", data: '{"url":"{effects}"}' }, "--data has {effects}"],
+  [{ effect, bullmq: "q", data: '{"url":"{effects}"}' }, "--data contains {effects}"],
 ])("%j is refused", async (options, text) => {
   expect(await findRefusal(options)).toContain(text);
 });

@@ -209,7 +209,7 @@ describe("figures", () => {
 describe("status", () => {
   test("passed: nothing found where the control failed often enough, with the bound of the windows", () => {
     const rounds = [1, 2].flatMap((round) => [roundOf("none", round, { twice: powerful }), roundOf("set-nx", round)]);
-    expect(resultOf(planned(), rounds).statusReason).toContain("No two workers asked for the same lock.");
+    expect(resultOf(planned(), rounds).statusReason).toContain("No two workers competed for the same lock.");
     const result = resultOf(planned(), rounds.map(contested));
     expect(result.power).toEqual({ concurrentDuplicatesInControl: 6, faultWindows: 2, enough: true });
     expect(result.status).toBe("passed");

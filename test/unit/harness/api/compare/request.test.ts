@@ -58,8 +58,8 @@ describe("a side of a comparison by runs", () => {
     ["converge --time 3s", undefined, "Pass --round"],
     ["--seed 3", undefined, "Pass --seed to harness compare"],
     ["--no-control", undefined, "The comparison sets --control itself."],
-    ["lock --ttl 1s", "converge", "--common says converge, and this side says lock"],
-    ["nowhere", undefined, '"nowhere" is neither a build'],
+    ["lock --ttl 1s", "converge", "--common selects the command converge, but this argument selects lock"],
+    ["nowhere", undefined, '"nowhere" is not recognized. Expected a build'],
   ])("%s is refused", (text, common, message) => {
     expect(() => side(text, common)).toThrow(message);
   });

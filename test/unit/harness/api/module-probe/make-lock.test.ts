@@ -21,8 +21,8 @@ test.each([
   [
     "a key outside of the run's own",
     () => ({ ...lock, redisKeys: (key: string) => [{ node: 1, db: 0, key: `mine:${key}` }] }),
-    "my.ts locks the key mine:holdfast-key-1, which does not contain the `keyPrefix` of createLock. " +
-      "A run writes only keys with its prefix. Put `keyPrefix` into the key",
+    "my.ts locks the key mine:holdfast-key-1, which does not contain the `keyPrefix` passed to createLock. " +
+      "A run may write only keys with that prefix. Include `keyPrefix` in the key",
   ],
 ])("%s is no lock", async (_what, createLock, flaw) => {
   expect(await make(createLock)).toEqual({ flaw });

@@ -257,7 +257,7 @@ describe("a busy loop", () => {
       [
         {
           property: "no busy loop",
-          message: expect.stringMatching(/a sent SET, and was cut off.*partition last only/),
+          message: expect.stringMatching(/a sent SET, and was cut off.*partition was limited to/),
         },
       ],
     ]);
@@ -313,7 +313,7 @@ describe("a search without a violation", () => {
     ],
     [/was nothing more\. .* it was a at 1.0 ms: GET/, differs(timeline("SET", "GET"), timeline("SET"))],
     [/was a at 1.0 ms: GET\. .* it was nothing more/, differs(timeline("SET"), timeline("SET", "GET"))],
-    [/other bytes/, differs(timeline("SET"), { ...timeline("SET"), hashes: ["other"] })],
+    [/its bytes differed/, differs(timeline("SET"), { ...timeline("SET"), hashes: ["other"] })],
     [/No UDP/, () => ({ gap: "No UDP." })],
     [/keeps state/, () => ({ shape: 2 })],
     [/keeps state/, () => broken()],

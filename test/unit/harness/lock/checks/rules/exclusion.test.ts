@@ -569,7 +569,7 @@ describe("mutual exclusion holds", () => {
   rule(
     "and is not tested if faults were to cause a contest, and did not",
     ([events, plan]) => row("mutual exclusion", events, { plan }),
-    [[hold(1, 100, 200), faulty], has("not tested: No two workers asked")],
+    [[hold(1, 100, 200), faulty], has("not tested: No two workers competed")],
     [[[], faulty], "not tested: The lock was never granted."],
     [[hold(1, 100, 200), { ...faulty, load: { kind: "max" } }], NOBODY],
   );

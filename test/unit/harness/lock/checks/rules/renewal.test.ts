@@ -386,7 +386,7 @@ describe("renewal holds", () => {
   rule(
     "once for each hold that outlasted the lease",
     (events) => row("renewal", events, { lock: { renewal: "auto" }, plan: { ...plan, trace: true } }),
-    [long(3_000), "not tested: No job held the lock for longer than its lease."],
+    [long(3_000), "not tested: No job held the lock for longer than its TTL, so renewal was never needed."],
     [[], "not tested: The lock was never granted."],
   );
   const renews = (events, setting = {}) => row("renewal", [long(), events], { plan, ...setting }) === 1;
