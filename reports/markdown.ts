@@ -20,7 +20,7 @@ import { createPaint } from "./terminal/text.ts";
 
 export const markdown: BuiltInReporter = {
   name: "markdown",
-  summary: "A summary for pull requests, appended to GITHUB_STEP_SUMMARY where there is one",
+  summary: "A summary for pull requests, appended to GITHUB_STEP_SUMMARY if that variable is set",
   writes: "report.md",
   onResult: (result, { environment: { GITHUB_STEP_SUMMARY: summary } }) => {
     const text = renderDocument(result, documentOf(result));

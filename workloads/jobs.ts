@@ -21,7 +21,8 @@ const jobs = {
 
   /** This job does not check whether another job wrote in between. Jobs share a key with `--keys N`. */
   "read-modify-write": {
-    summary: "Reads a counter shared by its key, works, and writes it back, so concurrent jobs lose an update",
+    summary:
+      "Reads a per-key counter, simulates work, and writes the counter back, so concurrent jobs can lose an update",
     async perform({ key, durationMs, signal, work, witness }) {
       const { value } = await witness.read(key);
       await work(durationMs, { signal });
@@ -45,7 +46,7 @@ const jobs = {
    */
   invoice: {
     summary:
-      "Writes the next invoice number of its account with a fencing token, so that writes of old holders are refused",
+      "Writes the next invoice number of its account with a fencing token, so that writes from former lock holders are rejected",
     needsFencing: true,
     async perform({ key, fencingToken, durationMs, signal, work, witness }) {
       const account = `account ${key}`;

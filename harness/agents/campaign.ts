@@ -153,7 +153,7 @@ class Collector<Answer> {
     if (!job) {
       this.completion.reject(
         new UnavailableError(
-          `The shard ${id} is no longer in the queue, which was emptied during the run. Start the run again.`,
+          `Shard ${id} of the search is missing from the agents' queue, which was emptied during the run. Start the run again.`,
           {
             code: "SHARD_GONE",
           },
@@ -193,7 +193,7 @@ class Collector<Answer> {
   private giveUp({ id, failedReason }: Job): void {
     this.completion.reject(
       new UnavailableError(
-        `Agents could not run the shard ${id}: ${failedReason ?? "for an unknown reason"}. The results of the other shards are in the run folder.`,
+        `The agents could not run shard ${id} of the search: ${failedReason ?? "unknown error"}. The results of the other shards are in the run folder.`,
         { code: "SHARD_FAILED" },
       ),
     );
@@ -250,7 +250,7 @@ class Collector<Answer> {
 export const agentsUnavailable = (address: string, error: unknown): UnavailableError =>
   new UnavailableError(
     `The agents' Redis server, ${address}, cannot be used: ${explained(messageOf(error).replace(/[.!]+$/, ""))}. ` +
-      "Start it, or name another: harness agent --redis URL, and --agents URL for harness converge or explore.",
+      "Start it, or pass another server's URL to both `harness agent --redis` and the search's --agents option.",
     { code: "AGENTS_REDIS", cause: error },
   );
 

@@ -23,6 +23,6 @@ export const agentOptions = {
     group,
     type: word,
     default: "shards",
-    summary: "Name of the queue, if several teams use one Redis",
+    summary: "Name of the agents' work queue. Set it if several teams share one Redis server",
   }),
 } as const;

@@ -36,7 +36,7 @@ export interface SearchFault {
 }
 
 const KEEPS_KEYS =
-  "Redis keeps its keys and loses its script cache. In a manual fault plan, the fault of this name deletes all keys by default.";
+  "In a search, Redis keeps its keys but loses its script cache. In a fault plan that you write, this fault deletes all keys by default.";
 const ONLY_IN_SEARCH = "Not available in fault plans. A simulation injects this fault only if `faults` lists it.";
 
 /** A name here is a short form: `written` says what it means in the fault language. The order decides what a seed draws. */
@@ -60,7 +60,7 @@ const table = {
     command: "unanswered",
     effect: () => "the command was executed, but the connection broke before the reply",
     written: { name: "reset-after-apply" },
-    differs: "In a manual fault plan, the fault of this name leaves the connection open but unresponsive.",
+    differs: "In a fault plan that you write, this fault leaves the connection open but unresponsive.",
   },
   reset: {
     // As in a real run, every request reaches the receiver. The jobs of --bullmq get one attempt, so a lost request would always lose a job.
@@ -128,7 +128,8 @@ const table = {
     command: "lost",
     effect: () => "its connections broke before the command arrived, and the next ones were reset in their handshake",
     written: { parameters: [`for=${DOWN_MS}ms`] },
-    differs: "In a virtual-time search, each broken connection's first reconnect is reset, however late it comes.",
+    differs:
+      "In a virtual-time search, each broken connection's first reconnection attempt is reset, no matter when it happens.",
   },
   "replica-lag": {
     varies: "length",
@@ -178,7 +179,8 @@ const table = {
   "managed-failover-closed": {
     isOptional: true,
     needs: "redis",
-    effect: () => "Redis failed over behind its address: open connections got UNBLOCKED or READONLY, and were closed",
+    effect: () =>
+      "Redis failed over without changing its address: open connections got UNBLOCKED or READONLY, and were closed",
     written: { name: "managed-failover", parameters: ["old=closed"] },
     differs:
       "Connections that remain on the old primary are closed when the fault ends. A simulation injects this fault only if `faults` lists it.",
@@ -186,7 +188,8 @@ const table = {
   "managed-failover": {
     isOptional: true,
     needs: "redis",
-    effect: () => "Redis failed over behind its address: open connections stayed on a replica (READONLY)",
+    effect: () =>
+      "Redis failed over without changing its address: open connections stayed on the demoted primary (READONLY)",
     written: {},
     differs: "A simulation injects this fault only if `faults` lists it.",
   },
@@ -279,7 +282,7 @@ export function describeAtMoment({ name, at: { process }, ms = 0 }: CommandFault
   const ofProcess = `${process} ${effectOf({ name, ms })}`;
   const clauses: Partial<Record<CommandFaultName, string>> = {
     "worker-kill": `${process} was killed`,
-    "worker-clock": `${process} got a clock that is ${length} ${ms < 0 ? "behind" : "ahead"}`,
+    "worker-clock": `${process} had its clock set ${length} ${ms < 0 ? "behind" : "ahead"}`,
     "worker-terminate": ofProcess,
     "worker-stop": ofProcess,
     partition: ofProcess,

@@ -243,10 +243,16 @@ function* contradictions(
     yield* repeated(path("arrivals"), "job", jobs);
     yield* repeated(path("faults"), "the id", ids);
     for (const arm of order.filter((one) => one >= arms.length))
-      yield { path: path("order"), message: `there is no arm ${arm} (the plan has ${arms.length}, counted from 0)` };
+      yield {
+        path: path("order"),
+        message: `there is no lock or baseline with index ${arm} (the plan's "arms" list has ${arms.length}, numbered from 0)`,
+      };
     const hit = parseTargets(faults.flatMap(({ targets }) => targets).join(" ")).workers;
     for (const worker of hit.filter((one) => one < 1 || one > workers))
-      yield { path: path("faults"), message: `there is no worker ${worker} (the plan has ${workers}, counted from 1)` };
+      yield {
+        path: path("faults"),
+        message: `there is no worker ${worker} (the plan has ${workers}, numbered from 1)`,
+      };
   }
   for (const [index, { plan }] of trials.entries()) yield* contradictions(plan, ["trials", index, "plan"]);
 }

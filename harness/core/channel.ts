@@ -135,7 +135,7 @@ export function threadPort(thread: Worker | MessagePort): Port {
     onClose(listener) {
       events.on("error", listener);
       events.on("exit", (code) => listener(new Error(`The thread ended (code ${code})`)));
-      events.on("close", () => listener(new Error("The thread at the other end of the port is gone")));
+      events.on("close", () => listener(new Error("The other thread closed its message port")));
     },
   };
 }

@@ -74,7 +74,7 @@ export function refuseStandardDecorators(path: string): void {
   if (JAVASCRIPT.test(path) || !STANDARD_DECORATOR.test(readFileSync(path, "utf8"))) return;
   throw new Error(
     "it uses a standard (TC39) decorator, but Holdfast compiles TypeScript with legacy decorators (experimentalDecorators), which " +
-      "behave differently. Compile the file, and name the .js file",
+      "behave differently. Compile the file yourself, and pass the resulting .js file",
   );
 }
 
@@ -120,7 +120,7 @@ export function exportedFunction<Fn>(module: Record<string, unknown>, name: stri
   if (typeof value === "function") return value as Fn;
   const names = Object.keys(module).filter((key) => key !== "default");
   const exported = module.default === null ? "null" : names.length === 0 ? "nothing" : names.join(", ");
-  const wanted = `${path} must export a function \`${name}\`, by name or in its default export.`;
+  const wanted = `${path} must export a function \`${name}\`, as a named export or as a property of its default export.`;
   if (typeof module.default === "function") {
     throw new Error(`${wanted} Its default export is a function or a class. Write \`export default { ${name} }\``);
   }

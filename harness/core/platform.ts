@@ -4,7 +4,7 @@ import { UnavailableError } from "./errors.ts";
 export function requireSignals(): void {
   if (process.platform !== "win32") return;
   throw new UnavailableError(
-    "This run pauses and ends processes with signals, which Windows does not have. Run it in WSL: `wsl --install`, then install Node and Holdfast there.",
+    "This run pauses and kills processes with POSIX signals, which Windows does not support. Run it in WSL: `wsl --install`, then install Node and Holdfast there.",
     { code: "NEEDS_WSL" },
   );
 }

@@ -53,7 +53,7 @@ export async function untilProcess(pid: number, state: "running" | "stopped", li
   for (;;) {
     const seen = await processState(pid);
     if (seen === state) return;
-    if (seen === "gone") throw new Error(`process ${pid} is gone; it should be ${state}`);
+    if (seen === "gone") throw new Error(`process ${pid} has exited, but was expected to be ${state}`);
     if (performance.now() > deadline) throw new Error(`process ${pid} is still ${seen} after ${limitMs} ms`);
     await new Promise((resolve) => setTimeout(resolve, 1));
   }

@@ -17,7 +17,9 @@ const DEFAULT_PORT = 6379;
  */
 export function parseRedisUrl(text: string, flag = "--redis"): NodeAddress {
   const refuse = (why: string) =>
-    new UsageError(`${flag} ${redactRedisUrl(text)}: ${why}. It is written as ${SCHEMES}.`, { code: "BAD_REDIS_URL" });
+    new UsageError(`${flag} ${redactRedisUrl(text)}: ${why}. The expected format is ${SCHEMES}.`, {
+      code: "BAD_REDIS_URL",
+    });
   const [, scheme = "", rest = ""] = /^([a-z+]+):\/\/(.*)$/is.exec(text.trim()) ?? [];
   switch (scheme.toLowerCase()) {
     case "redis":
@@ -82,7 +84,7 @@ function parseTcp(rest: string, hasTlsScheme: boolean, refuse: Refuse): NodeAddr
 
 function parseSocket(rest: string, refuse: Refuse): NodeAddress {
   const [, credentials, path = "", query = ""] = /^(?:([^/]*)@)?([^?]*)(?:\?(.*))?$/s.exec(rest) ?? [];
-  if (!path.startsWith("/")) throw refuse("the path of a socket starts with /");
+  if (!path.startsWith("/")) throw refuse("a socket path must start with /");
   const [username = "", ...password] = (credentials ?? "").split(":");
   return {
     host: "localhost",
@@ -95,7 +97,7 @@ function parseSocket(rest: string, refuse: Refuse): NodeAddress {
 
 function login(username: string, password: string, refuse: Refuse): Pick<NodeAddress, "username" | "password"> {
   if (username === "" && password === "") return {};
-  if (password === "") throw refuse("it names a user without a password; a password alone is written :password@");
+  if (password === "") throw refuse("it has a username but no password; to give only a password, write :password@");
   const decoded = { password: decode(password, refuse) };
   keepSecret(decoded.password, "redis password");
   return username === "" ? decoded : { username: decode(username, refuse), ...decoded };

@@ -14,7 +14,7 @@ const REFUSALS: Readonly<Record<string, string>> = {
   EMFILE: "this process has too many files open (ulimit -n)",
   ENFILE: "this machine has too many files open",
   ENOENT: "a folder in its path does not exist",
-  ENOTDIR: "something in its path is not a folder",
+  ENOTDIR: "a component of its path is not a folder",
   EISDIR: "it is a folder",
   EIO: "the disk failed",
 };
@@ -44,7 +44,7 @@ function notWritten(path: string, cause: unknown, elsewhere = otherFolder(path))
   const code = codeOf(cause) ?? "";
   return new StorageError(
     `${path} could not be written: ${REFUSALS[code] ?? messageOf(cause)} (${code}). ` +
-      `Free some space, or name ${elsewhere}. What was recorded before stays readable.`,
+      `Free some space, or choose ${elsewhere}. The data recorded so far is still readable.`,
     cause,
   );
 }

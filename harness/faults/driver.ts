@@ -122,7 +122,7 @@ export function driveFaults(options: FaultDriverOptions): FaultDriver {
     try {
       // A plan cannot know whether faults that wait for events overlap. Healing the second one would restore the settings of the first, which would then never end.
       if (definition.group === "redis" && definition.lasts && [...begun].some((other) => mayClash(other, fault)))
-        throw new Error(`the server already has an active ${fault.name}`);
+        throw new Error(`another ${fault.name} fault is already active on this server`);
       begun.add(fault);
       const injection = await injectFault(definition, system, fault);
       inForce.set(fault, injection);
@@ -257,7 +257,7 @@ async function injectFault(
     return definition.inject(system, { ...fault, parameters: withDefaults(definition, fault.parameters) });
   }
   const { network } = system;
-  if (!network) throw new Error(`${fault.name} needs the fault proxy, and this run has none`);
+  if (!network) throw new Error(`${fault.name} needs Holdfast's network proxy, which this run does not use`);
   const { atNs: injectedAtNs } = await network.setFault(fault.id, fault);
   if (!definition.lasts) return { injectedAtNs };
   const injection: Injection = {
@@ -325,7 +325,7 @@ async function watchForCommand(
   const { trigger } = fault;
   const { network } = system;
   if (trigger.kind !== "on") throw new Error(`${fault.name} waits for no command`);
-  if (!network?.onCommand) throw new Error("waiting for a command needs the built-in proxy");
+  if (!network?.onCommand) throw new Error("a fault that is triggered by a Redis command needs the built-in proxy");
   const { event, command, keyPattern, nth, afterMs } = trigger;
   // A worker that is told to end finishes its jobs first, and needs the replies for this.
   const holdsReplies = afterMs === 0 && effects.worker !== "told to end";

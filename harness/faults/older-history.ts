@@ -21,7 +21,7 @@ function addMissingEffects(events: readonly HistoryEvent[], folder: string): voi
     const fault = faultNamed(name);
     if (!fault) {
       throw new UsageError(
-        `The history in ${folder} names the fault ${JSON.stringify(name)}, which this version does not have. Use the version of holdfast that wrote it.`,
+        `The history in ${folder} names the fault ${JSON.stringify(name)}, which this version does not have. Use the version of Holdfast that wrote it.`,
         { code: "BAD_HISTORY" },
       );
     }

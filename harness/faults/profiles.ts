@@ -51,7 +51,7 @@ const defaultProfile: FaultProfile = {
   name: "default",
   storedName: "article",
   summary:
-    "Network jitter, a Redis pause of 2 s, then a worker stopped for longer than the visibility timeout, a clock a minute ahead",
+    "Network jitter, a 2 s Redis pause, a worker paused beyond the queue's visibility timeout, and a worker's clock set one minute ahead",
   minRoundMs: 4_000,
   sizes: SIZE_NAMES,
   text(roundMs, { jitter, pause, clockOffset }) {
@@ -72,12 +72,12 @@ const defaultProfile: FaultProfile = {
 export const faultProfiles: readonly FaultProfile[] = [
   {
     name: "none",
-    summary: "No faults: measures cost only and says nothing about safety",
+    summary: "No faults: measures only performance, not correctness",
     minRoundMs: 0,
     text: () => "",
   },
   defaultProfile,
-  { ...defaultProfile, name: "article", summary: "An older name for the profile default" },
+  { ...defaultProfile, name: "article", summary: "An older name for the default profile" },
   {
     name: "incident",
     summary: "Redis stalls once for 2 s",
@@ -88,7 +88,7 @@ export const faultProfiles: readonly FaultProfile[] = [
   },
   {
     name: "gentle",
-    summary: "Everyday faults: jitter, a Redis pause of 300 ms, a worker stopped for 300 ms",
+    summary: "Everyday faults: jitter, a 300 ms Redis pause and a 300 ms worker pause",
     minRoundMs: 2_000,
     text(roundMs) {
       const { every, at } = cycles(roundMs, 2_000);

@@ -31,7 +31,7 @@ export const workerStop = workerFault({
 /** Keeps a worker's event loop busy, as a long computation does. Unlike a stopped process it still receives data. */
 export const workerBlock = workerFault({
   name: "worker-block",
-  summary: "The worker's event loop is busy: its timers are late, but its sockets still receive data",
+  summary: "The worker's event loop is blocked: its timers fire late, but its sockets still receive data",
   needsOwnWorker: true,
   lasts: true,
   effects: () => ({ worker: "blocked" }),
@@ -129,6 +129,6 @@ export const workerSlow = workerFault({
 /** The earliest of several times, ns: a fault with several targets begins with the first of them. */
 function earliest(timesNs: readonly bigint[]): bigint {
   const [first] = [...timesNs].sort((a, b) => (a < b ? -1 : 1));
-  if (first === undefined) throw new Error("a fault without a target has no time");
+  if (first === undefined) throw new Error("cannot record the time of a fault that has no target");
   return first;
 }

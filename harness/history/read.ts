@@ -54,12 +54,12 @@ export async function readHistoryFiles(files: readonly string[], merged: boolean
  * happen. undefined: nothing is missing.
  */
 export function whatIsMissing({ header, torn, events }: StoredHistory): string | undefined {
-  if (events === 0) return "The history is empty, so this run cannot be checked again";
+  if (events === 0) return "The recorded history has no events, so this run cannot be checked again";
   const incomplete = "The history is incomplete";
   if (!header) return `${incomplete}: its first line is missing`;
   if (torn.length > 0) return `${incomplete}: its last line was cut off`;
   if (header.events === undefined || events >= header.events) return undefined;
-  return `${incomplete}: it has ${events} of the ${header.events} events of the run`;
+  return `${incomplete}: it has only ${events} of the run's ${header.events} events`;
 }
 
 export const tornWarnings = ({ torn }: StoredHistory): string[] =>
@@ -184,8 +184,8 @@ function isHeader(value: unknown): boolean {
 function parseHeader(file: string, value: unknown): HistoryHeader {
   const { schema } = value as { schema: unknown };
   if (schema !== "harness.history/1") {
-    const problem = `its schema is ${JSON.stringify(schema)}, this version reads "harness.history/1"`;
-    throw broken(file, 1, `${problem}. Use the version of holdfast that wrote it, or a newer one`);
+    const problem = `its schema is ${JSON.stringify(schema)}, but this version reads only "harness.history/1"`;
+    throw broken(file, 1, `${problem}. Use the version of Holdfast that wrote it, or a newer one`);
   }
   const parsed = historyHeaderSchema.safeParse(value);
   if (!parsed.success) throw broken(file, 1, parsed.error.issues[0]?.message ?? "the header is broken");

@@ -162,7 +162,7 @@ function faultsGoneWrong(faults: readonly FaultRecord[]): string[] {
   const { id, name, target, arm, round, error } = first;
   const more = others.length > 0 ? ` (and ${others.length} more)` : "";
   return [
-    `The run did not go as planned: the fault ${name} (${id}) on ${target}, ${arm}, round ${round}, ${error}${more}`,
+    `The run did not go as planned: the fault ${name} (${id}) on ${target}, in round ${round} of ${arm}, ${error}${more}`,
   ];
 }
 
@@ -191,7 +191,7 @@ function unansweredServers(armRounds: readonly ArmRound[]): string[] {
   return armRounds.flatMap(({ arm, round, events }) =>
     events
       .filter(({ op, outcome }) => op === "round" && outcome === "no-answer")
-      .map(({ detail }) => `After the faults of round ${round} of ${arm} were undone, ${detail?.error}.`),
+      .map(({ detail }) => `In round ${round} of ${arm}, after the faults were healed, ${detail?.error}.`),
   );
 }
 
@@ -218,7 +218,7 @@ function traceGaps({ name, rounds }: TracedLock): string[] {
   const totalNs = sum(gaps, ({ detail }) => Number(detail?.forNs));
   const times = gaps.length === 1 ? "once" : `${gaps.length} times`;
   return [
-    `The command trace of ${name} was interrupted ${times}, for ${duration(totalNs)} in all. This happens when a server stops. The keys of locks that were held in this time were not checked.`,
+    `The command trace of ${name} was interrupted ${times}, for ${duration(totalNs)} in all. This happens when a server stops. The keys of locks that were held during a gap were not checked.`,
   ];
 }
 
@@ -235,7 +235,7 @@ function traceDelays({ name, rounds }: TracedLock): string[] {
   const commands = rounds.flatMap(({ trace }) => trace.filter(({ detail }) => detail?.kind === "command"));
   const worstNs = known.reduce((most, lateNs) => Math.max(most, lateNs), 0);
   const unknown = commands.length - known.length;
-  const late = `The command trace of ${name} was read up to ${duration(worstNs)} late. This happens on a busy machine, and changes nothing in the result: the times of the commands come from the clocks of the servers.`;
-  const withoutTime = `For ${unknown} of ${commands.length} commands in the trace of ${name}, the time is not known: the clock of a server jumped, or they were read more than ${duration(MAX_LATE_NS)} late. The checks ignored these times.`;
+  const late = `The command trace of ${name} was read up to ${duration(worstNs)} late. This happens on a busy machine, and does not affect the result, because the commands are timestamped by the servers.`;
+  const withoutTime = `For ${unknown} of ${commands.length} commands in the trace of ${name}, the timestamp is unknown: a server's clock jumped, or the commands were read more than ${duration(MAX_LATE_NS)} late. The checks ignored these times.`;
   return [...(worstNs > LATE_NS ? [late] : []), ...(unknown > 0 ? [withoutTime] : [])];
 }

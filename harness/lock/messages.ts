@@ -81,8 +81,8 @@ const FROM_OUTSIDE = new Set(["SIGKILL", "SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT
 export function endFromOutside(worker: number, { signal, stderr }: WorkerExit): UnavailableError | undefined {
   if (/heap out of memory/.test(stderr)) {
     return new UnavailableError(
-      `Worker ${worker} ran out of memory: Node ended it when its heap was full. Whether the lock, the job or the number of jobs ` +
-        "filled it is not known. Run with fewer concurrent jobs (--concurrency, --rate), or with a larger heap " +
+      `Worker ${worker} ran out of memory: its Node heap was full. The cause may be the lock, the job or the number of ` +
+        "jobs. Run with fewer concurrent jobs (--concurrency, --rate), or with a larger heap " +
         "(NODE_OPTIONS=--max-old-space-size=4096). If it still happens, look for a memory leak in the lock.",
       { code: "WORKER_DIED" },
     );

@@ -57,7 +57,8 @@ export const joinToken = option({
   group: hosts,
   type: secretWord,
   whenAbsent: "random, and printed",
-  summary: "Token that hosts need to join. Set it in HARNESS_JOIN_TOKEN, because others can see a command line",
+  summary:
+    "Secret token that other hosts need to join the run. Prefer HARNESS_JOIN_TOKEN, because other users can see command lines",
 });
 
 export const lockPresets = [
@@ -90,7 +91,8 @@ export const lockOptions = {
     type: rate,
     default: "1200/min",
     examples: ["1200", "20/s", "max"],
-    summary: "Job arrival rate, per minute unless a unit is given. max: as fast as possible, which measures only cost",
+    summary:
+      "Job arrival rate, per minute unless a unit is given. max: as fast as possible, which measures only performance",
   }),
   duration: option({
     group: load,
@@ -193,14 +195,14 @@ export const lockOptions = {
   commandTimeout: option({
     group: lock,
     type: duration(),
-    whenAbsent: "the default of the client, often none",
+    whenAbsent: "the Redis client's default, often none",
     summary: "Timeout for each Redis command that the lock sends",
   }),
   fencing: option({
     group: lock,
     type: oneOf("on", "off"),
     default: "on",
-    summary: "on: old fencing tokens are refused. off: they are only counted",
+    summary: "on: writes with an outdated fencing token are rejected. off: such writes are accepted, but counted",
   }),
 
   queue: option({ group: queue, type: text("NAME"), default: "streams", summary: "The queue that delivers the jobs" }),
@@ -208,7 +210,7 @@ export const lockOptions = {
     group: queue,
     type: oneOf("lock", "own"),
     whenAbsent:
-      "lock with one server, if the faults only add latency, pause Redis or hit workers at set times; else own",
+      "lock if there is one server and the faults only add latency, pause Redis or hit workers at fixed times; otherwise own",
     summary: "own: the queue has a separate server without faults. lock: the queue shares the lock's server",
   }),
   visibility: option({
@@ -278,7 +280,7 @@ export const lockOptions = {
     type: oneOf("auto", "on", "off"),
     default: "auto",
     summary:
-      "Record the commands of the lock. auto: only with faults, and through the proxy with --redis, to avoid MONITOR",
+      "Record the lock's Redis commands. auto: only in runs with faults; with --redis, it records at the proxy to avoid MONITOR",
   }),
   virtual: flag({
     group: load,
@@ -288,7 +290,7 @@ export const lockOptions = {
     group: trouble,
     type: oneOf(...lockPresets.map(({ name }) => name)),
     presets: lockPresets,
-    summary: "Set several options at once. Your own options override it",
+    summary: "A named set of option values. Options that you pass explicitly override them",
   }),
   allowFaultsOnExternal: flag({
     group: trouble,
@@ -390,15 +392,19 @@ const rules: readonly Rule[] = [
   (values) => {
     const other = values.sweep ? "--sweep" : values.rate === "max" ? "--rate max" : undefined;
     const size = SIZE_NAMES.find((name) => values[name] !== undefined);
-    return other && size && `${other} measures cost, without faults: remove --${flagName(size)}, or ${other}.`;
+    return (
+      other &&
+      size &&
+      `${other} measures only performance, without faults: remove either --${flagName(size)} or ${other}.`
+    );
   },
   ({ sweep, remoteWorkers }) =>
     sweep && remoteWorkers > 0 ? "--sweep starts new workers for each step: remove --remote-workers." : undefined,
   ({ sweep, rate }) =>
-    sweep?.of === "rate" && rate === "max" ? "--sweep rate sends jobs at a rate: remove --rate max." : undefined,
+    sweep?.of === "rate" && rate === "max" ? "--sweep rate sets the job rate itself: remove --rate max." : undefined,
   ({ sweep, keys }) =>
     sweep?.of === "rate" && keys !== "per-job"
-      ? "--sweep rate sends jobs at a rate, each with a key of its own: remove --keys. For a hot key, use --sweep workers=1,2,4,8 --keys 1."
+      ? "--sweep rate gives each job its own key: remove --keys. For a hot key, use --sweep workers=1,2,4,8 --keys 1."
       : undefined,
   ({ rate, duration }) =>
     rate !== "max" && rate.perMinute * duration < 60_000
@@ -418,7 +424,7 @@ const rules: readonly Rule[] = [
   },
   ({ remoteWorkers, rate }) =>
     remoteWorkers > 0 && rate === "max"
-      ? "--rate max measures cost, and the network delay to another host would be measured, too: remove --remote-workers, or give a rate."
+      ? "--rate max measures performance, which the network delay to another host would distort: remove --remote-workers, or use a fixed rate."
       : undefined,
   ({ remoteWorkers, redis }) =>
     remoteWorkers > 0 && redis.some(({ tls }) => tls)
@@ -457,14 +463,14 @@ const rules: readonly Rule[] = [
     if (duration <= longestMs) return undefined;
     const asked = formatDurationMs(duration);
     return (
-      `--duration ${asked} has more jobs than Node can check in its memory. Up to ${Math.floor(longestMs / 60_000)} min are ` +
-      `possible, or ${asked} with --rate ${Math.max(1, Math.floor((rate.perMinute * longestMs) / duration))}. ` +
+      `--duration ${asked} produces more jobs than fit in Node's heap. Use at most ${Math.floor(longestMs / 60_000)} min, ` +
+      `or keep ${asked} and use --rate ${Math.max(1, Math.floor((rate.perMinute * longestMs) / duration))}. ` +
       "With --virtual and without --rounds, a run can have any length."
     );
   },
   ({ rate, faults }) =>
     rate === "max" && faults.length > 0 && faults.join() !== "none"
-      ? "--rate max measures cost only and runs without faults: remove --faults, or give a rate."
+      ? "--rate max measures only performance, without faults: remove --faults, or use a fixed rate."
       : undefined,
   ({ rate, trace }) =>
     rate === "max" && trace === "on"
@@ -481,7 +487,7 @@ const rules: readonly Rule[] = [
   ({ hold, duration, rounds }) =>
     hold !== undefined && hold * HOLDS_A_ROUND > duration / rounds
       ? `A round of ${formatDurationMs(Math.floor(duration / rounds))} is too short for --hold ${formatDurationMs(hold)}. ` +
-        `Give --duration ${formatDurationMs(hold * HOLDS_A_ROUND * rounds)} or more, which has room for ${HOLDS_A_ROUND} holds in each round.`
+        `Use --duration ${formatDurationMs(hold * HOLDS_A_ROUND * rounds)} or more, so that the lock can be held ${HOLDS_A_ROUND} times in each round.`
       : undefined,
   ({ lock, rate }) =>
     rate !== "max" && lock.some((name) => name === "none" || name === "none-literal")
@@ -493,7 +499,7 @@ const rules: readonly Rule[] = [
       : undefined,
   ({ remoteWorkers, topology }) =>
     remoteWorkers > 0 && topology === "cluster"
-      ? "A cluster redirects to addresses of this machine, which --remote-workers cannot reach: use only one of them."
+      ? "Redis Cluster redirects clients to local addresses, which remote workers cannot reach: remove --remote-workers, or use another topology."
       : undefined,
   ({ virtual }, given) => {
     const real = onlyReal.find(given);

@@ -45,6 +45,6 @@ export function crossSlotWarning({ command, keys }: CrossSlot): string {
   const [one, other] = keys.map((key) => JSON.stringify(key.length > 80 ? `${key.slice(0, 80)}...` : key));
   return (
     `Redis Cluster would refuse ${command} with CROSSSLOT: the keys ${one} and ${other} are in different hash slots. ` +
-    "If you run a cluster, give them one hash tag, as in {name}:a and {name}:b."
+    "If you run a cluster, give both keys the same hash tag, as in {name}:a and {name}:b."
   );
 }

@@ -160,7 +160,7 @@ async function privateCopy({
   const earlier = libraryIn(folder);
   if (earlier !== undefined) return earlier;
   if (!hasApt(system)) throw new Error("it is not installed, and can be fetched only on Debian and Ubuntu");
-  onProgress?.(`No libfaketime is installed: fetching a private copy, once, into ${cache}`);
+  onProgress?.(`libfaketime is not installed: downloading a copy into ${cache} (first run only)`);
   const fresh = `${folder}.making-${process.pid}`;
   supervisor.ownFolder(fresh);
   try {

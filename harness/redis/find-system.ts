@@ -65,7 +65,7 @@ export async function inspectServer(
   const found = parseVersionOutput(stdout);
   if (!found) {
     const said = (stderr || stdout).trim().split("\n")[0];
-    return `${server} --version does not answer like a Redis server (exit code ${exitCode}${said ? `: ${said}` : ""})`;
+    return `${server} --version did not print a Redis version (exit code ${exitCode}${said ? `: ${said}` : ""})`;
   }
   return {
     how,

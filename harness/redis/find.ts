@@ -49,14 +49,14 @@ export async function findRedis(options: FindRedisOptions = {}): Promise<RedisIn
 
   const copy: PrivateCopyOptions = { system, cache: options.cache ?? cacheFolder(system.env), onProgress, supervisor };
   if (hasApt(system)) {
-    onProgress?.(`No Redis on PATH: fetching a private copy from this system's packages, once, into ${copy.cache}`);
+    onProgress?.(`No Redis on PATH: downloading this system's Redis package into ${copy.cache} (first run only)`);
     try {
       return await makePrivateCopy(REDIS_PACKAGES, copy);
     } catch (error) {
-      tried.push(`a private copy from this system's packages: ${messageOf(error)}`);
+      tried.push(`downloading this system's Redis package: ${messageOf(error)}`);
     }
   } else {
-    tried.push("a private copy from this system's packages: only on Debian and Ubuntu");
+    tried.push("downloading this system's Redis package: only on Debian and Ubuntu");
   }
 
   const container = await findContainer(system, copy.cache, onProgress);
@@ -104,7 +104,7 @@ async function findNamed(system: FindSystem, named: string, optionName: string):
   if (typeof found === "string") throw new UsageError(`${source}: ${found}.`, { code: "BAD_REDIS_BIN" });
   if (!isAccepted(found.version)) {
     throw new UnavailableError(
-      `${source} ${server} is version ${found.version}; ${OLDEST_VERSION} or later is needed. Without ${source} the harness looks for another one.`,
+      `${source} ${server} is version ${found.version}; ${OLDEST_VERSION} or later is needed. Remove ${source} to let Holdfast look for another Redis.`,
       { code: "REDIS_TOO_OLD" },
     );
   }

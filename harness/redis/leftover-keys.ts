@@ -59,7 +59,7 @@ const startOf = ({ run }: LeftoverRun): string => run.split("-")[1] ?? "";
  * @returns how many were removed
  */
 export async function deleteOwnKeys(client: Redis, prefix: string): Promise<number> {
-  if (prefix.length < 4) throw new Error(`"${prefix}" is too short to be the prefix of a run's own keys`);
+  if (prefix.length < 4) throw new Error(`"${prefix}" is too short to be a run's key prefix, so no keys were deleted`);
   let removed = 0;
   let cursor = "0";
   do {

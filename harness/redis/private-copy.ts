@@ -183,7 +183,7 @@ export async function fetchPrograms(
 async function findOffer(recipe: Recipe<object>, apt: Apt, onProgress: (line: string) => void): Promise<Offer> {
   let found = await recipe.choose(apt);
   if (found === undefined) {
-    onProgress("This machine has no package lists yet: fetching a private copy");
+    onProgress("This machine has no apt package lists yet: downloading them into a private folder");
     mustWork("apt-get update", await apt.updatePrivately());
     found = await recipe.choose(apt);
   }

@@ -158,7 +158,7 @@ async function tryResume(started: ServerProcess, admin: Redis): Promise<Error | 
     return new Error(`could not be continued: ${messageOf(error)}`, { cause: error });
   }
   if (await answers(admin, RESUME_TIMEOUT_MS)) return undefined;
-  return new Error(`does not answer within ${RESUME_TIMEOUT_MS / 1000} s after it was resumed`);
+  return new Error(`did not answer within ${RESUME_TIMEOUT_MS / 1000} s after it was resumed`);
 }
 
 async function removeData(folder: string): Promise<void> {

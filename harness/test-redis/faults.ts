@@ -129,7 +129,7 @@ export class Faults {
     for (const first of this.#unhealed.values()) {
       if (first.planned.name !== name || endOf(first)) continue;
       const shared = first.planned.targets.find((target) => targets.includes(target));
-      if (shared) throw refusal(`${shared} already has an active ${name}. Heal that fault first.`);
+      if (shared) throw refusal(`${shared} already has an active ${name} fault. Heal that fault first.`);
     }
   }
 

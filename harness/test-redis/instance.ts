@@ -83,7 +83,7 @@ export class Instance {
     const { topology } = this.#options;
     if (topology !== "single") {
       throw refusal(
-        `client() needs the topology single: with ${topology}, the servers tell every client the same addresses.`,
+        `client() requires the topology "single". With ${topology}, all clients discover the same addresses, so a fault cannot target just one client.`,
       );
     }
     const name = `client:${++this.#clients}`;
@@ -123,7 +123,7 @@ export class Instance {
     const blocking = await (await this.#faults)?.blockingTtls();
     if (blocking) {
       throw refusal(
-        `advanceClock cannot change TTLs during ${blocking}. Heal it first, or use a fault of the network, such as black-hole or refuse.`,
+        `advanceClock cannot change TTLs during ${blocking}. Heal it first, or use a network fault, such as black-hole or refuse.`,
       );
     }
     const { ageTtlsWithEvents } = await import("../redis/age-ttls.ts");

@@ -58,14 +58,14 @@ export function readOptions(given: unknown): Options {
 function checkLogin({ username, password }: Options): void {
   if (password !== undefined && !/^\P{Cc}+$/u.test(password)) {
     throw refusal(
-      "the password is empty, or has a control character such as a line break. Give another, or remove it.",
+      "the password is empty, or has a control character such as a line break. Choose another password, or remove the option.",
     );
   }
   if (username === undefined) return;
   if (!/^[^\s\p{Cc}"'\\]+$/u.test(username)) {
     throw refusal(`username must be one word without quotes or backslashes, not ${JSON.stringify(username)}.`);
   }
-  if (password === undefined) throw refusal(`the user ${username} needs a password. Add the option password.`);
+  if (password === undefined) throw refusal(`the user ${username} needs a password. Add the "password" option.`);
 }
 
 /** Undefined: clients need not log in. */

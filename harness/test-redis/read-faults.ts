@@ -30,7 +30,7 @@ export const LONGEST_MS = 2 ** 31 - 1;
 /** Reads the argument of `fault`. Throws `UsageError`, which points at what is wrong. */
 export function readFaults(text: unknown, context: FaultContext): TestedFault[] {
   const entries = typeof text === "string" ? parseEntries({ name: "testRedis", text }) : [];
-  if (entries.length === 0) throw refusal(`fault takes a string such as "black-hole", not ${JSON.stringify(text)}.`);
+  if (entries.length === 0) throw refusal(`fault() takes a string such as "black-hole", not ${JSON.stringify(text)}.`);
   return entries.map((entry) => readFault(entry, context));
 }
 
@@ -66,7 +66,10 @@ function readFault(entry: FaultEntry, context: FaultContext): TestedFault {
   const resolved = resolveEntries([{ ...entry, arguments: [...entry.arguments, ...targeted] }], plan);
   const { forMs, ...planned } = expandFaults(resolved, plan, () => randomStream(options.seed, "target"))[0]!;
   if (planned.trigger.kind === "on" && !awaitsCommand(planned)) {
-    throw planError(given("on")!.value, "testRedis sees only commands. Write on=command(SET), or another command.");
+    throw planError(
+      given("on")!.value,
+      "in testRedis, only a Redis command can trigger a fault. Write on=command(SET), or another command.",
+    );
   }
   return { definition, planned: given("for") && forMs !== undefined ? { ...planned, forMs } : planned };
 }

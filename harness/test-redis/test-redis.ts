@@ -13,13 +13,15 @@ export async function testRedis(options: TestRedisOptions = {}): Promise<TestRed
   let closed: Promise<void> | undefined;
   const call: HostProcess["call"] = (name, ...args) =>
     closed
-      ? Promise.reject(new Error("This testRedis is closed. Call testRedis() for another."))
+      ? Promise.reject(new Error("This testRedis instance is closed. Call testRedis() to create a new one."))
       : host.call(name, ...args);
 
   async function fault([faults, second]: unknown[], client?: string): Promise<TestFault> {
     // `map` passes an index.
     if (second !== undefined && typeof second !== "number") {
-      throw refusal('fault takes one string, with all faults and their parameters: "refuse(for=1s), redis-flush".');
+      throw refusal(
+        'fault() takes a single string that lists all faults and their parameters, such as "refuse(for=1s), redis-flush".',
+      );
     }
     const faultIds = await call("fault", id, faults, client);
     return {

@@ -92,7 +92,7 @@ export function compareResults(
       ...warnings,
       ...versionWarnings(differences),
       ...thresholdWarnings(metrics, options),
-      ...(notRun.length > 0 ? [`Not compared: the head did not run ${enumerate(notRun)}.`] : []),
+      ...(notRun.length > 0 ? [`Not compared: the head run did not include ${enumerate(notRun)}.`] : []),
       ...notRunWarning(brokenAndNotRun(base, head)),
       ...(base.kind === "explore" && head.kind === "explore"
         ? searchWarnings(base, head)
@@ -197,7 +197,9 @@ function notRunWarning(cells: readonly string[]): string[] {
   if (cells.length === 0) return [];
   const some = cells.slice(0, 5).join(", ");
   const more = cells.length > 5 ? `, and ${cells.length - 5} more` : "";
-  return [`${plural(cells.length, "cell")} that failed in the base did not run in the head: ${some}${more}.`];
+  return [
+    `The head run did not include ${plural(cells.length, "matrix cell")} that failed in the base run: ${some}${more}.`,
+  ];
 }
 
 const shortenCommit = (version: string): string => version.replace(/(?<= [\da-f]{8})[\da-f]+/, "");

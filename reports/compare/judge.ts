@@ -227,7 +227,7 @@ function judgeByTest(one: Measured, pAdjusted: number, options: CompareOptions):
   const { verdict } = judgeByEnds(one, [estimate, estimate]);
   if (pAdjusted < level && (verdict === "regressed" || verdict === "improved")) {
     if (mayFailOnSpeed(options)) return { verdict, note: null };
-    return { verdict: "inconclusive", note: `looks ${verdict}, but the runs were not interleaved` };
+    return { verdict: "inconclusive", note: `looks ${verdict}, but the two runs were measured at different times` };
   }
   const whole = judgeByEnds(one, [lo, hi]);
   return whole.verdict === "unchanged" ? whole : { verdict: "inconclusive", note: tooNoisy };
@@ -256,7 +256,7 @@ function isFarWorse(one: Measured, options: CompareOptions): boolean {
 function whyNotJudged(pair: MetricPair): string {
   const requests = fewerRequests(pair);
   if (pair.base.isCount) return "not tested: the count varies between rounds";
-  if (pair.base.isExtreme) return "fails only if it is far beyond the threshold";
+  if (pair.base.isExtreme) return "fails the comparison only if it is far beyond the threshold";
   if (requests === undefined) return "for information only";
   return `not tested: ${formatNumber(requests.perRound)} samples per round, ${formatNumber(requests.needed)} needed`;
 }

@@ -58,10 +58,10 @@ function lacks(side: string, own: ExploreResult, other: ExploreResult): string[]
   return [
     ...(faults.length === 0
       ? []
-      : [`Not compared: the ${side} did not measure the tolerance for ${enumerate(faults)}.`]),
+      : [`Not compared: the ${side} run did not measure the lock's tolerance for ${enumerate(faults)}.`]),
     ...late.map(
       ({ tag, foundAfter }) =>
-        `The ${side} may also have "${tag}". It ran ${plural(schedules, "schedule")}, and the other side needed ${formatNumber(foundAfter)} to find it.`,
+        `The ${side} version may also have the defect "${tag}". Its search ran only ${plural(schedules, "schedule")}, and the other search needed ${formatNumber(foundAfter)} to find it.`,
     ),
   ];
 }

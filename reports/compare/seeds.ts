@@ -34,8 +34,8 @@ export const leaveOutDrawn = (metrics: readonly ComparedMetric[]): ComparedMetri
 
 const LEFT_OUT: Partial<Record<RunResult["kind"], string>> = {
   lock: "job response and wait times, which depend on the random jobs",
-  explore: "safety margins, and whether the base's defects are fixed",
-  converge: "whether the base's failures are fixed",
+  explore: "safety margins, and whether the base run's defects are fixed",
+  converge: "whether the base run's failures are fixed",
   matrix: "whether a cell changed by chance",
   simulation: "individual schedules",
 };

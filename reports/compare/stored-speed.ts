@@ -369,7 +369,7 @@ function byFactor(metric: ComparedMetric, base: LockResult, head: LockResult): C
     threshold: factor - 1,
     verdict: "regressed",
     looksWorse: false,
-    note: "too large for a difference between machines",
+    note: "too large to be explained by different machines",
   };
 }
 

@@ -33,7 +33,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     return outcome(
       "broke",
       "failed",
-      `The head has ${plural(broken.length, "failure")} that the base did not ${broken.some(({ base }) => base === NOT_TESTED) ? "have or did not test for" : "have"}. A new correctness failure always fails the comparison.`,
+      `The head run has ${plural(broken.length, "failure")} that the base run did not ${broken.some(({ base }) => base === NOT_TESTED) ? "have or did not test for" : "have"}. A new correctness failure always fails the comparison.`,
     );
   if (worsened.length > 0)
     return outcome(
@@ -41,7 +41,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
       "failed",
       of === "explore"
         ? `${plural(worsened.length, "safety margin")} regressed.`
-        : `The head lost ${plural(worsened.length, "result")} that the base had.`,
+        : `${plural(worsened.length, "result")} got worse in the head run: a measurement is missing, or a load is no longer sustained.`,
     );
   if (regressed.length > 0)
     return outcome(
@@ -49,7 +49,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
       "failed",
       `${regressed.length} of ${plural(gated.length, "metric")} regressed beyond the threshold, and ${whyNotNoise(regressed)}.`,
     );
-  if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head was interrupted.");
+  if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head run was interrupted.");
   const blocking = correctness.filter(({ blocks }) => blocks);
   // A lock run may lack only its control, and a comparison needs none. Its properties tell.
   if (blocking.some(({ change }) => change === "unknown") || (head.status === "unknown" && of !== "lock"))
@@ -58,7 +58,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     return outcome(
       "inconclusive",
       "unknown",
-      "The head did not keep up with a load that the base sustained. `compare --run` shows whether the machine is the cause.",
+      "The head run did not keep up with a load that the base run sustained. `compare --run` shows whether the machine is the cause.",
     );
   if (head.status === "unknown" && !options.paired) return outcome("inconclusive", strictly(1, options), NO_VERDICT);
   const unknown = having("unknown").length;
@@ -66,7 +66,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     return outcome(
       "inconclusive",
       strictly(unknown, options),
-      "A finding counts as fixed only if the head passed under the same fault.",
+      "A finding counts as fixed only if the head run passed under the same fault.",
     );
   if (betterMargins.length > 0)
     return outcome(
@@ -94,11 +94,11 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
 function whyNotNoise(regressed: readonly ComparedMetric[]): string {
   if (regressed.every(({ judgedBy }) => judgedBy === undefined)) return "the change is statistically significant";
   return regressed.some(({ judgedBy }) => judgedBy === "factor")
-    ? "the change is too large for a difference between machines"
+    ? "the change is too large to be explained by different machines"
     : "machine speed does not explain the change";
 }
 
-const NO_VERDICT = "Some properties were not tested in the head, so it may have undetected failures.";
+const NO_VERDICT = "Some properties were not tested in the head run, so it may have undetected failures.";
 
 const sentences = (all: readonly string[]): string => all.filter((one) => one !== "").join(" ");
 
@@ -159,7 +159,9 @@ function whyInconclusive(
     return `${capital(reason)}: ${listMetrics(open.filter(({ note }) => (note ?? "") === reason))}.`;
   });
   const more =
-    paired && open.some(({ note }) => note === tooNoisy) ? ["More pairs or longer rounds give a clearer result."] : [];
+    paired && open.some(({ note }) => note === tooNoisy)
+      ? ["For a clearer result, use more --pairs or longer rounds."]
+      : [];
   return sentences([...reasons, ...more]);
 }
 
@@ -174,7 +176,7 @@ export function confirmComparison(first: CompareResult, second: CompareResult, o
   const metrics = first.metrics.map((metric) => {
     const again = second.metrics.find(({ name, metric: kind }) => name === metric.name && kind === metric.metric);
     if (metric.verdict !== "regressed" || again?.verdict === "regressed") return metric;
-    const note = "the second batch did not confirm the regression";
+    const note = "a second measurement did not confirm the regression";
     return { ...metric, verdict: "inconclusive" as const, note, looksWorse: again?.looksWorse ?? false };
   });
   const known = new Set(first.correctness.map(({ group, what }) => `${group}\n${what}`));

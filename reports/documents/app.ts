@@ -56,7 +56,7 @@ export function appDocument(result: AppResult): ReportDocument {
         notInTerminal: locks.length === 0,
         blocks: [
           locks.length === 0
-            ? "No lock was found in the commands that Redis executed."
+            ? "Holdfast detected no locking in your program's Redis commands."
             : { list: lockSentences(result) },
         ],
       },
@@ -103,7 +103,8 @@ function stepTable({ steps }: CrashSteps): Block[] {
     step.backAfterMs === undefined ? "" : formatDuration(step.backAfterMs),
     isCrashFailure(step) ? MARKS.violation : step.excuse ? MARKS.limit : "",
   ]);
-  const note = '"Back within" is an upper bound. The clocks move in jumps, so the job may return much sooner.';
+  const note =
+    '"Back within" is an upper bound. Holdfast advances the clocks in jumps, so the job may be picked up again much sooner.';
   const table: Block = { table: { head: ["Killed after", "Job", "Back within", "Failure"], align: "tlrl", rows } };
   return steps.some(({ backAfterMs }) => backAfterMs !== undefined) ? [table, note] : [table];
 }
@@ -208,7 +209,7 @@ export function appHeadline(result: AppResult): string {
     !result.redelivery?.counterexample &&
     findings.every(({ trial }) => trial === result.trials?.at(-1)?.id)
   )
-    return `A worker crash is unsafe at ${crashes.length} of the job's ${result.crashSteps?.steps.length} steps.`;
+    return `A worker crash causes a failure at ${crashes.length} of the job's ${result.crashSteps?.steps.length} steps.`;
   const wrong = [
     (isStuck || (has("lost work") && !undone)) && "work did not resume",
     undone && `${undone} never done`,

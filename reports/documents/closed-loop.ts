@@ -47,7 +47,7 @@ export function describeTerms({ arms }: LockResult): string[] {
   // Older results have no usage of the machine, and only their shipped locks were batched.
   if (arms.some(({ machine }) => machine === undefined)) return [];
   const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(nameColumn);
-  const wrapper = ` Holdfast calls ${enumerate(wrapped)} through a wrapper (--call or using), whose time is part of "Worker CPU".`;
+  const wrapper = ` Holdfast calls ${enumerate(wrapped)} through a wrapper (--call or using), whose overhead is included in "Worker CPU".`;
   return [
     `For every lock in JavaScript, commands from the same event loop iteration are batched into one socket write.${wrapped.length > 0 ? wrapper : ""}`,
   ];
@@ -60,7 +60,7 @@ function describeCeiling({ arms, plan }: LockResult): string {
     heldMs.length === 0
       ? ""
       : ` Because timers fire late, holding the lock for ${formatDuration(plan.hotKeys?.holdMs)} actually took ${range}.`;
-  return `The ceiling is the acquisition rate if the lock passed between holders instantly.${measured}`;
+  return `The ceiling is the theoretical maximum acquisition rate, with no delay between one holder and the next.${measured}`;
 }
 
 /** Says which locks the workers had to ask again, and by which rule. */
@@ -72,7 +72,7 @@ export function describeRetries(
   if (retried.size === 0) return [];
   const pause = `${formatDuration(0.5 * afterMs)} to ${formatDuration(1.5 * afterMs)}`;
   return [
-    `If acquire returns without the lock, the worker retries after a random ${pause} (--retry-after). Waits inside a lock do not count as retries.`,
+    `If acquire returns without the lock, the worker retries after a random ${pause} (--retry-after). Waiting inside an acquire call does not count as a retry.`,
   ];
 }
 
@@ -85,7 +85,7 @@ function nameUnfair(arms: readonly ArmResult[]): string[] {
     return [`Unfair, with a fairness index below ${UNFAIR}: ${enumerate(unfair.map(nameColumn))}.`];
   return unfair.map((arm) => {
     const share = `${formatNumber(100 * (arm.hotKeys?.fairness ?? 0))}%`;
-    return `${nameColumn(arm)} was unfair: as if only ${share} of the workers had got the key. One waited for at least ${formatMs(arm.hotKeys?.longestStarvationMs)}.`;
+    return `${nameColumn(arm)} was unfair: its fairness index is the same as if only ${share} of the workers ever got the lock. One worker waited at least ${formatMs(arm.hotKeys?.longestStarvationMs)}.`;
   });
 }
 

@@ -67,8 +67,8 @@ export function compareDocument(result: CompareResult): ReportDocument {
         id: "rounds",
         title: "Round by round",
         lead: hasPairs(result)
-          ? "Each line is a pair of rounds with the same jobs."
-          : "The rounds of both runs, which were not interleaved.",
+          ? "Each line connects a base round and a head round that ran the same jobs."
+          : "The rounds of both runs, which were measured at different times.",
         blocks: [{ picture: () => rounds(result) }],
       },
       { id: "sides", title: "Both runs", notInTerminal: result.comparable, blocks: sides(result) },
@@ -154,10 +154,10 @@ function metrics(result: CompareResult): Block[] {
   const judged = all.filter(({ gated, pAdjusted }) => gated && pAdjusted !== null).length;
   const method = [
     paired
-      ? "Pairs: ratios of rounds with the same jobs, exact signed-rank test, Hodges-Lehmann interval."
+      ? "Paired: each head round is compared with a base round that ran the same jobs (exact signed-rank test, Hodges-Lehmann interval)."
       : all.some(({ judgedBy }) => judgedBy === "reference")
         ? "Not paired: the base's timings are adjusted to the head's machine, using the PING round trips that both runs recorded."
-        : "Not paired: exact rank-sum test. The machine may be the cause, so a slowdown fails only if it is very large, or with --gate-unpaired.",
+        : "Not paired (exact rank-sum test). A slowdown may be caused by the machine, so it fails the comparison only if it is very large, or with --gate-unpaired.",
     ...(simulated
       ? [
           "Virtual time: if there are too few pairs of rounds for a significance test, the verdict uses the confidence interval. Below six pairs, it uses the minimum and maximum.",

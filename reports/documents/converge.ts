@@ -76,7 +76,7 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
         blocks: [
           { causes: examples.first.filter(isOther).map(exampleOf) },
           ...folded("More of the same kinds", examples.others.filter(isOther)),
-          ...folded("How the broken data types were detected", counterexamplesOf(mutants).first),
+          ...folded("How the deliberately broken data types were detected", counterexamplesOf(mutants).first),
         ],
       },
       { id: "coverage", title: "Coverage", blocks: coverage(result) },
@@ -110,7 +110,7 @@ function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[
   const steps = example?.steps.map(({ text }, at) => `${at + 1}. ${visible(text, 200)}`) ?? [];
   const story: Block[] = example
     ? [
-        `This counterexample belongs to the baseline, ${visible(rows, 60)}, and not to ${visible(crdt.name, 60)}. One row replaces the other, with all its fields:`,
+        `This counterexample shows the baseline, ${visible(rows, 60)}, not ${visible(crdt.name, 60)}. One replica's row overwrites every field of the other's:`,
         {
           picture: () => spaceTime(example, regionIdsOf(crdt, example)),
           instead: {
@@ -161,7 +161,7 @@ export function exampleOf({ crdt, failure }: Example): ShownCause {
 /** One event can take several steps, and so does the sync at the end. A reader who counts the steps would otherwise doubt the figure. */
 const describeStepCount = ({ steps, eventsAfter }: ConvergeFailure): string =>
   steps.length > eventsAfter
-    ? ` With messages and the final exchange, the timeline has ${formatNumber(steps.length)} steps.`
+    ? ` Including message deliveries and the final sync, the timeline has ${formatNumber(steps.length)} steps.`
     : "";
 
 const anchorOf = ({ name }: ConvergeCrdt, index: number): string =>
@@ -262,10 +262,10 @@ const kindWords: Readonly<Record<string, string>> = {
   restart: "a restart from saved state",
   amnesia: "a loss of everything",
   collect: "a collection of garbage",
-  forward: "a message passed on by a third region",
+  forward: "a message relayed by a third region",
   backup: "a backup made",
   restore: "a restore from an old backup",
-  copy: "a saved state loaded under a new id",
+  copy: "a saved state loaded under a new replica id",
 };
 
 function together(crdts: readonly ConvergeCrdt[]): Counted {

@@ -98,11 +98,11 @@ function triedSentence({ tried }: ExploreResult): string {
   const { schedules, takeOverOrders, lastNewOrder } = tried;
   return (
     `${plural(schedules, "schedule")} ran, with ${plural(takeOverOrders, "different order")} of lock acquisition; ` +
-    `the last new one appeared in schedule ${formatNumber(lastNewOrder)}.`
+    `the last new order appeared in schedule ${formatNumber(lastNewOrder)}.`
   );
 }
 
-const SEARCH_AGAIN = "Then search again, because one mistake can hide another.";
+const SEARCH_AGAIN = "Then search again, because one defect can hide another.";
 
 /** The one cause that the findings of a defect have. */
 export function causeOfDefect(result: ExploreResult, defect: ExploredDefect): ShownCause {
@@ -133,7 +133,7 @@ function foundSentence({
 }: ExploredDefect): string {
   const needed = neededFaults(faults?.length === 0 ? 0 : steps.length, faultsBefore);
   const timing = needsExactTiming ? " It needs exact timing, so a run on a real Redis may miss it." : "";
-  return `${needed} Found after ${plural(foundAfter, "schedule")} (${formatDuration(foundAfterMs)})${inherent ? "" : ", and again in a fresh process"}.${timing}`;
+  return `${needed} Found after ${plural(foundAfter, "schedule")} (${formatDuration(foundAfterMs)})${inherent ? "" : ", and reproduced in a fresh process"}.${timing}`;
 }
 
 function neededFaults(needed: number, injected: number): string {

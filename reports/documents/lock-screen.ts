@@ -44,7 +44,7 @@ function describeParts(parts: LockResult["parts"]): string {
   if (!parts) return "";
   const { planned, done, shown } = parts;
   const ran = done < planned ? `ended after part ${done} of ${planned}` : `had ${plural(done, "part")}`;
-  return ` The run ${ran}. Only part ${shown} is stored, and shown round by round.`;
+  return ` The run ${ran}. Only part ${shown} is stored, so the per-round details cover only that part.`;
 }
 
 export function summariseForTerminal(result: LockResult): TerminalSummary {

@@ -87,14 +87,14 @@ function measures(result: LockResult): Measure[] {
     },
     {
       label: "one after the other",
-      hint: "the second execution began when the first had ended",
+      hint: "the job's second execution began after the first had ended",
       part: true,
       cell: ({ jobs, role }) =>
         count(jobs.sequentialDuplicates, role === "lock" && jobs.sequentialDuplicates > jobs.inherentDuplicates),
       shown: ({ jobs }) => jobs.duplicated > 0,
     },
     {
-      label: "that any lock has",
+      label: "that no lock prevents",
       hint: "after an injected crash, or an acknowledgement whose result is unknown",
       part: true,
       cell: ({ jobs }) => count(jobs.inherentDuplicates, false),
@@ -137,7 +137,7 @@ function measures(result: LockResult): Measure[] {
     ...(faulty ? outsideFaults : []),
     {
       label: "Plain round trip p50",
-      hint: "a PING of the same workers on the same path, just after an acquire",
+      hint: "a PING sent by the same workers over the same network path, just after an acquire",
       cell: ({ role, reference }) => (role === "lock" ? plain(formatMs(reference?.besideAcquire.p50Ms)) : quiet()),
       shown: hasMultiples,
     },
@@ -156,7 +156,7 @@ function measures(result: LockResult): Measure[] {
     },
     {
       label: "Done before the load ended, jobs/min",
-      hint: "the given rate limits this, so it does not show what the lock costs",
+      hint: "capped by --rate, so it does not show the lock's overhead",
       article: `${formatNumber(article.without.throughputPerMin)} → ${formatNumber(article.with.throughputPerMin)} (−1.7%)`,
       cell: (arm) => plain(formatNumber(arm.throughputPerMin)),
       shown: hadJobs,
@@ -233,7 +233,7 @@ const contention: Measure[] = [
   },
   {
     label: "Key without a holder, longest",
-    hint: "the key was on a server though no worker believed it held the lock; longer than the TTL is a finding",
+    hint: "how long the key stayed in Redis while no worker held the lock; a time above the TTL is reported as a finding",
     cell: ({ contention: own }) => (own === undefined ? quiet() : plain(formatMs(own.longestOrphanMs))),
     shown: ({ contention: own }) => (own?.longestOrphanMs ?? 0) > 0,
   },

@@ -124,9 +124,9 @@ function planned(result: LockResult): Block[] {
         {
           list: [
             describeRounds(result),
-            `Topology: ${topology}${config.queueOn === "own" ? "; the queue on a server of its own" : ""}.`,
+            `Topology: ${topology}${config.queueOn === "own" ? ", with a separate server for the queue" : ""}.`,
             `File: ${visible(file, 100)}, SHA-256 ${visible(sha256.slice(0, 16))}…`,
-            "The seed fixes arrivals, job times, keys and faults. It does not fix how the operating system schedules the processes.",
+            "The seed determines job arrivals, job times, keys and faults, but not how the operating system schedules the processes.",
           ],
         },
         { list: faultsText.split("\n").filter((line) => line !== "") },

@@ -201,5 +201,5 @@ function cellEvidence(result: MatrixResult): Markup {
     return html`<details id="cell-${index}" class="cell-evidence"><summary>${summary}</summary><a class="close" href="#cells">Close</a>${folded(content)}</details>`;
   });
   const left = result.cells.length - maxCells;
-  return html`${items}${left > 0 && html`<p class="quiet">Of ${formatNumber(left)} more cells the evidence is in result.json.</p>`}`;
+  return html`${items}${left > 0 && html`<p class="quiet">The evidence for ${formatNumber(left)} more cells is in result.json.</p>`}`;
 }

@@ -149,7 +149,9 @@ function describeSteps(
   // The steps of a race only pause commands, so that two requests come in a certain order.
   if (property === SERIALIZABLE && faults.every(({ name }) => name === "delay-request"))
     return ["This failure needs no fault, only two concurrent requests.", ...steps.map((step) => `Order: ${step}`)];
-  return steps.length === 0 ? ["The search needed no fault for this."] : steps.map((step) => `Fault: ${step}`);
+  return steps.length === 0
+    ? ["This failure occurs without any injected fault."]
+    : steps.map((step) => `Fault: ${step}`);
 }
 
 /** A process that crashes at each start has one stack. */

@@ -18,7 +18,9 @@ export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument 
   const { seed, durationMs, plan, status } = result;
   const usual = lockDocument(result);
   const stored =
-    sweep.stored === undefined ? "" : ` The stored plan and history are of ${nameValue(sweep.of, sweep.stored)}.`;
+    sweep.stored === undefined
+      ? ""
+      : ` The stored plan and history cover only the step with ${nameValue(sweep.of, sweep.stored)}.`;
   const retries = plan.hotKeys ? describeRetries(sweep.points, plan.hotKeys.retryAfterMs) : [];
   return {
     ...usual,
@@ -106,7 +108,7 @@ function describeRedelivery({ config }: LockResult, { points }: Sweep): string[]
   const isRedelivered = ({ jobs }: SweepPoint) => jobs.offered > 0 && jobs.skipped > jobs.dropped;
   if (!points.some(isRedelivered)) return [];
   return [
-    `A job whose key is taken waits until the queue delivers it again, after ${visible(String(config.visibility))} (--visibility). The times and the backlog include this wait. With --rate max, workers use the lock's own retry logic instead.`,
+    `A job whose lock is already held waits until the queue delivers it again, after ${visible(String(config.visibility))} (--visibility). The times and the backlog include this wait. With --rate max, workers use the lock's own retry logic instead.`,
   ];
 }
 

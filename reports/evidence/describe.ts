@@ -158,13 +158,13 @@ export function describeEvent(event: Evidence): string {
         "cannot know whether it has the lock",
       );
     case "look":
-      if (event.phase === "fail" || outcome === "stale") return "checks its delivery: it belongs to another worker now";
+      if (event.phase === "fail" || outcome === "stale") return "finds that the job was redelivered to another worker";
       return byPhase(
         event,
-        "checks whether the delivery is still its own",
-        "checks its delivery: it is still its own",
+        "checks whether it still owns the job",
+        "confirms that it still owns the job",
         "",
-        "could not check its delivery",
+        "could not check whether it still owns the job",
       );
     case "extend":
       return byPhase(

@@ -18,7 +18,7 @@ export interface Classified {
 
 const unchecked = (verb: string, act: string, step: string) => ({
   title: `A worker ${verb} a lock that may belong to another worker`,
-  why: `The check of the owner and the ${step} must be one step. If the check is missing, or is a separate command, the key can belong to another worker by then.`,
+  why: `The ownership check and the ${step} must be one atomic step. If the check is missing, or is a separate command, the key can belong to another worker by then.`,
   fix: `Compare the token and ${act} the key in one Lua script.`,
 });
 
@@ -28,7 +28,7 @@ const OLDER: Readonly<Record<string, Partial<FindingClass>>> = {
   "ownership: extended": unchecked("extended", "extend", "extension"),
   "ownership: replaced": {
     title: "A key was overwritten while a worker held it",
-    why: "The command wrote a new value without asking whose key it was.",
+    why: "The command wrote a new value without checking who owned the key.",
     fix: "Take the key with SET NX, and renew it with a Lua script that compares the token first.",
   },
   "liveness: left by a release": {

@@ -8,19 +8,19 @@ const HELD = "Two jobs of one worker held the same lock";
 const ONE_WORKER: Readonly<Record<string, Partial<FindingText>>> = {
   "exclusion: broken promise": {
     title: `${HELD} at the same time`,
-    why: "The lock let another job in, although the first one could still rely on it.",
+    why: "The lock let another job in, although the first one still had a valid lease.",
   },
   "exclusion: released early": { title: `${HELD}, because it was released while a job was running` },
   "exclusion: worker's clock": { title: `${HELD}, because the lock trusted a worker's clock` },
   "exclusion: expired hold": {
     title: `${HELD}, because a lease had ended`,
-    why: "One job went on working after its lease had ended. The key had expired, so another job took it.",
+    why: "The key expired while one job was still running, so another job acquired the lock.",
   },
   "exclusion: broken assumption": { title: `${HELD}, because Redis lost the key or its clock moved` },
   "ownership: deleted": { title: "A worker deleted the lock of another job" },
   "ownership: extended": { title: "A worker extended the lock of another job" },
   "ownership: replaced": { title: "A worker overwrote the lock of another job" },
-  "validity: no key": { why: "The next job that asks is granted the same lock." },
+  "validity: no key": { why: "Any other job can acquire the same lock at the same time." },
   "validity: another's key": { title: "The lock was granted while another job's key was in Redis" },
   "duplicates: concurrent": { why: "The queue delivered the job twice, and the lock did not keep the second job out." },
 };

@@ -214,7 +214,7 @@ function hash(text: string): string {
 
 export const htmlReporter: BuiltInReporter = {
   name: "html",
-  summary: "One self-contained page with charts, evidence and numbers; works offline, printed and without JavaScript",
+  summary: "One self-contained page with charts, evidence and numbers; works offline, in print and without JavaScript",
   writes: "report.html",
   onResult: (result) => ({ files: { "report.html": pageOf(result) } }),
 };

@@ -34,7 +34,7 @@ export function findBottleneck(
   if (saturation) return saturation;
   const lateMs = Math.max(0, ...rounds.map(({ starts }) => starts.lateP50Ms ?? 0));
   if (lateMs < LATE_JOBS_MS) return undefined;
-  return { what: "harness", why: `half of the jobs of a round reached the queue ${formatMs(lateMs)} late or more` };
+  return { what: "harness", why: `in one round, half of the jobs were enqueued at least ${formatMs(lateMs)} late` };
 }
 
 /** Undefined: neither the processors nor a worker's event loop were saturated. */

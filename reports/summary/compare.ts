@@ -95,9 +95,9 @@ function unclearMetrics({ metrics }: CompareResult): string {
 function failuresNow({ correctness }: CompareResult): string {
   const unknown = correctness.filter(({ change }) => change === "unknown").length;
   if (unknown > 0)
-    return `${plural(unknown, "result")} of one side ${unknown === 1 ? "was" : "were"} not tested on the other`;
+    return `${plural(unknown, "result")} from one run ${unknown === 1 ? "was" : "were"} not tested in the other`;
   const fixed = correctness.filter(({ change }) => change === "vanished").length;
-  return fixed === 0 ? "no new failure" : `${plural(fixed, "failure")} of the base did not occur again`;
+  return fixed === 0 ? "no new failure" : `${plural(fixed, "failure")} from the base run did not recur`;
 }
 
 /** Reports the noisiest metric of a calibration. */
@@ -131,7 +131,7 @@ export function compareSetting(result: CompareResult): string {
       ? `${plural(rounds.base, "pair")} of rounds ${simulated ? "in virtual time" : "interleaved on one machine"}`
       : `separate runs with ${rounds.base} and ${plural(rounds.head, "measured round")}`;
   const again =
-    confirmed === null ? "" : confirmed ? ", confirmed by a second batch" : ", not confirmed by a second batch";
+    confirmed === null ? "" : confirmed ? ", confirmed by a second batch" : ", not confirmed by a second measurement";
   return `${base} → ${head}, ${how}${again}.`;
 }
 
@@ -243,7 +243,9 @@ export function describeSensitivity({ metrics }: CompareResult): string[] {
   return [
     ...(sizes.length > 0 ? [`Failure thresholds: acquire ${sizes.join(", ")}.`] : []),
     ...(metrics.some(({ judgedBy }) => judgedBy === "factor")
-      ? [`Without reference timings, a latency fails only if it is ${factor} times as long and ${ms} ms longer.`]
+      ? [
+          `There are no PING timings to adjust for machine speed, so a latency fails the comparison only if it grows ${factor}-fold and by ${ms} ms.`,
+        ]
       : []),
   ];
 }

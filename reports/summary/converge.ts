@@ -61,7 +61,7 @@ function describeLosses(crdts: readonly ConvergeCrdt[]): string {
   const limits = crdts.flatMap((crdt) => crdt.limits ?? []);
   const update = limits.find(({ kind }) => kind !== "restore");
   const losses = [
-    ...(limits.some(({ kind }) => kind === "restore") ? ["a restore of the server loses data"] : []),
+    ...(limits.some(({ kind }) => kind === "restore") ? ["restoring the server from a backup loses data"] : []),
     ...(update ? [`with a lost update: ${visible(update.example, 400)}`] : []),
   ];
   return losses.length === 0 ? "" : `, but ${losses.join(", and ")}`;
@@ -262,7 +262,8 @@ export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): { first: Exam
 
 /** What ran, in one line. */
 export function convergeSetting(result: ConvergeResult): string {
-  if (result.crdts.length === 0) return `${visible(result.mode, 40)}, seed ${result.seed}; no data type is done.`;
+  if (result.crdts.length === 0)
+    return `${visible(result.mode, 40)}, seed ${result.seed}; no data type finished its search.`;
   const regions = [...new Set(result.crdts.map(({ regions }) => regions))].join(" or ");
   // Without --regions, the number of regions varies between random schedules.
   const most = result.config.regions === undefined && result.mode === "fuzz" ? "up to " : "";
@@ -283,7 +284,7 @@ export function shrunkText({ eventsBefore, eventsAfter, shrinkingCutShort }: Con
   const events = plural(eventsBefore, "event");
   if (shrinkingCutShort !== true) return `${events} shrunk to ${formatNumber(eventsAfter)}`;
   if (eventsAfter >= eventsBefore) return `${events}, not shrunk: there was no time left`;
-  return `${events} shrunk to ${formatNumber(eventsAfter)}, where shrinking was cut short`;
+  return `${events} shrunk to ${formatNumber(eventsAfter)} before shrinking was cut short`;
 }
 
 /** How large the schedules became. A mistake that needs more was out of reach. */
@@ -302,9 +303,11 @@ export function agreementSentences({ crdts }: ConvergeResult): string[] {
     if (agreement === undefined) return [];
     const rounds = Math.max(...Object.keys(agreement.schedulesByRounds).map(Number));
     const syncs =
-      rounds === 0 ? "as soon as the waiting messages had arrived" : `within ${plural(rounds, "round")} of syncs`;
+      rounds === 0 ? "as soon as the pending messages had arrived" : `within ${plural(rounds, "round")} of syncs`;
     const time =
-      agreement.longestMs > 0 ? `, and within ${formatDuration(agreement.longestMs)} of their own timers` : "";
+      agreement.longestMs > 0
+        ? `, after waiting at most ${formatDuration(agreement.longestMs)} for their own timers`
+        : "";
     return `${visible(name, 60)}: after the network healed, the regions agreed ${syncs}${time}.`;
   });
 }
@@ -341,7 +344,7 @@ export function exhaustiveSentences(result: ConvergeResult): string[] {
   return result.crdts.flatMap(({ name, exhaustive }) => {
     if (exhaustive === undefined) return [];
     const { depth, schedules, pruned, exhausted, estimatedSchedules, symmetry, notes } = exhaustive;
-    const covered = `${visible(name, 60)}: ${exhausted ? "every" : "not every"} schedule of up to ${plural(depth, "event")} was run: ${formatNumber(schedules)}${estimatedSchedules === undefined ? "" : ` of about ${formatNumber(estimatedSchedules)}`}, with ${formatNumber(pruned)} more pruned as equal to one of them. ${exhausted ? "The space is exhausted." : "The search space was not fully covered."}`;
+    const covered = `${visible(name, 60)}: ${exhausted ? "every" : "not every"} schedule of up to ${plural(depth, "event")} was run: ${formatNumber(schedules)}${estimatedSchedules === undefined ? "" : ` of about ${formatNumber(estimatedSchedules)}`}, with ${formatNumber(pruned)} more skipped as equivalent. ${exhausted ? "The search space was fully covered." : "The search space was not fully covered."}`;
     return [
       covered,
       ...(symmetry

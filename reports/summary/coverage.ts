@@ -25,7 +25,7 @@ export function describeShallowSearch({
   // A shard has only its part of the first pass.
   if (covered && !shard && covered.kindsCovered < covered.kinds) {
     const share = `${formatNumber(covered.kindsCovered)} of ${plural(covered.kinds, "kind")} of command`;
-    return `Coverage is low: the search tried every fault at ${share}. Give it more --schedules.`;
+    return `Coverage is low: the search tried every fault at only ${share}. Increase --schedules.`;
   }
   const [, one = 0, ...deeper] = schedulesByFaults;
   if (one === 0 || deeper.some((count) => count > 0)) return undefined;

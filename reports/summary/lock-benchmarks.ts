@@ -14,7 +14,7 @@ export function explainBenchmarks({ latency = [], fullLoad = [] }: LockResult): 
 }
 
 function explainLatency({ arm, acquire, perSecond, notGranted = 0 }: LatencyBenchmark): string {
-  const missing = notGranted > 0 ? ` Another ${formatNumber(notGranted)} did not get the lock.` : "";
+  const missing = notGranted > 0 ? ` Another ${formatNumber(notGranted)} attempts did not get the lock.` : "";
   return `Latency of ${visible(arm, 60)}: ${plural(acquire.count, "acquire")} of free keys at ${formatNumber(perSecond)}/s, in a separate phase with the same jitter and no other fault.${missing}`;
 }
 
@@ -22,10 +22,10 @@ function explainThroughput({ arm, slices, sliceMs, machine }: FullLoad): string[
   if (!slices || sliceMs === undefined || !machine) return [];
   const saturation = findSaturation(machine);
   const limit = saturation
-    ? `The ${saturation.what === "machine" ? "machine" : "workers"} limited it: ${saturation.why}.`
+    ? `The ${saturation.what === "machine" ? "machine" : "workers"} limited the throughput: ${saturation.why}.`
     : "Jobs spent their time waiting, so a higher --concurrency may raise throughput.";
   return [
-    `Peak throughput of ${visible(arm, 60)}: empty jobs without faults, in ${plural(slices.withLock.length, "pair")} of ${formatNumber(sliceMs)} ms slices with and without the lock. ${limit}`,
+    `Peak throughput of ${visible(arm, 60)}: measured with empty jobs and no faults, in ${plural(slices.withLock.length, "pair")} of ${formatNumber(sliceMs)} ms intervals with and without the lock. ${limit}`,
   ];
 }
 

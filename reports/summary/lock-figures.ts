@@ -128,7 +128,7 @@ function adviseOnBacklog(result: LockResult): string {
   if (saturation) return `The machine could not keep up: ${saturation.why}. Use a lower --rate.`;
   // Little's law: the average number of running jobs is their rate times their duration.
   const running = advice.lockWorthIt.product ?? 0;
-  if (!(running > FULL_SLOTS * workers * concurrency)) return "A longer run would have longer waits.";
+  if (!(running > FULL_SLOTS * workers * concurrency)) return "In a longer run, jobs would wait even longer.";
   const suggested = Math.ceil((1.5 * running) / workers);
   return `This rate needs about ${formatNumber(running)} concurrent jobs, and the workers have ${plural(workers * concurrency, "slot")}. Use --concurrency ${suggested}, or more --workers.`;
 }

@@ -33,10 +33,10 @@ export function headline(result: LockResult): string {
   if (result.sweep) return sweepHeadline(result.sweep, (point) => armTitle(point).name);
   if (result.plan.hotKeys && locks.length > 0) {
     const who = locks.length > 3 ? plural(locks.length, "lock") : names;
-    return `The cost of ${who} under contention was measured.`;
+    return `The performance of ${who} under contention was measured.`;
   }
   if (control === undefined || result.power === null || control.jobs.offered === 0) {
-    return `The cost of ${names || "the lock"} was measured.`;
+    return `The performance of ${names || "the lock"} was measured.`;
   }
   // Only the rounds count here. In a trial, jobs may run twice on purpose.
   const { offered, duplicated, maxExecutionsOfOneJob } = control.jobs;
@@ -73,7 +73,7 @@ function failure(result: LockResult): string {
     broken > 1 ? ` ${broken} of ${locks.length} locks failed; ${visible(worst.arm, 60)} is shown here.` : "";
   const { arm, told } = worst;
   const trial = result.trials?.find((one) => one.arm === arm && one.round === told.evidence[0]?.round);
-  const found = trial?.defect ? ": found in virtual time, and then seen on real processes" : "";
+  const found = trial?.defect ? ": found in virtual time, and then reproduced with real processes" : "";
   return `${visible(worst.title)}${often}${found}.${others}`;
 }
 
@@ -91,7 +91,7 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
     : worst.why;
   const ttl =
     tooShort && advice.suggestedTtlMs !== null
-      ? ` For the jobs of this run, use --ttl ${ttlOption(advice.suggestedTtlMs)} or more.`
+      ? ` For this run's jobs, use --ttl ${ttlOption(advice.suggestedTtlMs)} or more.`
       : "";
   return {
     why: `${visible(worst.arm, 60)}: ${visible(`${why} ${capital(worst.findings[0].message)}`, 1500)}`,
@@ -142,9 +142,9 @@ function isSeenElsewhere({ findings }: LockResult, { arm, defect }: TrialResult)
 }
 
 const onRealProcesses = {
-  broke: "The defect occurred on real processes, too.",
-  held: "The defect was not seen on real processes.",
-  unknown: "The defect could not be replayed on real processes.",
+  broke: "The defect was reproduced with real processes.",
+  held: "The defect did not reproduce with real processes.",
+  unknown: "The defect could not be replayed with real processes.",
 };
 
 function realTrialSentences(result: LockResult): string[] {
@@ -154,16 +154,16 @@ function realTrialSentences(result: LockResult): string[] {
     const name = trialNames[scenario]?.(formatDuration(ttlMs)) ?? scenario;
     const who = several ? `, ${visible(arm, 60)}` : "";
     if (defect && verdict !== "broke" && isSeenElsewhere(result, trial))
-      return `From virtual time${who}: ${visible(defect.title)}. It happened on real processes, too, in another part of this run.`;
+      return `Found in virtual time${who}: ${visible(defect.title)}. It also occurred with real processes, in another part of this run.`;
     if (defect)
-      return `From virtual time${who}: ${visible(defect.title)}. ${onRealProcesses[verdict]} ${visible(doubt, 600)}`.trimEnd();
+      return `Found in virtual time${who}: ${visible(defect.title)}. ${onRealProcesses[verdict]} ${visible(doubt, 600)}`.trimEnd();
     if (verdict === "unknown") return `${name}${who}: no verdict. ${visible(doubt, 600)}`.trimEnd();
     if (scenario === "slow-network") {
       if (verdict === "broke") return `${name}${who}: the lock failed.`;
       const kept =
         outlivedLeases === 0
-          ? "the lock was kept for a longer job"
-          : "nobody renewed it. A job must end within its lease";
+          ? "the lock stayed held during a job that outlasted the lease"
+          : "the lock was not renewed, so each job must finish within its lease";
       return `${name}${who}: ${kept}.`;
     }
     const mistakes = verdict === "broke" ? "with mistakes" : "without a mistake";
@@ -181,7 +181,7 @@ function realTrialSentences(result: LockResult): string[] {
 
 function twice({ ranTwice, fenced }: TrialResult): string {
   if (ranTwice === 0) return "";
-  return `. So ${plural(ranTwice, "job")} of the trial ran twice, which the figures do not count${fenced ? "" : ". Only fencing tokens prevent this"}`;
+  return `. As a result, ${plural(ranTwice, "job")} ran twice, which the duplicate counts exclude${fenced ? "" : ". Only fencing tokens prevent this"}`;
 }
 
 /** What the redelivery check removed and what the lock removed, in jobs. */
@@ -225,10 +225,10 @@ function boundsSentence({ arm, faultWindows, jobs, jobsInFlightDuringFaults }: B
     return `${name}: ${seen}.`;
   }
   if (faultWindows.withDuplicates > 0) {
-    return `${name}: duplicates in ${formatNumber(faultWindows.withDuplicates)} of ${plural(faultWindows.n, "fault window")}, ${formatNumber(jobsInFlightDuringFaults.duplicated)} of ${plural(jobsInFlightDuringFaults.n, "job")} in flight during one.`;
+    return `${name}: duplicates occurred in ${formatNumber(faultWindows.withDuplicates)} of ${plural(faultWindows.n, "fault window")} (periods with an active fault), and in ${formatNumber(jobsInFlightDuringFaults.duplicated)} of ${plural(jobsInFlightDuringFaults.n, "job")} in flight during a fault.`;
   }
   return (
-    `${name}: none of ${plural(faultWindows.n, "fault window")} showed a duplicate, so at most ${formatShare(faultWindows.upper95)} of such windows would (one-sided 95% confidence). ` +
+    `${name}: none of ${plural(faultWindows.n, "fault window")} (periods with an active fault) showed a duplicate, so at most ${formatShare(faultWindows.upper95)} of such windows would (one-sided 95% confidence). ` +
     `Jobs in flight during a fault: 0 of ${formatNumber(jobsInFlightDuringFaults.n)}, upper bound ${formatShare(jobsInFlightDuringFaults.upper95)}; all jobs: 0 of ${formatNumber(jobs.n)}, upper bound ${formatShare(jobs.upper95)}. Both bounds assume independent jobs, but jobs hit by the same pause are correlated.`
   );
 }
@@ -240,13 +240,13 @@ export function adviceSentences(result: LockResult): { topic: string; text: stri
   if (advice.jobTimeP999Ms !== null && !String(config.jobTime).startsWith("recorded")) {
     sentences.push({
       topic: "Job times",
-      text: "The jobs of this run are synthetic, so the advice may not fit yours. For your own times, give --job-time 'recorded(FILE)'.",
+      text: "This run used synthetic jobs, so the advice may not fit your workload. To use your own job durations, pass --job-time 'recorded(FILE)'.",
     });
   }
   if (advice.suggestedTtlMs !== null && !advice.notes.some(({ topic }) => topic === "ttl")) {
     sentences.push({
       topic: "TTL",
-      text: `Jobs held the lock for up to ${formatMs(advice.jobTimeP999Ms)}${faults.length > 0 ? ", including delays from faults" : ""}. For such jobs, use a TTL of at least ${formatMs(advice.suggestedTtlMs)} (1.5 ×), or renew the lock.`,
+      text: `Jobs held the lock for up to ${formatMs(advice.jobTimeP999Ms)}${faults.length > 0 ? ", including delays from faults" : ""}. For such jobs, use a TTL of at least ${formatMs(advice.suggestedTtlMs)} (1.5 times as long), or renew the lock.`,
     });
   }
   const worth = describeWorth(result);
@@ -263,7 +263,7 @@ function describeWorth(result: LockResult): string {
   const { product, productPerKey, threshold } = result.advice.lockWorthIt;
   const duplicated = mainControl(result)?.jobs.duplicated ?? 0;
   const rule = (jobs: number) =>
-    `As a rule of thumb, ${jobs < threshold ? "they need no lock, because this is below" : "they need a lock above"} ${threshold}.`;
+    `As a rule of thumb, ${jobs < threshold ? "jobs need no lock if this overlap is below" : "jobs need a lock if this overlap exceeds"} ${threshold}.`;
   const again =
     duplicated > 0 &&
     `Without a lock, the queue's redeliveries made ${plural(duplicated, "job")} run twice. Such jobs need a lock, or must be idempotent.`;
@@ -271,7 +271,7 @@ function describeWorth(result: LockResult): string {
     ? `Different jobs share a key: on average, a job overlaps ${formatNumber(productPerKey, 4)} others on the busiest key. ${rule(productPerKey)}`
     : !again &&
       product !== null &&
-      `No two jobs shared a key. If all did, a job would overlap ${formatNumber(product, 3)} others on average. ${rule(product)} This excludes redelivered jobs.`;
+      `No two jobs shared a key. If all jobs shared one, a job would overlap ${formatNumber(product, 3)} others on average. ${rule(product)} This excludes redelivered jobs.`;
   return [again, meeting].filter(Boolean).join(" ");
 }
 
@@ -346,7 +346,7 @@ function harmSentences({ arms }: LockResult): string[] {
       ? "every row is the same as after a single execution, so this job needs no lock"
       : `${plural(harmed, "row")} differed from the result of a single execution`;
   return [
-    `The job is idempotent: ${plural(duplicated, "job")} ran twice or more with and without the lock together, and ${state}.`,
+    `The job is idempotent: ${plural(duplicated, "job")} ran more than once (with and without the lock combined), and ${state}.`,
   ];
 }
 

@@ -38,9 +38,9 @@ export function matrixSentences(result: MatrixResult): string[] {
           `The checks found ${found} of ${plural(judged, "lock")} that ${judged === 1 ? "is" : "are"} broken on purpose.`,
         ]
       : []),
-    ...(unjudged.length > 0 && unjudged.length < locks.length ? [`Nothing is known of ${names(unjudged)}.`] : []),
+    ...(unjudged.length > 0 && unjudged.length < locks.length ? [`No verdict for ${names(unjudged)}.`] : []),
   ];
-  if (unjudged.length === locks.length) return ["No case reached a verdict for any lock."];
+  if (unjudged.length === locks.length) return ["Every test was inconclusive for every lock."];
   const { unknown } = cellCounts(result);
   if (unknown > 0) sentences.push(`${plural(unknown, "cell has", "cells have")} no verdict.`);
   return sentences;
@@ -105,7 +105,7 @@ function honestSentences(result: MatrixResult): string[] {
     .filter((lock) => lock.cells.some(isJudged));
   if (own.length === 0) return [];
   const held = own.filter((lock) => !lock.cells.some(isBad));
-  if (held.length === own.length) return [`${plural(own.length, "lock")} passed wherever a verdict was reached.`];
+  if (held.length === own.length) return [`${plural(own.length, "lock")} passed every test that reached a verdict.`];
   const partly = held.some((lock) => lock.cells.some(({ verdict }) => verdict === "unknown"));
   const failed = own
     .filter((lock) => !held.includes(lock))
@@ -118,7 +118,7 @@ function honestSentences(result: MatrixResult): string[] {
   return [
     held.length === 0
       ? "No lock passed every case."
-      : `Nothing broke ${names(held)}${partly ? " wherever a verdict was reached" : ""}.`,
+      : `${names(held)} passed every test${partly ? " that reached a verdict" : ""}.`,
     ...(first === undefined
       ? []
       : [

@@ -121,7 +121,7 @@ const KNOWN_WORDS = {
   occurred: { label: "Known", says: "" },
   "no harm": {
     label: "Known, and no longer seen",
-    says: " That did no harm in this run. If it is fixed, remove it from the file.",
+    says: " This finding did not recur in this run. If it is fixed, remove it from the known-findings file.",
   },
   "not tested": { label: "Known, and not tested", says: "" },
 } as const;

@@ -26,7 +26,7 @@ export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => stri
   if (sweep.knees === undefined) {
     const values = sweep.points.map(({ value }) => value);
     const range = `${formatNumber(Math.min(...values))} to ${nameValue(sweep.of, Math.max(...values))}`;
-    return `The cost of ${locks.length > 3 ? plural(locks.length, "lock") : enumerate(locks.map(nameArm))} was measured with ${range}.`;
+    return `The performance of ${locks.length > 3 ? plural(locks.length, "lock") : enumerate(locks.map(nameArm))} was measured with ${range}.`;
   }
   const held = [...locks, ...arms.filter(({ role }) => role === "control")].flatMap((point) => {
     const knee = sweep.knees?.find(({ arm }) => arm === point.name);
@@ -46,7 +46,7 @@ export function findLimitOfKnee({ points, knees = [] }: Sweep, { arm, failedPerS
   if (failed === undefined) return undefined;
   const measured = findBottleneck(failed);
   if (measured) return measured;
-  if (failed.role === "control") return { what: "harness", why: "the most that its queue and workers can handle" };
+  if (failed.role === "control") return { what: "harness", why: "its queue and workers cannot handle a higher rate" };
   const control = points.find(({ role }) => role === "control");
   const withoutLock = knees.find((knee) => knee.arm === control?.name)?.failedPerSecond ?? Number.POSITIVE_INFINITY;
   if (withoutLock > SAME_KNEE * failed.value) return undefined;

@@ -22,7 +22,7 @@ import { columns, createPaint, padEnd, padStart, paragraph, renderTable } from "
 
 export const terminal: BuiltInReporter = {
   name: "terminal",
-  summary: "The verdict, the table, findings with their evidence, and how to run it again",
+  summary: "The verdict, the results table, findings with their evidence, and the command to repeat the run",
   writes: "stdout",
   onResult: (result, context) => {
     const paint = createPaint(context.colour);
@@ -173,7 +173,7 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
     ...(verdictText === undefined ? [`${why}${limit}`] : []),
     ...(says(verdictText ?? why, message) ? [] : [message]),
     ...(verdictText !== undefined || fix === undefined ? [] : [`Fix: ${fix}`]),
-    ...(test === undefined ? [] : [`A regression test with these steps: ${test}, beside the report.`]),
+    ...(test === undefined ? [] : [`A regression test with these steps is next to the report: ${test}.`]),
   ];
   return [
     title,

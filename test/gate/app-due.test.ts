@@ -33,7 +33,7 @@ describe("harness app --virtual --due", { timeout: 300_000 }, () => {
     const { result } = await app(...nightly, "--only-faults", "worker-clock", ...cron("releases"));
     expect(result.counterexample.message).toContain("was done twice");
     expect(result.counterexample.steps).toEqual([
-      expect.stringMatching(/^At its start, cron-1 got a clock that is .* ahead/),
+      expect.stringMatching(/^At its start, cron-1 had its clock set .* ahead/),
     ]);
     const again = await harness(["replay", join(latestRun(cwd), "counterexample.json"), "--json"]);
     expect(again.violated).toEqual(["exactly once"]);

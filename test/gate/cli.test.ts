@@ -77,7 +77,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
     [["lock", "--faults", faults, "--job", "webhok"], 'Did you mean "webhook"?'],
     [["lock", "--faults", faults, "--job-time", "recorded(nowhere.txt)"], "recorded(nowhere.txt) cannot be read"],
     [["lock", "--redis", "redis://localhost", "--faults", faults], "redis-pause would affect other clients"],
-    [["lock", "--rate", "max", "--faults", faults], "runs without faults"],
+    [["lock", "--rate", "max", "--faults", faults], "measures only performance, without faults"],
     [["lock", "--lock", "bullmq", "--keys", "10"], "--lock bullmq locks each job separately"],
     [["list", "lokcs"], 'Did you mean "locks"?'],
   ])("%j", async (args, message) => {
@@ -121,7 +121,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
     [
       "null.cjs",
       "module.exports = null;",
-      "must export a function `createLock`, by name or in its default export. It exports null",
+      "must export a function `createLock`, as a named export or as a property of its default export. It exports null",
     ],
     ["null.ts", "export default null;", "null.ts could not be loaded: its default export is null"],
     ["made-of-nothing.ts", "export const createLock = () => ({});", "lacks `acquire`, `release`, `redisKeys`."],

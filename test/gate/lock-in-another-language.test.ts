@@ -18,7 +18,11 @@ async function refusalOf(args, files = {}) {
 
 test.each([
   [["explore", "--lock", REDIS_PY], {}, "virtual time, which supports only JavaScript"],
-  [["lock", "--lock", REDIS_PY, "--faults", "worker-clock(offset=+1s)"], {}, "worker-clock acts inside a worker"],
+  [
+    ["lock", "--lock", REDIS_PY, "--faults", "worker-clock(offset=+1s)"],
+    {},
+    "worker-clock needs code inside the worker",
+  ],
   [["lock", "--lock", "lock.go"], { "lock.go": "" }, "(bridge=true)"],
   [["lock", "--lock", "lock.py"], { "lock.py": "" }, "does not mention REDIS_URL"],
 ])("%j is refused, with the way", async (args, files, said) => {

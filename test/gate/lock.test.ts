@@ -24,6 +24,6 @@ test("in virtual time, a seed gives the same history, and a lease that is shorte
   };
   const [first, second] = [await run(), await run()];
   expect(violated(first.result)).toContain("mutual exclusion");
-  expect(first.result.warnings).toEqual(expect.not.arrayContaining([expect.stringContaining("time is not known")]));
+  expect(first.result.warnings).toEqual(expect.not.arrayContaining([expect.stringContaining("timestamp is unknown")]));
   expect(second.events).toEqual(first.events);
 });

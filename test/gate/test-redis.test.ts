@@ -157,7 +157,8 @@ test("arguments that would be ignored are refused", async () => {
   const other = await redis.client();
   const fault = await redis.fault("redis-oom");
   for (const one of [fault, "redis-oom"]) await expect(redis.heal(one)).rejects.toThrow("heals every fault");
-  for (const at of [redis, other]) await expect(at.fault("refuse", { for: "1s" })).rejects.toThrow("takes one string");
+  for (const at of [redis, other])
+    await expect(at.fault("refuse", { for: "1s" })).rejects.toThrow("takes a single string");
   await expect(other.fault("redis-pause")).rejects.toThrow("affects every client: call redis.fault()");
   await expect(clientOf(redis).set("a", "1")).rejects.toThrow(/^OOM/);
   // As a hook, it gets the context of the test runner.

@@ -29,7 +29,7 @@ test("the first command of the README runs in virtual time, and its verdict says
   expect(stderr).toContain("brew install redis");
   const said = stdout.replace(/\s+/g, " ");
   expect(said).toMatch(SAYS_SO);
-  const remark = "An acquire took the key, but did not grant the lock";
+  const remark = "An acquire wrote its key to Redis, but did not report success";
   expect(said).not.toContain(remark);
   expect(JSON.parse((await harness(["check", "--json"])).stdout).explored[0].harmless).toContain(remark);
   expect(said).toMatch(/Rerun: npx harness lock [^:]*--virtual/);

@@ -200,7 +200,7 @@ test.each([
   [
     ["agent", "--redis", "redis://:secret@127.0.0.1:1"],
     69,
-    "redis://:***@127.0.0.1:1, cannot be used: nothing listens there (connect ECONNREFUSED 127.0.0.1:1). Start it, or name another: ",
+    "redis://:***@127.0.0.1:1, cannot be used: nothing listens there (connect ECONNREFUSED 127.0.0.1:1). Start it, or pass another server's URL ",
   ],
   [["converge", "--agents", "redis://127.0.0.1:1"], 64, "set it with --schedules"],
   [["converge", "--agents", "redis://127.0.0.1:1", "--schedules", "9", "--time", "3s"], 64, "leave out --time"],

@@ -49,7 +49,7 @@ describe("two stored results", () => {
     expect(shown).toMatchObject({ exitCode: 0, result: { verdict: "inconclusive", paired: false } });
     const p50 = shown.result?.metrics.find(({ metric }) => metric === "acquire.p50");
     expect(p50?.effect).toBeGreaterThan(3);
-    expect(p50?.note).toContain("looks regressed, but the runs were not interleaved");
+    expect(p50?.note).toContain("looks regressed, but the two runs were measured at different times");
     const gated = await compare(cwd, "base", "head", "--gate-unpaired");
     expect(gated).toMatchObject({ exitCode: 1, result: { verdict: "regressed" } });
     const wide = ["--threshold", "p50=900,p90=900,p99=900", "--threshold", "response.p50=900"];

@@ -96,7 +96,7 @@ test("a renewal that counts a server without the key for its majority is found, 
       tag: "renewal: ran out",
       steps: [
         expect.stringContaining("its first SET, and got an error"),
-        expect.stringContaining("did not reach server 2"),
+        expect.stringContaining("could not reach server 2"),
       ],
       diagnosis: undefined,
     },
@@ -142,7 +142,7 @@ test.each([
 
 test.each([
   ["one token", "ownership: deleted", "Both holders had the same token", "exclusion: broken promise"],
-  ["renewal without a TTL", "renewal: ran out", "left its old TTL", "exclusion: broken promise"],
+  ["renewal without a TTL", "renewal: ran out", "did not reset its TTL", "exclusion: broken promise"],
 ])("%s is one defect, with what follows from it", async (mistake, tag, cause, consequence) => {
   const file = `one-mistake.mjs(mistake=${mistake})`;
   const { defects, findings, suspicions } = await exploreFixture(file, "--seed", "1", "--schedules", "200");

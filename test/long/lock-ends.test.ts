@@ -128,12 +128,10 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
     );
     process.kill(Number(supervisor), "SIGKILL");
     const { exitCode, stderr } = await harness;
-    expect(stderr).toContain(
-      "The supervisor of this run, the process that cleans up after it, was killed externally (SIGKILL).",
-    );
+    expect(stderr).toContain("This run's cleanup process (the supervisor) was killed externally (SIGKILL).");
     expect(exitCode).toBe(69);
     await until(gone(pid, ownFolder));
-    expect(readResult(latestRun(cwd)).statusReason).toContain("The supervisor of this run");
+    expect(readResult(latestRun(cwd)).statusReason).toContain("This run's cleanup process");
   });
 
   test("Ctrl-C while a server does not come up", async () => {
@@ -172,7 +170,7 @@ describe("however a run ends, nothing of it is left, and what was recorded can b
       ];
       const { exitCode, stderr } = await startHarness(["lock", "--out", disk, ...load], cwd);
       expect(stderr).toMatch(
-        /disk\/.* could not be written: there is no space left \(ENOSPC\)\. Free some space, or name another folder with --out/,
+        /disk\/.* could not be written: there is no space left \(ENOSPC\)\. Free some space, or choose another folder with --out/,
       );
       expect(stderr).not.toContain("    at ");
       expect(exitCode).toBe(69);

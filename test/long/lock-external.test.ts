@@ -154,7 +154,7 @@ describe("on a server of somebody else", () => {
       ["--redis", `redis://ann:${ENCODED}@127.0.0.1:${server.port}`, ...flags, ...load],
       cwd,
     );
-    expect(stderr).toContain(`refuses ${command}`);
+    expect(stderr).toContain(`refuses the command ${command}`);
     expect(exitCode).toBe(69);
     await expectUntouched();
   });

@@ -41,8 +41,8 @@ describe("an existing Toxiproxy server as the network of a run", () => {
   });
 
   test.each([
-    ["article", /cannot inject latency: its jitter is uniform/],
-    ["error-reply(command=SET, error=READONLY)", /cannot inject error-reply: it knows no commands/],
+    ["article", /cannot inject latency: it supports only uniform jitter/],
+    ["error-reply(command=SET, error=READONLY)", /cannot inject error-reply: it does not parse Redis commands/],
     ["partition(a=client:1, b=node:1)", /Toxiproxy/],
     ["redis-pause(on=command(SET), for=100ms)", /cannot trigger redis-pause/],
   ])("%s is refused, 64", async (faults, reason) => {

@@ -99,7 +99,7 @@ describe("the experiment", () => {
     const args = ["--faults", "none", "--job-time", "constant(20ms)", "--duration", "2s", "--rounds", "1"];
     const { result, exitCode } = await runLock(args);
     expect({ status: result.status, exitCode }).toEqual({ status: "passed", exitCode: 0 });
-    expect(result.statusReason).toMatch(/cost/i);
+    expect(result.statusReason).toMatch(/measures only performance/);
     expect(result.statusReason).toMatch(/safety/i);
   });
 
@@ -149,7 +149,7 @@ describe("a user's lock", () => {
   });
 
   test.each([
-    ["returns-true.ts", 64, /acquire of .*returns-true\.ts returned true; it has to return \{ outcome: "granted"/],
+    ["returns-true.ts", 64, /acquire\(\) in .*returns-true\.ts returned true; it must return \{ outcome: "granted"/],
     ["works-twice.ts", 64, /works-twice\.ts: The lock called the function of a job a second time/],
     [
       "ends-its-process.ts",
@@ -166,7 +166,7 @@ describe("a user's lock", () => {
   test("a createLock that never resolves: its name within seconds, 64, nothing left", async () => {
     const harness = startHarness(["lock", ...quick, "--lock", fixture("never-made.ts")], folderForTest());
     const { exitCode, stderr } = await harness;
-    expect(stderr).toMatch(/^createLock of .*never-made\.ts had not returned after 10 s\. Look for a promise/m);
+    expect(stderr).toMatch(/^createLock\(\) in .*never-made\.ts had not returned after 10 s\. Look for a promise/m);
     expect(exitCode).toBe(64);
     await until(() => leftovers(harness.pid!).length === 0);
   });
@@ -181,7 +181,7 @@ describe("a user's lock", () => {
         check: "hygiene",
         arm: "never-closed",
         count: 2,
-        message: expect.stringMatching(/^close\(\) of the lock of worker [12] had not returned after 5 s/),
+        message: expect.stringMatching(/^In worker [12], the lock's close\(\) had not returned after 5 s/),
       }),
     );
     expect(exitCode).toBe(1);

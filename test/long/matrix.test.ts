@@ -63,7 +63,7 @@ describe("harness matrix", () => {
       cwd,
     );
     expect(exitCode).toBe(2);
-    expect(stdout).toMatch(/^UNKNOWN +No case reached a verdict/m);
+    expect(stdout).toMatch(/^UNKNOWN +Every test was inconclusive/m);
     expect(stdout).toContain("No case applies, such as set-nx in hole-1-of-5: ");
   });
 

@@ -37,7 +37,7 @@ describe.runIf(hasApt(thisMachine()))("a private copy from this system's package
     const lines: string[] = [];
     const made = await findRedis({ system, cache, onProgress: (line) => lines.push(line) });
     expect(made.how).toBe("private copy made now");
-    expect(lines[0]).toContain(`once, into ${cache}`);
+    expect(lines[0]).toContain(`into ${cache} (first run only)`);
     for (const program of [made.server, made.cli, made.benchmark]) {
       const output = execFileSync(program!, ["--version"], { env: { ...process.env, ...made.env }, encoding: "utf8" });
       expect(output).toContain(made.version);

@@ -41,7 +41,7 @@ test("an error of an outside service that nobody reads is found, but not with --
   const files = { "server.mjs": serverWith('await charge("order-1");'), "s.mjs": PAYS };
   const { text, exitCode } = await run(files);
   expect(text).toContain("After an error from pay.example, act omitted a POST pay.example/charges");
-  expect(text).not.toContain("needed no fault");
+  expect(text).not.toContain("without any injected fault");
   expect(exitCode).toBe(1);
   const calm = await run(files, ["--faults", "none"]);
   expect(calm.text).toContain("✓ serializable");

@@ -66,6 +66,6 @@ test.each([
   await redis.fault("redis-failover(lag=10ms)");
   await until(() => client.set("a", "1").then(Boolean, () => false));
   expect(await portOfServer()).not.toBe(before);
-  await expect(redis.client()).rejects.toThrow("needs the topology single");
+  await expect(redis.client()).rejects.toThrow('requires the topology "single"');
   await redis.reset();
 });

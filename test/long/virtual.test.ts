@@ -145,7 +145,7 @@ test("a sweep has a table for each lock, keeps one step, and cannot pass by that
 test("a sweep at a given rate says that a job waits for the queue when its key is taken", async () => {
   const args = "lock --virtual --sweep keys=1,2 --rate 50/s --duration 400ms --rounds 1 --seed 1".split(" ");
   const { stdout } = await startHarness([...args, "--job-time", "constant(50ms)"], folderForTest());
-  expect(stdout).toContain("A job whose key is taken waits until the queue delivers it again, after 2s");
+  expect(stdout).toContain("A job whose lock is already held waits until the queue delivers it again, after 2s");
 });
 
 test("a property that two locks leave out for different reasons names each lock", async () => {

@@ -45,7 +45,7 @@ async function createRedlock(context: LockContext) {
   const options = readOptions("redlock", optionShape, context.options);
   const { retries = 0, retryDelayMs = 200 } = options;
   const nowMs = context.monotonicMs ?? (() => performance.now());
-  if (context.nodes.length === 0) throw new Error("redlock needs at least one node, and was given none");
+  if (context.nodes.length === 0) throw new Error("redlock needs at least one Redis node, but was given none");
   const nodes = await Promise.all(context.nodes.map((node, index) => connectRedlockNode(node, index + 1)));
   const physical = (key: string) => `${context.keyPrefix}lock:${key}`;
 
@@ -114,7 +114,7 @@ function notGranted(outcome: "no" | "open", votes: readonly Vote[]): AcquireOutc
   }
   const refusals = votes.filter(({ vote }) => vote === "no").length;
   if (refusals > 0) return { outcome: "refused" };
-  return { outcome: "failed", error: new Error("no majority of the nodes could grant"), nodeErrors };
+  return { outcome: "failed", error: new Error("too many nodes failed, so no majority was possible"), nodeErrors };
 }
 
 /** Did a majority say that the key is not the caller's? */

@@ -22,25 +22,25 @@ const broken: readonly BrokenEntry[] = [
   {
     name: "broken-setnx-then-pexpire",
     summary: "SETNX, followed by a separate command that sets the TTL",
-    wrongThought: "Nothing happens to a client between two of its commands",
+    wrongThought: "A client never crashes between two commands",
     caughtBy: { scenario: "kill-between", check: "orphan lock" },
   },
   {
     name: "broken-fence-after-set",
-    summary: "set-nx with a fencing token by an INCR after the SET",
+    summary: "set-nx that creates its fencing token with a separate INCR after the SET",
     wrongThought: "The fencing token need not be created atomically with the lock",
     caughtBy: { scenario: "delayed-fence", check: "fencing" },
   },
   {
     name: "broken-redlock-without-validity",
     summary: "Redlock that does not check how long it took to reach a majority",
-    wrongThought: "A majority is a majority, however late it comes",
+    wrongThought: "A majority of the nodes is enough, no matter how long it took to reach",
     caughtBy: { scenario: "late-replies", check: "validity" },
   },
   {
     name: "broken-renewal-outlives-release",
     summary: "A renewing lock whose release does not stop the renewal timer",
-    wrongThought: "The renewal notices by itself that the key is gone",
+    wrongThought: "The renewal timer stops by itself once the key is gone",
     caughtBy: { scenario: "contention", check: "ownership", and: ["hygiene"] },
   },
   {
@@ -69,26 +69,26 @@ const broken: readonly BrokenEntry[] = [
   },
   {
     name: "broken-renews-in-seconds",
-    summary: "A renewing lock whose renewals give whole seconds, rounded down",
+    summary: "A renewing lock whose renewals round the TTL down to whole seconds",
     wrongThought: "A TTL is a number of seconds",
     caughtBy: { scenario: "slow-network", check: "renewal" },
   },
   {
     name: "broken-waits-for-release",
-    summary: "A lock whose refused workers wait only for a message that the holder has released it",
+    summary: "A lock whose waiters rely only on a release notification from the holder",
     wrongThought: "A lock becomes free only by being released",
     caughtBy: { scenario: "kill-holder", check: "hang" },
   },
   {
     name: "broken-grants-on-error",
-    summary: "set-nx that is granted when Redis answers with an error",
+    summary: "set-nx that grants the lock when Redis returns an error (fails open)",
     wrongThought: "When Redis is down, the jobs must go on",
     caughtBy: { scenario: "contention", check: "exclusion", and: ["validity"] },
   },
   {
     name: "broken-refused-by-itself",
-    summary: "set-nx that sends a command again when no answer came",
-    wrongThought: "A command that was not answered did nothing",
+    summary: "set-nx that retries a command when it gets no reply",
+    wrongThought: "A command that got no reply was not executed",
     // The key that it leaves behind ends with its lease, as that of a dead holder does.
     caughtBy: { scenario: "redis-stop", check: "liveness", isHarmless: true },
   },

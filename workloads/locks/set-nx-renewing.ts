@@ -114,7 +114,7 @@ export function createRenewals({
     try {
       const ours = await renew(hold);
       if (!holds.has(hold.token)) return;
-      if (!ours) lose(hold, "a renewal found that the key is no longer its own");
+      if (!ours) lose(hold, "a renewal found that this holder no longer owns the key");
       else if (nowMs() >= hold.leaseEndsAtMs) lose(hold, "a renewal was confirmed only after the lease had ended");
       else hold.leaseEndsAtMs = askedAtMs + hold.ttlMs;
       hold.lastError = undefined;

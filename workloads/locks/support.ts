@@ -23,7 +23,7 @@ export type WithScripts<Names extends string> = Redis &
  */
 export function onlyNode({ nodes }: Pick<LockContext, "nodes">, lock: string): LockNode {
   const [node] = nodes;
-  if (!node) throw new Error(`${lock} needs one node, and was given none`);
+  if (!node) throw new Error(`${lock} needs a Redis node, but was given none`);
   return node;
 }
 

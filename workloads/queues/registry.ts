@@ -6,7 +6,7 @@ const bullmqOptions = ["lockDurationMs", "stalledIntervalMs", "maxStalledCount"]
 export const queueRegistry: readonly QueueRegistryEntry[] = [
   {
     name: "streams",
-    summary: "A Redis Stream with a consumer group; messages past the visibility timeout are claimed by others",
+    summary: "A Redis Stream with a consumer group; messages past the visibility timeout are claimed by other workers",
     module: "queues/streams",
     ack: ["inside", "after"],
     options: [],
@@ -22,7 +22,8 @@ export const queueRegistry: readonly QueueRegistryEntry[] = [
   },
   {
     name: "bullmq-manual",
-    summary: "BullMQ 6 with jobs fetched and completed by hand, which can be acknowledged inside a lock",
+    summary:
+      "BullMQ 6 with manual job fetching and completion, so that a job can be acknowledged while its lock is held",
     module: "queues/bullmq#bullmq-manual",
     needsPackage: "bullmq@6.7.0",
     ack: ["inside", "after"],

@@ -66,8 +66,9 @@ const DELETE_DELAY_MS = 700;
 
 export const delayedDelete: Scenario = {
   name: "delayed-delete",
-  summary: "The command that deletes a key arrives late, when the TTL is over and another worker holds the key",
-  correctLock: "The late release does not delete the lock of the next holder",
+  summary:
+    "The command that deletes a key arrives late, after the TTL has expired and another worker has taken the lock",
+  correctLock: "The late release does not delete the next holder's lock",
   notApplicable: firstOf(needsOwnAcquire, needsRedis),
   plan: () => ({
     ...quick,
@@ -85,7 +86,7 @@ export const delayedDelete: Scenario = {
   }),
   reach: [
     {
-      name: "a timely release was delayed until another worker held the key",
+      name: "a release that was sent in time was delayed until another worker held the lock",
       reached(round) {
         const holds = holdWindowsOf(round);
         return callsOf(round, "release").some((release) => {
@@ -182,8 +183,7 @@ const FENCE_TTL_MS = 1_000;
 export const delayedFence: Scenario = {
   name: "delayed-fence",
   summary: "The command that creates a fencing token arrives late, when another worker holds the key",
-  correctLock:
-    "Each holder has a higher fencing token than the one before, so the write of the present holder is accepted",
+  correctLock: "Each holder has a higher fencing token than the one before, so the current holder's write is accepted",
   notApplicable: firstOf(needsOwnAcquire, needsRedis, needsFencing),
   plan: () => ({
     ...quick,
@@ -250,7 +250,7 @@ export const resetScenarios: readonly Scenario[] = [
     name: "reset-after-apply",
     what: "an acquire",
     operation: "acquire",
-    shows: "the client gets the lock that it already has",
+    shows: "the retried acquire recognizes its own key, and succeeds",
     fault: `reset-after-apply(command='${ACQUIRE}', nth=1, target=client:1, for=1.2s)`,
   }),
   resetAfterApply({
@@ -284,7 +284,7 @@ function scriptsForgotten({ name, summary, fault, parameters = [], forMs }: Forg
   return {
     name,
     summary,
-    correctLock: "The release is sent again with the text of the script, and works",
+    correctLock: "The release is retried with the full script text, and succeeds",
     notApplicable: firstOf(needsOwnAcquire, needsRedis),
     plan: () => ({
       workers: 1,

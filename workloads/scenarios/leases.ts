@@ -17,7 +17,7 @@ import { ACQUIRE, firstHolderOfTwo, jobsOfOneKey, quick, takeoverWaitMs, worker1
 /** The example of Martin Kleppmann, "How to do distributed locking": a pause between the grant and the write. */
 export const pauseAfterGrant: Scenario = {
   name: "pause-after-grant",
-  summary: "A worker is stopped for 1.6 s, 50 ms after it gets a lock with a TTL of 1 s; then it writes",
+  summary: "A worker gets a lock with a TTL of 1 s, is paused 50 ms later for 1.6 s, and then writes",
   correctLock:
     "The late write is refused because of its old fencing token; no lock is safe from such a pause without fencing tokens",
   notApplicable: needsOwnAcquire,
@@ -34,8 +34,8 @@ export const pauseAfterGrant: Scenario = {
 /** The answer of antirez to Kleppmann: if the pause comes before the lock checks the elapsed time, the lock must notice it. */
 export const pauseBeforeCheck: Scenario = {
   name: "pause-before-check",
-  summary: "The replies to an acquire are held back, and its worker is stopped, until the TTL is over",
-  correctLock: "The acquire notices that its TTL is over and fails, or the late write is refused",
+  summary: "The replies to an acquire are delayed, and its worker is paused, until the TTL has expired",
+  correctLock: "The acquire notices that its TTL has expired and fails, or the late write is refused",
   notApplicable: firstOf(needsOwnAcquire, needsRedis),
   plan: () => ({
     ...quick,
@@ -56,7 +56,7 @@ export const pauseBeforeCheck: Scenario = {
   }),
   reach: [
     {
-      name: "worker 1 was stopped while it waited for the answer to an acquire, until the TTL was over",
+      name: "worker 1 was paused while it waited for an acquire's reply, until the TTL had expired",
       reached(round, { ttlMs }) {
         const calls = callsOf(round, "acquire").filter(({ worker }) => worker === 1);
         return windowsOf(round, "worker-stop").some((stop) =>
@@ -73,7 +73,7 @@ export const pauseBeforeCheck: Scenario = {
 export const slowJob: Scenario = {
   name: "slow-job",
   summary: "A job takes 1.5 s with a lock TTL of 1 s, while another worker waits for the key",
-  correctLock: "The lock is renewed, or the late holder's write is refused by its fencing token",
+  correctLock: "The lock is renewed, or the late write is rejected because of its old fencing token",
   notApplicable: needsOwnAcquire,
   plan: () => ({
     ...quick,
@@ -103,7 +103,7 @@ export const overrunRelease: Scenario = {
   summary:
     "A job outlives its TTL of 1 s and releases its lock while a second job holds the key and a third asks for it; short jobs follow",
   correctLock:
-    "The late release does not delete the lock of the second job, the third is refused, and the short jobs get the lock",
+    "The late release does not delete the second job's lock, the third is refused, and the short jobs get the lock",
   notApplicable: firstOf(needsOwnAcquire, needsNoRenewal, needsTtl),
   plan: () => ({
     workers: 3,
@@ -162,12 +162,12 @@ export const blockedLoop: Scenario = {
     {
       check: "exclusion",
       class: "broken promise",
-      why: "a blocked worker cannot learn of the loss any earlier",
+      why: "a blocked worker cannot notice the lost lock until its event loop runs again",
     },
     {
       check: "exclusion",
       class: "expired hold",
-      why: "a blocked worker cannot learn of the loss any earlier",
+      why: "a blocked worker cannot notice the lost lock until its event loop runs again",
     },
   ],
 };
@@ -232,7 +232,7 @@ export const shortLease: Scenario = {
 
 export const clientClockStep: Scenario = {
   name: "client-clock-step",
-  summary: "The wall clock of the holder steps back by 5 s, and that of a waiting worker forward by 60 s",
+  summary: "The holder's wall clock jumps back by 5 s, and a waiting worker's clock jumps forward by 60 s",
   correctLock: "Nobody else gets the lock: its lease is measured by the server, or by a monotonic clock",
   notApplicable: needsOwnAcquire,
   plan: (lock) =>

@@ -10,7 +10,7 @@ const wrongClock = ({ isBridged }: ScenarioLock): string[] =>
 export const article: Scenario = {
   name: "article",
   summary:
-    "The default load and faults: 4 workers, 1,200 jobs a minute, jitter, a Redis pause of 2 s, a stopped worker, a wrong clock",
+    "The default load and faults: 4 workers, 1,200 jobs a minute, jitter, a 2 s Redis pause, a paused worker and clock skew",
   correctLock: "Every job takes effect exactly once",
   plan: (lock) => ({
     workers: 4,
@@ -105,7 +105,7 @@ export const sameKey: Scenario = {
 
 export const ownRedelivery: Scenario = {
   name: "own-redelivery",
-  summary: "The queue delivers a running job once more, to the worker that already runs it",
+  summary: "The queue redelivers a job to the worker that is still running it",
   correctLock: "The lock refuses the second delivery, even though it runs in the holder's process",
   notApplicable: needsOwnAcquire,
   plan: () => ({
@@ -120,7 +120,7 @@ export const ownRedelivery: Scenario = {
   }),
   reach: [
     {
-      name: "a worker asked for the key of its own running job",
+      name: "a worker requested the lock that its own running job held",
       reached(round) {
         const calls = callsOf(round, "acquire");
         return holdWindowsOf(round).some((hold) =>

@@ -7,50 +7,52 @@ type Need = (lock: ScenarioLock) => string | undefined;
 export const needsRenewal: Need = ({ capabilities }) =>
   capabilities.renewal === "auto" || capabilities.tellsLoss === false
     ? undefined
-    : "it applies only to locks that renew themselves";
+    : "this test applies only to locks that renew themselves";
 
 /** For locks that renew themselves, or that their holder renews. */
 export const needsSomeRenewal: Need = (lock) =>
-  lock.capabilities.renewal === "none" && needsRenewal(lock) !== undefined ? "nobody can renew it" : undefined;
+  lock.capabilities.renewal === "none" && needsRenewal(lock) !== undefined ? "this lock cannot be renewed" : undefined;
 
 export const needsNoRenewal: Need = ({ capabilities }) =>
-  capabilities.renewal === "auto" ? "it applies only to locks that are not renewed" : undefined;
+  capabilities.renewal === "auto" ? "this test applies only to locks that do not renew themselves" : undefined;
 
 /** For scenarios in which a holder outlives its TTL. */
 export const needsTtl: Need = ({ capabilities }) =>
   capabilities.lease === "never"
-    ? "its locks never expire, so nobody else can get the lock of a late holder"
+    ? "this lock never expires, so no other worker can take it over from a slow holder"
     : undefined;
 
 export const needsQuorum: Need = ({ capabilities }) =>
-  capabilities.nodes > 1 ? undefined : "it applies only to locks on independent nodes";
+  capabilities.nodes > 1
+    ? undefined
+    : "this test applies only to locks on several independent servers, such as Redlock";
 
 export const needsOneServer: Need = ({ capabilities }) =>
-  capabilities.nodes > 1 ? "it applies only to locks on one server" : undefined;
+  capabilities.nodes > 1 ? "this test applies only to locks on one server" : undefined;
 
 export const needsFencing: Need = ({ capabilities }) =>
-  capabilities.fencing === "none" ? "it tests fencing tokens, and this lock has none" : undefined;
+  capabilities.fencing === "none" ? "this test needs fencing tokens, and this lock has none" : undefined;
 
 export const needsCommandTimeout: Need = ({ capabilities }) =>
   capabilities.commandTimeout === "none" || capabilities.commandTimeout === "unsent"
-    ? "its client has no timeout for a command that was sent"
+    ? "this lock's Redis client does not time out while it waits for a reply"
     : undefined;
 
 export const needsSentinel: Need = ({ capabilities }) =>
-  capabilities.sentinel === false ? "it does not ask the sentinels for the primary" : undefined;
+  capabilities.sentinel === false ? "this lock does not support Redis Sentinel" : undefined;
 
 /** For scenarios that delay or lose the lock's own commands. */
 export const needsRedis: Need = ({ capabilities }) =>
-  capabilities.usesRedis === false ? "it tests Redis commands, and this lock sends none" : undefined;
+  capabilities.usesRedis === false ? "this test disrupts Redis commands, and this lock sends none" : undefined;
 
 /** For scenarios in which jobs compete for a key. The lock inside a queue has one key for each job. */
 export const needsOwnAcquire: Need = ({ queue }) =>
-  queue === undefined ? undefined : "it is the queue's built-in job lock, which other jobs cannot request";
+  queue === undefined ? undefined : "this is the queue's built-in job lock, which other jobs cannot request";
 
 export const needsQueue =
   (name: string): Need =>
   ({ queue }) =>
-    queue === name ? undefined : `it applies only to the built-in lock of the queue ${name}`;
+    queue === name ? undefined : `this test applies only to the built-in lock of the queue ${name}`;
 
 /** Combines needs. The result gives the reason of the first need that is not met. */
 export const firstOf =

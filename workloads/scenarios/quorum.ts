@@ -14,7 +14,7 @@ function hole(nodes: 1 | 3, commandTimeoutMs?: number): Scenario {
     correctLock:
       nodes === 1
         ? "Four nodes are a majority: jobs continue, and nothing hangs"
-        : "Without a majority no lock is granted: every acquire ends in time, and jobs resume when the nodes answer again",
+        : "Without a majority no lock is granted: every acquire returns in time, and jobs resume when the nodes answer again",
     notApplicable: commandTimeoutMs === undefined ? needsQuorum : firstOf(needsQuorum, needsCommandTimeout),
     plan: () => ({
       workers: 2,
@@ -82,7 +82,7 @@ function splitView({ name, summary, correctLock, fault, faultName }: SplitView):
       {
         check: "hygiene",
         class: "renewal after release",
-        why: "commands that the partition held back reach the nodes when it is over",
+        why: "commands that the partition delayed reach the nodes when it heals",
       },
     ],
   };
@@ -112,7 +112,7 @@ const BURSTS = 6;
 
 export const herd: Scenario = {
   name: "herd",
-  summary: "Six clients ask five nodes for one key at the same instant, again and again",
+  summary: "Six clients ask five nodes for one key at the same instant, repeatedly",
   correctLock:
     "At most one client gets the lock, and if no client wins a majority of the nodes, one succeeds soon after",
   notApplicable: firstOf(needsOwnAcquire, needsQuorum),

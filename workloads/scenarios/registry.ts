@@ -65,7 +65,8 @@ export const scenarioRegistry: readonly Scenario[] = [
 
 const unlessSearched = (scenario: Scenario): Scenario => ({
   ...scenario,
-  notApplicable: (lock) => (lock.isBridged ? scenario.notApplicable?.(lock) : "the search in virtual time covers it"),
+  notApplicable: (lock) =>
+    lock.isBridged ? scenario.notApplicable?.(lock) : "the virtual-time search already covers this test",
 });
 
 /** The scenarios that `harness lock` runs as trials. */

@@ -26,7 +26,7 @@ function lostRenewals(name: string, summary: string, faultName: string, fault: s
     }),
     reach: [
       {
-        name: "the fault on renewals lasted for longer than two TTLs",
+        name: "renewals were disrupted for longer than twice the TTL",
         reached: (round) => withinHold(round, faultName).some(({ window }) => lengthMs(window) > 2 * TTL_MS),
       },
       {

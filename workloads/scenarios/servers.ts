@@ -65,7 +65,7 @@ export const failoverLostWrite: Scenario = {
   }),
   reach: [
     {
-      name: "a lock that was granted after replication was cut was held when the primary died",
+      name: "the primary died while a worker held a lock that had not been replicated",
       reached(round) {
         const holds = holdWindowsOf(round);
         return windowsOf(round, "redis-failover").some((cut) => {

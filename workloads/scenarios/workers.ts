@@ -7,7 +7,7 @@ export const killHolder: Scenario = {
   name: "kill-holder",
   summary:
     "A worker is killed while it holds a lock: right after the grant, or after a renewal if the lock has renewals",
-  correctLock: "The next worker gets the lock when the TTL is over, and every job is done",
+  correctLock: "The next worker gets the lock when the TTL expires, and every job is done",
   notApplicable: needsOwnAcquire,
   plan(lock) {
     if (needsSomeRenewal(lock) !== undefined) {
@@ -49,7 +49,7 @@ export const killBetween: Scenario = {
   }),
   reach: [
     {
-      name: "a worker was killed while it waited for the answer to an acquire that took the key",
+      name: "a worker was killed while it waited for the reply to an acquire that had set the key",
       reached(round) {
         const calls = callsOf(round, "acquire").filter(({ worker, outcome }) => worker === 1 && outcome === undefined);
         const others = holdWindowsOf(round).filter(({ worker, key }) => worker !== 1 && key.endsWith("k1"));
@@ -63,7 +63,7 @@ export const killBetween: Scenario = {
 
 export const rollingDeploy: Scenario = {
   name: "rolling-deploy",
-  summary: "One worker after the other gets SIGTERM in the middle of its jobs, and has 3 s to finish",
+  summary: "Each worker in turn gets SIGTERM in the middle of its jobs, and has 3 s to finish",
   correctLock:
     "Running jobs finish and release their locks, other workers take over, and every job takes effect exactly once",
   plan: () => ({
@@ -108,7 +108,7 @@ function bullmq(name: string, summary: string, faultName: string, fault: string)
 export const bullmqScenarios: readonly Scenario[] = [
   bullmq(
     "bullmq-stall",
-    "A worker is stopped for 3 s in the middle of a job of 600 ms, with a lock TTL of 1 s",
+    "A worker is paused for 3 s in the middle of a job of 600 ms, with a lock TTL of 1 s",
     "worker-stop",
     "worker-stop(on=grant, nth=3, target=worker:1, for=3s)",
   ),

@@ -12,9 +12,12 @@ export function fillSecretsIn<Value>(value: Value): Value {
       const secret = process.env[variable] ?? readFromEnvFiles(variable);
       keepSecret(secret, variable);
       if (secret) return secret;
-      throw new UsageError(`${text} needs a secret, which is never stored. Set the variable ${variable} to it.`, {
-        code: "BAD_VALUE",
-      });
+      throw new UsageError(
+        `${text} needs a secret, and Holdfast does not store secrets. Set the variable ${variable} to the secret's value.`,
+        {
+          code: "BAD_VALUE",
+        },
+      );
     }),
   );
 }

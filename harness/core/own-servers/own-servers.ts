@@ -87,7 +87,7 @@ export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, comma
   if (unsupported) {
     const { label, kind, variable } = unsupported;
     throw refuseOwnServer(
-      `${label} contains the address of your own ${SERVER_NAMES[kind]} in a format that cannot be redirected to the private server, so nothing was started. ` +
+      `${label} contains the address of your own ${SERVER_NAMES[kind]} in a format that cannot be redirected to the test server, so nothing was started. ` +
         `Set the variable to an empty value for this run: ${variable}= npx harness …`,
     );
   }
@@ -102,7 +102,7 @@ export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, comma
     if (!restored) continue;
     throw refuseOwnServer(
       `\`${line}\` loads a file that overrides this run's environment variables. ${restored.label} would then point to your own ${SERVER_NAMES[restored.kind]}, so nothing was started. ` +
-        "Load the file without overriding existing variables, as dotenv and node --env-file do, or take the address out of it.",
+        "Load the file without overriding existing variables, as dotenv and node --env-file do, or remove the address from the file.",
     );
   }
 }

@@ -103,7 +103,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     } catch {
       // The connection is refused all the same.
     }
-    return new Error(`Holdfast has stopped this connection: ${endpoint} is not one of this run's servers.`);
+    return new Error(`Holdfast blocked this connection: ${endpoint} is not one of this run's test servers.`);
   }
 
   function readEndpoint({ host, port, path }: Destination): string {
@@ -120,9 +120,12 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     const isOutside = settings.refusesOutside && !/^(localhost:|\/)/.test(dial.endpoint);
     if (!isOwn && !isOutside) return undefined;
     const unreachable = () =>
-      Object.assign(new Error(`Holdfast has refused ${dial.endpoint}, which has no stub.`), {
-        code: "ENETUNREACH",
-      });
+      Object.assign(
+        new Error(`Holdfast blocked the connection to ${dial.endpoint}, an external service that has no stub.`),
+        {
+          code: "ENETUNREACH",
+        },
+      );
     return { refuse: () => (isOwn ? refuse(socket, kind, dial) : unreachable()) };
   });
 

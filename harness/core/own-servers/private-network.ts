@@ -58,7 +58,7 @@ export async function findLauncher(): Promise<string[]> {
     reason = `${failure}. ${explainRefusal(failure)}`;
   }
   throw new UnavailableError(
-    `This system allows no private network. ${reason} With --network host, the run uses the network of this machine, and only Node processes are blocked from your own Redis and PostgreSQL.`,
+    `Holdfast cannot create a private network on this system. ${reason} With --network host, the run uses this machine's network, and only Node processes are prevented from reaching your own Redis and PostgreSQL.`,
     { code: "NO_PRIVATE_NETWORK" },
   );
 }
@@ -82,9 +82,9 @@ export function explainRefusal(failure: string, read = readSystemFile): string {
     (read("/.dockerenv") ?? read("/run/.containerenv")) !== undefined &&
       "This is a container, and Docker's default profiles forbid unshare and mount. Start it with --security-opt seccomp=unconfined --security-opt apparmor=unconfined.",
     read("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") === "1" &&
-      "AppArmor restricts user namespaces, as on Ubuntu 24.04 and on GitHub's runners with it. To allow them: `sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0`.",
+      "AppArmor restricts user namespaces, as it does on Ubuntu 24.04, including GitHub's runners. To allow them: `sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0`.",
     read("/proc/sys/kernel/unprivileged_userns_clone") === "0" &&
-      "Only root may make user namespaces. To allow them: `sudo sysctl -w kernel.unprivileged_userns_clone=1`.",
+      "Only root may create user namespaces. To allow it for all users: `sudo sysctl -w kernel.unprivileged_userns_clone=1`.",
     ...["user", "net", "mnt"].map(
       (kind) =>
         read(`/proc/sys/user/max_${kind}_namespaces`) === "0" &&

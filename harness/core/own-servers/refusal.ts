@@ -30,7 +30,7 @@ export function describeRefusal(refusal: Refusal, addresses: readonly OwnAddress
     caller && `The connection was opened at ${relative(cwd, caller)}.`,
     written && `The address may come from ${relative(cwd, written)}.`,
     labels.length > 0
-      ? "Make the program read the address from its environment: look for dotenv's `override`, or for the address in its code."
+      ? "Make the program read the address from its environment. Look for a hard-coded address, or for dotenv's `override` option."
       : `Make the program read the address from ${VARIABLES[kind]}.`,
     /^localhost:(5432|6379)$/.test(endpoint) &&
       "With `harness app --network private`, this address leads to the test server.",

@@ -27,7 +27,7 @@ export function listUnguarded({ commands, cwd }: Commands): string[] {
 export function describeUnguarded(project: Commands): string | undefined {
   const names = isInPrivateNetwork() ? [] : listUnguarded(project);
   if (names.length === 0) return undefined;
-  return `Not guarded: ${names.join(", ")} can connect to the real Redis and PostgreSQL that your project is configured for. \`harness app --network private\` prevents that.`;
+  return `Not isolated: ${names.join(", ")} can connect to the real Redis and PostgreSQL that your project is configured for. \`harness app --network private\` prevents that.`;
 }
 
 function findUnguarded(words: readonly string[], cwd: string): string | undefined {

@@ -93,7 +93,8 @@ export async function startSupervisor(options: { runId: string; entry?: string }
     },
     disown: (pid) => order({ type: "disown", pid }),
     ownFolder(path) {
-      if (!isAbsolute(path) || path === "/") throw new Error(`A folder to be removed needs its full path: ${path}`);
+      if (!isAbsolute(path) || path === "/")
+        throw new Error(`A folder registered for cleanup must have an absolute path other than /: ${path}`);
       order({ type: "own-folder", path });
     },
     disownFolder: (path) => order({ type: "disown-folder", path }),
@@ -103,7 +104,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
       ended.then((how) => {
         if (closing) return;
         const message =
-          `The supervisor of this run, the process that cleans up after it, was killed externally (${how}). ` +
+          `This run's cleanup process (the supervisor) was killed externally (${how}). ` +
           "The run was stopped so that it leaves no processes or files behind. Start it again.";
         resolve(new UnavailableError(message, { code: SUPERVISOR_LOST }));
       });

@@ -116,7 +116,7 @@ function refuseNoneBesideOthers(entries: readonly FaultEntry[]): void {
   const none = entries.find(({ name }) => name.text === "none");
   const other = entries.find(({ name }) => name.text !== "none");
   if (none && other) {
-    throw planError(none.name, `none cannot be combined with the fault ${other.name.text}: remove one of them.`);
+    throw planError(none.name, `"none" cannot be combined with the fault ${other.name.text}: remove one of them.`);
   }
 }
 
@@ -147,7 +147,7 @@ function whyImpossible(
     return `${name} does not work with the topology ${context.topology}. It needs ${topologies.join(" or ")}.`;
   }
   if (needsOwnWorker && (context.hasForeignWorkers || context.hasBridgedLock)) {
-    return `${name} acts inside a worker, and cannot be applied to another program. worker-stop stops a whole process.`;
+    return `${name} needs code inside the worker, so it cannot be applied to this program. To pause the whole process, use worker-stop.`;
   }
   if (
     needsOwnServer &&
@@ -156,8 +156,8 @@ function whyImpossible(
   ) {
     const allow = needsOwnServer === "always" ? "" : " --allow-faults-on-external permits it.";
     return (
-      `${name} would affect other clients of an external Redis server. Network and worker faults affect nobody ` +
-      `else: partition(for=2s) cuts off this run's workers only. Without --redis the run starts servers of its own.${allow}`
+      `${name} would affect other clients of an external Redis server. Use network or worker faults, which affect only ` +
+      `this run, such as partition(for=2s). Or remove --redis, so that the run starts its own servers.${allow}`
     );
   }
   return undefined;
@@ -175,7 +175,7 @@ function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["s
   if (context.roundMs < minRoundMs) {
     const least = formatDurationMs(minRoundMs * context.rounds);
     throw new UsageError(
-      `The fault profile ${profile.name} needs rounds of at least ${formatDurationMs(minRoundMs)}, and these last ` +
+      `The fault profile ${profile.name} needs rounds of at least ${formatDurationMs(minRoundMs)}, but this run's rounds last ` +
         `${formatDurationMs(context.roundMs)}. The shortest --duration that fits ${roundsText(context.rounds)} is ${least}.`,
       { code: "FAULT_DOES_NOT_FIT" },
     );
@@ -290,7 +290,7 @@ function readTiming({ at, every, on, nth, after }: CommonParameters): FaultSpec[
     return trigger;
   }
   const stray = nth ?? after;
-  if (stray) throw planError(stray, "nth= and after= count from an event: add on=grant or another event.");
+  if (stray) throw planError(stray, "nth= and after= require a trigger event: add on=grant or another event.");
   const everyMs = every && readPositiveMs(every);
   return { kind: "at", atMs: at ? readToken(at, (text) => parseDurationMs(text)) : (everyMs ?? 0), everyMs };
 }
@@ -304,7 +304,7 @@ function readEvent(token: Token): EventTrigger {
     throw planError(token, `there is no event "${token.text}".${didYouMean(name || token.text, TRIGGER_EVENTS)}`);
   const trigger: EventTrigger = { kind: "on", event, nth, afterMs: 0 };
   if (event !== "command") {
-    if (inner !== undefined) throw planError(token, `the event ${event} takes nothing in parentheses.`);
+    if (inner !== undefined) throw planError(token, `the event ${event} takes no arguments: remove the parentheses.`);
     return trigger;
   }
   const [command = "", ...rest] = (inner ?? "").split(",");
@@ -436,7 +436,8 @@ function drawOccurrence(
   random: RandomStream,
   schedule: TargetSchedule,
 ): Occurrence {
-  if (spec.of.length === 0) throw planError(spec.name, "there is no applicable fault to choose from.");
+  if (spec.of.length === 0)
+    throw planError(spec.name, "no fault can be chosen at random, because none applies to this run.");
   for (let attempt = 0; attempt < 200; attempt += 1) {
     const { fault, parameters, atMs, forMs } = drawFault(spec, context.roundMs, random);
     const terms = defaultTargets(fault, context.counts);
@@ -456,7 +457,7 @@ function drawOccurrence(
   }
   throw planError(
     spec.name,
-    `${spec.count} random faults do not fit in a round; ask for fewer, or for a longer round.`,
+    `${spec.count} random faults do not fit in a round; lower the count, or raise --duration.`,
   );
 }
 
@@ -473,7 +474,7 @@ class TargetSchedule {
     const isTaken = (target: string) => reserved.includes(target) || this.isTaken(occurrence, target);
     for (const { names, isDrawn } of terms) {
       if (names.length === 0) {
-        throw planError(tokens.target, `there is nothing that ${fault.name} could target.`);
+        throw planError(tokens.target, `this run has no matching target for ${fault.name}.`);
       }
       if (isDrawn) {
         const free = names.filter((target) => !isTaken(target));
@@ -531,5 +532,5 @@ function overlap({ fault, trigger, forMs = 0 }: Occurrence, token: Token, target
     return planError(token, `${target} already has the fault ${fault.name} on the same trigger.`);
   const [from, to] = [formatDurationMs(trigger.atMs), formatDurationMs(trigger.atMs + forMs)];
   const when = forMs === 0 ? `at ${from}` : `between ${from} and ${to}`;
-  return planError(token, `${fault.name} overlaps another ${fault.name}: ${target} has it already ${when}.`);
+  return planError(token, `${fault.name} overlaps another ${fault.name}, which already affects ${target} ${when}.`);
 }

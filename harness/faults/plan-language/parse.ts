@@ -60,7 +60,7 @@ export function parseEntries(source: Source): FaultEntry[] {
     entries.push(readEntry(scanner));
     scanner.skip(/[^\S\n]|#[^\n]*/y);
     if (!scanner.isAtEnd && !scanner.take(/[,\n]/y)) {
-      throw planError(scanner.here, "expected a comma, and then the next fault.");
+      throw planError(scanner.here, "expected a comma before the next fault.");
     }
     scanner.skip(/[\s,]|#[^\n]*/y);
   }

@@ -33,7 +33,7 @@ export function parseStructured(source: Source): FaultEntry[] {
     if (isMap(item)) return [mapEntry(item, source)];
     throw planError(
       tokenOf(item as Node, source),
-      "expected a fault: a string such as redis-pause(for=2s), or a map with its name.",
+      "expected a fault: a string such as redis-pause(for=2s), or a map with a `name` key.",
     );
   });
 }
@@ -54,7 +54,7 @@ function faultsOf(top: YamlMap, source: Source): Node {
   if (!list)
     throw planError(
       tokenOf(top as unknown as Node, source),
-      "expected a list of faults, or a map with one under `faults`.",
+      "expected a list of faults, or a map whose `faults` key has that list.",
     );
   return list;
 }

@@ -128,7 +128,7 @@ export class ProxyCore {
   async addNode(options: NodeOptions): Promise<ListenAddress> {
     const { name, upstream, listen, source, defaultSource, sharedIn, reportsCommands, unwrap } = options;
     const key = source === undefined ? name : `${name} for ${source}`;
-    if (this.nodes.has(key)) throw new Error(`The proxy has a node named ${key} already`);
+    if (this.nodes.has(key)) throw new Error(`The proxy already has a node named ${key}`);
     const node: ProxiedNode = {
       name,
       upstream,

@@ -39,7 +39,7 @@ export const redisFaketime = redisFault({
   name: "redis-faketime",
   aliases: ["faketime"],
   summary:
-    "The server's whole wall clock is wrong, or runs fast or slow (libfaketime); TIME and stream ids are affected too",
+    "The server's wall clock is offset, or runs fast or slow (libfaketime). This affects key expiry, TIME and stream ids",
   parameters: {
     offset: { type: "signed-duration", summary: "Difference from true time while the fault lasts", default: "0s" },
     speed: { type: "number", summary: "Clock speed, in seconds per real second", default: "1", min: 0.001, max: 1000 },
@@ -84,7 +84,7 @@ async function setClock(server: RedisServer, offsetMs: number, speed: number): P
     const offMs = actualMs - offsetMs - (performance.now() - setAtMs) * (speed - 1);
     if (Math.abs(offMs) <= TOLERANCE_MS) return;
     if (triesLeft === 1) {
-      const problem = `the clock of ${name} is off by ${Math.round(actualMs)} ms and not by ${offsetMs}`;
+      const problem = `the clock offset of ${name} is ${Math.round(actualMs)} ms instead of the requested ${offsetMs} ms`;
       throw new Error(`${problem}: was it started with libfaketime?`);
     }
     correctionMs -= offMs;

@@ -155,7 +155,7 @@ async function untilWrites({ name, admin }: RedisServer, wanted: "accepted" | "r
     if (wanted === "accepted" ? last === "OK" : last.startsWith("MISCONF")) return;
     await sleep(wanted === "accepted" ? 20 : 1);
   }
-  throw new Error(`${name} answers a write with ${last} after ${WRITES_LIMIT_MS / 1000} s`);
+  throw new Error(`${name} still replies ${last} to a test write after ${WRITES_LIMIT_MS / 1000} s`);
 }
 
 /** The discard port (RFC 863), on which nothing listens. A replica of it never gets any data. */
@@ -186,7 +186,7 @@ export const redisReadOnly = redisFault({
 export const redisMaxclients = redisFault({
   name: "redis-maxclients",
   aliases: ["maxclients"],
-  summary: "The server has reached its limit of connections: new ones get an error",
+  summary: "The server reaches its connection limit: new connections get an error",
   parameters: {
     clients: {
       type: "integer",

@@ -84,7 +84,7 @@ export const redisRestart = redisFault({
 export const redisPowerLoss = redisFault({
   name: "redis-power-loss",
   aliases: ["power-loss"],
-  summary: "The power fails: the server starts again later with the keys on its disk, without its last writes",
+  summary: "A power failure: the server crashes, and later restarts from disk without its most recent writes",
   parameters: {
     loses: {
       type: "duration",
@@ -143,7 +143,7 @@ export const redisLoading = redisFault({
   name: "redis-loading",
   aliases: ["loading"],
   topologies: WITHOUT_CLUSTER,
-  summary: "The server restarts and takes long to load its data: it answers -LOADING, and no key is lost",
+  summary: "The server restarts and loads its data slowly: it answers -LOADING, and no key is lost",
   lasts: true,
   needsOwnServer: "always",
   harmsQueue: true,
@@ -212,7 +212,7 @@ async function untilLoading({ name, host, port, admin }: RedisServer): Promise<R
     await sleep(10);
   }
   client.disconnect();
-  throw new Error(`${name} was not seen loading within ${LOADING_LIMIT_MS} ms`);
+  throw new Error(`${name} did not reply LOADING within ${LOADING_LIMIT_MS} ms`);
 }
 
 /**
@@ -243,7 +243,7 @@ export const redisFailover = redisFault({
   async inject(system, fault) {
     const [primary] = ownServers(system, fault);
     const { network, nodes, topology } = system;
-    if (!network) throw new Error("redis-failover cuts the replication link, and needs the fault proxy for it");
+    if (!network) throw new Error("redis-failover needs Holdfast's network proxy to cut the replication link");
     const { cluster, sentinelGroup: sentinels } = topology;
     const shard = cluster && primary ? [cluster.partnerOf(primary.name)] : nodes;
     const replicas = shard.filter(({ name, server }) => server && name !== primary?.name);
@@ -274,5 +274,5 @@ async function refuseUnlessPrimary({ nodes, topology }: SystemUnderTest, { name,
   if (topology.cluster && (await roleOf(admin)) !== "master") throw new Error(`${name} is not a primary`);
   const index = await topology.sentinelGroup?.primary();
   const now = index === undefined ? name : nodes[index]?.name;
-  if (now !== name) throw new Error(`${name} is not the primary any more; ${now} is`);
+  if (now !== name) throw new Error(`${name} cannot fail over, because ${now} is now the primary`);
 }

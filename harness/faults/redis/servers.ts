@@ -62,7 +62,8 @@ export async function readDirective(admin: Redis, name: string): Promise<string>
   const reply: unknown = await admin.config("GET", name);
   // RESP3 answers with a map, RESP2 with a flat list.
   const value = Array.isArray(reply) ? reply[1] : (reply as Record<string, unknown> | null)?.[name];
-  if (typeof value !== "string") throw new Error(`this Redis server is too old: it has no directive ${name}`);
+  if (typeof value !== "string")
+    throw new Error(`this Redis server is too old: it does not support the setting ${name}`);
   return value;
 }
 

@@ -106,7 +106,7 @@ return 1`;
 /** Runs a script of some milliseconds again and again, as another program with slow commands would. */
 export const redisSlow = redisFault({
   name: "redis-slow",
-  summary: "Another program sends slow commands again and again, and every client waits for each of them to end",
+  summary: "Another client repeatedly sends slow commands, each of which blocks all other clients",
   parameters: {
     takes: {
       type: "duration",
@@ -158,7 +158,7 @@ const BUSY_AFTER_MS = "1";
 export const redisBusy = redisFault({
   name: "redis-busy",
   aliases: ["busy"],
-  summary: "A script does not end, and the server answers every command with -BUSY",
+  summary: "A Lua script keeps running, and the server answers every command with -BUSY",
   lasts: true,
   needsOwnServer: "unless allowed",
   harmsQueue: true,

@@ -76,7 +76,9 @@ async function populate(collection: ProxyCollection, path: string) {
   } catch (error) {
     if (error instanceof ApiError)
       throw new UsageError(`The configuration ${path}: ${error.message}`, { cause: error });
-    throw new UnavailableError(`The proxies of ${path} cannot be started: ${messageOf(error)}`, { cause: error });
+    throw new UnavailableError(`The proxies defined in ${path} cannot be started: ${messageOf(error)}`, {
+      cause: error,
+    });
   }
 }
 
@@ -86,7 +88,7 @@ async function listen(api: Server, host: string, port: number): Promise<void> {
     await once(api, "listening");
   } catch (error) {
     throw new UnavailableError(
-      `The API cannot listen on ${host}:${port}: ${messageOf(error)}. Is a Toxiproxy running? Choose another port.`,
+      `The API cannot listen on ${host}:${port}: ${messageOf(error)}. Check whether Toxiproxy is already running there, or choose another port.`,
       { cause: error },
     );
   }

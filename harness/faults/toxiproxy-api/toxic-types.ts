@@ -87,7 +87,8 @@ function faultType({ name: fault, parameters: known }: FaultDescription): ToxicT
       if (!read.success) throw badRequest(z.prettifyError(read.error));
       const attributes = Object.entries(read.data).map(([name, value]) => {
         const parameter = known[name];
-        if (!parameter) throw badRequest(`${fault} has no attribute ${name}; it has ${Object.keys(known).join(", ")}`);
+        if (!parameter)
+          throw badRequest(`${fault} has no attribute ${name}; its attributes are ${Object.keys(known).join(", ")}`);
         try {
           return [name, typeof value === "string" ? readParameter(parameter, value) : value] as const;
         } catch (error) {

@@ -155,7 +155,7 @@ function translate(fault: NetworkFault, run: { nodes: readonly string[]; clients
   const definition = networkFaultNamed(fault.name);
   const name = definition?.name ?? fault.name;
   const translation = translations[name];
-  if (!definition || !translation) throw unable(name, "it knows no commands");
+  if (!definition || !translation) throw unable(name, "it does not parse Redis commands");
   const parameters = withDefaults(definition, fault.parameters);
   const toxicity = numberParameter(parameters, "toxicity", 1);
   const { disables = false, toxics = [] } = translation(parameters, name);
@@ -174,7 +174,7 @@ const translations: Readonly<Record<string, Translate>> = {
       parameters.p99 === undefined ? "uniform" : "lognormal",
     );
     if (distribution !== "uniform" || parameters.p99 !== undefined)
-      throw unable(name, "its jitter is uniform: base and jitter, no p99");
+      throw unable(name, "it supports only uniform jitter (base= and jitter=), not p99= or other distributions");
     if (Number(parameters.correlation) !== 0) throw unable(name, "its jitter is not correlated");
     const latency = whole(name, "base", Number(parameters.base), "ms");
     const jitter = whole(name, "jitter", numberParameter(parameters, "jitter", 0), "ms");
@@ -196,7 +196,8 @@ const translations: Readonly<Record<string, Translate>> = {
   partition: cutOff,
   "black-hole": cutOff,
   reset(parameters, name) {
-    if (parameters.bytes !== undefined) throw unable(name, "it resets after a time, not after bytes");
+    if (parameters.bytes !== undefined)
+      throw unable(name, "it can reset a connection after a delay, but not after a number of bytes");
     const timeout = whole(name, "after", Number(parameters.after), "ms");
     return { toxics: [{ type: "reset_peer", stream: "downstream", attributes: { timeout } }] };
   },
@@ -212,7 +213,8 @@ const translations: Readonly<Record<string, Translate>> = {
 };
 
 function cutOff(parameters: FaultParameters, name: string): ReturnType<Translate> {
-  if (parameters.mode === "hold") throw unable(name, "it loses bytes (mode=lose) and cannot hold them");
+  if (parameters.mode === "hold")
+    throw unable(name, "it can drop traffic (mode=lose), but cannot buffer it (mode=hold)");
   return { toxics: toxicsIn(parameters, "timeout", { timeout: 0 }) };
 }
 
@@ -243,7 +245,7 @@ function wholeNodes(
   if (nodes.length === 0 || impossible.length > 0) {
     throw unable(
       name,
-      `it cannot tell clients apart, and ${(impossible.length > 0 ? impossible : targets).join(", ")} does not include all of them`,
+      `it cannot tell clients apart, and the target ${(impossible.length > 0 ? impossible : targets).join(", ")} does not cover all clients`,
     );
   }
   return nodes;
@@ -251,7 +253,7 @@ function wholeNodes(
 
 function whole(name: string, parameter: string, value: number, unit: string): number {
   if (Number.isInteger(value)) return value;
-  throw unable(name, `${parameter} must be whole ${unit}, not ${value}`);
+  throw unable(name, `${parameter} must be a whole number of ${unit}, not ${value}`);
 }
 
 function unable(name: string, why: string): UsageError {
@@ -262,7 +264,7 @@ function unable(name: string, why: string): UsageError {
 
 function noToxiproxy(url: URL, why: string): UnavailableError {
   return new UnavailableError(
-    `The service at ${url.origin} is not a Toxiproxy server (${why}). Name one, or remove --toxiproxy.`,
+    `The service at ${url.origin} is not a Toxiproxy server (${why}). Correct the URL, or remove --toxiproxy.`,
   );
 }
 

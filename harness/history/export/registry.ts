@@ -103,7 +103,7 @@ const text = (value: string | undefined): string => (value === undefined ? "nil"
 export const binary: ExportFormat = {
   name: "binary",
   summary:
-    "A compact binary format, a tenth of the size; harness check and harness export read it if history.ndjson is missing",
+    "A compact binary format, a tenth of the size of history.ndjson; harness check and harness export read it if that file is missing",
   file: "history.hfb",
   write: encodeHistory,
 };

@@ -57,7 +57,7 @@ function splitAssignment(statement: Acorn.AnyNode): { result?: string; value: Ac
   }
   const [first, second] = statement.type === "VariableDeclaration" ? statement.declarations : [];
   if (first?.init && first.id.type === "Identifier" && !second) return { result: first.id.name, value: first.init };
-  throw new SyntaxError("a step must be an expression, or assign one to a name");
+  throw new SyntaxError("each statement must be an expression, or an assignment to one variable");
 }
 
 /** The parts of a node that are code. A key or a member that is written as a name is none. */

@@ -41,7 +41,7 @@ export function parseCall(text: string): Call {
   } catch (error) {
     refuse(`it is not valid JavaScript (${messageOf(error)})`);
   }
-  if (steps.length > 2) refuse("it has more than two steps");
+  if (steps.length > 2) refuse("it has more than two statements");
   if (steps.length === 0 || !steps.every(({ code }) => code.includes("("))) refuse("it lacks the arguments");
   const { result } = steps[0]!;
   const [inAcquire = [], inRelease = []] = steps.map(({ references }) =>
@@ -52,11 +52,13 @@ export function parseCall(text: string): Call {
     compile(code, variables, step === 0 ? undefined : result),
   );
   const acquireUses = (variable: string) => inAcquire.some(({ path }) => path[0] === variable);
-  if (!acquireUses("name")) refuse("it does not pass on `name`, the name of the lock");
-  if (!release && !acquireUses("work")) refuse("it has neither `work` nor a second step that releases the lock");
-  if (release && variables.includes("work")) refuse("it has both `work` and a second step");
+  if (!acquireUses("name")) refuse("it does not pass `name`, the placeholder for the lock's name");
+  if (!release && !acquireUses("work"))
+    refuse("it needs either the `work` callback or a second statement that releases the lock");
+  if (release && variables.includes("work"))
+    refuse("it must have either the `work` callback or a second statement that releases the lock, not both");
   if (variables.includes("token") && result !== "token" && !acquireUses("token"))
-    refuse("the first step neither takes `token` nor assigns it");
+    refuse("it uses `token`, but the first statement neither passes nor assigns `token`");
   const given: readonly unknown[] = [...PLACEHOLDERS, result];
   return {
     acquire: acquireStep!,
@@ -98,7 +100,7 @@ function findExports({ references }: Call, module: Exports, file: string): Expor
     const target = members.reduce<unknown>((owner, member) => (owner as Exports | undefined)?.[member], value);
     if (isCalled && typeof target !== "function")
       throw new Error(
-        `\`${path.join(".")}\` of ${file} is not a function. Name a function or a method that it exports`,
+        `\`${path.join(".")}\` in ${file} is not a function. Call a function or a method that the file exports`,
       );
     const isMethod = members.length === 0 && typeof value === "function" && value === inner[name];
     found[name] = isMethod ? value.bind(inner) : value;

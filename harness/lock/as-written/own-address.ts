@@ -25,7 +25,7 @@ export function watchOwnAddresses(
     if (seen.has(address) || seen.add(address).size !== 2) return;
     refuse(
       `${file} connects to several addresses (${[...seen].join(", ")}), but only one can be redirected to the test server. ` +
-        "Write an adapter that makes its clients from `nodes` (docs/reference/lock-adapters.md)",
+        "Write an adapter that creates its clients from `nodes` (docs/reference/lock-adapters.md)",
     );
   };
 }

@@ -89,5 +89,5 @@ function lateStart(armRounds: readonly ArmRound[], { roundMs }: LockPlan): strin
       if (byMs > LATE_MS && byMs > (worst?.byMs ?? 0)) worst = { what, byMs };
     }
   }
-  return worst && `The machine was too busy: ${worst.what} came ${Math.round(worst.byMs)} ms late.`;
+  return worst && `The machine was too busy: ${worst.what} started ${Math.round(worst.byMs)} ms late.`;
 }

@@ -96,7 +96,7 @@ export const likely = (cause: string, fix?: string): Diagnosis => ({ cause, cert
 /** The number of holds whose key the trace shows, for the properties that need the keys. */
 export function holdsWithKeys(round: LockRound): { grants: number } | string {
   const { decides, usesRedis } = round.capabilities;
-  if (!decides || !usesRedis) return "the lock has no keys of its own";
+  if (!decides || !usesRedis) return "the lock stores no keys of its own in Redis";
   if (!round.plan.trace && round.trace.length === 0) return "no command trace";
   const followed = round.holds.filter((hold) => round.entriesOf(hold).some(({ end }) => end?.how !== "unknown"));
   return { grants: followed.length };
@@ -106,7 +106,7 @@ export function whyNoKeys(round: LockRound): string {
   const { holds, trace } = round;
   if (holds.length === 0) return NEVER_GRANTED;
   if (!trace.some(isRequest))
-    return "No command of the lock was recorded. The lock must use the servers in `context.nodes`. Behind TLS or Toxiproxy, commands cannot be read: use `--trace on`, which uses MONITOR.";
+    return "Holdfast recorded no Redis commands from the lock. The lock must use the servers in `context.nodes`. Behind TLS or Toxiproxy, commands cannot be read: use `--trace on`, which uses MONITOR.";
   const unread = trace.find(
     (event) =>
       event.detail.kind === "command" && event.key && ["unknown", "count"].includes(keyChangeOf(event.detail).kind),
@@ -114,7 +114,7 @@ export function whyNoKeys(round: LockRound): string {
   if (!unread && holds.some((hold) => round.entriesOf(hold).length > 0))
     return "Holdfast could not see when the lock keys were deleted or expired. The command trace was probably interrupted while they were held.";
   const example = unread ? ` The lock sends ${(unread as CommandEvent).detail.command}.` : "";
-  return `Holdfast could not identify the lock's Redis key. It tracks strings, hashes, sets and sorted sets that a call of acquire writes.${example}`;
+  return `Holdfast could not identify the lock's Redis key. It tracks strings, hashes, sets and sorted sets that are written during acquire.${example}`;
 }
 
 export const whyNoGrant = ({ holds }: LockRound): string | undefined =>

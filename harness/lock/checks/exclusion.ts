@@ -55,23 +55,23 @@ export const mutualExclusion: Checker = {
     },
     "exclusion: released early": {
       title: "Two workers held the same lock, because it was released while a job was running",
-      why: "The worker that had the lock deleted its key before the job had ended.",
+      why: "The lock's holder deleted its key before the job had finished.",
       followsFrom: ["exclusion: same holder", "ownership: deleted"],
     },
     "exclusion: same holder": {
       title: "Two jobs of one worker held the same lock at the same time",
       why: "The lock used the same owner token for both jobs, so it treated the second job as the holder.",
-      fix: "Make a new random value for each acquire, not one for each process or object. For a reentrant lock, track the owner per job, for example with AsyncLocalStorage.",
+      fix: "Generate a new random token for each acquire, not one per process or object. For a reentrant lock, track the owner per job, for example with AsyncLocalStorage.",
     },
     "exclusion: worker's clock": {
       title: "Two workers held the same lock, because the lock trusted a worker's clock",
       why: "The lock computed the lease's expiry from a worker's wall clock, which may be wrong or jump.",
-      fix: "Let Redis end the lease (SET with PX). If a script compares times, take them from Redis (TIME). Measure time in the worker with a monotonic clock, such as performance.now().",
+      fix: "Let Redis expire the key (SET with PX). If a script compares times, take them from Redis (TIME). Measure time in the worker with a monotonic clock, such as performance.now().",
     },
     "exclusion: expired hold": {
       title: "Two workers held the same lock, because a lease had ended",
-      why: "One worker went on working after its lease had ended. The key had expired, so another worker took it.",
-      fix: "Renew the lock while the job runs, or take a TTL that is longer than the longest job. A paused worker cannot renew, so use fencing tokens to reject its late writes.",
+      why: "The key expired while one worker was still working, so another worker acquired the lock.",
+      fix: "Renew the lock while the job runs, or use a TTL that is longer than the longest job. A paused worker cannot renew, so use fencing tokens to reject its late writes.",
       followsFrom: ["renewal: ran out", "renewal: shortened lease", "validity: short lease", "validity: dead grant"],
       outlivedLease: true,
       harmlessWhenFenced: true,
@@ -84,13 +84,13 @@ export const mutualExclusion: Checker = {
     },
     // Only stored results and emitted tests still have this class.
     "linearizability: granted while held": {
-      title: "The lock was granted although somebody held it",
+      title: "The lock was granted while another worker held it",
       why: "The other holder's lease could not have ended yet.",
       followsFrom: ["exclusion"],
     },
     "late effects: after a lost signal": {
       title: "A worker wrote although it had been told that its lock was lost",
-      why: "The lock reported the loss, and the job went on.",
+      why: "The lock reported that it was lost, but the job kept running.",
       fix: "Pass the lock's abort signal to the job, and check it right before each write.",
     },
     "late effects: after a long stop": {
@@ -104,8 +104,8 @@ export const mutualExclusion: Checker = {
     },
     "late effects: after the promise": {
       title: "A worker wrote after its lease had expired",
-      why: "The job ended later than the lease, and the lease was not renewed in time.",
-      fix: "Renew the lock while the job runs, or take a longer TTL. Use a fencing token to reject any write that still comes after expiry.",
+      why: "The job outlasted its lease, and the lease was not renewed in time.",
+      fix: "Renew the lock while the job runs, or use a longer TTL. Use a fencing token to reject any write that still comes after expiry.",
       followsFrom: ["exclusion: expired hold", "validity: dead grant"],
       outlivedLease: true,
       harmlessWhenFenced: true,
@@ -126,7 +126,7 @@ export const mutualExclusion: Checker = {
     const hasFaults = round.plan.rounds.some(({ faults }) => faults.length > 0);
     const isMeant = hasRivalLoops(round.plan) || (hasFaults && round.plan.load.kind === "open");
     return contested.length === 0 && !isMeant
-      ? "no two workers asked for one lock"
+      ? "no two workers requested the same lock"
       : { "contested acquires": contested.length };
   },
   whyNotTested: whyNoGrant,
@@ -139,7 +139,7 @@ export const mutualExclusion: Checker = {
       const waitedMs = starvedMs(round, overlap);
       if (waitedMs === undefined) return [];
       const who = worker(overlap.earlier.execution);
-      return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${duration(waitedMs * 1e6)} for a CPU when it wanted to renew its lock.`;
+      return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${duration(waitedMs * 1e6)} for a CPU when its lock was due for renewal.`;
     }),
 };
 
@@ -221,7 +221,7 @@ function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Exp
   const note =
     leftNs < 0
       ? `${who} got the lock after its lease had ended`
-      : `the lease of ${who} ends ${duration(leftNs)} after this`;
+      : `${who}'s lease expires ${duration(leftNs)} after this event`;
   const tag = "exclusion: expired hold";
   // A lock on several servers must refuse a grant that comes too late.
   const limit = lateGrantOf(round, hold)?.isViolation ? undefined : "outlived lease";
@@ -230,7 +230,7 @@ function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Exp
     return {
       tag,
       limit,
-      reason: `the lease of ${who} had expired ${since} earlier`,
+      reason: `${who}'s lease had expired ${since} earlier`,
       notes: [promised, [lease.from, note]],
     };
   const fault = `${lease.from.detail?.name ?? "a fault"} had begun ${since} earlier`;
@@ -367,7 +367,7 @@ function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Case | 
     (pause) => Math.min(pause.endNs, atNs) - Math.max(pause.startNs, startNs) - hold.errorNs > ttlNs,
   );
   if (stop) {
-    const note: Note = [stop.healed ?? stop.injected, "its pause ends, longer than the TTL"];
+    const note: Note = [stop.healed ?? stop.injected, "it resumes after a pause longer than the TTL"];
     return late("after a long stop", atNs - startNs - ttlNs, "after a pause that was longer than the TTL", note);
   }
   if (round.renewal === "auto") return undefined;

@@ -12,12 +12,12 @@ export const fencing: Checker = {
   property: "fencing",
   classes: {
     "fencing: worker's clock": {
-      title: "The fencing tokens come from the clocks of the workers, and do not rise",
-      why: "Each worker takes the time of day as its token. The clocks differ, so a later holder can get a lower token, or the same one.",
+      title: "The fencing tokens come from the workers' clocks, and do not always increase",
+      why: "Each worker uses its wall-clock time as the token. The clocks differ, so a later holder can get a lower token, or the same one.",
       fix: `Do not use a timestamp as a fencing token. ${COUNT_WITH_THE_KEY}`,
     },
     "fencing: counter expires": {
-      title: "The counter of the fencing tokens has a TTL",
+      title: "The fencing token counter has a TTL",
       why: "When the counter expires, the tokens restart at 1, so the protected resource refuses every new holder.",
       fix: "Keep the counter in a key of its own, without a TTL.",
       despiteLostWrites: true,
@@ -33,19 +33,19 @@ export const fencing: Checker = {
       followsFrom: ["fencing: counter expires", "fencing: worker's clock"],
     },
     "fencing: token out of order": {
-      title: "The fencing tokens do not follow the order of the holders",
-      why: "In Redis the key passed from the holder of a higher token to the holder of a lower one.",
+      title: "The fencing tokens were not issued in the order in which the lock was acquired",
+      why: "In Redis, the lock passed from a worker with a higher fencing token to a worker with a lower one.",
       followsFrom: ["fencing: counter expires", "fencing: worker's clock", "fencing: token went backwards"],
     },
     "fencing: owner refused": {
-      title: "The write of the rightful holder was refused",
-      why: "An earlier holder, whose lease was over, had a higher fencing token.",
+      title: "A write by the lock's current holder was rejected",
+      why: "An earlier holder, whose lease had ended, had a higher fencing token.",
       followsFrom: ["fencing: token went backwards", "fencing: token out of order"],
     },
     "fencing: late write accepted": {
       title: "A late write was accepted",
       why: "A newer holder already had a higher fencing token, and the resource did not check tokens in this run (--fencing off).",
-      fix: "Let the resource remember the highest token that it has seen, and refuse lower ones.",
+      fix: "Make the protected resource store the highest token that it has seen, and reject writes with lower tokens.",
       followsFrom: ["exclusion"],
     },
   },
@@ -143,14 +143,14 @@ function outOfOrder(round: LockRound, holds: readonly Fenced[]): Case[] {
       const diagnosis = () =>
         counted &&
         proven(
-          `${commandOf(counted)} is a separate step. The key had passed to another worker before it ran.`,
+          `${commandOf(counted)} creates the fencing token in a separate step. Another worker had taken the lock before that command ran.`,
           COUNT_WITH_THE_KEY,
         );
       return [
         {
           ...caseOf("token out of order", [former, one], message, ...notes, [
             counted,
-            "the first holder increments the token only now",
+            "the first holder increments the token, too late",
           ]),
           diagnosis,
         },
@@ -195,7 +195,7 @@ function expiringCounter(round: LockRound, [first]: readonly Fenced[]): Case[] {
   });
   const [expiry] = expiries;
   if (!first || !expiry || expiries.includes(undefined)) return [];
-  const message = `${commandOf(counts[0]!)} counts the fencing tokens, and ${commandOf(expiry)} lets this counter expire.`;
+  const message = `${commandOf(counts[0]!)} increments the fencing token counter, and ${commandOf(expiry)} gives that counter a TTL.`;
   const found = caseOf(
     "counter expires",
     [first, first],
@@ -212,7 +212,7 @@ function judgeWrite(round: LockRound, one: Fenced, holds: readonly Fenced[]): Ca
   const { invoke: write, end } = hold.execution.effects.at(-1) ?? {};
   if (!write || !end) return undefined;
   const atNs = write.atNs - hold.errorNs;
-  const writes = `The write of ${worker(hold.execution)} to ${hold.key} with token ${fence}`;
+  const writes = `The write by ${worker(hold.execution)} to ${hold.key} with token ${fence}`;
   if (end.outcome !== "fenced") {
     const newer =
       round.plan.fencing === "off" &&
@@ -237,7 +237,7 @@ function judgeWrite(round: LockRound, one: Fenced, holds: readonly Fenced[]): Ca
     other.fence > fence && leaseEndNs(other.hold) + other.hold.errorNs <= hold.startNs;
   const earlier = leaseEndNs(hold) > atNs && holds.find(isEarlier);
   if (!earlier) return undefined;
-  const message = `${writes} was refused inside its lease: an earlier holder had the higher token ${earlier.fence}.`;
+  const message = `${writes} was rejected although its lease was valid: an earlier holder had the higher token ${earlier.fence}.`;
   return caseOf(
     "owner refused",
     [earlier, one],

@@ -45,7 +45,7 @@ export function describeUnservedKeys(round: LockRound): string[] {
   );
   if (unserved.length === 0) return [];
   if (!plan.load.hotKeys)
-    return [`The lock did not grant ${count(unserved.length, "key")} that nobody else had asked for.`];
+    return [`Acquire did not succeed for ${count(unserved.length, "key")} that no other worker had requested.`];
   return [...groupBy(unserved, ({ key = "" }) => key)].flatMap(([key, own]) => describeUnserved(round, key, own) ?? []);
 }
 
@@ -57,5 +57,5 @@ function describeUnserved(round: LockRound, key: string, unserved: readonly Exec
     .sort((a, b) => a - b);
   const forNs = askedNs.length < LEAST.refusals ? 0 : askedNs.at(-1)! - askedNs[0]!;
   if (forNs < LEAST.shareOfRound * round.plan.roundMs * 1e6) return undefined;
-  return `In the last ${duration(forNs)} of a round, nobody held ${key}, and it was refused ${askedNs.length} times. Check that the release frees the key, or use a longer --duration.`;
+  return `In the last ${duration(forNs)} of a round, ${askedNs.length} attempts to acquire ${key} failed although no worker held it. Check that the release frees the key, or use a longer --duration.`;
 }

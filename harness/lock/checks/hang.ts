@@ -38,12 +38,12 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
   const diagnosis = () => {
     if (fault)
       return likely(
-        `The lock waits without a time limit for a reply that ${fault.name} held back.`,
+        `The lock waits without a timeout for a reply that the fault ${fault.name} delayed.`,
         "Give each Redis command and the whole call a timeout, and return an error when it expires.",
       );
     if (invoke.op !== "acquire" || !before || before.endedBy === "release") return undefined;
     return likely(
-      "The lock waits for a message that the key is free. A holder that dies sends none.",
+      "The lock waits for a release notification, but a holder that crashes never sends one.",
       "Retry after the key's TTL, even if no message arrives.",
     );
   };
@@ -56,7 +56,7 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
     isHarmless,
     diagnosis,
     message: () =>
-      `The ${invoke.op} of ${worker(execution)} on ${execution.key} ${ending} ${duration(countedNs)}; its time limit is ${duration(budgetNs)}.${excuse}`,
+      `The ${invoke.op} call by ${worker(execution)} on ${execution.key} ${ending} ${duration(countedNs)}; its time limit is ${duration(budgetNs)}.${excuse}`,
     notes: () => [
       [fault?.injected, "a fault begins"],
       [invoke, `the call of ${invoke.op}`],

@@ -22,19 +22,19 @@ export const jobs: Checker = {
       timed: true,
     },
     "duplicates: sequential": {
-      title: "A job was done again after it had been done",
+      title: "A job ran again after it had already completed",
       why: "The queue delivered the job twice. The second worker got the lock after the first, and did not notice that the work was done.",
       followsFrom: ["hygiene: unplanned exit"],
       timed: true,
     },
     "duplicates: inherent": {
       title: "A job was done again after a crash or a lost acknowledgement",
-      why: "The work was done, but the queue never learned it, so it delivered the job again. No lock can prevent a redelivery.",
+      why: "The work was done, but the queue got no acknowledgement, so it delivered the job again. No lock can prevent a redelivery.",
       fix: "Make the job idempotent, for example with an idempotency key.",
     },
     "lost work: never executed": {
       title: "A job was never done",
-      why: "The queue had accepted the job, and the round ended without anybody having done it.",
+      why: "The queue had accepted the job, but no worker completed it before the round ended.",
       followsFrom: [
         "liveness",
         "hang: acquire",
@@ -48,12 +48,12 @@ export const jobs: Checker = {
     },
     "lost work: acknowledged unexecuted": {
       title: "A job was acknowledged, but never done",
-      why: "A worker told the queue that the job is done, although its work had not taken place. The queue does not redeliver an acknowledged job.",
+      why: "A worker acknowledged the job without having done its work. The queue does not redeliver an acknowledged job.",
       timed: true,
     },
     "lost work: lost update": {
       title: "A change was overwritten by a worker that had not seen it",
-      why: "The worker had read the old value before the change, and wrote its own result over it.",
+      why: "This is a lost update: the worker read the value before another job changed it, and then overwrote that change.",
       followsFrom: AFTER_TWO_HOLDERS,
       timed: true,
     },
@@ -100,8 +100,8 @@ function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplic
     );
   };
   const how = {
-    concurrent: "two executions worked at the same time",
-    sequential: "the job ran again after its effect",
+    concurrent: "two executions ran concurrently",
+    sequential: "the job ran again after it had already taken effect",
     inherent: "the job ran again after an injected crash or a failed acknowledgement",
   }[kind];
   return {
@@ -131,7 +131,7 @@ function notesOf({ steps, proof }: ExecutionEffect, which: string): Note[] {
   return [
     [grantOf(steps) ?? steps?.deliver, `the ${which} execution begins on ${steps && worker(steps)}`],
     [invoke ?? end ?? proof, `the effect of the ${which} execution`],
-    [steps?.effects.at(-1)?.end, `the ${which} execution is done with its effect`],
+    [steps?.effects.at(-1)?.end, `the ${which} execution completes its effect`],
   ];
 }
 
@@ -211,9 +211,9 @@ function lostUpdates(round: LockRound): Case[] {
       executions: [writer, reader].flatMap((one) => one ?? []),
       limit: limitOf(round, [writer, reader]),
       message: () =>
-        `The write of ${lost.job} to ${document} is lost: ${by.job} had read version ${readVersion} and wrote version ${version} over it.`,
+        `The write by ${lost.job} to ${document} was lost: ${by.job} had read version ${readVersion} and wrote version ${version} over it.`,
       notes: () => [
-        [grantOf(reader), `the execution that overwrites begins on ${reader ? worker(reader) : "a worker"}`],
+        [grantOf(reader), `the overwriting execution begins on ${reader ? worker(reader) : "a worker"}`],
         [writer?.effects[0]?.invoke, "the write that is lost"],
         [reader?.effects[0]?.invoke, `the overwriting write, based on version ${readVersion}`],
         [lost, "the lost write is recorded"],
@@ -241,12 +241,14 @@ export function unfinishedJobs(round: LockRound): string[] {
   if (silentNs <= 2 * plan.visibilityMs * 1e6 + round.allowedWaitNs)
     return [
       ...doubts,
-      `${who} still waited for a key that others held when the round ended. In \`harness lock\`, use more keys (--keys), fewer jobs (--rate) or shorter ones (--job-time).`,
+      `${who} were still waiting for locks held by other jobs when the round ended. In \`harness lock\`, use more keys (--keys), fewer jobs (--rate) or shorter ones (--job-time).`,
     ];
   const clocks = faultWindows(index).some(({ effects }) => effects.clock?.of === "worker");
-  const why = clocks ? " The queue may time its delays by the workers' clocks, which a fault had skewed." : "";
+  const why = clocks
+    ? " The queue's redelivery delay may depend on the workers' clocks, which a fault had skewed."
+    : "";
   return [
     ...doubts,
-    `${who} found their keys held, and the queue did not deliver them again in the last ${duration(silentNs)} of the round.${why}`,
+    `${who} were refused their locks, and the queue did not redeliver them in the last ${duration(silentNs)} of the round.${why}`,
   ];
 }

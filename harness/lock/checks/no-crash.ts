@@ -9,13 +9,13 @@ export const noCrash: Checker = {
   property: "no crash",
   classes: {
     "hygiene: unhandled error": {
-      title: "The lock caused an error that nobody handled",
-      why: "A promise was rejected, or an exception thrown, where your code cannot catch it, which ends a Node.js process.",
+      title: "The lock caused an unhandled error",
+      why: "A promise was rejected, or an exception thrown, where your code cannot catch it. This crashes a Node.js process.",
       fix: "Catch errors in timers and callbacks, and listen to the error event of the Redis client.",
     },
     "hygiene: unplanned exit": {
       title: "A worker process ended by itself",
-      why: "No injected fault caused the worker to exit.",
+      why: "The worker's exit was not caused by an injected fault.",
       followsFrom: ["hygiene: unhandled error"],
     },
     "hygiene: leftovers": {
@@ -25,8 +25,8 @@ export const noCrash: Checker = {
       followsFrom: ["orphan lock: renewed after a failed release"],
     },
     "hygiene: growth of memory": {
-      title: "The memory of a worker grew during the whole round",
-      why: "Garbage collection did not get the memory back, so something keeps growing.",
+      title: "A worker's memory grew throughout the round",
+      why: "Garbage collection did not reclaim the memory, which suggests a leak.",
       suspicion: true,
     },
   },
@@ -62,16 +62,16 @@ function reportedBy(round: LockRound, sample: HistoryEvent): Case[] {
   const who = worker(sample);
   const cases: Case[] = [];
   const add = (kind: string, said: string) => cases.push(caseAt(round, sample, kind, said));
-  if (closeError !== undefined) add("unhandled error", `close() of the lock of ${who} threw: ${closeError}`);
-  if (unhandled !== undefined) add("unhandled error", `${who} had an error that nobody handled: ${unhandled}`);
+  if (closeError !== undefined) add("unhandled error", `In ${who}, the lock's close() threw: ${closeError}`);
+  if (unhandled !== undefined) add("unhandled error", `${who} had an unhandled error: ${unhandled}`);
   if (closingForMs !== undefined)
-    add("leftovers", `close() of the lock of ${who} had not returned after ${durationOfMs(closingForMs)}`);
+    add("leftovers", `In ${who}, the lock's close() had not returned after ${durationOfMs(closingForMs)}`);
   if (leftOpen.length === 0) return cases;
   const found = caseAt(
     round,
     sample,
     "leftovers",
-    `After the lock of ${who} was closed, ${[...new Set(leftOpen)].join(", ")} stayed open`,
+    `After ${who} closed its lock, ${[...new Set(leftOpen)].join(", ")} stayed open`,
   );
   const origin = leftBy.join(" and ");
   const diagnosis = () =>

@@ -40,7 +40,7 @@ export const ownership: Checker = {
       why: "The key belonged to another holder, whose lease had not expired.",
     },
     "ownership: unguarded": {
-      title: "A worker changed its lock without checking in the same step that it was still its own",
+      title: "A worker changed its lock without atomically checking that it still owned it",
       why: "If the worker's lease has already expired, its unchecked command changes the next holder's key.",
       fix: "Compare the token and change the key in one step: a Lua script, or a command with IFEQ.",
       suspicion: true,
@@ -48,7 +48,7 @@ export const ownership: Checker = {
     "hygiene: token used again": {
       title: "Two holders of a lock had the same token",
       why: "A late release or renewal by the first holder also matches the second holder's key.",
-      fix: "Make a new random token for each acquire, such as a random UUID.",
+      fix: "Generate a new random token for each acquire, such as a random UUID.",
       followsFrom: ["exclusion: same holder"],
       suspicion: true,
     },
@@ -157,7 +157,7 @@ function theft(round: LockRound, touch: Touch, thief: Pick<Execution, "worker"> 
     atNs: change.atNs,
     executions: "id" in thief ? [execution, thief] : [execution],
     message: () =>
-      `${who} ${verb === "replaced" ? "overwrote" : verb} the key of ${whose} for ${key} on node ${entry.node}, by ${commandOf(change.event)}.`,
+      `${who} ${verb === "replaced" ? "overwrote" : verb} ${whose}'s key for ${key} on node ${entry.node}, with ${commandOf(change.event)}.`,
     diagnosis: () => diagnose(round, touch, { read: read(), ownKey }),
     notes: (): Note[] => [
       [ownKey?.written.event, `the key of worker ${thief.worker}`],
@@ -166,7 +166,7 @@ function theft(round: LockRound, touch: Touch, thief: Pick<Execution, "worker"> 
         `worker ${thief.worker} reads the key, ${duration(change.atNs - round.timeOf(read() ?? change.event))} before it changes it`,
       ],
       [ownKey?.end?.how === "expired" ? ownKey.end.event : undefined, "its own key has expired"],
-      [entry.written.event, `this writes the key of ${whose}`],
+      [entry.written.event, `this writes ${whose}'s key`],
       [hold.acquire.end, `${whose} holds the lock from here`],
       [change.event, `the key of ${whose} is ${verb}`],
     ],
@@ -199,12 +199,12 @@ function diagnose(
   const race = findRacedAcquire(round, entry, change);
   if (race) return diagnoseRace(race, change);
   if (clockBehind(round, entry, change.event)) {
-    const cause = "The lock keeps the end of a lease as a time of day, and the clocks of the two workers differed.";
-    return proven(cause, "Let Redis end the lease (SET with PX), or take the time from Redis (TIME).");
+    const cause = "The lock stores its expiry as a wall-clock timestamp, and the two workers' clocks differed.";
+    return proven(cause, "Let Redis expire the key (SET with PX), or take the time from Redis (TIME).");
   }
   if (verb === "extended" && !change.isChecked && isSecondStep(round, entry, change))
     return proven(
-      `The lock takes its key without a TTL, and sends ${command} as a separate command.`,
+      `The lock creates its key without a TTL, and sends ${command} as a separate command.`,
       "Write the key and its TTL with one command: SET key token NX PX ttl.",
     );
   if (!change.isChecked && read && client !== "lua") {
@@ -220,18 +220,18 @@ function diagnose(
       verb === "replaced"
         ? "Take the key with SET NX, and renew it in a Lua script that compares the token first."
         : `Compare the token and ${act} the key in one Lua script.`;
-    return proven(`${command} does not check whose key it is.`, fix);
+    return proven(`${command} does not check who owns the key.`, fix);
   }
   const token = [entry.value, entry.member].find((text) => text !== "" && wordsOf(change.event.detail).includes(text));
   if (token === undefined) return undefined;
   if (ownKey && [ownKey.value, ownKey.member].includes(token))
     return proven(
       `Both holders had the same token, ${token}, so the ownership check passed for the wrong holder.`,
-      "Make a new random token for each acquire, such as a random UUID.",
+      "Generate a new random token for each acquire, such as a random UUID.",
     );
   if (change.worker !== entry.written.worker) return undefined;
   return likely(
-    "The lock keeps one token for each key or process, so the later acquire replaced that of the earlier one.",
+    "The lock keeps one token for each key or process, so a later acquire overwrote the earlier acquire's token.",
     "Store a separate token for each acquisition.",
   );
 }
@@ -255,7 +255,7 @@ function unguarded({ hold, entry, change, verb }: Touch): Case {
     atNs: change.atNs,
     executions: [hold.execution],
     message: () =>
-      `The key of ${hold.key} on node ${entry.node} was ${verb} by ${commandOf(change.event)}, which does not check whose key it is. This time the sender still owned the key.`,
+      `The key for ${hold.key} on node ${entry.node} was ${verb} by ${commandOf(change.event)}, which does not check who owns the key. This time the sender still owned the key.`,
     notes: () => [
       [entry.written.event, "the key is written"],
       [hold.acquire.end, `${worker(hold.execution)} holds the lock from here`],

@@ -41,7 +41,7 @@ export const progress: Checker = {
   classes: {
     "liveness: no grant": {
       title: "Nobody got the lock, although it was free",
-      why: "The last lease was over and workers kept asking, but none of them got the lock in time.",
+      why: "The previous lease had ended and workers kept retrying, but none of them acquired the lock in time.",
       followsFrom: [
         ...LEFTOVERS,
         "hygiene: forgotten script",
@@ -52,18 +52,18 @@ export const progress: Checker = {
       timed: true,
     },
     "hygiene: one key for two names": {
-      title: "Two names of locks share one Redis key",
+      title: "Two different lock names map to the same Redis key",
       why: "Two locks with the same key block each other, so a job that needs both deadlocks.",
       fix: "Use the whole name in the Redis key, or a long hash of it.",
     },
     "hygiene: forgotten script": {
-      title: "The lock did not send its script again after Redis had forgotten it",
-      why: "Redis forgets its scripts at a restart, a failover and SCRIPT FLUSH, and then answers EVALSHA with NOSCRIPT.",
-      fix: "After the answer NOSCRIPT, send the whole script with EVAL. Clients such as ioredis automatically resend scripts that are defined with defineCommand.",
+      title: "The lock did not resend its Lua script after Redis had lost its script cache",
+      why: "Redis loses its script cache on a restart, a failover or SCRIPT FLUSH, and then answers EVALSHA with NOSCRIPT.",
+      fix: "After a NOSCRIPT error, send the whole script with EVAL. Clients such as ioredis automatically resend scripts that are defined with defineCommand.",
       despiteLostWrites: true,
     },
     "hang: acquire": {
-      title: "A call of acquire did not return in time",
+      title: "An acquire call did not return in time",
       why: "The key was free, or too few servers answered, and acquire kept waiting instead of returning.",
       followsFrom: LEFTOVERS,
       hang: true,
@@ -76,8 +76,8 @@ export const progress: Checker = {
       timed: true,
     },
     "hang: release": {
-      title: "A call of release did not return in time",
-      why: "The worker waits and cannot take its next job.",
+      title: "A release call did not return in time",
+      why: "The worker is blocked in the call, and cannot take its next job.",
       hang: true,
       timed: true,
     },
@@ -107,14 +107,14 @@ export const progress: Checker = {
       suspicion: true,
     },
     "linearizability: failed release freed the key": {
-      title: "A release answered that it had failed, but the key was free after it",
+      title: "A release reported failure, although it had freed the lock",
       why: 'The release outcome "failed" means that the worker still has the key.',
       fix: 'Return "released" if Redis deleted the key. If an error or a lost reply hides whether the key was deleted, return "unknown".',
       suspicion: true,
     },
     "linearizability: broken assumption": {
       title: "A worker lost its lock, because Redis lost the key or its clock moved",
-      why: "The key was gone before the end of its lease. Until the worker noticed the lost key, the job went on without a lock.",
+      why: "The key disappeared before its lease ended. The job ran without a lock until the worker noticed the loss.",
       fix: "Make the protected resource check a fencing token, and keep the token counter in a store that survives Redis data loss.",
       followsFrom: ["exclusion: broken assumption"],
       suspicion: true,
@@ -261,7 +261,7 @@ function noGrant(round: LockRound, attempts: readonly Attempt[], { startNs, endN
       : [];
   const majority =
     silent.length > 0 && silent.length <= round.capabilities.nodes - round.quorum
-      ? ` Faults hit only node ${silent.join(" and ")}: the others are a majority.`
+      ? ` Faults hit only node ${silent.join(" and ")}, so a majority of the nodes was unaffected.`
       : "";
   return {
     tag: "liveness: no grant",
@@ -272,11 +272,11 @@ function noGrant(round: LockRound, attempts: readonly Attempt[], { startNs, endN
       attempts.every(({ end }) => end.error?.includes("READONLY"))
         ? proven(
             "After a failover the lock kept its connection to the old primary, which refuses all writes.",
-            "Connect again after the answer READONLY. In ioredis, the option reconnectOnError does this.",
+            "Reconnect after a READONLY error. In ioredis, the option reconnectOnError does this.",
           )
         : undefined,
     message: () =>
-      `Nobody was granted ${name} for ${duration(endNs - startNs)}, although ${before ? "the last hold was over" : "nobody had held it"} and it was asked for ${count(attempts.length, "time")}.${majority}${said}`,
+      `No worker acquired ${name} for ${duration(endNs - startNs)}, although ${before ? "its previous holder no longer held it" : "it had never been held"} and it was requested ${count(attempts.length, "time")}.${majority}${said}`,
     notes: () => [
       [before?.execution.releases.at(-1)?.end ?? before?.endEvent, "the previous holder's lock ends"],
       [first.invoke, `${worker(first.execution)} asks for the free lock`],
@@ -300,8 +300,8 @@ function sharedKeys(round: LockRound): Case[] {
       detail.physicalKey === same.key && wordsOf(detail).some((word) => round.holdsNamed(word).length > 0);
     if (round.trace.filter(isCommand).some(hasName)) break;
     const message = () =>
-      `According to its redisKeys, the lock has one Redis key for the names ${same.names.map(quoted).join(" and ")}: ${quoted(same.key)}.`;
-    return [{ ...found, executions: [], message, notes: () => [[ready, "the lock was asked for its keys"]] }];
+      `The lock's redisKeys() returns the same Redis key for the names ${same.names.map(quoted).join(" and ")}: ${quoted(same.key)}.`;
+    return [{ ...found, executions: [], message, notes: () => [[ready, "Holdfast calls the lock's redisKeys()"]] }];
   }
   const held = round.holds.flatMap((hold) => round.keysOf(hold).filter(({ type }) => type === "string"));
   const shared = [...groupBy(held, ({ physicalKey }) => physicalKey).values()].filter(
@@ -319,7 +319,7 @@ function sharedKeys(round: LockRound): Case[] {
         .find(({ detail }) => detail.physicalKey === blocking.physicalKey);
     if (!tried || round.faultsDuring({ startNs: 0, endNs: end.atNs }).length > 0) return [];
     const message = () =>
-      `${worker(execution)} was refused ${quoted(execution.key!)} while ${quoted(nameOf(blocking))} was held. Both have the Redis key ${quoted(blocking.physicalKey)}.`;
+      `${worker(execution)} was refused ${quoted(execution.key!)} while ${quoted(nameOf(blocking))} was held. Both lock names map to the Redis key ${quoted(blocking.physicalKey)}.`;
     const notes = (): Note[] => [
       [blocking.written.event, "the key of the other lock"],
       [invoke, "a worker asks for this lock"],
@@ -345,7 +345,7 @@ function forgottenScript(round: LockRound, execution: Execution, { invoke, end }
     tag: "hygiene: forgotten script",
     atNs: end.atNs,
     executions: [execution],
-    message: () => `The ${end.op} of ${worker(execution)} on ${execution.key} ended with "${end.error}".`,
+    message: () => `The ${end.op} call by ${worker(execution)} on ${execution.key} failed with "${end.error}".`,
     notes: () => [
       [invoke, "the lock is called"],
       [end, "Redis does not know its script"],
@@ -363,7 +363,7 @@ function wrongAnswer(round: LockRound, hold: Hold): Case | undefined {
     tag: `linearizability: ${kind}`,
     atNs: end.atNs,
     executions: [execution],
-    message: () => `The release of ${hold.key} by ${worker(execution)} answered "${end.outcome}". ${what}.`,
+    message: () => `The release of ${hold.key} by ${worker(execution)} returned "${end.outcome}". ${what}.`,
     notes: () => [
       [acquire.end, `${worker(execution)} is granted ${hold.key}`],
       [shown, note],
@@ -375,7 +375,7 @@ function wrongAnswer(round: LockRound, hold: Hold): Case | undefined {
   if (fault) {
     const isLost = end.outcome === "not-owner" && round.promiseOf(hold, end.atNs).endNs > end.atNs;
     return isLost
-      ? found("broken assumption", `Before, there had been ${withArticle(fault.name)}`, fault.event, fault.name)
+      ? found("broken assumption", `Holdfast had injected ${withArticle(fault.name)} earlier`, fault.event, fault.name)
       : undefined;
   }
   if (!key?.end || key.end.how === "unknown" || round.capabilities.nodes > 1 || key.type !== "string") return undefined;

@@ -32,18 +32,18 @@ export const classOf = (finding: Pick<Finding, "check" | "class">): FindingClass
 
 /** The first part of a tag. Results and emitted tests have these names. */
 export const checkRegistry: readonly Pick<Check, "name" | "summary" | "classes">[] = Object.entries({
-  exclusion: "No more workers hold a lock than it allows",
+  exclusion: "A lock never has more holders than it allows",
   duplicates: "Every job is done only once",
   "lost work": "Every job is done, or dropped on purpose, and no change is lost",
   "late effects": "A worker writes only while it is certain to hold its lock",
-  validity: "When acquire returns a lock, its key is on a majority of the servers and its lease still runs",
-  ownership: "Only its holder deletes, extends or replaces a key",
+  validity: "When acquire returns a lock, its key is on a majority of the servers and its lease has not expired",
+  ownership: "Only a lock's holder deletes, extends or replaces its key",
   renewal: "A lock that renews itself keeps its key while the servers answer, and no renewal makes a lease shorter",
-  fencing: "Each new holder gets a higher fencing token, and only late holders are refused",
+  fencing: "Each new holder gets a higher fencing token, and only writes from former holders are rejected",
   linearizability: "A lock's results are consistent with the order of its commands at the server",
-  liveness: "A free lock is granted to those who ask for it, and workers take the jobs that wait",
-  hang: "Every call of the lock returns in time, even if with an error",
-  "orphan lock": "A key that nobody holds any more is gone within its TTL",
+  liveness: "A free lock can be acquired, and workers pick up waiting jobs",
+  hang: "Every call to the lock returns or fails within its time limit",
+  "orphan lock": "A key that no longer has a holder disappears within its TTL",
   hygiene: "A lock does not crash its process, leak resources or overload Redis",
 }).map(([name, summary]) => {
   const own = [...classes].flatMap(([tag, text]) =>

@@ -37,12 +37,12 @@ export const release: Checker = {
       fix: "Write the key and its TTL with one command: SET key token NX PX ttl. A later SET without PX removes the TTL.",
     },
     "orphan lock: renewed after a failed release": {
-      title: "The lock went on renewing its key after the job had ended",
+      title: "The lock kept renewing its key after the job had ended",
       why: "The release did not delete the key, and the renewals did not stop, so the key cannot expire.",
-      fix: "Stop the renewals of a key before you send its release, because a release that throws skips the code after it.",
+      fix: "Stop renewing the key before you release it, because a release that throws skips the code after it.",
     },
     "orphan lock: kept alive": {
-      title: "A key that nobody held stayed for longer than its lease",
+      title: "A key without a holder stayed in Redis for longer than its lease",
       why: "The leftover key blocks all other workers.",
       followsFrom: ["validity: long lease", "renewal: wrong unit", "renewal: growing lease", "ownership: extended"],
       timed: true,
@@ -54,13 +54,13 @@ export const release: Checker = {
       timed: true,
     },
     "validity: long lease": {
-      title: "Redis got a lease that is a hundred times too long, or longer still",
+      title: "The lock set a TTL that is at least 100 times too long",
       why: "If the holder dies, nobody gets the lock until the key expires.",
       fix: "Give Redis the TTL in the right unit: PX takes milliseconds, EX takes seconds.",
     },
     "renewal: wrong unit": {
       title: "A renewal made the lease a thousand times as long",
-      why: "The renewal gives milliseconds to a command that takes seconds. If the holder dies, nobody gets the lock until the oversized TTL expires.",
+      why: "The renewal passes milliseconds to a command that takes seconds. If the holder dies, nobody gets the lock until the oversized TTL expires.",
       fix: "Renew with PEXPIRE, which takes milliseconds. EXPIRE and EX take seconds.",
     },
     "renewal: growing lease": {
@@ -77,7 +77,7 @@ export const release: Checker = {
       timed: true,
     },
     "liveness: left by a refusal": {
-      title: "An acquire took the key, but did not grant the lock",
+      title: "An acquire wrote its key to Redis, but did not report success",
       why: "The leftover key blocks all other workers until it expires.",
       suspicion: true,
       timed: true,
@@ -89,8 +89,8 @@ export const release: Checker = {
       suspicion: true,
     },
     "orphan lock: taken after giving up": {
-      title: "The lock took the key after it had given up",
-      why: "The call of acquire had returned without the lock, but its retries continued. The key blocks all other workers until it expires.",
+      title: "The lock wrote its key after acquire had given up",
+      why: "The acquire call had returned without the lock, but its retries continued. The key blocks all other workers until it expires.",
       fix: "Stop retrying when acquire returns. If a late retry still acquires the key, delete the key.",
       suspicion: true,
       timed: true,
@@ -198,7 +198,7 @@ function orphan(round: LockRound, entry: Entry): Case | undefined {
   if (overdue.endNs <= overdue.startNs) return undefined;
   const blocked = blockedDuring(round, name, overdue);
   const last = lastChangeOf(entry);
-  const stood = `On node ${entry.node} the key of ${name} stayed for ${duration(unheld.endNs - unheld.startNs)} although nobody held the lock`;
+  const stood = `On node ${entry.node}, the key for ${name} remained for ${duration(unheld.endNs - unheld.startNs)} although nobody held the lock`;
   const renewals = entry.changes.filter(
     (change) => change.setsTtl && change.atNs > unheld.startNs && change.worker === entry.written.worker,
   );
@@ -212,7 +212,7 @@ function orphan(round: LockRound, entry: Entry): Case | undefined {
       [hold?.execution.releases.at(-1)?.end, "the key stays"],
       [
         last === entry.written ? undefined : last.event,
-        last.ttlMs === null ? "this leaves the key without a TTL" : "its TTL is set for the last time",
+        last.ttlMs === null ? "this leaves the key without a TTL" : "this is the last command that sets the key's TTL",
       ],
       ...blockedNotes(blocked),
     ],
@@ -288,8 +288,8 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
   const diagnosis = () => {
     if (sent)
       return likely(
-        `${commandOf(sent)} deleted nothing. It uses a different token or key than ${commandOf(entry.written.event)}.`,
-        "Release the same key with the same token as at the acquire.",
+        `${commandOf(sent)} deleted nothing. It uses a different token or key from ${commandOf(entry.written.event)}.`,
+        "Release the lock with the key and token that acquire used.",
       );
     if (threw)
       return proven(
@@ -298,7 +298,7 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
       );
     return proven(
       "The release sent no command for the key.",
-      "Release the same key as at the acquire, in the same database.",
+      "Release the lock with the key and database that acquire used.",
     );
   };
   return {
@@ -308,7 +308,7 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
     isHarmless: !blocked,
     diagnosis,
     message: () =>
-      `The key of ${hold.key} stayed on node ${entry.node} for ${duration(entry.endNs - end.atNs)} after ${worker(hold.execution)} had released it.`,
+      `The key for ${hold.key} remained on node ${entry.node} for ${duration(entry.endNs - end.atNs)} after ${worker(hold.execution)} had released it.`,
     notes: () => [
       [entry.written.event, "the key is written"],
       [threw, "the job throws"],
@@ -339,7 +339,7 @@ function writtenAgain(round: LockRound, entry: Entry): Case | undefined {
     diagnosis: () =>
       likely(
         "A renewal was in flight during the release, and recreated the deleted key.",
-        "Wait for a running renewal before the release, and never create the key in a renewal.",
+        "Wait for any in-flight renewal before you release the lock, and never create the key in a renewal.",
       ),
     message: () =>
       `After ${worker(hold.execution)} had released ${hold.key}, ${commandOf(written.event)} wrote its key on node ${node}. The key stayed until it expired.`,

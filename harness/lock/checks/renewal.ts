@@ -24,14 +24,14 @@ export const renewal: Checker = {
   property: "renewal",
   classes: {
     "renewal: ran out": {
-      title: "The key of a lock that renews itself expired while its job ran",
+      title: "A self-renewing lock expired while its job was running",
       why: "No renewal extended the key before the end of its lease.",
       followsFrom: ["renewal: shortened lease"],
       timed: true,
     },
     "renewal: given up": {
       title: "The lock stopped renewing its key, and aborted a job although nothing had gone wrong",
-      why: "Redis answered all the time, but the lock sent no further renewal.",
+      why: "Redis was available throughout, but the lock sent no further renewal.",
       timed: true,
     },
     "renewal: not resumed": {
@@ -43,17 +43,17 @@ export const renewal: Checker = {
     "renewal: shortened lease": {
       title: "A renewal made the lease shorter",
       why: "After the renewal the key's TTL was shorter than before, or shorter than requested.",
-      fix: "Give the key its whole TTL at each renewal, in milliseconds (PEXPIRE).",
+      fix: "Reset the key to its full TTL at each renewal, in milliseconds (PEXPIRE).",
     },
     "linearizability: extended without holding": {
       title: "A renewal succeeded although the worker no longer had the key",
-      why: "The key of the worker was gone before the call, and the job was not told.",
-      fix: "Compare the token and extend the key in one Lua script. If the script extended nothing, answer that the worker is not the owner.",
+      why: "The worker's key was gone before the renewal, and the job was not notified.",
+      fix: "Compare the token and extend the key in one Lua script. If the script extended nothing, report that the worker is not the owner.",
       followsFrom: ["renewal: taken again", "ownership: extended", "ownership: replaced"],
       despiteLostWrites: true,
     },
     "renewal: taken again": {
-      title: "A renewal took a lock again that had expired",
+      title: "A renewal reacquired a lock that had expired",
       why: "The renewal recreated an expired key, so another worker may have held the lock in between.",
       fix: "Extend the key only if it still has the token (compare and PEXPIRE in one Lua script). If the token is gone, report that the worker is not the owner.",
       suspicion: true,
@@ -65,7 +65,7 @@ export const renewal: Checker = {
       suspicion: true,
     },
     "hygiene: lost after release": {
-      title: "The lock reported a loss after it had been released",
+      title: "The lock reported that it was lost after it had already been released",
       why: "Part of the lock, such as a renewal timer, kept running after the release.",
       fix: "Stop the renewal before the release.",
       suspicion: true,
@@ -123,7 +123,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     !isDisturbed(round, hold, sinceNs, Math.min(hold.endNs, expiryNsOf(last)));
   const afterNs = hold.endNs - key.endNs;
   const found = { tag: "renewal: ran out", atNs: key.endNs, weight: afterNs };
-  const expired = `The key of ${hold.key} expired on node ${key.node}`;
+  const expired = `The key for ${hold.key} expired on node ${key.node}`;
   const idle = round.idleRenewalOf(hold, key);
   if (
     idle &&
@@ -134,7 +134,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     const message = () => `${expired} while ${who} held it, although its renewals reached the server in time.`;
     const diagnosis = () =>
       proven(
-        `The renewal, ${commandOf(idle)}, found the key and left its old TTL.`,
+        `The renewal, ${commandOf(idle)}, found the key but did not reset its TTL.`,
         "Reset the key's full TTL at each renewal: PEXPIRE, or SET with PX.",
       );
     const leftNs = key.endNs - round.timeOf(idle);
@@ -147,7 +147,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     const isUnderWay = key.changes.some(({ setsTtl, atNs }) => setsTtl && atNs > last.atNs);
     if (next || idle || isUnderWay || hold.endNs - last.atNs <= DUE_PART * ttlNs || !isFaultFree()) return undefined;
     const message = () =>
-      `${who} was told that it had lost ${hold.key}. The lock had sent no renewal for ${duration(hold.endNs - last.atNs)}, although node ${key.node} answered all the time.`;
+      `${who} was told that it had lost ${hold.key}. The lock had sent no renewal for ${duration(hold.endNs - last.atNs)}, although node ${key.node} was available throughout.`;
     return caseOf(hold, { tag: "renewal: given up", atNs: hold.endNs, message }, ...notes);
   }
   if (key.end?.how !== "expired" || key.endNs < hold.startNs || afterNs <= NOTICES_WITHIN_NS + 2 * round.errorNs)
@@ -164,7 +164,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     isFaultFree(next || mayWait ? undefined : begunNs + 5e6) &&
     lateNs > (round.capabilities.isSimulated ? 0 : ttlNs / 2)
   ) {
-    const message = () => `${expired} while ${who} held it, although the server answered all the time.`;
+    const message = () => `${expired} while ${who} held it, although the server was available throughout.`;
     const diagnosis = () =>
       next
         ? proven(
@@ -188,11 +188,11 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   );
   if (!tellsHolder(round, hold) || wasPaused || isMoved || afterNs <= NOTICES_WITHIN_NS + 2 * waitedNs)
     return undefined;
-  const message = () => `${expired}, and the job of ${who} went on for ${duration(afterNs)} without being told.`;
+  const message = () => `${expired}, and ${who}'s job kept running for ${duration(afterNs)} without being notified.`;
   const diagnosis = () =>
     likely(
       "The lock notices its expiry too late: it either blocks on a renewal's reply, or measures the lease from the reply instead of the request.",
-      "Abort the job by a timer before the lease ends. Count the lease by a monotonic clock from the moment at which the last successful renewal was sent.",
+      "Use a timer to abort the job before the lease expires. Measure the lease with a monotonic clock, from when the last successful renewal was sent.",
     );
   // With several servers, a majority that is counted wrongly leaves the same events. So does a renewal that sets no TTL.
   return caseOf(hold, { ...found, message, ...(round.capabilities.nodes === 1 && !idle && { diagnosis }) }, ...notes);
@@ -243,9 +243,12 @@ function ignoredLoss(round: LockRound, hold: Hold): Case | undefined {
   const renewed = round.renewalsOf(hold).find((event) => round.timeOf(event) > key.endNs);
   if (!isLong || !renewed || isWrittenAgain || isPaused || round.capabilities.nodes > 1) return undefined;
   const message = () =>
-    `Redis lost the key of ${hold.key}, and the job of ${worker(hold.execution)} went on for ${duration(hold.endNs - key.endNs)} without being told.`;
+    `Redis lost the key for ${hold.key}, and ${worker(hold.execution)}'s job kept running for ${duration(hold.endNs - key.endNs)} without being notified.`;
   const diagnosis = () =>
-    likely("The lock treats every reply to a renewal as a success.", "Abort the job if a renewal extended nothing.");
+    likely(
+      "The lock treats every reply to a renewal as a success.",
+      "Abort the job if a renewal did not extend the key.",
+    );
   return caseOf(
     hold,
     { tag: "linearizability: extended without holding", atNs: hold.endNs, message, diagnosis },
@@ -297,7 +300,7 @@ function shortened(round: LockRound, hold: Hold): Case | undefined {
       if (change.ttlMs >= Math.min(dueMs, round.plan.ttlMs) - CLOSE_MS) continue;
       const given = change.ttlMs > 0 ? `only ${durationOfMs(change.ttlMs)}` : "no time, which deletes it";
       const message = () =>
-        `A renewal by ${worker(hold.execution)} shortened its lease on ${hold.key}: on node ${node}, ${commandOf(change.event)} gave the key ${given}, in place of ${durationOfMs(dueMs)} or more.`;
+        `A renewal by ${worker(hold.execution)} shortened its lease on ${hold.key}: on node ${node}, ${commandOf(change.event)} gave the key ${given}, instead of at least ${durationOfMs(dueMs)}.`;
       const notes: Note[] = [
         [before.event, `the key expires ${durationOfMs(before.ttlMs)} after this`],
         [change.event, `the renewal gives it ${given}`],
@@ -332,7 +335,7 @@ function extendedNothing(round: LockRound, hold: Hold): Case | undefined {
     return undefined;
   const anew = later.find(({ startNs }) => startNs <= end.atNs + round.errorNs);
   const message = () =>
-    `The key of ${worker(hold.execution)} for ${hold.key} was ${key.end!.how}. Its next renewal ${anew ? "recreated the key, and " : ""}reported success.`;
+    `The key that ${worker(hold.execution)} held for ${hold.key} was ${key.end!.how}. The worker's next renewal ${anew ? "recreated the key, and " : ""}reported success.`;
   return caseOf(
     hold,
     { tag: anew ? "renewal: taken again" : "linearizability: extended without holding", atNs: end.atNs, message },
@@ -368,9 +371,9 @@ function takenAgain(round: LockRound, hold: Hold): Case | undefined {
   const rival = round
     .holdsNamed(hold.key)
     .find((other) => other !== hold && other.startNs > key.endNs && other.startNs < anew.startNs);
-  const meanwhile = rival ? `, and ${worker(rival.execution)} had held the lock since` : "";
+  const meanwhile = rival ? `, and ${worker(rival.execution)} had held the lock in the meantime` : "";
   const message = () =>
-    `The key of ${worker(execution)} for ${hold.key} had expired${meanwhile}. Its next renewal recreated the key, with ${commandOf(anew.written.event)}. The job went on for ${duration(wentOnNs)} without being told.`;
+    `The key that ${worker(execution)} held for ${hold.key} had expired${meanwhile}. The next renewal recreated the key, with ${commandOf(anew.written.event)}. The job kept running for ${duration(wentOnNs)} without being notified.`;
   const isHarmless = !rival || isDelayed || !tellsHolder(round, hold) || round.capabilities.holders > 1;
   const found = caseOf(
     hold,
@@ -410,7 +413,7 @@ function flood(round: LockRound, hold: Hold): Case | undefined {
   const sent = round.renewal === "none" ? [] : round.renewalsOf(hold, 0);
   if (sent.length <= allowed) return undefined;
   const message = () =>
-    `One acquisition of ${hold.key} took ${sent.length} commands in ${duration(heldNs)}, under a TTL of ${durationOfMs(round.ttlMs)}. The last: ${commandOf(sent.at(-1)!)}.`;
+    `One acquisition of ${hold.key} took ${sent.length} commands in ${duration(heldNs)}, with a TTL of ${durationOfMs(round.ttlMs)}. The last command was ${commandOf(sent.at(-1)!)}.`;
   return caseOf(hold, { tag: "hygiene: too many commands", atNs: hold.endNs, weight: sent.length / allowed, message }, [
     hold.endEvent,
     "the hold ends",
@@ -431,6 +434,6 @@ function lostAfterRelease(round: LockRound, hold: Hold): Case | undefined {
     hold,
     { tag: "hygiene: lost after release", atNs: lost.atNs, message },
     [returned, "its release has returned"],
-    [lost, "the lock says that it is lost"],
+    [lost, "the lock reports that it is lost"],
   );
 }

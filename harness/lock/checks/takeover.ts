@@ -50,18 +50,18 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
   const { hold, key } = gone;
   const { how, by, event } = key.end!;
   const who = worker(hold.execution);
-  notes.push([event, `the key of ${who} is ${how}`]);
+  notes.push([event, `${who}'s key is ${how}`]);
   if (!by) {
     const last = lastLeaseOf(key);
-    notes.push([last.event, `the key of ${who} gets its TTL for the last time`]);
+    notes.push([last.event, `this is the last command that sets the TTL of ${who}'s key`]);
     return {
       ...plain,
-      reason: `the key of ${who} had expired ${duration(key.endNs - last.atNs)} after ${commandOf(last.event)}, and ${who} did not know`,
+      reason: `${who}'s key had expired ${duration(key.endNs - last.atNs)} after ${commandOf(last.event)}, and ${who} did not know`,
     };
   }
   if (how !== "deleted" || by.worker !== hold.execution.worker) {
-    const sender = by.worker === undefined ? "" : ` of worker ${by.worker}`;
-    return { ...plain, reason: `${commandOf(by.event)}${sender} had ${how} the key of ${who}` };
+    const sender = by.worker === undefined ? "" : ` from worker ${by.worker}`;
+    return { ...plain, reason: `${commandOf(by.event)}${sender} had ${how} ${who}'s key` };
   }
   const hasUnreleasedKey = (other: Hold) =>
     other.execution.worker === hold.execution.worker &&
@@ -70,14 +70,14 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
   const diagnosis = () =>
     !by.isChecked && round.holdsNamed(hold.key).some(hasUnreleasedKey)
       ? likely(
-          `${by.event.detail.command} does not check whose key it is, and was meant for the key of an earlier job.`,
+          `${by.event.detail.command} does not check who owns the key, and was meant to release an earlier job's lock.`,
           "Compare the token and delete the key in one Lua script.",
         )
       : likely(
-          "The lock releases the key without waiting for the job.",
+          "The lock releases the key without waiting for the job to finish.",
           "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.",
         );
-  const reason = `${who} had deleted its own key by ${commandOf(by.event)} while its job was running`;
+  const reason = `${who} had deleted its own key with ${commandOf(by.event)} while its job was running`;
   return sameHolder(round, overlap) ?? { tag: "exclusion: released early", reason, notes, diagnosis };
 }
 
@@ -90,11 +90,11 @@ function overwrittenKey(round: LockRound, { holders }: Holders): Omit<Explanatio
         if (!race || !holders.some(({ execution }) => execution === race.execution)) continue;
         const [who, whose] = [worker(race.execution), worker(hold.execution)];
         return {
-          reason: `${commandOf(change.event)} of ${who} had replaced the key of ${whose}`,
+          reason: `${commandOf(change.event)} from ${who} had overwritten ${whose}'s key`,
           diagnosis: () => diagnoseRace(race, change),
           notes: [
             [race.read, `${who} finds the key free`],
-            [entry.written.event, `this writes the key of ${whose}`],
+            [entry.written.event, `this writes ${whose}'s key`],
             [change.event, "this writes over it"],
           ],
         };
@@ -115,13 +115,13 @@ function separateKeys(round: LockRound, { earlier, later }: Holders): Omit<Expla
   if ([second.physicalKey, ...keysOf(later)].some((key) => ofEarlier.has(key))) return undefined;
   const hasHostName = ({ physicalKey, written }: Entry) =>
     physicalKey.includes(hostNameOf(round.plan, written.worker ?? 0) ?? "\n");
-  const fix = "Make the key from the name of the lock alone. Put the holder's identity in the value.";
+  const fix = "Derive the key only from the lock's name. Put the holder's identity in the value.";
   return {
-    reason: `they used two keys, ${first.physicalKey} and ${second.physicalKey}`,
+    reason: `the workers used two different Redis keys, ${first.physicalKey} and ${second.physicalKey}`,
     diagnosis: () =>
       hasHostName(first) && hasHostName(second)
-        ? proven("The key contains the name of the host, so two hosts use two keys for one lock.", fix)
-        : likely("The key contains a worker-specific value, so two workers use two keys for one lock.", fix),
+        ? proven("The key contains the host name, so two hosts use different keys for the same lock.", fix)
+        : likely("The key contains a worker-specific value, so two workers use different keys for the same lock.", fix),
     notes: [
       [first.written.event, `the key of ${worker(earlier.execution)}`],
       [second.written.event, `${worker(later.execution)} writes another key`],
@@ -158,10 +158,10 @@ function sameHolder(round: LockRound, { holders }: Holders): Explanation | undef
       if (!again) continue;
       return {
         tag: "exclusion: same holder",
-        reason: `the lock sent the same value for two jobs, in ${commandOf(again)}`,
+        reason: `the lock used the same owner token for two jobs, in ${commandOf(again)}`,
         notes: [
-          [entry.written.event, "the value of the first job"],
-          [again, "the lock sends the same value for another job"],
+          [entry.written.event, "the first job's token"],
+          [again, "the lock uses the same token for another job"],
         ],
       };
     }
@@ -181,16 +181,16 @@ function trustedClock(
   const explained = (reason: string, fault: FaultWindow, ...notes: Note[]) => ({
     tag: "exclusion: worker's clock",
     reason,
-    notes: [[fault.injected, "the wall clock of a worker moves"], ...notes] satisfies Note[],
+    notes: [[fault.injected, "a worker's wall clock jumps"], ...notes] satisfies Note[],
   });
   const taking = gone?.key.end?.event;
   const wrong = gone && clockBehind(round, gone.key);
   if (wrong && taking && isCommand(taking)) {
-    const reason = `${commandOf(taking)} took the key of ${worker(gone.hold.execution)} by comparing times of the workers' clocks, which differed`;
+    const reason = `${commandOf(taking)} took over ${worker(gone.hold.execution)}'s key by comparing timestamps from the workers' clocks, which differed`;
     return explained(
       reason,
       wrong,
-      [gone.key.written.event, "this writes a time of day"],
+      [gone.key.written.event, "this writes a timestamp"],
       [taking, "this takes the key away"],
     );
   }
@@ -202,7 +202,7 @@ function trustedClock(
     const step = isOver && moved(hold, asked.atNs, from.atNs);
     if (step)
       return explained(
-        `the lock computed the deadline of ${worker(hold.execution)} by its wall clock, which stepped during the call`,
+        `the lock computed ${worker(hold.execution)}'s deadline from the wall clock, which jumped during the call`,
         step,
       );
   }
@@ -212,10 +212,10 @@ function trustedClock(
   const others = round.faultsDuring(silence, gone.hold.execution.worker).filter(({ effects }) => !effects.clock);
   if (!step || others.length > 0 || round.idleRenewalOf(gone.hold, gone.key)) return undefined;
   return {
-    ...explained(`the key of ${worker(gone.hold.execution)} was not renewed after its wall clock had stepped`, step),
+    ...explained(`${worker(gone.hold.execution)} did not renew its key after its wall clock had jumped`, step),
     diagnosis: () =>
       likely(
-        "The lock decides by the wall clock when to renew.",
+        "The lock schedules its renewals with the wall clock.",
         "Use a monotonic clock: performance.now(), or setInterval.",
       ),
   };

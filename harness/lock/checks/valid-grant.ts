@@ -26,7 +26,7 @@ export const validGrant: Checker = {
   classes: {
     "validity: no key": {
       title: "The lock was granted, but its key was on no server",
-      why: "The next worker that asks is granted the same lock.",
+      why: "Any other worker can acquire the same lock at the same time.",
     },
     "validity: no majority": {
       title: "The lock was granted, but its key was on too few servers",
@@ -47,17 +47,17 @@ export const validGrant: Checker = {
       timed: true,
     },
     "validity: used-up lease": {
-      title: "The lease was counted from before the wait for the lock",
+      title: "The lease ran out while acquire was still waiting for the lock",
       why: "The lock computed its expiry time before waiting for the key, and that time passed during the wait.",
       fix: "Give Redis a relative TTL (PX), and recompute any deadline for each attempt.",
     },
     "validity: short lease": {
-      title: "Redis got a shorter lease than the caller was promised",
+      title: "The lock set a shorter TTL in Redis than the caller requested",
       why: "The key expires sooner than the TTL that the worker asked for.",
-      fix: 'Give Redis the whole TTL, in the right unit: PX takes milliseconds, EX takes seconds. If your lock deliberately ignores the requested TTL, declare the capability `lease: "own"`.',
+      fix: 'Give Redis the full TTL, in the right unit: PX takes milliseconds, EX takes seconds. If your lock deliberately ignores the requested TTL, declare the capability `lease: "own"`.',
     },
     "validity: long promise": {
-      title: "The lock promised more time than it had in Redis",
+      title: "The lock reported a later expiry than its key had in Redis",
       why: "The key expires before the expiry time that acquire returned.",
       fix: "Compute the expiry as the time just before the key was written, plus the TTL sent to Redis.",
       followsFrom: ["validity: short lease"],
@@ -106,9 +106,9 @@ function missingKey(round: LockRound, hold: Hold): Case | undefined {
   const rival = standing.find(({ node }) => without.includes(node));
   const [kind, what] =
     own.length > 0
-      ? ["no majority", `its key was on ${own.length} of ${nodes} servers only`]
+      ? ["no majority", `its key was on only ${own.length} of ${nodes} servers`]
       : rival
-        ? ["another's key", `node ${rival.node} had the key of worker ${rival.written.worker}`]
+        ? ["another's key", `node ${rival.node} had worker ${rival.written.worker}'s key`]
         : ["no key", "its key was on no server"];
   const sent = round
     .commandsOn(key, asking)
@@ -176,9 +176,9 @@ function lateGrant(round: LockRound, hold: Hold): Case | undefined {
       weight: byNs,
       limit: isViolation ? undefined : "late grant",
       message: () =>
-        `${worker(hold.execution)} was granted ${hold.key} when its lease on node ${key.node} had been over for ${duration(byNs)}.`,
+        `${worker(hold.execution)} was granted ${hold.key} ${duration(byNs)} after its lease on node ${key.node} had expired.`,
     },
-    [lastLeaseOf(key).event, `the lease on node ${key.node} counts from here`],
+    [lastLeaseOf(key).event, `the lease on node ${key.node} starts here`],
     [hold.acquire.end, "acquire succeeds after the lease has expired"],
   );
 }
@@ -209,7 +209,7 @@ function usedUpLease(round: LockRound, hold: Hold): Case | undefined {
     hold,
     { tag: "validity: used-up lease", weight: startNs - askedNs, message },
     [last, "its last try"],
-    [acquire.end, "it is granted the lock, with nothing left of the lease"],
+    [acquire.end, "it is granted the lock, but the lease has already expired"],
   );
 }
 
@@ -240,7 +240,7 @@ function shortLease(round: LockRound, hold: Hold): Case | undefined {
   const note: Note = [given.event, `the key is given ${durationOfMs(given.ttlMs)}`];
   if (promisesTtl && isShort) {
     const message = () =>
-      `${worker(hold.execution)} was promised ${hold.key} for ${durationOfMs(askedMs)}, and ${commandOf(given.event)} gave the key ${durationOfMs(given.ttlMs!)}.`;
+      `${worker(hold.execution)} requested ${hold.key} for ${durationOfMs(askedMs)}, but ${commandOf(given.event)} set a TTL of ${durationOfMs(given.ttlMs!)}.`;
     return caseOf(hold, { tag: "validity: short lease", weight: askedMs - given.ttlMs, message }, note, [
       hold.acquire.end,
       "and it is granted",
@@ -248,7 +248,7 @@ function shortLease(round: LockRound, hold: Hold): Case | undefined {
   }
   if (!isOverpromised) return undefined;
   const message = () =>
-    `${worker(hold.execution)} was promised ${hold.key} for ${duration(overNs)} longer than Redis keeps the key.`;
+    `The lock told ${worker(hold.execution)} that ${hold.key} expires ${duration(overNs)} later than its key does in Redis.`;
   return caseOf(hold, { tag: "validity: long promise", weight: overNs, message }, note, [
     from,
     `the lock claims to be valid for another ${duration(endNs - from.atNs)}`,

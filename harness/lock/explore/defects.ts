@@ -228,7 +228,7 @@ export class Defects {
     const tag = [...this.unconfirmed].find((one) => !this.reported.has(nameOf({ kind: "violation", tag: one })));
     return (
       tag &&
-      `The search saw "${tag}", but a fresh process did not. The lock may keep state from one schedule to the next, such as in a package or a file.`
+      `The search found "${tag}", but could not reproduce it in a fresh process. The lock may keep state between schedules, for example in a dependency or a file.`
     );
   }
 

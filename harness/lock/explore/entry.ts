@@ -16,7 +16,7 @@ function limitErrorOutput(): void {
   process.stderr.write = (text: string | Uint8Array, ...rest: unknown[]) => {
     if (!String(text).startsWith(OF_BROKEN_CONNECTION)) {
       if (left > 0) write(text);
-      if (left === 0) write("Further error output of the lock is not shown.\n");
+      if (left === 0) write("Further error output from the lock is not shown.\n");
       left -= 1;
     }
     const done = rest.at(-1);

@@ -106,24 +106,24 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
     case "worker-clock": {
       const [sign, way] = fault.stepMs > 0 ? ["+", "forward"] : ["-", "back"];
       const sizeMs = Math.abs(fault.stepMs);
-      const happened = `the clock of worker ${worker} stepped ${way} by ${secondsOfMs(sizeMs)}`;
+      const happened = `worker ${worker}'s clock jumped ${way} by ${secondsOfMs(sizeMs)}`;
       return [[`target=worker:${worker}`, `step=${sign}${sizeMs}ms`], happened];
     }
     case "latency":
       return [
         [`target=client:${worker}`, `base=${forMs}ms`, lasts],
-        `all replies to worker ${worker} began to come ${seconds} late`,
+        `all replies to worker ${worker} started arriving ${seconds} late`,
       ];
     case "reset":
-      return [[`target=client:${worker}`, lasts], `the connections of worker ${worker} were reset for ${seconds}`];
+      return [[`target=client:${worker}`, lasts], `worker ${worker}'s connections were reset for ${seconds}`];
     case "partition":
-      return [[`a=client:${worker}`, `b=${nodes}`, lasts], `worker ${worker} did not reach ${redis} for ${seconds}`];
+      return [[`a=client:${worker}`, `b=${nodes}`, lasts], `worker ${worker} could not reach ${redis} for ${seconds}`];
     case "delay-reply":
       return [[`base=${forMs}ms`], `got the reply ${seconds} late`];
     case "delay-request":
       return [[`delay=${forMs}ms`], `it reached Redis ${seconds} late`];
     case "error-reply":
-      return [[], "got an error in place of the reply"];
+      return [[], "got an error reply"];
     case "lose-reply":
       return [[], "the reply was lost"];
     case "reset-after-apply":
@@ -144,7 +144,7 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
     case "redis-failover":
       return [
         [`lag=${fault.lagMs}ms`, `for=${measureLengthMs(fault)}ms`],
-        `the replica fell behind, and it replaced the primary ${secondsOfMs(fault.lagMs)} later`,
+        `the replica fell behind, and was promoted to primary ${secondsOfMs(fault.lagMs)} later`,
       ];
   }
 }

@@ -63,7 +63,7 @@ function variedOf({ renewal, holder }: MeasuredLock): Varied[] {
   const longJob: Varied = {
     fault: "long job",
     schedules: (ms) => [askedFor(ms, renewal)],
-    say: (howMuch) => `A job may last ${howMuch}, because the lock is not renewed.`,
+    say: (howMuch) => `The lock is not renewed, so it tolerates a job duration of ${howMuch}.`,
   };
   return [
     ...(renewal === "none" ? [longJob] : []),
@@ -71,12 +71,12 @@ function variedOf({ renewal, holder }: MeasuredLock): Varied[] {
       fault: "worker-stop",
       schedules: (forMs) =>
         during([...afterCommands, ...inHold].map((when) => ({ name: "worker-stop", worker, when, forMs }))),
-      say: (howMuch) => `A worker may pause for ${howMuch}.`,
+      say: (howMuch) => `The lock tolerates a worker pause of ${howMuch}.`,
     },
     {
       fault: "redis-pause",
       schedules: (forMs) => during([at(0), ...inHold].map((when) => ({ name: "redis-pause", when, forMs }))),
-      say: (howMuch) => `Redis may pause for ${howMuch}.`,
+      say: (howMuch) => `The lock tolerates a Redis pause of ${howMuch}.`,
     },
     {
       fault: "delay-reply",
@@ -89,19 +89,19 @@ function variedOf({ renewal, holder }: MeasuredLock): Varied[] {
             command: nthCommand(nth, command),
           })),
         ),
-      say: (howMuch) => `One reply may be late by ${howMuch}.`,
+      say: (howMuch) => `The lock tolerates one reply being delayed by ${howMuch}.`,
     },
     {
       fault: "worker-clock forward",
       schedules: clockSteps,
       lengthsMs: [LONGEST_MS],
-      say: (howMuch) => `A worker's clock may jump forward by ${howMuch}.`,
+      say: (howMuch) => `The lock tolerates a worker's clock jumping forward by ${howMuch}.`,
     },
     {
       fault: "worker-clock back",
       schedules: (ms) => clockSteps(-ms),
       lengthsMs: [LONGEST_MS],
-      say: (howMuch) => `A worker's clock may jump back by ${howMuch}.`,
+      say: (howMuch) => `The lock tolerates a worker's clock jumping back by ${howMuch}.`,
     },
   ];
 }

@@ -84,7 +84,7 @@ export const withRenewal = (lock: ScenarioLock, renewal: Observed["renewal"]): S
 export function whyInconclusive({ index }: LockRound): string | undefined {
   const releases = index.armRound.events.filter(({ op, phase }) => op === "release" && phase !== "invoke");
   if (releases.length === 0 || releases.some(({ error }) => error === undefined)) return undefined;
-  return `Without any fault, each release of the lock ended with an error: ${releases[0]!.error}`;
+  return `Every release of the lock failed, even without faults: ${releases[0]!.error}`;
 }
 
 /** Runs one job that outlives the lease. This shows whether the lock renews itself, and whether it can tell the job of a loss. */
@@ -98,7 +98,7 @@ async function observeRenewal(lock: ScenarioLock, play: Player): Promise<Pick<Ob
 
 const LOSS_NOT_TOLD =
   "This lock renews its key, but cannot tell a job that the lock is lost. Call work(signal) with an AbortSignal, and abort it when no renewal " +
-  "has succeeded for nearly a lease. Then the search tests this, too.";
+  "has succeeded for almost one TTL. The search will then test that signal too.";
 
 export function holderIn(round: LockRound): Holder | undefined {
   const { index } = round;

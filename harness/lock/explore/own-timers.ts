@@ -82,7 +82,7 @@ export class TimerFollower {
   /** The timers that no schedule waited for, as an entry of `leftOut`. */
   listUnfollowed(): string[] {
     const lengths = new Set(this.unfollowedMs.toSorted((a, b) => a - b).map((ms) => duration(ms * 1e6)));
-    return lengths.size === 0 ? [] : [`the end of the lock's timers of ${[...lengths].join(", ")}`];
+    return lengths.size === 0 ? [] : [`what happens when the lock's long timers fire (${[...lengths].join(", ")})`];
   }
 }
 

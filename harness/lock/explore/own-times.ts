@@ -96,7 +96,9 @@ export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule):
 /** What the schedules did not wait for, as entries of `leftOut`. */
 export function listUnawaited({ leaseMs, longestWaitMs, wait }: OwnTimes): string[] {
   return [
-    ...(leaseMs > longestWaitMs ? [`the end of a dead holder's lease of ${duration(leaseMs * 1e6)}`] : []),
+    ...(leaseMs > longestWaitMs
+      ? [`what happens when a crashed holder's ${duration(leaseMs * 1e6)} lease expires`]
+      : []),
     ...(wait?.hasGivenUp === false && wait.forMs > AT_ONCE_MS
       ? [`waits of more than ${duration(wait.forMs * 1e6)}`]
       : []),

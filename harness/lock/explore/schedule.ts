@@ -113,7 +113,9 @@ function parse<Value>(schema: z.ZodType<Value>, given: unknown, what: string): V
   const parsed = schema.safeParse(given);
   if (parsed.success) return parsed.data;
   const problems = parsed.error.issues.map(({ path, message }) => `  - ${path.join(".")}: ${message}`);
-  throw new UsageError(`This is not a ${what} of harness explore:\n${problems.join("\n")}`, { code: "BAD_SCHEDULE" });
+  throw new UsageError(`This is not a valid ${what} for harness explore:\n${problems.join("\n")}`, {
+    code: "BAD_SCHEDULE",
+  });
 }
 
 /** One job that lasts longer than two leases, without any fault. */

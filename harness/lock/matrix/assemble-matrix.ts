@@ -147,7 +147,7 @@ function statusOf({
   missing: number;
 }): Pick<MatrixResult, "status" | "statusReason"> {
   if (interrupted !== undefined || missing > 0) {
-    const left = missing > 0 ? ` ${missing} cells are still to run: continue with --resume.` : "";
+    const left = missing > 0 ? ` ${missing} matrix cells have not run yet: continue with --resume.` : "";
     return { status: "interrupted", statusReason: `${interrupted ?? "It was cut short."}${left}` };
   }
   if (failing.length > 0) {
@@ -204,13 +204,12 @@ export function judgeSelfTest(
   if (wrong.length > 0)
     return { status: "failed", statusReason: `The checks are wrong: ${describeCases(wrong)}.`, cases };
   const open = cases.filter(({ checks, verdict }) => checks.length > 0 && verdict === "not reached");
-  if (open.length > 0)
-    return { status: "unknown", statusReason: `Nothing is proven of ${describeCases(open)}.`, cases };
+  if (open.length > 0) return { status: "unknown", statusReason: `No verdict for ${describeCases(open)}.`, cases };
   const broken = cases.filter(({ checks }) => checks.length > 0);
   const sound = cases.filter(({ checks, verdict }) => checks.length === 0 && verdict === "as expected");
   return {
     status: "passed",
-    statusReason: `The checks detected ${broken.length} deliberately broken locks, and found nothing in ${sound.length} cells of correct locks.`,
+    statusReason: `The checks detected ${broken.length} deliberately broken locks, and raised no false alarm in ${sound.length} tests of correct locks.`,
     cases,
   };
 }

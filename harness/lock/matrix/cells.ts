@@ -50,7 +50,9 @@ function faultInsideWorker(lock: MatrixLock, scenario: Scenario): string | undef
 function sharedKey(lock: MatrixLock, scenario: Scenario): string | undefined {
   const { load } = scenario.plan(lock);
   const isShared = "jobs" in load ? new Set(load.jobs.map(({ key }) => key)).size < load.jobs.length : "keys" in load;
-  return isShared ? "it refuses a key whose work is done, and here several jobs share a key" : undefined;
+  return isShared
+    ? "this lock allows only one completed job per key, and this test runs several jobs with the same key"
+    : undefined;
 }
 
 function cellSeed(seed: number, scenario: string, repeat: number): number {

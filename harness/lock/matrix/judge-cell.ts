@@ -41,7 +41,7 @@ export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord)
       );
       return {
         verdict: "held",
-        reason: `The planned situation occurred, and no property was violated.${notes.join("")}`,
+        reason: `The situation under test occurred, and no property was violated.${notes.join("")}`,
         ...outcome,
       };
     }

@@ -123,7 +123,7 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
     adaptive.wasLate(startedMs);
     // Other work may keep the machine busy for a while. So the last try comes at the end.
     if (tried < MAX_TRIES) return tried === MAX_TRIES - 1 ? "at the end" : "again";
-    const again = "The machine was still too busy when this cell was retried with fewer cells in parallel.";
+    const again = "The machine was still too busy when this test was retried with fewer tests in parallel.";
     keep(cell, outcome.verdict === "unknown" ? { ...outcome, reason: `${late} ${again}` } : outcome);
     return undefined;
   }

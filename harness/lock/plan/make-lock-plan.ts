@@ -158,9 +158,7 @@ function planArms({ ack, locks, control }: LockExperiment, withControl: boolean)
 function refuseNamesakes(names: readonly string[]): void {
   const twice = names.find((name, index) => names.indexOf(name) !== index);
   if (twice === undefined) return;
-  throw impossible(
-    `Two locks have the name ${twice}. Give one of them a file with another name, or test them in two runs.`,
-  );
+  throw impossible(`Two locks have the name ${twice}. Rename one of the files, or test the locks in separate runs.`);
 }
 
 function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boolean): PlannedArm {
@@ -270,16 +268,16 @@ export function planNotes(plan: LockPlan): string[] {
   if (findHotKeys(plan)) return notes;
   if (plan.load.kind === "max") {
     notes.push(
-      "Rate max acquires and releases unique keys: no queue, no job, no baseline and no faults; it measures cost only.",
+      "--rate max measures only performance: workers acquire and release unique keys, without a queue, jobs, a baseline or faults.",
     );
   } else if (plan.ack === "after") {
     notes.push(
-      "With --ack after, workers never check whether a job has been redelivered. That check is the only difference between the two baselines, so none-literal is skipped.",
+      "With --ack after, workers never check whether a job has been redelivered. That check is the only difference between the two baselines, so the second baseline, none-literal, is skipped.",
     );
   }
   const anyFault = plan.rounds.some((round) => round.faults.length > 0);
   if (!anyFault && plan.load.kind === "open") {
-    notes.push("Without faults the run measures cost only and shows nothing about safety.");
+    notes.push("Without faults, the run measures only performance and says nothing about safety.");
   }
   return notes;
 }
@@ -324,7 +322,7 @@ export function describePlan(plan: LockPlan, descriptions: readonly FaultDescrip
     ],
     [
       "queue",
-      `visibility ${formatDurationMs(plan.visibilityMs)}, claims every ${formatDurationMs(plan.claimIntervalMs)}, acknowledged ${plan.ack === "after" ? "after" : "before"} the release, refused jobs: ${plan.onSkip}`,
+      `visibility timeout ${formatDurationMs(plan.visibilityMs)}, checked every ${formatDurationMs(plan.claimIntervalMs)}, acknowledged ${plan.ack === "after" ? "after" : "before"} the release, refused jobs: ${plan.onSkip}`,
     ],
     ["rounds", `${rounds.length} of ${formatDurationMs(plan.roundMs)}, each with every lock and baseline`],
   ];

@@ -18,7 +18,8 @@ export function* mistakesOfFault(fault: PlannedFault, description: FaultDescript
     if (value === undefined && parameter.required) yield `the parameter ${name} is missing`;
     if (value !== undefined) yield* mistakesOfValue(name, parameter, fault.parameters);
   }
-  if (fault.forMs !== undefined && !description.lasts) yield "it is instantaneous, and takes no forMs";
+  if (fault.forMs !== undefined && !description.lasts)
+    yield "this fault is instantaneous, so it cannot have a duration (forMs)";
   // A partition acts only on its targets, and the checks read them to see who was cut off.
   const links = fault.sides ? linksBetween(fault.sides).flatMap(({ names }) => names) : fault.targets;
   if (inOrder(links) !== inOrder(fault.targets))

@@ -102,7 +102,7 @@ export class RemoteHosts {
     const listening = typeof address === "object" && address ? address.port : port;
     const shown = host.includes(":") ? `[${host}]` : host;
     const { token, tellsToken, workers, tell } = this.options;
-    tell(`Waiting for hosts that run ${workers.length} of the workers. On each of them:`);
+    tell(`Waiting for other hosts to run ${workers.length} of the workers. On each host, run:`);
     const given = tellsToken ? `HARNESS_JOIN_TOKEN=${token} ` : "";
     tell(`  ${given}harness worker --join ${shown}:${listening}${tellsToken ? "" : "   (with the token of this run)"}`);
   }
@@ -246,7 +246,9 @@ export class RemoteHosts {
         if (alignment) return alignment;
       }
       if (performance.now() > deadline) {
-        throw new Error(`the clock offset of ${host.name} is not known: the effect log cannot be reached from there`);
+        throw new Error(
+          `the clock offset of ${host.name} cannot be measured: that host cannot reach the server that records job effects`,
+        );
       }
       await new Promise((resolve) => setTimeout(resolve, 20));
     }

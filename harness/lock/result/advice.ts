@@ -49,7 +49,7 @@ function ttlNotes({ jobTimeP999Ms, suggestedTtlMs }: ReturnType<typeof ttlAdvice
     {
       topic: "ttl",
       text:
-        `The TTL of this run, ${duration(ttlMs * 1e6)}, is ${relation} the time for which its ${kind} jobs held the lock: up to ${duration(jobTimeP999Ms * 1e6)}, including pauses. ` +
+        `The ${kind} jobs held the lock for up to ${duration(jobTimeP999Ms * 1e6)}, including pauses. This run's TTL of ${duration(ttlMs * 1e6)} is ${relation} that duration. ` +
         `For such jobs, use a TTL of ${duration(suggestedTtlMs * 1e6)} or more, or renew the lock while the job runs.`,
     },
   ];
@@ -63,7 +63,7 @@ function expiredHoldNotes(findings: readonly Finding[]): Note[] {
       text:
         `In ${arm}, ${count === 1 ? "a worker" : `${count} times a worker`} kept working after its lease had ended, while another worker held the key. ` +
         "Renew the lock while the job runs, after each third of the TTL, and stop the job when the lock is lost. " +
-        "Or let the resource refuse late writes by a fencing token. If the whole process pauses, only fencing helps.",
+        "Or use fencing tokens, so that the protected resource rejects late writes. If the whole process pauses, only fencing helps.",
     }));
 }
 
@@ -73,8 +73,8 @@ function assumptionNotes(findings: readonly Finding[]): Note[] {
     .map(({ arm, message }) => ({
       topic: "fencing",
       text:
-        `In ${arm}, a fault broke an assumption that the lock depends on (${message}) No TTL and no renewal helps against this. ` +
-        "Use fencing tokens that the resource checks, and keep their counter where such a fault cannot delete it.",
+        `In ${arm}, a fault broke an assumption that the lock depends on (${message}) Neither a longer TTL nor renewal prevents this. ` +
+        "Make the protected resource check fencing tokens, and keep the token counter where such a fault cannot delete it.",
     }));
 }
 
@@ -107,7 +107,7 @@ function droppedNotes(ofLocks: readonly RoundFacts[]): Note[] {
       topic: "skip",
       text:
         `${dropped === 1 ? "A job was" : `${dropped} jobs were`} acknowledged without being done, because the key was held (--on-skip drop). ` +
-        "Dropping is safe if the lock's holder does the same work. If it does other work, or can die, let the queue deliver such jobs again (--on-skip leave).",
+        "Dropping is safe if the lock's holder does the same work. If the holder does different work or can crash, let the queue redeliver such jobs (--on-skip leave).",
     },
   ];
 }
@@ -118,7 +118,7 @@ function worthNotes({ product, worthIt, threshold, meanJobMs }: Advice["lockWort
     {
       topic: "lock-worth-it",
       text:
-        `Two jobs hardly ever run at the same time: ${meanJobMs.toFixed(1)} ms of critical code x the jobs per second is ${product.toPrecision(2)}, below ${threshold}. ` +
+        `Jobs rarely overlap: the critical section (${meanJobMs.toFixed(1)} ms) times the job rate gives ${product.toPrecision(2)} concurrent jobs on average, which is below ${threshold}. ` +
         "So different jobs need no lock. But if your queue can deliver one job twice, you still need a lock, or a job that is idempotent.",
     },
   ];

@@ -80,8 +80,8 @@ function ofFailure({ detail = {}, error }: HistoryEvent): FaultFacts {
 function ofMissed({ id, name, targets, parameters, trigger }: PlannedFault, isExcused: boolean): FaultFacts {
   const waited =
     trigger.kind === "at"
-      ? `did not happen, although it was planned at ${trigger.atMs} ms`
-      : `did not happen, because ${trigger.command ?? trigger.event} number ${trigger.nth} did not come in time`;
+      ? `was not injected, although it was planned at ${trigger.atMs} ms`
+      : `was not injected, because its trigger (${trigger.command ?? trigger.event} number ${trigger.nth}) did not occur in time`;
   return {
     id,
     name,

@@ -37,7 +37,7 @@ export async function recheck(
   const stored = readResult(folder);
   if (stored.kind !== "lock") {
     throw new UsageError(
-      `${folder} is a run of the kind ${stored.kind}. Only lock runs have a history that can be checked again.`,
+      `${folder} contains a run of type "${stored.kind}". Only lock runs have a history that can be checked again.`,
     );
   }
   const run = await readStoredRun(folder);

@@ -48,7 +48,8 @@ export function conclude(input: Concluding): { properties: Property[]; status: S
   const reasons = {
     failed: () => listed(failures) || messagesOf("violated"),
     unknown: () =>
-      messagesOf("not tested") || sentence(input.doubts[0]?.message ?? "Only baselines ran, so no lock was tested"),
+      messagesOf("not tested") ||
+      sentence(input.doubts[0]?.message ?? "Only the baselines without a lock ran, so no lock was tested"),
     passed: () => passedReason(input),
   };
   return { properties, status, statusReason: reasons[status]() };
@@ -81,7 +82,7 @@ export function whyWithoutPower({
 /** Why the run could not have failed, and what helps. */
 function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Power, plan: LockPlan): string {
   const ranMs = plan.roundMs * plan.rounds.length;
-  const needs = `a verdict needs ${ENOUGH.concurrentDuplicates} such jobs, during at least ${ENOUGH.faultWindows} faults`;
+  const needs = `a verdict needs ${ENOUGH.concurrentDuplicates} duplicated jobs, spread over at least ${ENOUGH.faultWindows} faults`;
   if (seen === 0) {
     return (
       `Without a lock, no job ran twice at the same time in ${duration(ranMs * 1e6)}. So a lock that does nothing would have passed too: ${needs}. ` +
@@ -102,14 +103,14 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Powe
 const DURATION_FACTOR = 1.5;
 
 function passedReason({ plan, arms, bounds }: Concluding): string {
-  if (findHotKeys(plan)) return "There were no faults. `harness matrix` shows which faults a lock survives.";
+  if (findHotKeys(plan)) return "No faults were injected. `harness matrix` shows which faults a lock survives.";
   if (costOnly(plan)) {
     const tookLonger = arms.some(({ role, jobs }) => role === "control" && jobs.duplicated > 0);
     const why = ` Some jobs took longer than the visibility timeout of ${duration(plan.visibilityMs * 1e6)}. The queue delivered them again, and without a lock they ran twice.`;
-    return `There were no faults. So this run measures only cost, and says nothing about safety.${tookLonger ? why : ""}`;
+    return `No faults were injected, so this run measures only performance and says nothing about safety.${tookLonger ? why : ""}`;
   }
   const windows = Math.min(...bounds.map(({ faultWindows }) => faultWindows.n));
-  return `Nothing was found in ${count(windows, "fault window")}. \`harness explore\` tests hundreds of schedules in ten seconds.`;
+  return `No violation was found in ${count(windows, "fault window")} (periods with an active fault). \`harness explore\` tests hundreds of schedules in ten seconds.`;
 }
 
 export function costOnly({ rounds, load }: LockPlan): boolean {

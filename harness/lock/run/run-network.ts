@@ -136,8 +136,8 @@ function refuseServerLinks({ rounds, topology }: RunNetworkOptions["plan"]): voi
   const fault = rounds.flatMap(({ faults }) => faults).find((one) => isAboutServerLinks(one, topology));
   if (!fault) return;
   throw new UnavailableError(
-    `This system has only one loopback address (127.0.0.1, as on macOS), so that the proxy cannot tell the connections of ` +
-      `replicas and sentinels from those of others: ${fault.name} (${fault.id}) cannot be injected here. Remove it, or run it on Linux or in the image (docs/reference/many-machines.md).`,
+    `This system has only one loopback address (127.0.0.1, as on macOS), so the proxy cannot distinguish replica and sentinel ` +
+      `connections from others. The fault ${fault.name} (${fault.id}) cannot be injected here. Remove it, or run it on Linux or in Holdfast's container image (docs/reference/many-machines.md).`,
     { code: "ONE_LOOPBACK_ADDRESS" },
   );
 }

@@ -213,7 +213,8 @@ async function agreedPrimary(nodes: readonly RedisNodeHandle[], group: SentinelG
     } catch (error) {
       if (performance.now() > deadline) throw error;
     }
-    if (performance.now() > deadline) throw new Error("the sentinels name a primary that does not act as one");
+    if (performance.now() > deadline)
+      throw new Error("the server that the sentinels report as the primary is not acting as a primary");
     await sleep(50);
   }
 }
@@ -273,8 +274,8 @@ const CAP_SYS_ADMIN = 21n;
 function refuseWithoutMount(): void {
   if (process.platform === "linux" && mayMount()) return;
   throw new UnavailableError(
-    "The fault redis-disk-full fills a small disk of its own (tmpfs), which requires root on Linux, in a container also " +
-      "--cap-add SYS_ADMIN. Run the harness with these rights, or use redis-misconf, which refuses writes for a similar reason.",
+    "The fault redis-disk-full fills a small disk of its own (tmpfs), which requires root on Linux " +
+      "(and --cap-add SYS_ADMIN in a container). Run Holdfast with these privileges, or use redis-misconf, which refuses writes for a similar reason.",
     { code: "NO_MOUNT" },
   );
 }

@@ -24,7 +24,9 @@ const parsers: Readonly<Record<SweptOption, (text: string) => number>> = {
   rate(text) {
     const rate = parseRate(text);
     if (rate === "max")
-      throw new UnitError("A sweep cannot include the rate max. Omit the list of values to find the highest rate.");
+      throw new UnitError(
+        '"max" is not a valid rate in a sweep. To find the highest sustainable rate, use --sweep rate without values.',
+      );
     return rate.perMinute / 60;
   },
 };

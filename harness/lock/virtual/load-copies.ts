@@ -180,5 +180,5 @@ async function load({ lock, call, job, queue }: Paths, loader: Loader): Promise<
 }
 
 function noQueue(): never {
-  throw new Error("this simulation has a queue of its own");
+  throw new Error("this simulation provides its own job queue, so it cannot open another");
 }

@@ -79,7 +79,7 @@ export async function connectWorker(
         mayWait: findHotKeys(plan) !== undefined,
       }),
     ).catch((error: unknown) => {
-      throw new Error(`createLock of ${path} threw: ${messageOf(error)}`, { cause: error });
+      throw new Error(`createLock() in ${path} threw: ${messageOf(error)}`, { cause: error });
     }),
     path,
   );

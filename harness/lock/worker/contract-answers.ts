@@ -22,7 +22,7 @@ export function acquireAnswer(answer: AcquireOutcome, path: string): AcquireOutc
   refuseUnknown("acquire", answer, ACQUIRE, path);
   if (answer.outcome === "granted" && (typeof answer.token !== "string" || answer.token === "")) {
     throw new ContractBreach(
-      `acquire of ${path} returned ${shown(answer)}; a granted result must have a \`token\`, a string that identifies the acquisition`,
+      `acquire() in ${path} returned ${shown(answer)}; a granted result must have a \`token\`, a string that identifies the acquisition`,
     );
   }
   return answer;
@@ -57,7 +57,7 @@ export function readError(answer: ExtendOutcome | ReleaseOutcome): string | unde
 export function lostNotice(notice: Parameters<LostListener>[0], path: string): Parameters<LostListener>[0] {
   if (typeof notice?.key === "string" && typeof notice.token === "string") return notice;
   throw new ContractBreach(
-    `${path} called its listener of onLost with ${shown(notice)}; it has to be called with { key, token, reason }`,
+    `${path} called the onLost listener with ${shown(notice)}; the argument must be { key, token, reason }`,
   );
 }
 
@@ -78,7 +78,7 @@ function refuseUnknown<Answer extends { outcome: string }>(
 ): Answer {
   if (known.includes((answer as Answer | null | undefined)?.outcome as string)) return answer;
   const wanted = known.map((word) => `"${word}"`).join(" | ");
-  throw new ContractBreach(`${name} of ${path} returned ${shown(answer)}; it has to return { outcome: ${wanted} }`);
+  throw new ContractBreach(`${name}() in ${path} returned ${shown(answer)}; it must return { outcome: ${wanted} }`);
 }
 
 function shown(answer: unknown): string {

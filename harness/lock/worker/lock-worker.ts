@@ -101,7 +101,7 @@ export class LockWorker {
    * @param limitMs how long createLock may wait
    */
   async connect(limitMs: number): Promise<readonly KeyTemplate[] | null> {
-    if (!this.loaded) throw new Error("The worker was told to connect before it had loaded anything");
+    if (!this.loaded) throw new Error("The worker was told to connect before it had loaded its modules");
     const { assignment } = this.loaded;
     const { isBenchmark, startedAtMonotonicNs } = assignment;
     const journal = isBenchmark ? nullJournal(BigInt(startedAtMonotonicNs)) : journalOf(assignment);
@@ -127,7 +127,7 @@ export class LockWorker {
     const connected = await withinWait(limitMs, connecting);
     if (connected === LATE) {
       throw new Error(
-        `createLock of ${assignment.arm.lock.path} had not returned after ${limitMs / 1_000} s. ` +
+        `createLock() in ${assignment.arm.lock.path} had not returned after ${limitMs / 1_000} s. ` +
           "Look for a promise that never resolves, or a connection that it waits for",
       );
     }
@@ -244,7 +244,7 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /NOPERM/,
-    "Allow the user of --redis to run this command on keys with the prefix (ACL SETUSER), or name another user.",
+    "Allow the Redis user in --redis to run this command on the run's keys (ACL SETUSER), or connect as another user.",
   ],
   [
     /certificate|wrong version number|EPROTO|ERR_SSL|ERR_TLS|ECONNREFUSED|ENOTFOUND|EHOSTUNREACH|ECONNRESET|max retries per request|Connection is closed/i,
@@ -264,11 +264,11 @@ export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssign
     TRY_LIMIT_MS,
     acquired.catch((error: unknown): AcquireOutcome => ({ outcome: "failed", error })),
   );
-  const given = `though the Redis that it was given (${lockNodes.map(({ host, port }) => `${host}:${port}`).join(", ")}) answers`;
+  const given = `although its Redis (${lockNodes.map(({ host, port }) => `${host}:${port}`).join(", ")}) is reachable`;
   if (outcome === LATE) {
     throw new Error(
-      `acquire of ${path} had not returned after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves, or for a ` +
-        `client that connects to another address: pass on \`host\`, \`port\` and \`tls\` of the node, ${AS_IOREDIS_DOES}.`,
+      `acquire() in ${path} had not returned after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves, or for a ` +
+        `client that connects to another address: give it the node's \`host\`, \`port\` and \`tls\`, ${AS_IOREDIS_DOES}.`,
     );
   }
   if (lockNodes[0]?.cluster) await withinWait(TRY_LIMIT_MS, refuseSingleNodeClient(lock, path, plan.ttlMs));
@@ -279,7 +279,7 @@ export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssign
     );
     if (released === LATE) {
       throw new Error(
-        `release of ${path} had not returned after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves.`,
+        `release() in ${path} had not returned after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves.`,
       );
     }
   }

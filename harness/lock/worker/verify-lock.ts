@@ -11,23 +11,23 @@ export const PROBE_KEY = "holdfast-key-1";
 export function verifyLock(lock: unknown, path: string): Lock {
   if (typeof lock !== "object" || lock === null) {
     const given = lock === undefined ? "nothing" : typeof lock === "function" ? "a function" : String(lock);
-    throw new Error(`createLock of ${path} returned ${given}; it must return a lock, or a promise of one`);
+    throw new Error(`createLock() in ${path} returned ${given}; it must return a lock, or a promise of one`);
   }
   const made = lock as Partial<Lock>;
   if (made.close === undefined) Object.assign(made, { staysOpen: true, close: async () => {} });
   const functions = ["acquire", "release", "redisKeys", "close"] as const;
   const missing = functions.filter((name) => typeof made[name] !== "function");
   if (missing.length > 0) {
-    throw new Error(`the lock that ${path} makes lacks ${missing.map((name) => `\`${name}\``).join(", ")}`);
+    throw new Error(`the lock created by ${path} lacks ${missing.map((name) => `\`${name}\``).join(", ")}`);
   }
   const { capabilities } = made;
   if (typeof capabilities !== "object" || capabilities === null) {
-    throw new Error(`the lock that ${path} makes has no \`capabilities\``);
+    throw new Error(`the lock created by ${path} has no \`capabilities\``);
   }
   const flaw = flawOfCapabilities(capabilities);
   if (flaw !== undefined) throw new Error(`the \`capabilities\` of ${path} say ${flaw}`);
   if (capabilities.renewal === "manual" && typeof made.extend !== "function") {
-    throw new Error(`${path} says that renewal is manual, but its lock has no \`extend\``);
+    throw new Error(`${path} declares manual renewal, but its lock has no \`extend\` method`);
   }
   refuseStrangeKeys(made as Lock, path);
   return made as Lock;

@@ -91,7 +91,7 @@ async function startMembers(context: TopologyContext): Promise<Member[]> {
   const { redis, network } = context;
   if (redis.container?.network === "published") {
     throw new UnavailableError(
-      "The nodes of a cluster cannot reach each other in containers on this system. Install Redis, or name one with --redis-bin.",
+      "Redis Cluster nodes in containers cannot reach each other on this system. Install Redis, or select a binary with --redis-bin.",
       { code: "NO_CLUSTER" },
     );
   }
@@ -146,7 +146,7 @@ async function introduce(members: readonly Member[]): Promise<void> {
 async function promote(replica: Member, members: readonly Member[]): Promise<void> {
   await replica.admin.call("CLUSTER", "FAILOVER", "TAKEOVER");
   for (const member of members.filter(({ server }) => server?.alive)) {
-    await until(`${member.name} does not know that ${replica.name} is a primary`, () => isOwner(replica, member));
+    await until(`${member.name} has not recognized ${replica.name} as the new primary`, () => isOwner(replica, member));
   }
 }
 

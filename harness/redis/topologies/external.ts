@@ -96,19 +96,16 @@ function refuseRepeated(addresses: readonly NodeAddress[]): void {
   const repeated = places.findIndex((place, index) => places.indexOf(place) !== index);
   if (repeated < 0) return;
   const address = printableAddress(addresses[repeated] as NodeAddress);
-  throw new UsageError(
-    `--redis names the server of ${address} twice: the nodes of a lock must be independent servers.`,
-    {
-      code: "REPEATED_REDIS_URL",
-    },
-  );
+  throw new UsageError(`--redis lists the server at ${address} twice: each node of a lock must be a separate server.`, {
+    code: "REPEATED_REDIS_URL",
+  });
 }
 
 /** Logs in and checks whether the server can be used. Gives its version, or UNKNOWN_VERSION if INFO is not allowed. */
 async function inspect(address: NodeAddress, timeoutMs: number): Promise<string> {
   const unusable = (why: string) =>
     new UnavailableError(
-      `${printableAddress(address)} cannot be used: ${why}${/[.!?]$/.test(why) ? "" : "."} Start or name another with --redis, or remove it: the run then starts its own.`,
+      `${printableAddress(address)} cannot be used: ${why}${/[.!?]$/.test(why) ? "" : "."} Check the server and its URL, or remove --redis to let the run start its own server.`,
       { code: "EXTERNAL_REDIS" },
     );
   // Without a database: ioredis goes on in database 0 when the one asked for does not exist.
@@ -158,7 +155,7 @@ async function requireCommand(address: NodeAddress, { by, words: [name, ...args]
     }
   } catch (error) {
     throw new UnavailableError(
-      `${printableAddress(address)} refuses ${name}, which ${by} needs (${messageOf(error)}). Allow the command there, or remove ${by}.`,
+      `${printableAddress(address)} refuses the command ${name}, which ${by} needs (${messageOf(error)}). Allow the command there, or remove ${by}.`,
       { code: "EXTERNAL_REDIS", cause: error },
     );
   }
@@ -178,12 +175,12 @@ function whyNot(info: string): string | undefined {
 /** Adds advice to the message of a known error. */
 function explained(message: string, { tls, db }: NodeAddress): string {
   if (/NOAUTH/.test(message)) return `${message} Add the password: redis://:PASSWORD@... or redis://USER:PASSWORD@...`;
-  if (/WRONGPASS/.test(message)) return `${message} Special characters in it must be percent-encoded.`;
+  if (/WRONGPASS/.test(message)) return `${message} Special characters in the password must be percent-encoded.`;
   if (/DB index/.test(message)) return `it has no database ${db} (${message})`;
   if (/ECONNREFUSED|ENOENT/.test(message)) return `nothing listens there (${message})`;
   if (/ENOTFOUND|EAI_AGAIN/.test(message)) return `there is no such host (${message})`;
   if (tls && /certificate|self.signed/i.test(message)) {
-    return `${message}; give the CA certificate with NODE_EXTRA_CA_CERTS=FILE, or accept any with ?ssl_cert_reqs=none`;
+    return `${message}; give the CA certificate with NODE_EXTRA_CA_CERTS=FILE, or skip verification with ?ssl_cert_reqs=none`;
   }
   return message;
 }

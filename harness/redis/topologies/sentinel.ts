@@ -178,7 +178,7 @@ async function untilAgreed(sentinels: readonly Sentinel[], nodes: readonly Redis
       if (knowsAll && seen.flags === "master" && (await seesAll(sentinel))) break;
       if (performance.now() > deadline) {
         throw new Error(
-          `${sentinel.name} does not know all servers after ${AGREE_TIMEOUT_MS / 1000} s: ${JSON.stringify(seen)}`,
+          `${sentinel.name} has not discovered all servers after ${AGREE_TIMEOUT_MS / 1000} s: ${JSON.stringify(seen)}`,
         );
       }
       await sleep(20);

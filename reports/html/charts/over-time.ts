@@ -259,7 +259,7 @@ export function rebin(arm: Pick<ArmResult, "series" | "seriesStepMs">, most: num
 
 function merge(group: readonly SeriesPoint[], stepMs: number): SeriesPoint {
   const [first] = group;
-  if (first === undefined) throw new Error("A group of a series is never empty.");
+  if (first === undefined) throw new Error("Cannot merge an empty group of chart points.");
   const total = (pick: (point: SeriesPoint) => number) => group.reduce((sum, point) => sum + pick(point), 0);
   const highest = (pick: (point: SeriesPoint) => number | null) =>
     reduceKnown(group.map(pick), (values) => Math.max(...values));

@@ -171,8 +171,8 @@ export function timelineLegend({ text: drawings }: Markup): Markup {
   const event = (shape: string) => html`<use href="#shape-${shape}" x="13" y="6"/>`;
   return html`<ul class="legend">
 ${entry(html`<rect class="hold" width="26" height="12"/>`, "holds the lock")}
-${entry(html`<rect class="hold-past" x="1" y="1" width="24" height="10"/>`, "still works, but its lease has expired")}
-${entry(html`<rect class="hold open" width="26" height="12"/>`, "holds the lock, its end is not recorded")}
+${entry(html`<rect class="hold-past" x="1" y="1" width="24" height="10"/>`, "still working after its lease has expired")}
+${entry(html`<rect class="hold open" width="26" height="12"/>`, "holds the lock (end time not recorded)")}
 ${entry(event("grant"), "gets the lock")}
 ${entry(event("effect"), "writes")}
 ${entry(event("release"), "releases")}

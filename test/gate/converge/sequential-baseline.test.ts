@@ -92,7 +92,7 @@ test("what a restore takes is a limit, and checkAtRest is not asked after it", a
     { ...PLAN, schedules: 1_500 },
   );
   expect(run.status).toBe("passed");
-  expect(convergeHeadline(run)).toContain("but a restore of the server loses data");
+  expect(convergeHeadline(run)).toContain("but restoring the server from a backup loses data");
 });
 
 test("a step shows JSON text as data, and no pick that only guards", async () => {
@@ -107,6 +107,6 @@ test("the time to agree has the period of a client that polls", async () => {
   expect(run.crdt.agreement.longestMs).toBeGreaterThanOrEqual(30_000);
   expect(run.crdt.agreement.longestMs).toBeLessThan(91_000);
   expect(agreementSentences(run)[0]).toMatch(
-    /after the network healed, the regions agreed within .* of their own timers/,
+    /after the network healed, the regions agreed within .* for their own timers/,
   );
 });

@@ -114,7 +114,7 @@ export interface IoredisNodes {
 }
 
 export function connectIoredisNodes(context: LockContext, lock: string): IoredisNodes {
-  if (context.nodes.length === 0) throw new Error(`${lock} needs at least one node, and was given none`);
+  if (context.nodes.length === 0) throw new Error(`${lock} needs at least one Redis node, but was given none`);
   const log = createNodeLog();
   const clients = context.nodes.map((node, index) => {
     const client = connectNode(node, context);

@@ -44,8 +44,8 @@ const redisKitAutoChanges: readonly ChangedDefault[] = [
   {
     option: "extensionThresholdMs",
     libraryDefault: EXTENSION_THRESHOLD_MS,
-    used: "half the TTL where that is less than 2 s",
-    why: "with a threshold above the TTL the library renews without pause",
+    used: "half the TTL if that is less than 2 s",
+    why: "with a threshold above the TTL the library renews continuously",
   },
 ];
 
@@ -91,7 +91,7 @@ async function createRedisKitLock(
 ): Promise<Lock> {
   const maxRetryAttempts = readRetries(name, context, DEFAULT_RETRIES);
   const { Redlock } = loadPackage<RedisKit>(npmPackages.redisKitLock);
-  if (context.nodes.length === 0) throw new Error(`${name} needs at least one node, and was given none`);
+  if (context.nodes.length === 0) throw new Error(`${name} needs at least one Redis node, but was given none`);
   const clients = await Promise.all(context.nodes.map((node) => connectNodeRedis(node, context)));
   const log = createNodeLog();
   for (const [index, client] of clients.entries()) log.watch(index + 1, client, "eval");

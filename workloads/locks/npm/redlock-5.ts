@@ -74,7 +74,7 @@ const usingChanges: readonly ChangedDefault[] = [
   {
     option: "automaticExtensionThreshold",
     libraryDefault: EXTENSION_THRESHOLD_MS,
-    used: "half the TTL where that is less than 600 ms",
+    used: "half the TTL if that is less than 600 ms",
     why: "the library refuses a TTL below the threshold plus 100 ms",
   },
 ];

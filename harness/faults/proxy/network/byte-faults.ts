@@ -26,7 +26,7 @@ export const latency = networkFault({
     },
     correlation: {
       type: "number",
-      summary: "Correlation of each delay with the one before",
+      summary: "Correlation between consecutive delays",
       default: "0",
       min: 0,
       max: 0.999,
@@ -82,7 +82,7 @@ const sliceMs = 5;
 /** Splits the stream into small writes, so that readers get replies in pieces. */
 export const slicer = networkFault({
   name: "slicer",
-  summary: "The stream arrives in small chunks, with a pause after each",
+  summary: "TCP data arrives in small chunks, with a pause after each",
   parameters: {
     size: { type: "size", summary: "Average chunk size", default: "64B", min: 1 },
     variation: {

@@ -70,7 +70,7 @@ function commandFault({ name, summary, parameters, pattern, effects, prepareActi
  */
 export const resetAfterApply = commandFault({
   name: "reset-after-apply",
-  summary: "The command is applied, and its connection reset before the reply arrives",
+  summary: "Redis executes the command, but the connection is reset before the reply arrives",
   pattern: "cross",
   effects: () => ({ link: "interrupted" }),
   prepareAction: () => () => ({ kind: "reset-at-reply" }),
@@ -111,7 +111,7 @@ export const delayReply = lateReplyFault({
 /** The client does not know that its command has been applied, while others already see the effect. */
 export const pauseBetween = lateReplyFault({
   name: "pause-between",
-  summary: "The reply is held back after the command has been applied",
+  summary: "Redis executes the command, but its reply is delayed",
   parameters: {
     pause: { type: "duration", summary: "How long the reply is delayed. Default: until the fault ends", min: 0 },
   },

@@ -45,7 +45,7 @@ export const reset = networkFault({
 /** Nobody listens at the node's address. If only some clients are meant, their connections are reset at once. */
 export const refuse = networkFault({
   name: "refuse",
-  summary: "New connections are refused, existing ones closed",
+  summary: "New connections are refused, and existing ones are closed",
   parameters: {},
   targets: ["node", "link", "client"],
   style: { colour: "network", pattern: "cross" },
@@ -60,7 +60,7 @@ export const refuse = networkFault({
 /** A relay that is up while its server is away, such as a published port of Docker, accepts a connection and then breaks it. */
 export const resetHandshake = networkFault({
   name: "reset-handshake",
-  summary: "Open connections are closed, and new ones are accepted, and reset when the client sends its first bytes",
+  summary: "Open connections are closed. New connections are accepted, then reset as soon as the client sends data",
   parameters: {},
   targets: ["node", "link", "client"],
   onlyByName: true,

@@ -9,7 +9,7 @@ import { redisErrors } from "./command-faults.ts";
 export const managedFailover = networkFault({
   name: "managed-failover",
   summary:
-    "A failover behind one address: new connections reach the new primary, open ones stay on the demoted server until they are closed",
+    "A failover that keeps the server's address: new connections reach the new primary, open ones stay on the demoted server until they are closed",
   parameters: {
     old: {
       type: "enum",

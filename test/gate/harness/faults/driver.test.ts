@@ -192,7 +192,11 @@ test("a server does not get the same fault twice at one time", async () => {
   driven.start(nowNs());
   for (const { id } of faults) driven.triggered({ faultId: id, event: "grant", atNs: 1, stopsHere: false });
   await driven.allOver();
-  expect(log.toSorted()).toEqual(["heal f1", "inject f1", "inject f2: the server already has an active test-fault"]);
+  expect(log.toSorted()).toEqual([
+    "heal f1",
+    "inject f1",
+    "inject f2: another test-fault fault is already active on this server",
+  ]);
 });
 
 test("an event that never comes, a failed injection and a failed healing are all written down", async () => {

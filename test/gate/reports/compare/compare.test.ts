@@ -344,7 +344,7 @@ describe("correctness", () => {
       result.correctness.filter(({ group, what }) => group === broken?.lock && what.startsWith(broken.scenario)),
     ).toEqual([]);
     expect(result.warnings).toContainEqual(
-      `1 cell that failed in the base did not run in the head: ${broken?.lock} in ${broken?.scenario}.`,
+      `The head run did not include 1 matrix cell that failed in the base run: ${broken?.lock} in ${broken?.scenario}.`,
     );
   });
 
@@ -388,7 +388,7 @@ describe("a second batch", () => {
     });
     const back = confirmComparison(first, unchangedComparison(), { paired: true });
     expect(back).toMatchObject({ verdict: "inconclusive", status: "passed", confirmed: false });
-    expect(metric(back, "acquire.p50").note).toContain("the second batch did not confirm");
+    expect(metric(back, "acquire.p50").note).toContain("a second measurement did not confirm");
   });
 
   it("does not take back what broke", () => {

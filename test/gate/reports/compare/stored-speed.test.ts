@@ -110,9 +110,9 @@ describe("a stored run without references", () => {
     const result = judge(base, { ...head, sleepMs: 200 });
     expect(result).toMatchObject({
       status: "failed",
-      statusReason: expect.stringContaining("too large for a difference between machines"),
+      statusReason: expect.stringContaining("too large to be explained by different machines"),
     });
-    expect(describeSensitivity(result)).toEqual([expect.stringContaining("20 times as long")]);
+    expect(describeSensitivity(result)).toEqual([expect.stringContaining("grows 20-fold")]);
   });
 
   test.each([

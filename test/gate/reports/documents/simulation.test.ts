@@ -31,7 +31,7 @@ test("a search that passed after a few schedules says how little it has tried", 
   const covered = { variants: 29, commands: 10, commandsCovered: 0, kinds: 4, kindsCovered: 0, branches: 2 };
   const result = { ...simulationResult(), status: "passed", counterexample: undefined, covered };
   expect(simulationVerdict(result).reason).toBe(
-    "Coverage is low: the search tried every fault at 0 of 4 kinds of command. Give it more --schedules.",
+    "Coverage is low: the search tried every fault at only 0 of 4 kinds of command. Increase --schedules.",
   );
   expect(simulationVerdict({ ...result, status: "unknown" }).reason).toBeUndefined();
 });

@@ -116,7 +116,7 @@ describe("a comparison without a clear result", () => {
       fails: false,
     };
     expect(compareHeadline({ ...unclear(), correctness: [gone, gone] })).toBe(
-      "Inconclusive: 2 failures of the base did not occur again, and yjs: schedules per second gave no clear result.",
+      "Inconclusive: 2 failures from the base run did not recur, and yjs: schedules per second gave no clear result.",
     );
   });
 

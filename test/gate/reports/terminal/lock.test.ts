@@ -36,7 +36,7 @@ describe("the terminal report of a lock run", () => {
         .join("\n");
     const text = window(failed);
     expect(text).toContain("FAILED  Two workers held the same lock, because a lease had ended");
-    expect(text).toContain("One worker went on working after its lease had ended");
+    expect(text).toContain("The key expired while one worker was still working");
     expect(text).toMatch(/Fix: +Renew the lock while the job runs[\s\S]+Report: .*report\.html\n$/);
     expect(window(lockResult())).toMatch(/PASSED {2}No duplicates with set-nx[\s\S]+Report: /);
   });

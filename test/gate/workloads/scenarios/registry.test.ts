@@ -56,7 +56,7 @@ test("a job outlives its TTL only where the lock can be renewed, or may renew it
     );
   expect(whyNot("manual")).toBeUndefined();
   expect(whyNot("auto")).toBeUndefined();
-  expect(whyNot("none")).toBe("nobody can renew it");
+  expect(whyNot("none")).toBe("this lock cannot be renewed");
   expect(whyNot("none", false)).toBeUndefined();
 });
 

@@ -9,14 +9,17 @@ const inRound = (change: object) => ({ rounds: [{ ...round, ...change }] });
 const kill = { id: "f1", name: "worker-kill", targets: ["worker:1"], parameters: {}, trigger: { kind: "at", atMs: 0 } };
 
 test.each([
-  ["there is no arm 3", inRound({ order: [3] })],
+  ["there is no lock or baseline with index 3", inRound({ order: [3] })],
   ["arm 0 is there twice", inRound({ order: [0, 0] })],
   ["job j1 is there twice", inRound({ arrivals: [...round.arrivals, ...round.arrivals] })],
   ["the id f1 is there twice", inRound({ faults: [kill, kill] })],
   ["there is no worker 9", inRound({ faults: [{ ...kill, targets: ["worker:9"] }] })],
   ["the name a is there twice", { arms: [...plan.arms, ...plan.arms] }],
   ["round 1 is there twice", { trials: [{ scenario: "s", plan }] }],
-  ["there is no arm 1", { trials: [{ scenario: "s", plan: { ...plan, ...inRound({ round: 2, order: [1] }) } }] }],
+  [
+    "there is no lock or baseline with index 1",
+    { trials: [{ scenario: "s", plan: { ...plan, ...inRound({ round: 2, order: [1] }) } }] },
+  ],
 ])("a plan that contradicts itself is refused: %s", (message, change) => {
   expect(() => parseLockPlan({ ...plan, ...change })).toThrow(message);
 });

@@ -94,7 +94,7 @@ test.each(["threads", "lines"] as const)("the end of the port rejects open and l
   const { calls } = open(kind);
   const waiting = calls.call("neverReturn");
   end?.();
-  await expect(waiting).rejects.toThrow(kind === "threads" ? "is gone" : "the stream ended");
+  await expect(waiting).rejects.toThrow(kind === "threads" ? "closed its message port" : "the stream ended");
   await expect(calls.call("divide", 1, 1)).rejects.toThrow();
 });
 

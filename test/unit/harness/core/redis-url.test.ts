@@ -40,9 +40,9 @@ describe("parseRedisUrl", () => {
     ["redis://host/three", /the database must be a number, not "three"/],
     ["redis://host/-1", /the database must be a number/],
     ["redis://host?database=3", /\?database is unknown; the supported parameters are: db/],
-    ["redis://ann@host", /a user without a password/],
+    ["redis://ann@host", /a username but no password/],
     ["redis://:a%zz@host", /%25/],
-    ["unix://tmp/redis.sock", /starts with \//],
+    ["unix://tmp/redis.sock", /must start with \//],
   ])("refuses %s, with the reason and the way to write it", (url, reason) => {
     expect(() => parseRedisUrl(url)).toThrow(UsageError);
     expect(() => parseRedisUrl(url)).toThrow(reason);

@@ -22,7 +22,7 @@ test.each(["ENOSPC", "EACCES", "EROFS", "EMFILE", "ENOENT", "EDQUOT"])(
       });
     expect(refused).toThrow(StorageError);
     expect(refused).toThrow(
-      /^\/results\/history\.ndjson could not be written: .*Free some space, or name another folder/,
+      /^\/results\/history\.ndjson could not be written: .*Free some space, or choose another folder/,
     );
   },
 );
@@ -31,10 +31,10 @@ test("where temporary files cannot be written, another --out would not help", ()
   const said = (path: string) => machineErrorOf(Object.assign(refusal("EROFS"), { path }))?.message;
   expect(said(join(tmpdir(), "holdfast-0123456789ab"))).toBe(
     `${join(tmpdir(), "holdfast-0123456789ab")} could not be written: the file system is read-only (EROFS). ` +
-      "Free some space, or name another folder in the variable TMPDIR. What was recorded before stays readable.",
+      "Free some space, or choose another folder in the variable TMPDIR. The data recorded so far is still readable.",
   );
   for (const results of ["results/lock-1/plan.json", "holdfast-results/plan.json", "holdfast-e2e-XXXXXX/plan.json"]) {
-    expect(said(join(tmpdir(), results))).toContain("name another folder with --out");
+    expect(said(join(tmpdir(), results))).toContain("choose another folder with --out");
   }
 });
 

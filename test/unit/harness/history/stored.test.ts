@@ -89,7 +89,7 @@ test("broken JSON inside a history, or an event that is none, is refused with fi
 
 test("a newer history is refused with what to do", async () => {
   store(lines({ ...header, schema: "harness.history/2" }));
-  await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(/Use the version of holdfast that wrote it/);
+  await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(/Use the version of Holdfast that wrote it/);
 });
 
 test("an interrupted run is read from its journals, torn lines and all", async () => {

@@ -95,14 +95,14 @@ describe("a trial", () => {
       ...execution(second),
     ]);
     expect(findings[0]).toMatchObject({ check: "exclusion", class: "broken promise", arm: "set-nx" });
-    expect(findings[0]?.message).toContain(`Seen in round 4, the trial late: ${late.summary}.`);
+    expect(findings[0]?.message).toContain(`Found by the built-in test (trial) late, in round 4: ${late.summary}.`);
     expect(judged).toMatchObject([{ verdict: "broke" }]);
   });
 
   test("a worker that deletes the lock of the next holder breaks a promise", () => {
     const { findings, trials: judged } = judge(deletesLate);
     expect(findings).toMatchObject([
-      { check: "ownership", class: "deleted", message: expect.stringMatching(/^Worker 1 deleted .* of worker 2 /) },
+      { check: "ownership", class: "deleted", message: expect.stringMatching(/^Worker 1 deleted worker 2's key /) },
     ]);
     expect(judged).toMatchObject([{ verdict: "broke" }]);
   });
@@ -168,7 +168,7 @@ describe("a defect that was found in virtual time", () => {
   test("is a finding if it also happens on real processes", () => {
     const { findings, trials: judged } = played("exclusion: broken promise", letsTwoIn);
     expect(findings[0]).toMatchObject({ check: "exclusion", class: "broken promise" });
-    expect(findings[0]?.message).toMatch(/Found in virtual time, and then seen on real processes\.$/);
+    expect(findings[0]?.message).toMatch(/Found in virtual time, and then reproduced with real processes\.$/);
     expect(judged).toMatchObject([{ verdict: "broke", defect: { title: "It broke" } }]);
   });
 

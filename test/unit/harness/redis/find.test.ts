@@ -78,7 +78,7 @@ describe("a Redis that was named", () => {
 
     const odd = await failure(findRedis({ redisBin: "/opt/odd", system, cache }));
     expect(odd).toBeInstanceOf(UsageError);
-    expect(odd.message).toContain("does not answer like a Redis server (exit code 3: no idea)");
+    expect(odd.message).toContain("did not print a Redis version (exit code 3: no idea)");
 
     for (const redisBin of ["/opt/empty", "/opt/nothing"]) {
       const gone = await failure(findRedis({ redisBin, system, cache }));

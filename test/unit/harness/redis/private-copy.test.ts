@@ -202,7 +202,7 @@ describe("fetchPrograms", () => {
     const lines: string[] = [];
     await fetchPrograms(REDIS_PACKAGES, system, apt, folder, (line) => lines.push(line));
     expect(steps).toEqual(["update", "download redis-server redis-tools"]);
-    expect(lines).toEqual(["This machine has no package lists yet: fetching a private copy"]);
+    expect(lines).toEqual(["This machine has no apt package lists yet: downloading them into a private folder"]);
   });
 
   it("fetches lists of its own when the system's name files that are gone", async () => {

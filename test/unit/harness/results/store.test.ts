@@ -171,11 +171,11 @@ describe("checking a stored run again", () => {
     });
 
     test.each([
-      ["", "The history is empty"],
-      [`${header}\n`, "The history is empty"],
+      ["", "The recorded history has no events"],
+      [`${header}\n`, "The recorded history has no events"],
       [`${events.join("\n")}\n`, "its first line is missing"],
       [`${lines.join("\n")}\n{"atNs":7`, "its last line was cut off"],
-      [`${lines.slice(0, -1).join("\n")}\n`, `it has ${events.length - 1} of the ${events.length} events of the run`],
+      [`${lines.slice(0, -1).join("\n")}\n`, `it has only ${events.length - 1} of the run's ${events.length} events`],
     ])("accuses nobody, and is unknown, with the reason: %#", async (text, reason) => {
       const result = await checked(text);
       expect(result).toMatchObject({ status: "unknown", findings: [] });

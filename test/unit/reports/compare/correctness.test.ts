@@ -185,7 +185,10 @@ test("a cell names its checks", () => {
 });
 
 test.each([
-  [5, "5 cells that failed in the base did not run in the head: a in s2, a in s3, a in s4, a in s5, a in s6."],
+  [
+    5,
+    "The head run did not include 5 matrix cells that failed in the base run: a in s2, a in s3, a in s4, a in s5, a in s6.",
+  ],
   [7, expect.stringMatching(/a in s6, and 2 more\.$/)],
 ])("%d broken cells that did not run again are a warning", (count, warning) => {
   const base = { ...matrixResult(), ...cells(false, "broke", "held", ...Array(count).fill("broke")) };

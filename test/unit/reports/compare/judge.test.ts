@@ -103,7 +103,7 @@ describe("stored runs of a real machine", () => {
     const changed = pair(near(8, 100), near(8, value));
     expect(judge(changed, stored)).toMatchObject({
       verdict: "inconclusive",
-      note: `looks ${verdict}, but the runs were not interleaved`,
+      note: `looks ${verdict}, but the two runs were measured at different times`,
       looksWorse: verdict === "regressed",
     });
     expect(judge(changed, { ...stored, gateUnpaired: true }).verdict).toBe(verdict);

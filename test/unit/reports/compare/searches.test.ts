@@ -29,7 +29,7 @@ test.each([
 test("a margin that one side lacks is named, and does not fail", () => {
   expect(compare(search({ ...stop, "redis-pause": 900 }), search(stop))).toMatchObject({
     status: "passed",
-    warnings: ["Not compared: the head did not measure the tolerance for redis-pause."],
+    warnings: ["Not compared: the head run did not measure the lock's tolerance for redis-pause."],
   });
 });
 
@@ -49,7 +49,9 @@ test("a defect is the same under another name of the lock", () => {
 test("a search that ended before the other one found a defect may have it, too", () => {
   const short = search(stop);
   short.tried.schedules = 50;
-  expect(compare(short, exploreResult()).warnings[0]).toContain('The base may also have "exclusion: expired hold"');
+  expect(compare(short, exploreResult()).warnings[0]).toContain(
+    'The base version may also have the defect "exclusion: expired hold"',
+  );
 });
 
 test("a margin at which nothing broke is a lower bound, and a search without margins has none to compare", () => {
@@ -58,7 +60,7 @@ test("a margin at which nothing broke is a lower bound, and a search without mar
   expect(compare(open, search(stop)).correctness).toMatchObject([{ base: "2 s or more", head: "0.9 s", fails: true }]);
   expect(compare(search({}), search({ "worker-kill": 5_000 }))).toMatchObject({
     correctness: [],
-    warnings: ["Not compared: the base did not measure the tolerance for worker-kill."],
+    warnings: ["Not compared: the base run did not measure the lock's tolerance for worker-kill."],
   });
 });
 

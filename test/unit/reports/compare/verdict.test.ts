@@ -13,13 +13,17 @@ const paired = { paired: true };
 const noisy = "too noisy to tell";
 
 test.each([
-  [{ correctness: [row("appeared"), row("worsened")] }, "broke failed failed", "1 failure that the base did not have"],
+  [
+    { correctness: [row("appeared"), row("worsened")] },
+    "broke failed failed",
+    "1 failure that the base run did not have",
+  ],
   [
     { correctness: [row("appeared"), row("appeared", { base: "not tested there" })] },
     "broke failed failed",
-    "2 failures that the base did not have or did not test for",
+    "2 failures that the base run did not have or did not test for",
   ],
-  [{ correctness: [row("worsened"), row("improved")] }, "regressed failed failed", "The head lost 1 result"],
+  [{ correctness: [row("worsened"), row("improved")] }, "regressed failed failed", "1 result got worse"],
   [{ metrics: [metric("regressed"), metric("improved")] }, "regressed failed failed", "1 of 2 metrics regressed"],
   [{ head: { status: "interrupted" } }, "inconclusive unknown unknown", "was interrupted"],
   [{ correctness: [row("unknown"), row("improved")] }, "inconclusive passed unknown", "fixed only if"],
@@ -37,7 +41,7 @@ test.each([
   [
     { metrics: [open(noisy), open("other", "a: p90"), open(noisy, "a: p99"), metric("unchanged", { name: "max" })] },
     "inconclusive passed unknown",
-    /^Too noisy to tell: p50\/p99\. Other: p90\. More pairs or longer rounds give a clearer result\.$/,
+    /^Too noisy to tell: p50\/p99\. Other: p90\. For a clearer result, use more --pairs or longer rounds\.$/,
   ],
   [{ metrics: [open("other")] }, "inconclusive passed unknown", /^Other: p50\.$/],
   [

@@ -78,7 +78,7 @@ test.each([
     [finding("exclusion", "expired hold"), finding("validity", "dead grant")],
   ],
   [
-    "Two workers held the same lock, because Redis got a shorter lease than the caller was promised",
+    "Two workers held the same lock, because the lock set a shorter TTL in Redis than the caller requested",
     [finding("exclusion", "expired hold"), finding("validity", "short lease")],
   ],
   ["Two workers held the same lock at the same time", [finding("exclusion", "broken promise")]],
@@ -96,11 +96,11 @@ test("a finding about two jobs of one worker does not speak of another worker", 
     [heldBy(2, 2), finding("ownership", "replaced")],
   ]) {
     const { title, why, fix } = causeInSchedule(findings);
-    expect(`${title} ${why} ${fix}`).not.toMatch(/(another|second|next) worker|two workers/i);
+    expect(`${title} ${why} ${fix}`).not.toMatch(/(another|other|second|next) worker|two workers/i);
   }
 });
 
-test("the fix of the gravest defect asks for a new search, because one mistake can hide another", () => {
+test("the fix of the gravest defect asks for a new search, because one defect can hide another", () => {
   const result = exploreResult();
   expect(result.defects.map((defect) => /search again/.test(causeOfDefect(result, defect).fix ?? ""))).toEqual([
     true,

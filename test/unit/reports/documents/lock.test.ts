@@ -30,7 +30,7 @@ describe("the table without / with lock", () => {
     if (lock === undefined) throw new Error("no lock arm");
     lock.jobs.inherentDuplicates = lock.jobs.duplicated;
     expect(tonesOf(row("Ran twice or more", result))).toEqual(["plain", "plain", "plain"]);
-    expect(row("that any lock has", result)).toBeDefined();
+    expect(row("that no lock prevents", result)).toBeDefined();
   });
 
   it("leaves out what did not happen", () => {

@@ -23,7 +23,7 @@ describe("the causes of findings", () => {
     const [cause] = causes;
     expect(cause?.title).toBe("The same job ran twice at the same time");
     expect(cause && timesText(cause)).toBe(" (92 times)");
-    expect(cause?.why).toContain("after its lease had ended");
+    expect(cause?.why).toContain("expired while one worker was still working");
     expect(cause?.fix).toContain("Renew the lock");
     expect(cause?.findings.map(({ check }) => check)).toEqual(["exclusion", "duplicates", "late effects"]);
   });

@@ -134,7 +134,7 @@ it("a counterexample that was not shrunk to its end says so", () => {
   const failure = lostUpdate();
   expect(shrunkText(failure)).toBe("58 events shrunk to 6");
   expect(shrunkText({ ...failure, shrinkingCutShort: true })).toBe(
-    "58 events shrunk to 6, where shrinking was cut short",
+    "58 events shrunk to 6 before shrinking was cut short",
   );
   expect(shrunkText({ ...failure, eventsAfter: 58, shrinkingCutShort: true })).toBe(
     "58 events, not shrunk: there was no time left",
@@ -182,6 +182,6 @@ it("says that a counterexample on a page that passed is the baseline's", () => {
   const baseline = { name: "row-lww", schedules: 10, writes: 4, faults, example: lostUpdate() };
   const { sections } = convergeDocument({ ...convergeResult(), baseline });
   expect(sections.find(({ id }) => id === "baseline").blocks).toContainEqual(
-    expect.stringContaining("belongs to the baseline, row-lww, and not to document"),
+    expect.stringContaining("shows the baseline, row-lww, not document"),
   );
 });

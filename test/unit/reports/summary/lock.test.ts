@@ -47,7 +47,7 @@ describe("the trials", () => {
 
   it("say that their duplicate was meant, and is no part of the figures", () => {
     expect(trialSentences(tried())[0]).toContain(
-      "as this trial intends. So 1 job of the trial ran twice, which the figures do not count",
+      "as this trial intends. As a result, 1 job ran twice, which the duplicate counts exclude",
     );
   });
 
@@ -62,10 +62,10 @@ describe("the trials", () => {
     const found = { check: "exclusion", class: "broken promise", arm: "set-nx", count: 1, message: "", evidence: [] };
     const defect = { tag: "exclusion: broken promise", title: "Two workers held the same lock at the same time" };
     const said = (findings: LockResult["findings"]) => trialSentences({ ...tried({ defect }), findings })[0];
-    expect(said([])).toMatch(/The defect was not seen on real processes\.$/);
-    expect(said([found])).toMatch(/It happened on real processes, too, in another part of this run\.$/);
-    expect(said([{ ...found, class: "worker's clock" }])).toMatch(/It happened on real processes, too/);
-    expect(said([{ ...found, arm: "another" }])).toMatch(/The defect was not seen on real processes\.$/);
+    expect(said([])).toMatch(/The defect did not reproduce with real processes\.$/);
+    expect(said([found])).toMatch(/It also occurred with real processes, in another part of this run\.$/);
+    expect(said([{ ...found, class: "worker's clock" }])).toMatch(/It also occurred with real processes/);
+    expect(said([{ ...found, arm: "another" }])).toMatch(/The defect did not reproduce with real processes\.$/);
   });
 });
 
@@ -84,10 +84,12 @@ describe("the advice", () => {
   it("argues from the duplicates of the run, and from shared keys only where there are some", () => {
     expect(advise("Worth a lock")).toMatch(/^Without a lock, .* made 45 jobs run twice\. .* idempotent\.$/);
     expect(advise("Worth a lock", { productPerKey: 0.5 })).toMatch(
-      /45 jobs.* overlaps 0.5 others .* need a lock above/,
+      /45 jobs.* overlaps 0.5 others .* need a lock if this overlap exceeds/,
     );
     expect(advise("Worth a lock", { productPerKey: 0.001, duplicated: 0 })).toMatch(/^Different jobs .* need no lock/);
-    expect(advise("Worth a lock", { duplicated: 0 })).toMatch(/^No two jobs shared a key\. If all did, .* 22 others/);
+    expect(advise("Worth a lock", { duplicated: 0 })).toMatch(
+      /^No two jobs shared a key\. If all jobs shared one, .* 22 others/,
+    );
   });
 
   it("does not call the time of a hold that of a job", () => {
@@ -104,7 +106,7 @@ describe("the footnotes", () => {
   it("say of an idempotent job that its duplicates did no harm, or how much they did", () => {
     expect(footnotes(lockResult()).join(" ")).not.toContain("idempotent");
     const unharmed = footnotes(withArms(() => ({ harmedRows: 0 }))).join(" ");
-    expect(unharmed).toMatch(/is idempotent: \d+ jobs ran twice or more .*, so this job needs no lock\./);
+    expect(unharmed).toMatch(/is idempotent: \d+ jobs ran more than once .*, so this job needs no lock\./);
     expect(footnotes(withArms(() => ({ harmedRows: 1 }))).join(" ")).toMatch(
       /\d+ rows? differed from the result of a single execution/,
     );

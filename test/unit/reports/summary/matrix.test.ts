@@ -30,16 +30,16 @@ const headline = (rows: Record<string, readonly CellVerdict[]>, status?: Status)
 
 describe("what is said of a matrix", () => {
   it.each([["not-applicable"], ["unknown"]] as const)("praises no lock whose cells are all %s", (verdict) => {
-    expect(headline({ a: [verdict] }, "unknown")).toBe("No case reached a verdict for any lock.");
-    expect(headline({ a: ["broke"], b: [verdict] })).toMatch(/^a failed in 1 of 1 case\. Nothing is known of b\./);
+    expect(headline({ a: [verdict] }, "unknown")).toBe("Every test was inconclusive for every lock.");
+    expect(headline({ a: ["broke"], b: [verdict] })).toMatch(/^a failed in 1 of 1 case\. No verdict for b\./);
     const held = matrixOf({ a: ["held"], b: [verdict] });
-    expect(said(held)).toMatch(/^1 lock passed wherever a verdict was reached\. Nothing is known of b\./);
+    expect(said(held)).toMatch(/^1 lock passed every test that reached a verdict\. No verdict for b\./);
     expect(spokenVerdict(held).word).toBe("finished");
   });
 
   it("names how much of it was judged", () => {
     expect(headline({ a: ["broke", "held"], b: ["held", "unknown"] })).toBe(
-      "Nothing broke b wherever a verdict was reached. a failed in 1 of 2 cases. 1 cell has no verdict.",
+      "b passed every test that reached a verdict. a failed in 1 of 2 cases. 1 cell has no verdict.",
     );
   });
 
@@ -69,7 +69,7 @@ describe("what is said of a matrix", () => {
 
   it("does not count as missed what is broken on purpose and was not judged", () => {
     expect(headline({ "broken/x": ["unknown"], "broken/y": ["broke"] })).toBe(
-      "The checks found 1 of 1 lock that is broken on purpose. Nothing is known of broken/x.",
+      "The checks found 1 of 1 lock that is broken on purpose. No verdict for broken/x.",
     );
   });
 

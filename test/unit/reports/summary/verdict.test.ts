@@ -13,7 +13,7 @@ it.each(Object.keys(exampleResults))("the verdict of %s says nothing twice", (na
 });
 
 it("gives the reason where the headline does not have it", () => {
-  expect(spoken("lock-failed").reason).toContain("One worker went on working after its lease had ended");
+  expect(spoken("lock-failed").reason).toContain("The key expired while one worker was still working");
   expect(spoken("lock-failed").fix).toContain("Renew the lock while the job runs");
   expect(spoken("lock-unknown").reason).toBeDefined();
   expect(spoken("compare-regressed").reason).toBeDefined();

@@ -64,7 +64,7 @@ test("tells when the key has another owner, and renews no more", async () => {
   answers = [true, false];
   begin();
   await pass(1_000);
-  expect(lost).toEqual(["a renewal found that the key is no longer its own"]);
+  expect(lost).toEqual(["a renewal found that this holder no longer owns the key"]);
   expect(asked).toHaveLength(2);
 });
 

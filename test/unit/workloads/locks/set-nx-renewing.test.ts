@@ -41,7 +41,7 @@ test("the holder hears that another has its key, and renews it no more", async (
     () => lost.filter((one) => one.token === token),
     (losses) => losses.length > 0,
   );
-  expect(loss?.reason).toBe("a renewal found that the key is no longer its own");
+  expect(loss?.reason).toBe("a renewal found that this holder no longer owns the key");
   expect(await redis.client.get("test:lock:taken")).toBe("somebody else");
   expect(await lock.release("taken", token)).toEqual({ outcome: "not-owner" });
 });

@@ -213,7 +213,7 @@ describe("status", () => {
     const result = resultOf(planned(), rounds.map(contested));
     expect(result.power).toEqual({ concurrentDuplicatesInControl: 6, faultWindows: 2, enough: true });
     expect(result.status).toBe("passed");
-    expect(result.statusReason).toContain("Nothing was found in 2 fault windows.");
+    expect(result.statusReason).toContain("No violation was found in 2 fault windows (periods with an active fault).");
   });
 
   test("failed: a finding counts whatever the control did", () => {
@@ -255,7 +255,7 @@ describe("status", () => {
     const result = resultOf(planned([], { rounds }), oneStop);
     expect(result.bounds[0]?.faultWindows.n).toBe(1);
     expect(result).toMatchObject({ status: "unknown", power: { faultWindows: 1, enough: false } });
-    expect(result.statusReason).toContain("during 1 fault: a verdict needs 5 such jobs");
+    expect(result.statusReason).toContain("during 1 fault: a verdict needs 5 duplicated jobs");
   });
 
   test("passed: on a server of somebody else, too, the default faults show what a lock prevents", () => {
@@ -291,13 +291,15 @@ describe("status", () => {
   test("unknown: a fault that was planned and never came, or never went", () => {
     const missing = run(powerful, [], planned([stop, { ...stop, id: "f2", trigger: { kind: "at", atMs: 4000 } }]));
     expect(missing.status).toBe("unknown");
-    expect(missing.statusReason).toContain("worker-stop (f2) on worker:1, none, round 1, did not happen");
+    expect(missing.statusReason).toContain("worker-stop (f2) on worker:1, in round 1 of none, was not injected");
     const waiting = run(
       powerful,
       [],
       planned([stop, { ...stop, id: "f2", trigger: { kind: "on", event: "grant", nth: 9, afterMs: 0 } }]),
     );
-    expect(waiting.statusReason).toContain("did not happen, because grant number 9 did not come in time");
+    expect(waiting.statusReason).toContain(
+      "was not injected, because its trigger (grant number 9) did not occur in time",
+    );
     const rounds = [1, 2].flatMap((round) => [roundOf("none", round, { twice: powerful }), roundOf("set-nx", round)]);
     const unhealed = rounds.map((each) => ({
       ...each,
@@ -313,7 +315,7 @@ describe("status", () => {
       statusReason: "The queue did not answer after healing.",
     });
     expect(resultOf(planned([stop], { arms: [armOf("none", "control")] }), rounds).statusReason).toContain(
-      "Only baselines",
+      "Only the baselines",
     );
     const alone = planned([stop], { arms: [armOf("set-nx", "lock")] });
     expect(resultOf(alone, [roundOf("set-nx", 1), roundOf("set-nx", 2)]).statusReason).toContain(
@@ -324,7 +326,7 @@ describe("status", () => {
   test("without faults it measures cost only, and says so", () => {
     const result = run([], [], planned([]), false);
     expect(result).toMatchObject({ status: "passed", power: null });
-    expect(result.statusReason).toContain("measures only cost, and says nothing about safety");
+    expect(result.statusReason).toContain("measures only performance and says nothing about safety");
   });
 
   test("unknown: no cost was measured where no job arrived", () => {
@@ -407,7 +409,7 @@ describe("advice notes", () => {
     const result = resultOf(planned([stop], { onSkip: "drop" }), [{ ...round, events }]);
     expect(result.arms.find(({ name }) => name === "set-nx")?.jobs.dropped).toBe(1);
     expect(result.advice.notes.find(({ topic }) => topic === "skip")?.text).toMatch(
-      /^A job was acknowledged without being done.* deliver such jobs again/,
+      /^A job was acknowledged without being done.* redeliver such jobs/,
     );
     expect(topics(run(powerful))).not.toContain("skip");
   });

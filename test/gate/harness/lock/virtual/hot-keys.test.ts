@@ -61,7 +61,9 @@ test("a lock whose last holder always wins is unfair, although each grant comes 
   expect(arm.grant!.p99Ms).toBeLessThan(1);
   expect(hotKeys.longestStarvationMs).toBeGreaterThan(999);
   expect(hotKeys.handOver.count).toBe(0);
-  expect(notes).toContain("lock was unfair: as if only 25% of the workers had got the key");
+  expect(notes).toContain(
+    "lock was unfair: its fairness index is the same as if only 25% of the workers ever got the lock",
+  );
 });
 
 test("a round in which nobody got the key is named", async () => {

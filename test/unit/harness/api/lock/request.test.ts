@@ -99,8 +99,8 @@ test.each([
   [{ pause: ["1s"], faults: ["harsh"] }, "--pause changes only the fault profile default or incident"],
   [{ pause: ["0"], faults: ["none"] }, "remove --pause and name only the faults that you want"],
   [{ clockOffset: ["1m"], preset: ["incident"] }, "write worker-clock(offset=+60s, target=worker:any) in --faults"],
-  [{ jitter: ["5ms"], rate: ["max"] }, "--rate max measures cost, without faults: remove --jitter"],
-  [{ pause: ["1s"], sweep: ["rate"] }, "--sweep measures cost, without faults: remove --pause"],
+  [{ jitter: ["5ms"], rate: ["max"] }, "--rate max measures only performance, without faults: remove either --jitter"],
+  [{ pause: ["1s"], sweep: ["rate"] }, "--sweep measures only performance, without faults: remove either --pause"],
 ])("a size beside faults that it cannot change is refused: %j", async (flags, way) => {
   await expect(request(flags)).rejects.toThrow(way);
 });

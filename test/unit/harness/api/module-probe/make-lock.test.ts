@@ -14,10 +14,10 @@ const lock = {
 };
 
 test.each([
-  ["an empty object", () => ({}), "the lock that my.ts makes lacks `acquire`, `release`, `redisKeys`"],
-  ["null", async () => null, "createLock of my.ts returned null; it must return a lock, or a promise of one"],
-  ["nothing", () => {}, "createLock of my.ts returned nothing; it must return a lock, or a promise of one"],
-  ["no capabilities", () => ({ ...lock, capabilities: null }), "the lock that my.ts makes has no `capabilities`"],
+  ["an empty object", () => ({}), "the lock created by my.ts lacks `acquire`, `release`, `redisKeys`"],
+  ["null", async () => null, "createLock() in my.ts returned null; it must return a lock, or a promise of one"],
+  ["nothing", () => {}, "createLock() in my.ts returned nothing; it must return a lock, or a promise of one"],
+  ["no capabilities", () => ({ ...lock, capabilities: null }), "the lock created by my.ts has no `capabilities`"],
   [
     "a key outside of the run's own",
     () => ({ ...lock, redisKeys: (key: string) => [{ node: 1, db: 0, key: `mine:${key}` }] }),

@@ -21,7 +21,7 @@ test("every schedule and every step is on disk before it runs", () => {
 const full = {
   exitCode: 69,
   message: expect.stringMatching(
-    /^\/dev\/full could not be written: there is no space left \(ENOSPC\)\. Free some space, or name another file with --journal\./,
+    /^\/dev\/full could not be written: there is no space left \(ENOSPC\)\. Free some space, or choose another file with --journal\./,
   ),
 };
 

@@ -284,8 +284,8 @@ describe("bad plans are refused, pointing at the piece", () => {
 
   test.each([
     ["article(for=2s)", 'there is no fault "article"'],
-    ["article, none", "none cannot be combined with the fault article: remove one of them"],
-    ["none, redis-pause(at=1s, for=1s)", "none cannot be combined with the fault redis-pause: remove one of them"],
+    ["article, none", '"none" cannot be combined with the fault article: remove one of them'],
+    ["none, redis-pause(at=1s, for=1s)", '"none" cannot be combined with the fault redis-pause: remove one of them'],
     ["jitter(base=5ms, p99=1ms)", "p99= must not be less than base=, which is 5ms"],
     ["jitter(base=1ms, spread=1ms, p99=2ms)", "p99= and spread= are mutually exclusive"],
     ["redis-pause(for=2)", '"2" has no unit'],
@@ -303,9 +303,9 @@ describe("bad plans are refused, pointing at the piece", () => {
     ["jitter(base=61s)", "61s is too large: the maximum is 60s."],
     ["jitter(base=1ms, direction=reply)", 'Did you mean "replies"?'],
     ["worker-stop(on=grant, at=1s)", "not both"],
-    ["worker-stop(at=1s, nth=2, for=1s)", "nth= and after= count from an event"],
+    ["worker-stop(at=1s, nth=2, for=1s)", "nth= and after= require a trigger event"],
     ["worker-stop(on=grand, for=1s)", 'there is no event "grand". Did you mean "grant"?'],
-    ["worker-stop(on=grant(x), for=1s)", "takes nothing in parentheses"],
+    ["worker-stop(on=grant(x), for=1s)", "takes no arguments"],
     ["worker-stop(on=command, for=1s)", "which command?"],
     ["worker-stop(on=grant, nth=0, for=1s)", "counting starts at 1"],
     ["worker-stop(for=1s, target=worker:5)", "there is no worker:5; there is worker:1 to worker:4."],
@@ -339,7 +339,7 @@ describe("bad plans are refused, pointing at the piece", () => {
     expect(explicit("redis-flush", { topology: "external" })).toHaveLength(1);
     for (const context of [external, { topology: "external" } as const]) {
       const message = messageOf("redis-pause(for=1s)", context);
-      expect(message).toContain("partition(for=2s) cuts off this run's workers only");
+      expect(message).toContain("affect only this run, such as partition(for=2s)");
       expect(message).not.toContain("--allow-faults-on-external");
     }
     expect(explicit("worker-stop(for=1s)", external)).toHaveLength(1);
@@ -364,7 +364,7 @@ describe("bad plans are refused, pointing at the piece", () => {
 
   test("overlaps: same fault, same target, intersecting windows", () => {
     expect(messageOf("redis-pause(at=1s, for=2s), redis-pause(at=2.5s, for=1s, target=node:2)")).toContain(
-      "redis-pause overlaps another redis-pause: node:2 has it already between 2.5s and 3.5s.",
+      "redis-pause overlaps another redis-pause, which already affects node:2 between 2.5s and 3.5s.",
     );
     expect(messageOf("redis-pause(at=1s, every=2s, for=3s)")).toContain("overlaps");
     expect(messageOf("worker-kill(at=1s, target=worker:1), worker-kill(at=1s, target=worker:1)")).toContain("at 1s");

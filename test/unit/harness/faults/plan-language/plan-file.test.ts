@@ -78,7 +78,7 @@ test.each([
   ["faults:\n  - worker-kill(at=1)\n  - worker-kill\n", 'plan.yaml:2:20: "1" has no unit'],
   ["faults:\n  - [a, b]\n", "expected a fault: a string"],
   ["faults:\n  - name: redis-pause\n    for:\n", "for has no value"],
-  ["plan:\n  - x\n", "expected a list of faults, or a map with one under `faults`"],
+  ["plan:\n  - x\n", "expected a list of faults, or a map whose `faults` key has that list"],
   ["faults: [\n", "plan.yaml:2:1: it is neither YAML nor JSON"],
   ["42", "expected a list of faults"],
 ])("%j is refused with its place", (text, message) => {

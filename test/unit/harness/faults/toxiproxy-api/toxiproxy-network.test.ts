@@ -27,16 +27,16 @@ describe("refuseIfUnable", () => {
 
   it.each([
     ["jitter", { base: 0.2, p99: 1.5 }, [], /latency.*p99/],
-    ["latency", { base: 0.5 }, [], /whole ms/],
+    ["latency", { base: 0.5 }, [], /whole number of ms/],
     ["latency", { base: 2, distribution: "pareto", jitter: 1 }, [], /uniform/],
     ["latency", { base: 2, jitter: 1, correlation: 0.5 }, [], /correlated/],
     ["latency", { base: 2 }, ["client:1"], /clients apart/],
     ["latency", { base: 2 }, ["client:1-node:1"], /clients apart/],
     ["latency", { base: 2 }, ["node:1", "client:1-node:2"], /client:1-node:2/],
     ["bandwidth", { rate: 500 }, [], /KB\/s/],
-    ["partition", {}, [], /cannot hold/],
+    ["partition", {}, [], /cannot buffer/],
     ["black-hole", { a: "client:1", b: "node:1" }, [], /a= and b=/],
-    ["reset", { bytes: 5 }, [], /after a time/],
+    ["reset", { bytes: 5 }, [], /after a delay/],
     ["lose-reply", { command: "SET" }, [], /commands/],
     ["error-reply", { command: "SET" }, [], /commands/],
   ])("refuses %s %j at %j", (name, parameters, targets, why) => {

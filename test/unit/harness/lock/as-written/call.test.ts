@@ -53,12 +53,12 @@ test.each([[null], [false], [0], [{ acquired: false }]])("a pair that returns %j
 test.each([
   ["withLock", "it lacks the arguments"],
   ["withLock(name, work", "it is not valid JavaScript"],
-  ["withLock(ttlMs, work)", "does not pass on `name`"],
-  ["withLock(name, (work) => work())", "neither `work` nor a second step"],
-  ["withLock(name, ttlMs)", "neither `work` nor a second step"],
-  ["withLock(name); withLock(name, token)", "neither takes `token` nor assigns it"],
+  ["withLock(ttlMs, work)", "does not pass `name`"],
+  ["withLock(name, (work) => work())", "needs either the `work` callback or a second statement"],
+  ["withLock(name, ttlMs)", "needs either the `work` callback or a second statement"],
+  ["withLock(name); withLock(name, token)", "neither passes nor assigns `token`"],
   ["withLock(name, ttl, work)", "`ttl` is neither an export of my.js (withLock)"],
-  ["withLock.run(name, work)", "`withLock.run` of my.js is not a function"],
+  ["withLock.run(name, work)", "`withLock.run` in my.js is not a function"],
 ])("%s is refused", (call, message) => {
   expect(() => adaptByCall({ withLock() {} }, call, "my.js")).toThrow(message);
 });

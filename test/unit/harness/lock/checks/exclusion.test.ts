@@ -38,7 +38,7 @@ describe("overlap", () => {
     const commands = finding?.evidence.flatMap(({ detail, note }) => (detail ? [[detail.command, note]] : []));
     expect(commands).toEqual([
       ["SET", undefined],
-      ["DEL", "the key of worker 1 is deleted"],
+      ["DEL", "worker 1's key is deleted"],
       ["SET", "this gives the key to worker 2"],
     ]);
   });
@@ -141,7 +141,7 @@ test("a renewal that the machine held up is a doubt, and no finding", () => {
     ]);
   expect(exclusion.check(history(200, 1_100))).toEqual([]);
   expect(exclusion.doubts?.(history(200, 1_100))).toEqual([
-    "The machine was too busy: worker 1 and worker 2 both held k1 for 80 ms, and worker 1 had to wait up to 200 ms for a CPU when it wanted to renew its lock.",
+    "The machine was too busy: worker 1 and worker 2 both held k1 for 80 ms, and worker 1 had to wait up to 200 ms for a CPU when its lock was due for renewal.",
   ]);
   // The machine did not hold it up for that long.
   for (const lock of [history(20, 1_100), history(50, 1_400)]) {
@@ -225,7 +225,7 @@ test("a release that deletes the key of another job of its worker is named with 
     ...[command(1505, "DEL k1", { by: "lua", scriptArgs: ["t2"] }), command(1605, "SET k1 t3 NX PX 1000")],
   ]);
   const finding = findings.find((one) => one.class === "released early");
-  expect(finding?.message).toContain("worker 1 had deleted its own key by DEL k1 in a script");
+  expect(finding?.message).toContain("worker 1 had deleted its own key with DEL k1 in a script");
 });
 
 describe("expired hold", () => {
@@ -278,7 +278,7 @@ describe("expired hold", () => {
       ...execution({ worker: 2, attempt: 2, acquire: [1100, 1150], release: [1700] }),
     ]);
     expect(finding?.class).toBe("expired hold");
-    expect(finding?.message).toContain("the lease of worker 1 had expired 400 ms earlier");
+    expect(finding?.message).toContain("worker 1's lease had expired 400 ms earlier");
   });
 
   test("a process that stands still can neither renew nor tell: not the library's fault", () => {
@@ -494,7 +494,7 @@ describe("worker's clock", () => {
     const back = (atMs: number) => fault(atMs, "inject", clock("worker:1", { step: -5_000 }));
     const [finding] = found([...events, back(700)]);
     expect(finding).toMatchObject({ class: "worker's clock" });
-    expect(finding?.message).toContain("was not renewed after its wall clock had stepped");
+    expect(finding?.message).toContain("did not renew its key after its wall clock had jumped");
     expect(classes(events)).toEqual(["broken promise"]);
     // It had gone on renewing after the step.
     expect(classes([...events, back(500)])).toEqual(["broken promise"]);
@@ -593,7 +593,7 @@ test("the commands that take the key from one worker and give it to another stan
     command(280, "DEL k1", { by: "127.0.0.1:2" }),
     command(295, "SET k1 token-two NX PX 1000", { by: "127.0.0.1:2" }),
   ]);
-  expect(finding?.message).toContain("DEL k1 of worker 2 had deleted the key of worker 1.");
+  expect(finding?.message).toContain("DEL k1 from worker 2 had deleted worker 1's key.");
 });
 
 test.for([

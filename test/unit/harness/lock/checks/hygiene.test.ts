@@ -16,7 +16,7 @@ test("unhandled errors, unplanned exits, and what stays open", () => {
   ]);
   expect(found([sample(5, { closeError: "close boom" })])[0]).toMatchObject({
     class: "unhandled error",
-    message: "close() of the lock of worker 1 threw: close boom.",
+    message: "In worker 1, the lock's close() threw: close boom.",
   });
   expect(found([sample(5, { closingForMs: 5_000 })])[0]).toMatchObject({
     class: "leftovers",
@@ -121,7 +121,7 @@ test("two names that are one Redis key", () => {
   expect(found([is(1, { sameKey }), is(2, { sameKey })])[0]).toMatchObject({
     count: 1,
     message:
-      'According to its redisKeys, the lock has one Redis key for the names "holdfast-Key" and "holdfast-key": "lock:holdfast-key".',
+      'The lock\'s redisKeys() returns the same Redis key for the names "holdfast-Key" and "holdfast-key": "lock:holdfast-key".',
   });
 });
 
@@ -158,7 +158,7 @@ test("a script that Redis has forgotten, and that is not sent again", () => {
   expect(hygiene.check(runOf([...failing, ended]))).toMatchObject([
     {
       class: "forgotten script",
-      message: 'The release of worker 1 on k1 ended with "NOSCRIPT No matching script.".',
+      message: 'The release call by worker 1 on k1 failed with "NOSCRIPT No matching script.".',
     },
   ]);
   // A lock that sends its script again fails, too, if Redis forgets it once more before the next command.

@@ -47,7 +47,7 @@ test("two of five nodes are no majority, three are one", () => {
   const on = (...nodes: number[]) => nodes.map((node) => set(510, undefined, { node }));
   const [finding] = found(...five, ...others, ...on(1, 2));
   expect(finding).toMatchObject({ class: "no majority", count: 1 });
-  expect(finding?.message).toContain("its key was on 2 of 5 servers only");
+  expect(finding?.message).toContain("its key was on only 2 of 5 servers");
   const flush = fault(300, "inject", { name: "redis-flush", target: "node:3", lasts: false });
   expect(found(...five, ...others, flush, ...on(1, 2)), "lost writes are no excuse").toMatchObject([
     { kind: "violation" },

@@ -119,7 +119,7 @@ describe("no grant", () => {
     // A vote that nobody won may keep a minority of keys for a TTL more.
     const tries = refusedAt(200, 800, 1400, 2000, 2600);
     expect(found([quorum, ...silent(5), ...tries])[0]?.message).toBe(
-      "Nobody was granted k1 for 2.4 s, although nobody had held it and it was asked for 5 times. Faults hit only node 5: the others are a majority.",
+      "No worker acquired k1 for 2.4 s, although it had never been held and it was requested 5 times. Faults hit only node 5, so a majority of the nodes was unaffected.",
     );
     expect(classes([quorum, ...silent(5), ...refusedAt(200, 800, 1400, 2000)])).toEqual([]);
     expect(classes([quorum, ...silent(3, 4, 5), ...tries])).toEqual([]);

@@ -81,7 +81,9 @@ describe("a job that was refused until the round gave up", () => {
 
   test("is not lost where another job held its key at the last try: the run cannot know, and says so", () => {
     expect(found(round(4000, 4500))).toEqual([]);
-    expect(doubts(round(4000, 4500))).toEqual([expect.stringContaining("j1, still waited for a key that others held")]);
+    expect(doubts(round(4000, 4500))).toEqual([
+      expect.stringContaining("j1, were still waiting for locks held by other jobs"),
+    ]);
   });
 
   test("is not lost where another job asked a moment later, and got the key before the answer", () => {
@@ -115,7 +117,7 @@ describe("a job that was refused until the round gave up", () => {
     expect(found([...round(4000), clock])).toEqual([]);
     expect(doubts([...round(4000), clock])).toEqual([
       expect.stringMatching(
-        /the queue did not deliver them again in the last 5 s of the round\. The queue may time .* clocks/,
+        /the queue did not redeliver them in the last 5 s of the round\. The queue's redelivery delay may depend on .* clocks/,
       ),
     ]);
   });
@@ -194,7 +196,7 @@ describe("lost updates", () => {
     const [finding, ...more] = found(events);
     expect(more).toEqual([]);
     expect(finding).toMatchObject({ class: "lost update", count: 1 });
-    expect(finding?.message).toContain("The write of a to d1 is lost: b had read version 0 and wrote version 2");
+    expect(finding?.message).toContain("The write by a to d1 was lost: b had read version 0 and wrote version 2");
     expect(finding?.evidence.map(({ op }) => op)).toEqual(["acquire", "effect", "effect", "witness", "witness"]);
     expect(found(events, "none")).toEqual([]);
   });

@@ -37,7 +37,10 @@ test.for([
   ["SET k1 t1 XX PX 1000", "replaced"],
 ] as const)("%s hits the key of the next holder", ([text, kind]) => {
   expect(afterTakeover([by(1, 1_500, text)])).toMatchObject([
-    { class: kind, diagnosis: { certainty: "proven", cause: expect.stringContaining("does not check whose key") } },
+    {
+      class: kind,
+      diagnosis: { certainty: "proven", cause: expect.stringContaining("does not check who owns the key") },
+    },
   ]);
 });
 

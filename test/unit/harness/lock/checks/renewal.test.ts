@@ -34,7 +34,7 @@ test("a renewal that gives the whole TTL again shortens nothing; one that gives 
   const rounded = [633, 1_266].flatMap((afterMs) => renew(afterMs, "EXPIRE k1 1"));
   const [finding] = found([...hold(1_500), set(1_900), ...rounded], 1_900);
   expect(finding).toMatchObject({ class: "shortened lease", count: 1 });
-  expect(finding?.message).toContain("EXPIRE k1 1 in a script gave the key only 1 s, in place of 1.27 s or more.");
+  expect(finding?.message).toContain("EXPIRE k1 1 in a script gave the key only 1 s, instead of at least 1.27 s.");
   // 0.6 s become none at all.
   expect(found([...hold(500), set(600), ...renew(200, "EXPIRE k1 0")], 600)[0]?.message).toContain(
     "gave the key no time, which deletes it",
@@ -99,12 +99,12 @@ test("a key that expires during a fault is no defect if the job is told in time"
   const stop = { name: "redis-pause", target: "node:1" };
   const paused = [set(), fault(from + 300, "inject", stop), fault(from + 2_000, "heal", stop)];
   expect(classes([...hold(2_500, { lost: from + 990 }), ...paused])).toEqual([]);
-  expect(found([...hold(2_500), ...paused])[0]?.message).toContain("without being told");
+  expect(found([...hold(2_500), ...paused])[0]?.message).toContain("without being notified");
 });
 
 test("a lock that says that it renews itself, and does not, or no more", () => {
   expect(found([...hold(3_000), set()])[0]?.message).toBe(
-    "The key of k1 expired on node 1 while worker 1 held it, although the server answered all the time.",
+    "The key for k1 expired on node 1 while worker 1 held it, although the server was available throughout.",
   );
   expect(classes([...hold(3_000), set(), ...renew(333, "PEXPIRE k1 1000")])).toEqual(["ran out"]);
   expect(classes([...hold(990), set()])).toEqual([]);
@@ -122,7 +122,7 @@ test("a lock that stops renewing although nothing went wrong, and then aborts th
     {
       class: "given up",
       message:
-        "worker 1 was told that it had lost k1. The lock had sent no renewal for 900 ms, although node 1 answered all the time.",
+        "worker 1 was told that it had lost k1. The lock had sent no renewal for 900 ms, although node 1 was available throughout.",
     },
   ]);
   // In virtual time, the release comes at the moment of the loss.
@@ -174,7 +174,7 @@ test("a lock that renews itself writes its expired key anew, in a script", () =>
   const anew = renew(1_500, "SET k1 t1 PX 1000");
   expect(taken([...hold(2_000), ...anew])).toMatchObject([{ kind: "warning" }]);
   expect(taken([...hold(2_000), ...rival, ...anew])).toMatchObject([
-    { kind: "violation", message: expect.stringContaining("worker 2 had held the lock since") },
+    { kind: "violation", message: expect.stringContaining("worker 2 had held the lock in the meantime") },
   ]);
   // The job is told at once, or the renewal extends nothing.
   expect(taken([...hold(2_000, { lost: from + 1_505 }), ...rival, ...anew])).toEqual([]);

@@ -87,7 +87,7 @@ describe("another lease than was asked for", () => {
   test("whole seconds, rounded down; a small margin is none", () => {
     const [finding] = validity.check(runOf([given("EX 1"), ...grant()], { ttlMs: 1500 }));
     expect(finding).toMatchObject({ class: "short lease", count: 1 });
-    expect(finding?.message).toBe("worker 1 was promised k1 for 1.5 s, and SET k1 t1 NX EX 1 gave the key 1 s.");
+    expect(finding?.message).toBe("worker 1 requested k1 for 1.5 s, but SET k1 t1 NX EX 1 set a TTL of 1 s.");
     expect(shortened([given("EX 2"), ...grant()], { ttlMs: 1500 })).toEqual([]);
     expect(shortened([given("PX 950"), ...grant()])).toEqual([]);
     expect(shortened([given("PX 800"), ...grant()])).toEqual(["short lease"]);
@@ -129,7 +129,7 @@ test("a promised end after the key has expired: a TTL that was rounded down, or 
   const found = (validUntilMs: number) =>
     validity.check(runOf([set(5), ...promised(validUntilMs)], { ttlMs: 1000 })).map((finding) => finding.message);
   expect(found(1_055)).toEqual([]);
-  expect(found(1_900)).toEqual(["worker 1 was promised k1 for 895 ms longer than Redis keeps the key."]);
+  expect(found(1_900)).toEqual(["The lock told worker 1 that k1 expires 895 ms later than its key does in Redis."]);
   // The promise is read by a clock that a fault has moved.
   const stepped = fault(0, "inject", { name: "worker-clock", target: "worker:1", params: { step: 1_000 } });
   expect(validity.check(runOf([stepped, set(5), ...promised(1_900)], { ttlMs: 1900 }))).toEqual([]);

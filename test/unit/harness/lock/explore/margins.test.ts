@@ -19,12 +19,12 @@ test("a margin is the smallest over the moments, less the 100 ms in which anothe
   const [stop, ...others] = await findMargins(renewing, breaksIf(pauses));
   expect(stop).toEqual({
     fault: "worker-stop",
-    told: "A worker may pause for up to 0.7 s.",
+    told: "The lock tolerates a worker pause of up to 0.7 s.",
     standsMs: 700,
     breaksMs: 850,
   });
   expect(others.map(({ breaksMs }) => breaksMs)).toEqual([null, null, null, null]);
-  expect(others[0].told).toBe("Redis may pause for 3 s or more.");
+  expect(others[0].told).toBe("The lock tolerates a Redis pause of 3 s or more.");
 });
 
 test("the clock of the worker that waits is stepped, too", async () => {
@@ -33,7 +33,7 @@ test("the clock of the worker that waits is stepped, too", async () => {
     breaksIf(({ worker, stepMs }) => worker === 2 && stepMs > 10),
   );
   expect(margins.filter(({ breaksMs }) => breaksMs !== null)).toMatchObject([
-    { told: "A worker's clock may jump forward by less than 0.05 s.", standsMs: 0 },
+    { told: "The lock tolerates a worker's clock jumping forward by less than 0.05 s.", standsMs: 0 },
   ]);
 });
 
@@ -55,7 +55,7 @@ test("what there is no time for is left out", async () => {
 test("without renewal a job may last a little less than the lease", async () => {
   const [margin] = await findMargins({ ...renewing, renewal: "none" }, async ({ jobs }) => jobs[0].forMs > 1_000);
   expect(margin).toMatchObject({
-    told: "A job may last up to 0.9 s, because the lock is not renewed.",
+    told: "The lock is not renewed, so it tolerates a job duration of up to 0.9 s.",
     breaksMs: 1_050,
   });
 });
@@ -88,14 +88,14 @@ test("a margin of 3 s or more is told only if the fault has come at every moment
       "Worker 1 sent its first SET, and got the reply 3 s late.",
       "Worker 1 sent its first EVAL, and got the reply 3 s late.",
       "Worker 1 sent its second EVAL, and got the reply 3 s late.",
-      "At the start, the clock of worker 2 stepped forward by 3 s.",
-      "At the start, the clock of worker 1 stepped forward by 3 s.",
-      "At the first write of a job, the clock of worker 1 stepped forward by 3 s.",
-      "After 0.396 s, the clock of worker 1 stepped forward by 3 s.",
-      "At the start, the clock of worker 2 stepped back by 3 s.",
-      "At the start, the clock of worker 1 stepped back by 3 s.",
-      "At the first write of a job, the clock of worker 1 stepped back by 3 s.",
-      "After 0.396 s, the clock of worker 1 stepped back by 3 s.",
+      "At the start, worker 2's clock jumped forward by 3 s.",
+      "At the start, worker 1's clock jumped forward by 3 s.",
+      "At the first write of a job, worker 1's clock jumped forward by 3 s.",
+      "After 0.396 s, worker 1's clock jumped forward by 3 s.",
+      "At the start, worker 2's clock jumped back by 3 s.",
+      "At the start, worker 1's clock jumped back by 3 s.",
+      "At the first write of a job, worker 1's clock jumped back by 3 s.",
+      "After 0.396 s, worker 1's clock jumped back by 3 s.",
     ]
   `);
 });
@@ -132,6 +132,6 @@ test("no margin allows a fault with which the search has broken the lock", async
   const broken = [{ workers: 3, jobs: [], faults: [pause], seed: 0 }];
   const atThatMoment = breaksIf(({ when, forMs }) => when?.atMs === 777 && forMs >= 600);
   const [stop] = await findMargins({ ...renewing, broken }, atThatMoment);
-  expect(stop).toMatchObject({ told: "A worker may pause for up to 0.45 s.", breaksMs: 600 });
+  expect(stop).toMatchObject({ told: "The lock tolerates a worker pause of up to 0.45 s.", breaksMs: 600 });
   expect(await findMargins({ ...renewing, failsWithoutFault: true }, atThatMoment)).toEqual([]);
 });

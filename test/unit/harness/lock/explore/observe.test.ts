@@ -9,7 +9,7 @@ const released = event([3, "release", "ok", { outcome: "released" }]);
 
 test("a lock whose every release ends with an error cannot pass", () => {
   const failed = event([2, "release", "info", { outcome: "unknown", error: "ERR no such command" }]);
-  expect(doubtIn(failed)).toMatch(/each release .* ERR no such command/);
+  expect(doubtIn(failed)).toMatch(/Every release .* ERR no such command/);
   expect(doubtIn(failed, released)).toBeUndefined();
 });
 

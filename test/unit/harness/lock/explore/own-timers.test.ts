@@ -10,7 +10,7 @@ test.each([3_000, 30_000, 600_000])("rivals have the key when a timer of %i ms f
   const [answered, cutOff] = new TimerFollower(1).follow(calm, [timer(ms)]);
   expect(answered).toMatchObject({ faults: [], ownTimerMs: ms, roundMs: ms + 3_700 });
   expect(answered.jobs.map(({ atMs }) => atMs)).toEqual([0, 100, ms + 200, ms + 220, ms + 700]);
-  expect(stepsOf(cutOff).at(-1)).toBe(`After 0.28 s, worker 2 did not reach server 1 for ${(ms + 320) / 1_000} s.`);
+  expect(stepsOf(cutOff).at(-1)).toBe(`After 0.28 s, worker 2 could not reach server 1 for ${(ms + 320) / 1_000} s.`);
 });
 
 test("a timer is followed once, unless another line sets it or its length is far off", () => {
@@ -24,5 +24,7 @@ test("a timer that is too long, or one too many, is named as left out", () => {
   const follower = new TimerFollower(1);
   const many = Array.from({ length: 13 }, (_, line) => timer(5_000, `lock.js:${line}`));
   expect(follower.follow(calm, [timer(600_001), ...many])).toHaveLength(24);
-  expect(follower.listUnfollowed()).toEqual([expect.stringMatching(/^the end of the lock's timers of 5 s, \d+ /)]);
+  expect(follower.listUnfollowed()).toEqual([
+    expect.stringMatching(/^what happens when the lock's long timers fire \(5 s, \d+ /),
+  ]);
 });

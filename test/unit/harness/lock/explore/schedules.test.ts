@@ -146,11 +146,11 @@ const when = { atMs: 0 };
 test.each([
   [
     { name: "worker-clock", worker: 1, stepMs: -600, when: { command: "SET", nth: 3 } },
-    "At the third SET, the clock of worker 1 stepped back by 0.6 s.",
+    "At the third SET, worker 1's clock jumped back by 0.6 s.",
   ],
   [
     { name: "worker-clock", worker: 1, stepMs: 600, when: { event: "effect", nth: 2, afterMs: 0 } },
-    "At the second write of a job, the clock of worker 1 stepped forward by 0.6 s.",
+    "At the second write of a job, worker 1's clock jumped forward by 0.6 s.",
   ],
   [
     { name: "redis-script-flush", when: { event: "grant", nth: 5, afterMs: 10 } },

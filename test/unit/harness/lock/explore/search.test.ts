@@ -278,7 +278,7 @@ test("a violation that a fresh process does not show is a doubt", async () => {
   const { defects, doubt } = await searched(() => [finding("exclusion", "broken promise")], {
     confirm: async () => undefined,
   });
-  expect([defects, doubt]).toEqual([[], expect.stringContaining("a fresh process did not")]);
+  expect([defects, doubt]).toEqual([[], expect.stringContaining("could not reproduce it in a fresh process")]);
 });
 
 test("a seed and a number of schedules give the same findings, however many runners there are, and however fast", async () => {
@@ -304,7 +304,7 @@ test("every kind of fault is drawn, alone too", async () => {
 test("before anything is left to chance, each command of a holder goes wrong in each way", async () => {
   const { played } = await searched(() => [], { holder, budget: { schedules: 1 } });
   const ways = [
-    ...["got the reply 1.3 s late.", "it reached Redis 1.3 s late.", "got an error in place of the reply."],
+    ...["got the reply 1.3 s late.", "it reached Redis 1.3 s late.", "got an error reply."],
     ...["the reply was lost.", "its connection was reset before the reply came."],
   ];
   const each = (name: string) => ways.map((way) => `Worker 2 sent its first ${name}, and ${way}`);
@@ -313,15 +313,15 @@ test("before anything is left to chance, each command of a holder goes wrong in 
   );
   expect(played.slice(1, 13).flatMap(stepsOf)).toEqual([...each("DEL"), ...between, ...each("SET")]);
   expect(played.slice(15, 24).flatMap(stepsOf)).toEqual([
-    "After 0.28 s, worker 2 did not reach server 1 for 1.3 s.",
+    "After 0.28 s, worker 2 could not reach server 1 for 1.3 s.",
     "After 0.28 s, Redis went down for 1.3 s.",
     "After 0.32 s, Redis restarted with its keys.",
-    "After 0.28 s, the replica fell behind, and it replaced the primary 0.04 s later.",
+    "After 0.28 s, the replica fell behind, and was promoted to primary 0.04 s later.",
     "After 0.02 s, worker 2 got SIGTERM.",
-    "At the start, worker 2 did not reach server 1 for 1.3 s.",
+    "At the start, worker 2 could not reach server 1 for 1.3 s.",
     "At the start, Redis went down for 1.3 s.",
     "After 0.02 s, Redis restarted with its keys.",
-    "At the start, the replica fell behind, and it replaced the primary 0.04 s later.",
+    "At the start, the replica fell behind, and was promoted to primary 0.04 s later.",
   ]);
 });
 

@@ -83,7 +83,7 @@ describe("the result of a matrix", () => {
   test("is interrupted as long as cells are missing, and says how to go on", () => {
     const { status, statusReason, cells } = assemble({ "a~one~1": outcome("held") }, { interrupted: "Interrupted." });
     expect(status).toBe("interrupted");
-    expect(statusReason).toBe("Interrupted. 2 cells are still to run: continue with --resume.");
+    expect(statusReason).toBe("Interrupted. 2 matrix cells have not run yet: continue with --resume.");
     expect(cells.filter(({ verdict }) => verdict !== "not-applicable")).toHaveLength(1);
   });
 

@@ -122,7 +122,7 @@ describe("the verdict of a cell", () => {
     });
     expect(outcome).toMatchObject({ verdict: "hung", checks: ["hang", "lost work"] });
     expect(outcome.reason).toMatch(
-      /^A call of acquire did not return in time\. The acquire of worker 1 on k1 .* its time limit is 6 s\.$/,
+      /^An acquire call did not return in time\. The acquire call by worker 1 on k1 .* its time limit is 6 s\.$/,
     );
   });
 
@@ -152,9 +152,9 @@ describe("was the machine too busy?", () => {
   ];
 
   test("a fault or a job that came late says so, the latest of them", () => {
-    expect(whyTooLate(round([fault(1_000 + LATE_MS + 1, 1_000)]), plan)).toMatch(/redis-pause came 151 ms late/);
+    expect(whyTooLate(round([fault(1_000 + LATE_MS + 1, 1_000)]), plan)).toMatch(/redis-pause started 151 ms late/);
     expect(whyTooLate(round([[900, "arrive", "invoke", { job: "j1", detail: { plannedAtNs: 100e6 } }]]), plan)).toMatch(
-      /j1 came 800 ms late/,
+      /j1 started 800 ms late/,
     );
   });
 

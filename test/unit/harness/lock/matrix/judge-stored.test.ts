@@ -105,7 +105,7 @@ test("a stored history that has been shortened since accuses nobody", async () =
   writeFileSync(join(own, "history.ndjson"), `${lines.join("\n")}\n`);
   expect((await recheckCells(folder, [cell], workloads)).get(cell.id)).toMatchObject({
     verdict: "unknown",
-    reason: "The history is incomplete: it has 2 of the 3 events of the run.",
+    reason: "The history is incomplete: it has only 2 of the run's 3 events.",
     checks: [],
   });
 });

@@ -90,7 +90,7 @@ describe("the plan of a lock experiment", () => {
       [0, 1],
       [1, 0],
     ]);
-    expect(planNotes(plan).join(" ")).toContain("so none-literal is skipped");
+    expect(planNotes(plan).join(" ")).toContain("so the second baseline, none-literal, is skipped");
   });
 
   test("names an arm after its options", () => {

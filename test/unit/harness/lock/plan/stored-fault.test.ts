@@ -42,7 +42,9 @@ test.each<[string, string, FaultParameters, string | undefined]>([
 
 test("a fault that happens at one instant has no length", () => {
   const fault = { ...faultOf("worker-kill", "worker:1", {}), forMs: 5 };
-  expect([...mistakesOfFault(fault, definitionOf(fault.name))]).toEqual([expect.stringContaining("no forMs")]);
+  expect([...mistakesOfFault(fault, definitionOf(fault.name))]).toEqual([
+    expect.stringContaining("cannot have a duration (forMs)"),
+  ]);
 });
 
 test("a parameter that is left out has its default", () => {

@@ -248,7 +248,7 @@ test.each([true, undefined, null, { outcome: "ok" }, { outcome: "granted" }])(
   async (grant) => {
     const log = await steps({ grant: (async () => grant)() as never });
     expect(log.find((line) => line.startsWith("!"))).toMatch(
-      /^! acquire of \/my-lock\.ts returned .*; (it has to return|a granted result must have)/,
+      /^! acquire\(\) in \/my-lock\.ts returned .*; (it must return|a granted result must have)/,
     );
     expect(log).not.toContain("> effect");
   },

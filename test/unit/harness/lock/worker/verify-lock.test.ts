@@ -33,7 +33,7 @@ test.each([
 });
 
 test("manual renewal takes an extend", () => {
-  expect(saying({ renewal: "manual" })).toThrow("my.ts says that renewal is manual, but its lock has no `extend`");
+  expect(saying({ renewal: "manual" })).toThrow("my.ts declares manual renewal, but its lock has no `extend`");
 });
 
 test("a lock with an extend can be renewed by its user, whatever it says, unless it renews itself", () => {

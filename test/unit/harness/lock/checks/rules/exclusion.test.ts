@@ -52,8 +52,7 @@ describe("who counts as a holder", () => {
     expect(found(events, { lock: { holders: 2 } })).toMatchObject([
       {
         title: has("Too many workers"),
-        message:
-          "worker 1, worker 2 and worker 3 all held k1 for 900 ms: the lease of worker 2 had expired 800 ms earlier.",
+        message: "worker 1, worker 2 and worker 3 all held k1 for 900 ms: worker 2's lease had expired 800 ms earlier.",
       },
     ]);
   });
@@ -271,7 +270,7 @@ describe("the lease of a lock that renews itself", () => {
     (waitMs) => starved([short, sample(1_500, 1, waitMs)]),
     [
       300,
-      "not tested: The machine was too busy: worker 1 and worker 2 both held k1 for 200 ms, and worker 1 had to wait up to 300 ms for a CPU when it wanted to renew its lock.",
+      "not tested: The machine was too busy: worker 1 and worker 2 both held k1 for 200 ms, and worker 1 had to wait up to 300 ms for a CPU when its lock was due for renewal.",
     ],
     [299, "violated"],
   );
@@ -357,14 +356,14 @@ describe("how the second worker got in", () => {
     (change) => [said([two, change]), message([two, change])?.split(": ")[1]],
     [
       [sent(1, 200, "DEL k1")],
-      ["released early", "worker 1 had deleted its own key by DEL k1 while its job was running."],
+      ["released early", "worker 1 had deleted its own key with DEL k1 while its job was running."],
     ],
-    [[sent(3, 200, "DEL k1")], [BROKEN, "DEL k1 of worker 3 had deleted the key of worker 1."]],
-    [[sent(0, 200, "DEL k1", { by: "fault" })], [BROKEN, "DEL k1 had deleted the key of worker 1."]],
-    [[sent(1, 200, "SET k1 x PX 50")], [BROKEN, has("of worker 1 had replaced")]],
+    [[sent(3, 200, "DEL k1")], [BROKEN, "DEL k1 from worker 3 had deleted worker 1's key."]],
+    [[sent(0, 200, "DEL k1", { by: "fault" })], [BROKEN, "DEL k1 had deleted worker 1's key."]],
+    [[sent(1, 200, "SET k1 x PX 50")], [BROKEN, has("from worker 1 had replaced")]],
     [
       [sent(3, 150, "PEXPIRE k1 50")],
-      [BROKEN, "the key of worker 1 had expired 50 ms after PEXPIRE k1 50, and worker 1 did not know."],
+      [BROKEN, "worker 1's key had expired 50 ms after PEXPIRE k1 50, and worker 1 did not know."],
     ],
     [[blind(250, 50)], [BROKEN, "their leases had not expired."]],
   );
@@ -453,7 +452,7 @@ describe("how the second worker got in", () => {
     [[clock(1, 500), during("partition", "worker:3", 600, 700)], CLOCK],
   );
   test("that cause is only likely", () =>
-    expect(cause(stepped(clock(1, 500)), auto)).toBe("likely: The lock decides by the wall clock when to renew."));
+    expect(cause(stepped(clock(1, 500)), auto)).toBe("likely: The lock schedules its renewals with the wall clock."));
   test("the stories", () => {
     expect(
       [
@@ -556,7 +555,7 @@ describe("a late write", () => {
 
 describe("mutual exclusion holds", () => {
   const faulty = { rounds: [{ round: 1, order: [], arrivals: [], faults: [{ name: "worker-stop" }] }] };
-  const NOBODY = "left out: no two workers asked for one lock";
+  const NOBODY = "left out: no two workers requested the same lock";
   rule(
     "once for each job that asked for a lock which another had",
     (more) => row("mutual exclusion", [hold(1, 100, 200), more]),

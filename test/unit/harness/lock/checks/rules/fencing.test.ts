@@ -52,7 +52,7 @@ describe("the tokens of a lock", () => {
     [[slow(6, [2])], ""],
     [[slow(6), { holders: 2 }], ""],
   );
-  const SEPARATE = has("proven: INCR n is a separate step");
+  const SEPARATE = has("proven: INCR n creates the fencing token in a separate step");
   rule(
     "which a count after the takeover explains",
     ([number, atMs, text = "INCR n"]) => cause([slow(6), sent(number, atMs, text)]),

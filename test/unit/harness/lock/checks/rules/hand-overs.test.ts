@@ -30,5 +30,5 @@ rule(
   },
   [[9, 20], "held"],
   [[10, 11], "held"],
-  [[10, 12], has("nobody held k1")],
+  [[10, 12], has("acquire k1 failed although no worker held it")],
 );

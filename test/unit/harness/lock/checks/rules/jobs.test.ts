@@ -114,7 +114,7 @@ describe("a job that is not done", () => {
 
   const gaveUp = (atMs) => [arrival("j1", 5), milestone(atMs, "gave-up")];
   const other = (fromMs, toMs) => hold(2, fromMs, toMs, { effect: [fromMs, fromMs] });
-  const WAITS = has("not tested: 1 job of set-nx, such as j1, still waited for a key");
+  const WAITS = has("not tested: 1 job of set-nx, such as j1, were still waiting for locks");
   const state = (events, lock = {}) => row("jobs", events, { lock });
   rule(
     "is in the queue if a worker was at work within 1.1 s of the end, and the job got no answer",
@@ -148,7 +148,7 @@ describe("a job that is not done", () => {
     ([atMs, more]) => state([gaveUp(atMs), attempt(1, [500, 510]), other(400, 600), more]),
     [[2_600], WAITS],
     [[2_601], expect.stringMatching(/in the last 2\.1 s of the round\.$/)],
-    [[2_601, during("worker-clock", "worker:1", 5)], has("by the workers' clocks")],
+    [[2_601, during("worker-clock", "worker:1", 5)], has("depend on the workers' clocks")],
     [[2_601, during("redis-clock", "node:1", 5)], expect.stringMatching(/round\.$/)],
   );
   rule(

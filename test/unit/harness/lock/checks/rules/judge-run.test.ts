@@ -53,7 +53,7 @@ describe("a trial", () => {
         {
           arm: "set-nx",
           property: "mutual exclusion",
-          message: has("The trial plain of set-nx has no verdict: The fault redis-flush"),
+          message: has("The built-in test (trial) plain has no verdict for set-nx: The fault redis-flush"),
         },
       ],
     ],
@@ -160,7 +160,7 @@ describe("the result", () => {
     ([events, more]) => result([quiet, events], more).doubts,
     [[[]], undefined],
     [[[], { unknown: ["Unsure."] }], ["Unsure."]],
-    [[silent], ["After the faults of round 1 of set-nx were undone, node 1 was silent."]],
+    [[silent], ["In round 1 of set-nx, after the faults were healed, node 1 was silent."]],
   );
   test("has the warnings of the runner, of the trace and of the checks, and no empty trials", () => {
     expect(result([unguarded, blind(5_000, 10)], { warnings: ["Mind."] })).toMatchObject({

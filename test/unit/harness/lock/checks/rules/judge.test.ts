@@ -211,7 +211,7 @@ describe("the table", () => {
     "a scenario leaves out what had no occasion, but not keys that were not seen",
     ([name, events]) => row(name, events, { scenario, plan: { trace: true } }),
     [["release", []], "absent"],
-    [["release", [hold(1, 100, 200, { nodes: [] })]], has("not tested: No command of the lock")],
+    [["release", [hold(1, 100, 200, { nodes: [] })]], has("not tested: Holdfast recorded no Redis commands")],
     [["jobs", [hold(1, 100, 200)]], "absent"],
   );
   rule(
@@ -280,7 +280,7 @@ describe("a scenario", () => {
     "a job may come 150 ms late",
     (lateMs) => state([job(lateMs)]),
     [150, "violated"],
-    [151, busy("the job j9 came 151 ms late.")],
+    [151, busy("the job j9 started 151 ms late.")],
   );
   rule(
     "the latest job is named",
@@ -293,7 +293,7 @@ describe("a scenario", () => {
     ([atMs, plannedAtMs]) =>
       state([milestone(40, "load-start"), during("latency", "node:1", atMs, 15_000, { plannedAtMs })]),
     [[690, 500], "violated"],
-    [[691, 500], busy("the fault latency came 151 ms late.")],
+    [[691, 500], busy("the fault latency started 151 ms late.")],
     [[691, 0], "violated"],
     [[691, null], "violated"],
     [[11_000, 10_000], "violated"],

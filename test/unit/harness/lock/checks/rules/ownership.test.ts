@@ -133,7 +133,7 @@ describe("a change by the holder's own worker", () => {
 });
 
 describe("the cause of a theft", () => {
-  const BLIND = "proven: DEL does not check whose key it is.";
+  const BLIND = "proven: DEL does not check who owns the key.";
   const get = (atMs, more = {}, number = 1, key = "k1") => sent(number, atMs, `GET ${key}`, more);
   const TWO_STEPS = "The lock reads the key with GET, and sends DEL as a separate command.";
   rule(
@@ -165,7 +165,7 @@ describe("the cause of a theft", () => {
     checked(1, "1700000009000", "DEL k1"),
     during("worker-clock", "worker:1", 2_200, 2_800),
   ];
-  const CLOCKS = has("the clocks of the two workers differed");
+  const CLOCKS = has("the two workers' clocks differed");
   const releasing = hold(1, 100, 0, { keeps: true, release: [2_300, 2_510] });
   rule(
     "is a clock only if the command could depend on the time of day in the key",
@@ -173,7 +173,7 @@ describe("the cause of a theft", () => {
       cause([victim(2_900, { value: "1700000003000" }), events, during("worker-clock", "worker:1", 2_200, 2_800)]),
     [del(), BLIND],
     [script(1, 2_500, "1700000009000", "DEL k1"), BLIND],
-    [sent(1, 2_500, "SET k1 1700000009000 PX 1000"), "proven: SET does not check whose key it is."],
+    [sent(1, 2_500, "SET k1 1700000009000 PX 1000"), "proven: SET does not check who owns the key."],
     [[get(1_999), del()], has("Another holder took the key")],
     [[get(2_400, {}, 3), del()], BLIND],
     [[releasing, get(2_400), del()], `likely: ${TWO_STEPS}`],

@@ -198,7 +198,7 @@ describe("a refusal", () => {
       found([tries(2_000, 9_000), during("redis-pause", target, 3_000, 3_100)], {
         lock: { nodes: 5 },
       })[0]!.message.split("times.")[1],
-    ["node:1 node:2", " Faults hit only node 1 and 2: the others are a majority."],
+    ["node:1 node:2", " Faults hit only node 1 and 2, so a majority of the nodes was unaffected."],
     ["node:1 node:2 node:3", ""],
   );
   test("the stories", () =>
@@ -315,10 +315,10 @@ describe("a call that hangs", () => {
   rule(
     "is explained by a fault, or by a holder that never released",
     (more) => cause([waits(9_000), more]),
-    [during("redis-pause", "node:1", 2_000, 2_100), has("reply that redis-pause held back")],
-    [during("partition", "worker:2", 2_000, 2_100), has("reply that partition")],
+    [during("redis-pause", "node:1", 2_000, 2_100), has("reply that the fault redis-pause delayed")],
+    [during("partition", "worker:2", 2_000, 2_100), has("reply that the fault partition")],
     [during("worker-clock", "worker:2", 2_000, 2_100), ""],
-    [dead, has("waits for a message")],
+    [dead, has("waits for a release notification")],
     [hold(1, 100, 200), ""],
     [hold(1, 10_000, undefined, { lost: 10_100 }), ""],
   );

@@ -444,7 +444,7 @@ describe("a property of keys holds", () => {
     ([events, setting]) => row("release", events, setting),
     [[hold(1, 100, 200), {}], 1],
     [[untraced, {}], "left out: no command trace"],
-    [[hold(1, 100, 200), { lock: { decides: false } }], "left out: the lock has no keys of its own"],
+    [[hold(1, 100, 200), { lock: { decides: false } }], "left out: the lock stores no keys of its own in Redis"],
     [[hold(1, 100, 200), { lock: { usesRedis: false } }], has("no keys of its own")],
   );
   rule(
@@ -455,8 +455,8 @@ describe("a property of keys holds", () => {
       has("not tested: Holdfast could not see when the lock keys were deleted or expired"),
     ],
     [[hold(1, 100, 200), blind(260, 10)], 1],
-    [untraced, has("No command of the lock was recorded")],
-    [[untraced, sent(1, 100, "GET k1")], expect.stringMatching(/acquire writes\.$/)],
+    [untraced, has("Holdfast recorded no Redis commands from the lock")],
+    [[untraced, sent(1, 100, "GET k1")], expect.stringMatching(/written during acquire\.$/)],
     [[untraced, sent(1, 100, "INCR k1")], has("The lock sends INCR.")],
     [[hold(1, 100, 200), sent(1, 150, "APPEND k1 x")], has("The lock sends APPEND.")],
   );

@@ -145,7 +145,7 @@ describe("a key that runs out", () => {
     [[pause(2_500, 3_500)], UNTOLD],
     [[pause(2_500, 3_500), [1, 2, 3]], ""],
   );
-  const KEPT = has("left its old TTL");
+  const KEPT = has("did not reset its TTL");
   const keeping = (atMs) => script(1, atMs, "t1", "GET k1", "SET k1 t1 XX KEEPTTL");
   rule(
     "or a renewal that came in time and set no TTL",
