@@ -44,14 +44,14 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
 
   test.runIf(findGo()).for([
     ["", []],
-    ["sweeps at start-up", ["slow recovery"]],
+    ["retries at start-up", ["slow recovery"]],
   ])(
     "without clock jumps, only a job that returns by the deadline is safe: %j",
     async ([way, expected], { expect }) => {
       const [binary, file] = [join(home, `connection-${expected.length}`), fixture("crash-queue.mjs")];
       await execa(findGo(), ["build", "-o", binary, fixture("connection.go")]);
       const work = ["--workers", "1", "--only-faults", "worker-kill", "--start", `node ${file} {id}`];
-      const options = [...work, ...within("20s"), "--env", "TIMEOUT_S=10", "--env", `WAY=${way}`];
+      const options = [...work, ...within("20s"), "--env", "TIMEOUT_S=2", "--env", `WAY=${way}`];
       const { result, classes, why } = await runApp(options, ["sh", "-c", `${binary} & exec node ${file}`]);
       expect(result.crashSteps.fixedClockReason, why).toContain("Go program");
       expect(classes, why).toEqual(expected);
