@@ -61,13 +61,13 @@ function judgeTrial(
       : (doubts[0]?.message ?? (defect ? missingFault(faults) : unreached(options.scenario, [armRound], plan)));
   const seen = defect
     ? "Found in virtual time, and then reproduced with real processes."
-    : `Found by the built-in test (trial) ${name}, in round ${armRound.round}: ${options.scenario.summary}.`;
+    : `Found by the trial ${name} (round ${armRound.round}): ${options.scenario.summary}.`;
   const countLimits = (check: string) => sum(limits, (one) => (one.check === check ? one.count : 0));
   const { arm } = armRound;
   const ofTrial = ({ property = "mutual exclusion", message }: InconclusiveReason) => ({
     arm,
     property,
-    message: `The built-in test (trial) ${name} has no verdict for ${arm}: ${message}`,
+    message: `The trial ${name} has no verdict for ${arm}: ${message}`,
   });
   return {
     ...judgement,

@@ -59,7 +59,7 @@ export async function findPostgres(options: FindPostgresOptions = {}): Promise<P
     }
   }
   const lines = [
-    `This simulation needs PostgreSQL ${OLDEST_MAJOR} or later, and none was found. Tried:`,
+    `This run needs PostgreSQL ${OLDEST_MAJOR} or later, and none was found. Tried:`,
     ...[...tried, `a private copy from this system's packages: ${problem}`].map((line) => `  - ${line}`),
     HOW_TO_INSTALL,
   ];

@@ -233,7 +233,11 @@ export async function examinePostgres(options: FindPostgresOptions = {}): Promis
   }
   return hasApt(options.system ?? thisMachine())
     ? { topic, state: "fine", text: "none yet. Holdfast downloads a private copy when a run first needs PostgreSQL" }
-    : { topic, state: "mind", text: `none. Only simulations with the option postgres need it. ${HOW_TO_INSTALL}` };
+    : {
+        topic,
+        state: "mind",
+        text: `none. Only --postgres and simulations with a database need it. ${HOW_TO_INSTALL}`,
+      };
 }
 
 /** The command that starts this Redis by hand. A private copy needs its own libraries. */

@@ -254,7 +254,7 @@ function noGrant(round: LockRound, attempts: readonly Attempt[], { startNs, endN
   const [first, last] = [attempts[0]!, attempts.at(-1)!];
   const { key: name = "" } = first.execution;
   const before = round.holdsNamed(name).findLast((hold) => hold.startNs < startNs);
-  const said = last.end.error === undefined ? "" : ` The last answer: "${last.end.error}"`;
+  const said = last.end.error === undefined ? "" : ` The last error was "${last.end.error}".`;
   const silent =
     round.capabilities.nodes > 1
       ? [...new Set(round.faultsDuring({ startNs, endNs }).flatMap(({ nodes }) => nodes))]

@@ -240,7 +240,7 @@ function orphan(round: LockRound, entry: Entry): Case | undefined {
     !mayHaveAsked(round, entry, renewals.at(-1)!);
   if (!isRenewed) return { ...found, tag: "orphan lock: kept alive", isHarmless: !blocked, message };
   const renewed = () =>
-    `${message()} ${worker(hold.execution)} renewed it ${count(renewals.length, "time")} after the end of its job.`;
+    `${message()} After its job had ended, ${worker(hold.execution)} renewed the key ${count(renewals.length, "time")}.`;
   return { ...found, tag: "orphan lock: renewed after a failed release", message: renewed };
 }
 

@@ -26,7 +26,7 @@ test("a renewal that removes the TTL is named", () => {
 test("a key that its holder goes on renewing after a release that did not delete it", () => {
   const renewals = [renew(900), renew(1700), renew(2600)];
   expect(found([set, ...holder(500), ...renewals])).toMatchObject([
-    { class: "renewed after a failed release", message: expect.stringContaining("renewed it 3 times") },
+    { class: "renewed after a failed release", message: expect.stringContaining("renewed the key 3 times") },
   ]);
   // The key is renewed by those who ask for it.
   const asking = [900, 1700, 2600].flatMap((atMs, number) => [

@@ -53,7 +53,7 @@ describe("a trial", () => {
         {
           arm: "set-nx",
           property: "mutual exclusion",
-          message: has("The built-in test (trial) plain has no verdict for set-nx: The fault redis-flush"),
+          message: has("The trial plain has no verdict for set-nx: The fault redis-flush"),
         },
       ],
     ],
