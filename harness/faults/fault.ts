@@ -1,7 +1,7 @@
 import type { FaultWithEffects, PlannedFault } from "../contracts/fault.ts";
 import type { RedisNodeHandle } from "../redis/node-handle.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
-import type { NetworkFault, NetworkFaultDefinition } from "./proxy/network-fault.ts";
+import type { CommandHit, NetworkFault, NetworkFaultDefinition } from "./proxy/network-fault.ts";
 
 /** A worker, as faults see it. When its process ends, a new process takes over its name. */
 export interface FaultWorker {
@@ -31,12 +31,6 @@ export interface ClockChange {
   stepMs?: number | undefined;
   /** Seconds that pass per true second: 1 is true time. */
   speed?: number | undefined;
-}
-
-/** A command that a fault affected: its source, such as `client:2`, and the monotonic time at which it reached the proxy. */
-export interface CommandHit {
-  source: string;
-  atNs: bigint;
 }
 
 /** The monotonic time at which a network fault ended and, if the fault selects commands, the first ones that it affected. */

@@ -1,5 +1,4 @@
 import type { FaultParameter, FaultParameters, FaultWithEffects, PlannedFault, Sides } from "../../contracts/fault.ts";
-import type { CommandHit } from "../fault.ts";
 import { withDefaults } from "../plan-language/parse.ts";
 import type { Command } from "./resp/command.ts";
 import { isAmong, UNNAMED } from "./sources.ts";
@@ -140,6 +139,12 @@ export function textParameter<Text extends string = string>(
 
 /** A fault as the network gets it. Without targets and sides, it applies to every link. */
 export type NetworkFault = Pick<PlannedFault, "name" | "targets" | "parameters" | "sides">;
+
+/** A command that a fault affected: its source, such as `client:2`, and the monotonic time at which it reached the proxy. */
+export interface CommandHit {
+  source: string;
+  atNs: bigint;
+}
 
 /** A fault may affect every command of a long run, so the history gets only the first ones. */
 const MAX_RECORDED_HITS = 1_000;
