@@ -3,7 +3,7 @@ export type Needs = Readonly<Record<string, string>>;
 
 export const NEVER_GRANTED = "The lock was never granted.";
 const NOTHING_CHANGED =
-  "No operation changed a value. Check that view() or value() reflects the operations. For a custom operation, an adapter receives the operation's name in `field`.";
+  "No operation changed a value. Check that view() or value() reflects the operations. An adapter finds a custom operation's name in that operation's `field` property.";
 
 /**
  * What must have happened for each property to hold. A property needs all of its units.

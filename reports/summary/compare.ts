@@ -129,7 +129,7 @@ export function compareSetting(result: CompareResult): string {
   const how =
     paired || simulated
       ? `${plural(rounds.base, "pair")} of rounds ${simulated ? "in virtual time" : "interleaved on one machine"}`
-      : `separate runs with ${rounds.base} and ${plural(rounds.head, "measured round")}`;
+      : `run at different times (measurement rounds: base ${rounds.base}, head ${rounds.head})`;
   const again =
     confirmed === null ? "" : confirmed ? ", confirmed by a second batch" : ", not confirmed by a second measurement";
   return `${base} → ${head}, ${how}${again}.`;

@@ -201,7 +201,7 @@ const lateHolderPremises: readonly Premise[] = [
 export const shortLease: Scenario = {
   name: "short-lease",
   summary:
-    "With a TTL of 1 s, one worker is paused until another has taken over its lock, one is killed while it acquires, and one is killed while it holds a lock; other jobs need their keys",
+    "With a TTL of 1 s, one worker is paused until another has taken over its lock, one is killed while it acquires, and one is killed while it holds a lock. Later jobs request the same locks",
   correctLock: "A worker whose lock has expired does not delete the next holder's key, and a dead holder's key expires",
   notApplicable: firstOf(needsOwnAcquire, needsTtl),
   plan: (lock) => ({

@@ -43,7 +43,7 @@ export const compareOptions = {
     type: metricThreshold,
     inFile: { key: "thresholds", map: true },
     whenAbsent:
-      "p50=5, p90=10, p99=10, others 5. Comparisons of stored real-time runs use higher thresholds, which this option can only raise",
+      "5%, or 10% for p90 and p99. Saved reports of real runs have higher thresholds, which this option can only raise",
     examples: ["p99=15", "acquire.p50=8"],
     summary:
       "The slowdown, in percent, above which a metric fails. For harness converge, schedules=N sets the threshold for schedules per second",

@@ -51,7 +51,7 @@ export function chooseParallelism(
     );
   const guess = stated
     ? ""
-    : `, because the workers appear to share no other state (to prevent this, add --assume no-${ISOLATION_ASSUMPTION})`;
+    : `, because the workers appear to share no other state (to run them sequentially, add --assume no-${ISOLATION_ASSUMPTION})`;
   return { lanes, reason: `Up to ${lanes} trials run in parallel on separate servers${guess}.` };
 }
 

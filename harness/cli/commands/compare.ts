@@ -38,7 +38,7 @@ export const command = defineCommand({
     const { values } = options;
     if (positionals.length === 0 && !values.calibrate)
       throw new UsageError(
-        "harness compare needs BASE: a run's folder, a result.json or a report.html. With --run: a configuration file, options in quotes, or a build.",
+        "harness compare needs BASE: a run's folder, a result.json or a report.html. With --run, BASE is a configuration file, a quoted list of options, or the folder of a Holdfast build.",
         {
           code: "MISSING_ARGUMENT",
         },

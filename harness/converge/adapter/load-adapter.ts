@@ -248,7 +248,7 @@ export function checkAdapter(adapter: unknown, where: string): CrdtAdapter {
     }
     if (parsed.data.server && parsed.data.encodings.some(({ kind }) => kind === "operations")) {
       problems.push(
-        'encodings: the kind "operations" is broadcast to all replicas, but a client sends only to its server',
+        'encodings: the kind "operations" is broadcast to all replicas, but a client sends only to its server. Remove that encoding, or `server`',
       );
     }
     if (parsed.data.writesLate && !parsed.data.server)

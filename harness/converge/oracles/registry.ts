@@ -110,7 +110,7 @@ const APP_ORACLES: readonly Oracle[] = [
   },
   {
     name: "CALM-RUN",
-    title: "sequential actions give a different result under faults",
+    title: "faults changed the result, although no actions were concurrent",
     tier: "end",
     summary:
       "With defineReplicas: no two actions were concurrent, but the final view differs from that of a run without faults",

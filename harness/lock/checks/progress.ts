@@ -103,7 +103,7 @@ export const progress: Checker = {
     },
     "linearizability: owner told it is not": {
       title: "A worker was told that it does not hold the lock, although it did",
-      why: "The worker still owned the key when it made the call.",
+      why: "The worker still owned the key when it released or renewed the lock.",
       suspicion: true,
     },
     "linearizability: failed release freed the key": {
