@@ -110,7 +110,7 @@ const APP_ORACLES: readonly Oracle[] = [
   },
   {
     name: "CALM-RUN",
-    title: "faults changed the result, although no actions were concurrent",
+    title: "faults changed the result of non-concurrent actions",
     tier: "end",
     summary:
       "With defineReplicas: no two actions were concurrent, but the final view differs from that of a run without faults",
