@@ -108,7 +108,19 @@ function explainCrash(plan: AppPlan, step: CrashStep, { steps, fixedClockReason 
     ...(places && plan.recoverWithinMs === undefined
       ? ["If a periodic task requeues such jobs less often than every two minutes, set --recover-within."]
       : []),
+    ...(plan.effects?.in === "output" && isOwnWriteBeforeEffect(step, steps)
+      ? [
+          `If ${step.after} is the job's real work and the log line only reports it, the job was done: use --effect-sql or --effect-command instead of --effect.`,
+        ]
+      : []),
   ];
+}
+
+/** Whether the step is the last write before the job's effect, and changes other data than taking the job from its queue did. */
+function isOwnWriteBeforeEffect(step: CrashStep, steps: readonly CrashStep[]): boolean {
+  const dequeue = steps.find(({ changed }) => changed.length > 0);
+  const next = steps[steps.indexOf(step) + 1];
+  return next?.changed.length === 0 && step.changed.some((place) => !dequeue?.changed.includes(place));
 }
 
 const SEVERITY_BY_STATE = { held: 0, "not tested": 1, violated: 2 };

@@ -1,0 +1,16 @@
+import { expect, test } from "vitest";
+import { reportCrashSteps } from "../../../../harness/app/result/crash-steps.ts";
+
+const enqueued = { after: "the job is enqueued", changed: [], outcome: "safe" };
+const effect = { after: 'the effect "2"', changed: [], outcome: "safe" };
+const write = (after, place, outcome) => ({ after, changed: [place], outcome, affected: ['the effect "2"'] });
+const committed = [enqueued, write("LMOVE jobs", "jobs", "safe"), write("UPDATE refunds", "refunds", "lost"), effect];
+
+test.each([
+  ["a log line after a commit", "output", committed, true],
+  ["an HTTP call after a commit", "requests", committed, false],
+  ["a log line after a pop", "output", [enqueued, write("BLPOP jobs", "jobs", "lost"), effect], false],
+])("a crash that loses %s suggests another effect option", (_, source, steps, expected) => {
+  const [{ message }] = reportCrashSteps({ effects: { in: source } }, { steps }, 1, "").findings;
+  expect(message.includes("the log line only reports it")).toBe(expected);
+});
