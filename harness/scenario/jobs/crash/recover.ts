@@ -143,10 +143,12 @@ export class CrashRecovery {
     return this.judge.compare(effectsBefore, now).missing.length === 0;
   }
 
-  private planPeriods({ snapshot }: CrashState, earlier: Recovery | undefined): RecoveryPeriod[] {
+  private planPeriods(state: CrashState, earlier: Recovery | undefined): RecoveryPeriod[] {
+    const { snapshot } = state;
     const { recording } = this;
     const { recoverWithinMs } = this.plan;
-    if (this.testbed.fixedClockReason) return planRecovery([0], [], 0);
+    // Without clock jumps, a stored job gets only the real wait, because a second restart could hide that running workers never take it.
+    if (this.testbed.fixedClockReason) return this.isPending(state, { snapshots: [] }) ? [] : planRecovery([0], [], 0);
     if (listJobLocations(recording, snapshot).length === 0) return planRecovery(JUMPS_MS.slice(-1), [], 0);
     const ttlsMs = [...snapshot.keys.values()].flatMap(({ key, ttlMs }) =>
       recording.library?.owns(String(key)) ? [] : ttlMs,
