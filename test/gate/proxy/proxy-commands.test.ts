@@ -313,7 +313,7 @@ describe("bad requests", () => {
       /latencyy/,
     );
     await expect(redis.proxy.addNode({ name: "node:1", upstream: { host: "127.0.0.1", port: 1 } })).rejects.toThrow(
-      /node:1 already/,
+      /already has a node named node:1/,
     );
     expect(await redis.client("client:1").ping()).toBe("PONG");
   });
