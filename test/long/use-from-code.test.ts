@@ -105,8 +105,8 @@ test("a matrix", async () => {
 
 test("a run without faults shows neither", async () => {
   const cost = await runLock({ faults: "none", duration: "1s", rounds: 1, jobTime: "5ms", workers: 1 });
-  expect(() => expect(cost).toHold()).toThrow("measures cost");
-  expect(() => expect(cost).not.toHold()).toThrow("measures cost");
+  expect(() => expect(cost).toHold()).toThrow("measures only performance");
+  expect(() => expect(cost).not.toHold()).toThrow("measures only performance");
   expect(() => expect(runLock).toHold()).toThrow("toHold expects a result of runLock");
   expect(() => expect(cost).toConverge()).toThrow("toConverge expects a result of converge, but got one of the kind lock");
 });
