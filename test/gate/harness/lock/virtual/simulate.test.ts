@@ -322,7 +322,7 @@ test("a lock that does not wait for its job is told that it releases too early, 
     expect.objectContaining({
       check: "exclusion",
       class: "released early",
-      message: expect.stringContaining("by DEL k in a script while its job was running"),
+      message: expect.stringContaining("with DEL k in a script while its job was running"),
     }),
   );
 });
