@@ -10,13 +10,7 @@ import { scriptNames } from "../infer/script-names.ts";
 import { baselineRound } from "./baseline.ts";
 import { describeTimeouts, planDefaultTrials } from "./default-faults.ts";
 import { monitorResourceUsage, type ResourceUsage } from "./footprint.ts";
-import {
-  describeLongRun,
-  estimateRemainingMs,
-  hasOverrunEstimate,
-  isFailedRunOverdue,
-  orderRounds,
-} from "./forecast.ts";
+import { describeLongRun, estimateRemainingMs, isFailedRunOverdue, orderRounds } from "./forecast.ts";
 import { judgeRound } from "./judge-round.ts";
 import { chooseParallelism, type Parallelism } from "./lane-count.ts";
 import { type ServerSet, type ServerSetOptions, ServerSetPool } from "./lanes.ts";
@@ -187,8 +181,7 @@ async function runFaultTests(
   options.onProgress(() => {
     const phases = [...running.values()];
     const leftMs = estimateRemainingMs([...phases, ...queue.waiting], queue.disturbed ? { ...pace, lanes: 1 } : pace);
-    const hasOverrun = phases.some(({ step, beganMs }) => hasOverrunEstimate(step, performance.now() - beganMs, pace));
-    return { phases, leftMs: hasOverrun ? undefined : leftMs, violations: queue.violations };
+    return { phases, leftMs: Number.isFinite(leftMs) ? leftMs : undefined, violations: queue.violations };
   });
   await queue.playAll(width.lanes);
 

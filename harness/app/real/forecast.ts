@@ -31,15 +31,8 @@ interface DurationEstimateInputs {
   batchMs: number;
 }
 
-const estimateRoundMs = ({ lastsMs }: RoundSpec, batchMs: number): number =>
-  lastsMs + PRODUCER_RUNS_PER_FAULT_TEST * batchMs;
-
-/** Whether a round has taken twice its estimate. It is then waiting for missing work, and its end cannot be predicted. */
-export const hasOverrunEstimate = (step: RoundSpec, elapsedMs: number, { batchMs }: DurationEstimateInputs): boolean =>
-  elapsedMs > 2 * (WORKER_STARTUP_MS + estimateRoundMs(step, batchMs));
-
 /**
- * Estimates the remaining time for these rounds, given how many run in parallel.
+ * Estimates the remaining time for these rounds, given how many run in parallel. Infinite once a round has taken twice its estimate.
  * @param rounds `beganMs` is a `performance.now()` time, and absent if the round has not begun
  */
 export function estimateRemainingMs(
@@ -49,8 +42,9 @@ export function estimateRemainingMs(
   const nowMs = performance.now();
   const busyMs = Array.from({ length: lanes }, () => 0);
   for (const { step, beganMs = nowMs } of rounds) {
-    const leftMs = estimateRoundMs(step, batchMs) - (nowMs - beganMs);
-    busyMs[busyMs.indexOf(Math.min(...busyMs))]! += WORKER_STARTUP_MS + Math.max(0, leftMs);
+    const roundMs = step.lastsMs + PRODUCER_RUNS_PER_FAULT_TEST * batchMs;
+    if (nowMs - beganMs > 2 * (WORKER_STARTUP_MS + roundMs)) return Number.POSITIVE_INFINITY;
+    busyMs[busyMs.indexOf(Math.min(...busyMs))]! += WORKER_STARTUP_MS + Math.max(0, roundMs - (nowMs - beganMs));
   }
   return Math.max(...busyMs);
 }

@@ -3,7 +3,6 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import {
   describeLongRun,
   estimateRemainingMs,
-  hasOverrunEstimate,
   isFailedRunOverdue,
   orderRounds,
 } from "../../../../harness/app/real/forecast.ts";
@@ -144,7 +143,8 @@ test.each([
   [2_000, false],
   [200_000, true],
 ])("after %i ms, a round of 8 s has overrun its estimate: %s", (elapsedMs, expected) => {
-  expect(hasOverrunEstimate({ lastsMs: 8_000 }, elapsedMs, { lanes: 1, batchMs: 0 })).toBe(expected);
+  const rounds = [{ step: { lastsMs: 8_000 }, beganMs: performance.now() - elapsedMs }];
+  expect(estimateRemainingMs(rounds, { lanes: 1, batchMs: 0 }) === Infinity).toBe(expected);
 });
 
 test("a slow producer makes a long run, also if lanes bring it under ten minutes", () => {
