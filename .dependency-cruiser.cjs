@@ -1,4 +1,4 @@
-// The import rules of the house. test/gate/import-rules.test.ts plants a violation of each and sees it refused.
+// The import rules. test/gate/import-rules.test.ts plants a violation of each and sees it refused.
 const NODE_IO =
   "^(node:)?(fs|fs/promises|net|http|https|http2|tls|dgram|dns|child_process|cluster|worker_threads|readline|os|process)$";
 
@@ -34,7 +34,7 @@ module.exports = {
     {
       name: "engine-knows-no-workload-and-no-report",
       severity: "error",
-      from: { path: "^harness/", pathNot: "^harness/(cli|api)/" },
+      from: { path: "^harness/", pathNot: "^harness/(cli|api|commands)/" },
       to: { path: "^(workloads|reports)/" },
     },
     {
@@ -50,6 +50,12 @@ module.exports = {
       to: { path: "^harness/api/" },
     },
     {
+      name: "only-the-command-line-and-the-api-import-commands",
+      severity: "error",
+      from: { pathNot: "^harness/(cli|api|commands)/" },
+      to: { path: "^harness/commands/" },
+    },
+    {
       name: "no-subject-imports-another",
       severity: "error",
       from: { path: `^harness/(${SUBJECTS})/` },
@@ -58,7 +64,7 @@ module.exports = {
     {
       name: "shared-parts-know-no-subject",
       severity: "error",
-      from: { path: "^harness/", pathNot: `^harness/(cli|api|${SUBJECTS})/` },
+      from: { path: "^harness/", pathNot: `^harness/(cli|api|commands|${SUBJECTS})/` },
       to: { path: `^harness/(${SUBJECTS})/` },
     },
     {
@@ -112,7 +118,7 @@ module.exports = {
       name: "scenarios-are-played-and-judged-on-any-testbed",
       severity: "error",
       from: { path: "^harness/scenario/(play|judge)/" },
-      to: { path: "^harness/scenario/(virtual|warm|search)/" },
+      to: { path: "^harness/scenario/(virtual|real|search)/" },
     },
     {
       name: "checks-and-statistics-do-no-io",

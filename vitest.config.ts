@@ -8,7 +8,7 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
 const isolated = [
   "harness/simulation/*.test.ts",
   "harness/lock/virtual/**/*.test.ts",
-  "harness/api/merge/*.test.ts",
+  "harness/commands/merge/*.test.ts",
   "harness/core/secret-shapes.test.ts",
   "harness/app/profile.test.ts",
 ];
@@ -62,7 +62,7 @@ const onServers = { testTimeout: 120_000, hookTimeout: 120_000, env };
 const onTheCommand = {
   ...onServers,
   testTimeout: 300_000,
-  globalSetup: ["test/redis-once.ts", "test/e2e/build-once.ts"],
+  globalSetup: ["test/redis-once.ts", "test/support/build-once.ts"],
 };
 
 /** Unit tests that are too slow for `npm test`. Like those in test/unit, they mirror the source tree and need no build. */

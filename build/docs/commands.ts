@@ -1,6 +1,6 @@
-import { commonOptions } from "../../harness/api/config/common-options.ts";
 import type { Command } from "../../harness/cli/command.ts";
 import { commandIndex } from "../../harness/cli/commands/index.ts";
+import { commonOptions } from "../../harness/commands/config/common-options.ts";
 import { flagText, listVariableNames, type OptionData } from "../../harness/core/config/option.ts";
 import { code, definitions, page, sentence, table } from "./markdown.ts";
 import { modesSection } from "./modes.ts";

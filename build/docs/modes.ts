@@ -1,3 +1,4 @@
+import { appOptions } from "../../harness/app/options.ts";
 import {
   type AppOptionKey,
   describeChoice,
@@ -6,8 +7,7 @@ import {
   type Mode,
   NEEDS,
   WARM_MODE,
-} from "../../harness/api/app/modes.ts";
-import { appOptions } from "../../harness/app/options.ts";
+} from "../../harness/commands/app/modes.ts";
 import { flagName } from "../../harness/core/config/option.ts";
 import { code, table } from "./markdown.ts";
 

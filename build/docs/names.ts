@@ -6,8 +6,8 @@ import { builtInReporters } from "../../reports/registry.ts";
 import { crdtRegistry } from "../../workloads/crdts/registry.ts";
 import { jobRegistry } from "../../workloads/jobs.ts";
 import { lockRegistry } from "../../workloads/locks/registry.ts";
+import { scenarioRegistry } from "../../workloads/matrix-cases/registry.ts";
 import { queueRegistry } from "../../workloads/queues/registry.ts";
-import { scenarioRegistry } from "../../workloads/scenarios/registry.ts";
 import { code, definitions, page } from "./markdown.ts";
 import { simulatedRedisSection } from "./simulated-redis.ts";
 

@@ -1,12 +1,12 @@
+import type { commonOptions } from "../commands/config/common-options.ts";
+import { readConfigFile, type Section } from "../commands/config/config-file.ts";
+import { fromCode } from "../commands/config/from-code.ts";
+import type { CommandIo } from "../commands/io.ts";
+import type { RequestContext } from "../commands/request.ts";
+import { createProgress, usesColour } from "../commands/terminal.ts";
 import { type Given, type OptionTable, type Resolved, resolveOptions } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
 import { blankSecrets } from "../core/secrets.ts";
-import type { commonOptions } from "./config/common-options.ts";
-import { readConfigFile, type Section } from "./config/config-file.ts";
-import { fromCode } from "./config/from-code.ts";
-import type { CommandIo } from "./io.ts";
-import type { RequestContext } from "./request.ts";
-import { createProgress, usesColour } from "./terminal.ts";
 
 /** The place of your own module: a path, relative to `cwd`, or `new URL("./my-lock.ts", import.meta.url)`. */
 type OrUrl<Value> = Value extends string ? (string extends Value ? string | URL : Value) : Value;

@@ -1,10 +1,10 @@
+import type { Config } from "../commands/config/config-file.ts";
 import type { CrdtAdapter } from "../contracts/crdt-adapter.ts";
 import type { Reporter } from "../contracts/reporter.ts";
 import type { Sim } from "../contracts/simulation.ts";
 import type { ProcessAdapterOptions } from "../converge/adapter/process-adapter.ts";
 import { UsageError } from "../core/errors.ts";
 import type { Result } from "../results/result-schema.ts";
-import type { Config } from "./config/config-file.ts";
 import type { SimulateAppOptions } from "./runs.ts";
 
 /**

@@ -1,6 +1,6 @@
-import type { ConfigFile } from "../api/config/config-file.ts";
-import type { CommandIo } from "../api/io.ts";
-import { createProgress, drawsInPlace, usesColour } from "../api/terminal.ts";
+import type { ConfigFile } from "../commands/config/config-file.ts";
+import type { CommandIo } from "../commands/io.ts";
+import { createProgress, drawsInPlace, usesColour } from "../commands/terminal.ts";
 import { didYouMean, nearestName } from "../core/config/nearest.ts";
 import {
   flagName,
@@ -114,7 +114,7 @@ async function informationFor([name = "", ...rest]: readonly string[], width: nu
     return topic === undefined ? formatStartPage(width, isFull) : await helpOf(topic, width, isFull);
   }
   if (name === "--version" || name === "-V") {
-    const { version } = await import("../api/version.ts");
+    const { version } = await import("../commands/version.ts");
     return `${version()}\n`;
   }
   if (name === "--complete") {
@@ -165,7 +165,7 @@ export async function resolveCommand(
   const options = resolveOptions(command.options, file ? [...outside, file.given(command.name)] : outside, named);
   const values = options.values as { quiet?: boolean; json?: boolean; color?: boolean; printConfig?: boolean };
   const warnings = await unknownVariables(command, environment);
-  if (config && !file) warnings.push(...(await import("../api/config/config-file.ts")).unreadConfigFiles(cwd));
+  if (config && !file) warnings.push(...(await import("../commands/config/config-file.ts")).unreadConfigFiles(cwd));
   const input = {
     warnings,
     options,
@@ -215,7 +215,7 @@ const PREFIX = "HARNESS_".length;
 
 async function configFile(named: string | undefined, cwd: string): Promise<ConfigFile | undefined> {
   // Only commands with a configuration file load this, because it takes long to load.
-  const { readConfigFile } = await import("../api/config/config-file.ts");
+  const { readConfigFile } = await import("../commands/config/config-file.ts");
   return await readConfigFile({ named, cwd });
 }
 

@@ -1,5 +1,5 @@
-import type { ConfigFile } from "../api/config/config-file.ts";
-import type { CommandIo } from "../api/io.ts";
+import type { ConfigFile } from "../commands/config/config-file.ts";
+import type { CommandIo } from "../commands/io.ts";
 import type { OptionTable, Resolved } from "../core/config/option.ts";
 
 export interface Positional {

@@ -1,5 +1,5 @@
-import type { CommandIo } from "../api/io.ts";
-import { table } from "../api/terminal.ts";
+import type { CommandIo } from "../commands/io.ts";
+import { table } from "../commands/terminal.ts";
 import { shellQuote } from "../core/config/option.ts";
 import { formatDurationMs } from "../core/config/units.ts";
 

@@ -1,4 +1,4 @@
-import { columnOf, type Row, table, wrap } from "../api/terminal.ts";
+import { columnOf, type Row, table, wrap } from "../commands/terminal.ts";
 import { flagName, flagText, type OptionData, variableName } from "../core/config/option.ts";
 import type { Command, Positional } from "./command.ts";
 import { commandIndex } from "./commands/index.ts";
@@ -117,7 +117,7 @@ const names: Readonly<Record<string, () => Promise<readonly { name: string }[]>>
   lock: async () => (await import("../../workloads/locks/registry.ts")).lockRegistry,
   job: async () => (await import("../../workloads/jobs.ts")).jobRegistry,
   queue: async () => (await import("../../workloads/queues/registry.ts")).queueRegistry,
-  scenario: async () => (await import("../../workloads/scenarios/registry.ts")).scenarioRegistry,
+  scenario: async () => (await import("../../workloads/matrix-cases/registry.ts")).scenarioRegistry,
   crdt: async () => (await import("../../workloads/crdts/registry.ts")).crdtRegistry,
   reporter: async () => (await import("../../reports/registry.ts")).builtInReporters,
   faults: async () => (await import("../faults/profiles.ts")).faultProfiles,

@@ -6,7 +6,7 @@ import { findOwnPlace } from "../traffic/places/places.ts";
 import { findScenarioFile, scenarioError } from "./file.ts";
 import type { ScenarioOutline } from "./trial.ts";
 
-export type Scenario = AppScenario<unknown>;
+export type LoadedScenario = AppScenario<unknown>;
 
 const functionSchema = z.custom((value) => typeof value === "function", "must be a function");
 const stubOptionsSchema = z.strictObject({
@@ -48,9 +48,9 @@ export async function loadStubsAndIgnores(written: string, cwd: string, evaluate
   );
 }
 
-export type StubsAndIgnores = Pick<Scenario, "services" | "ignore">;
+export type StubsAndIgnores = Pick<LoadedScenario, "services" | "ignore">;
 
-export const summarizeScenarios = (scenarios: ReadonlyMap<string, Scenario>): ScenarioOutline[] =>
+export const summarizeScenarios = (scenarios: ReadonlyMap<string, LoadedScenario>): ScenarioOutline[] =>
   [...scenarios].map(([name, { actions, idempotent = [], ignore = [], services = {} }]) => ({
     name,
     actions: Object.keys(actions),
@@ -60,7 +60,11 @@ export const summarizeScenarios = (scenarios: ReadonlyMap<string, Scenario>): Sc
   }));
 
 /** Loads the scenario file, and returns its scenarios by export name. @throws UsageError */
-export async function loadScenarios(written: string, cwd: string, evaluate: Importer): Promise<Map<string, Scenario>> {
+export async function loadScenarios(
+  written: string,
+  cwd: string,
+  evaluate: Importer,
+): Promise<Map<string, LoadedScenario>> {
   const { loaded, member } = await readExports(written, cwd, evaluate);
   const exports = "actions" in loaded ? { default: loaded } : loaded;
   const objects = Object.keys(exports).filter((name) => typeof exports[name] === "object");
@@ -73,11 +77,11 @@ export async function loadScenarios(written: string, cwd: string, evaluate: Impo
   throw scenarioError(`--scenario ${written}: the file exports no such scenario. ${next}`);
 }
 
-function validateScenario(value: unknown, name: string, written: string): Scenario {
+function validateScenario(value: unknown, name: string, written: string): LoadedScenario {
   const refuse = (problem: string) => scenarioError(`The scenario "${name}" of ${written} is wrong: ${problem}.`);
   const { error } = scenarioSchema.safeParse(value);
   if (error) throw refuse(`${messageOf(error)}. Its members are ${Object.keys(scenarioSchema.shape).join(", ")}`);
-  const scenario = value as Scenario;
+  const scenario = value as LoadedScenario;
   const stray = scenario.idempotent?.find((action) => !Object.hasOwn(scenario.actions, action));
   if (stray !== undefined) throw refuse(`\`idempotent\` lists "${stray}", which is not one of its actions`);
   return scenario;

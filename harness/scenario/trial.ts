@@ -41,7 +41,7 @@ const TRIAL_MODES = {
 
 export type Mode = keyof typeof TRIAL_MODES;
 
-export interface Trial {
+export interface ScenarioTrial {
   scenario: string;
   mode: Mode;
   actions: readonly string[];
@@ -50,7 +50,7 @@ export interface Trial {
 }
 
 export interface Schedule {
-  trial: Trial;
+  trial: ScenarioTrial;
   faults: readonly CommandFault[];
   /** The repeat number, when one test case runs several times. Each repeat sends its first request to another process, and gets other ids, random values and times. */
   variant?: number | undefined;
@@ -88,15 +88,15 @@ export const PAUSE = "delay-request";
 /** The name of the fault that pauses a real process until its Redis locks have expired. */
 export const LONG_PAUSE = "worker-stop";
 
-export const testsClientRetry = ({ mode }: Trial): boolean => mode === "retried" || mode === "refused";
+export const testsClientRetry = ({ mode }: ScenarioTrial): boolean => mode === "retried" || mode === "refused";
 
-export const isRedelivered = ({ mode }: Pick<Trial, "mode">): boolean => mode.startsWith("redelivered");
+export const isRedelivered = ({ mode }: Pick<ScenarioTrial, "mode">): boolean => mode.startsWith("redelivered");
 
 /** The report's name for the job that an action enqueues. */
 export const formatJobLabel = (action: string, { isJob }: Pick<ScenarioOutline, "isJob">): string =>
   isJob ? "the job" : `the job of ${action}`;
 
-export const serializeTrial = ({ scenario, mode, actions, failingHost }: Trial): string[] => [
+export const serializeTrial = ({ scenario, mode, actions, failingHost }: ScenarioTrial): string[] => [
   scenario,
   TRIAL_MODES[mode],
   ...actions,
@@ -107,7 +107,7 @@ export const serializeTrial = ({ scenario, mode, actions, failingHost }: Trial):
  * Parses the test case in a replay file. The default is to send the first scenario's first two actions concurrently.
  * @throws UsageError if the scenarios no longer have this trial
  */
-export function parseTrial(stored: readonly string[] | undefined, outlines: readonly ScenarioOutline[]): Trial {
+export function parseTrial(stored: readonly string[] | undefined, outlines: readonly ScenarioOutline[]): ScenarioTrial {
   if (!stored) {
     const [first = "", second = first] = outlines[0]!.actions;
     return { scenario: outlines[0]!.name, mode: "together", actions: [first, second] };
@@ -128,7 +128,10 @@ export function parseTrial(stored: readonly string[] | undefined, outlines: read
 }
 
 /** Builds a test case's name, such as "pay and refund". Users list these names in their known-findings file, so they must stay stable. */
-export function formatTestCaseName({ scenario, mode, actions, failingHost }: Trial, outline: ScenarioOutline): string {
+export function formatTestCaseName(
+  { scenario, mode, actions, failingHost }: ScenarioTrial,
+  outline: ScenarioOutline,
+): string {
   const subject = isRedelivered({ mode }) ? formatJobLabel(actions[0]!, outline) : undefined;
   if (outline.recorded) return subject ?? scenario;
   const endings: Partial<Record<Mode, string>> = {

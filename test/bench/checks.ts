@@ -6,7 +6,7 @@ import { finished } from "node:stream/promises";
 import { pathToFileURL } from "node:url";
 import { execa } from "execa";
 import { bundleProgram } from "../bundle.ts";
-import { chromiumPath, launchBrowser } from "../e2e/browser.ts";
+import { chromiumPath, launchBrowser } from "../support/browser.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
 import { sized } from "./size.ts";
 import { syntheticHistory, syntheticPlan } from "./synthetic-history.ts";

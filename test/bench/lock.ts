@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { type Latency, type LockResult, lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { summariseLatencies } from "../../harness/statistics/histogram.ts";
-import { findPythonWithRedis } from "../e2e/interpreters.ts";
+import { findPythonWithRedis } from "../support/interpreters.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
 import { BASE } from "./large-service.ts";
 import { withRedis } from "./redis.ts";

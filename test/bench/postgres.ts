@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { findSimulation } from "../../harness/api/simulation/find.ts";
+import { findSimulation } from "../../harness/commands/simulation/find.ts";
 import { COMMAND_FAULTS } from "../../harness/contracts/command-fault.ts";
 import { type Supervisor, startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { MAIN_DATABASE } from "../../harness/postgres/address.ts";

@@ -1,6 +1,6 @@
 import { deepStrictEqual } from "node:assert";
 import { resolve } from "node:path";
-import { findPythonWithCelery } from "../e2e/interpreters.ts";
+import { findPythonWithCelery } from "../support/interpreters.ts";
 import type { Benchmark, Figure } from "./figure.ts";
 import { BASE } from "./large-service.ts";
 import { compare } from "./scenarios.ts";

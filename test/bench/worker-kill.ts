@@ -6,7 +6,7 @@ import { freePort } from "../../harness/core/ports.ts";
 import { prepareFaketime } from "../../harness/redis/faketime.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { thisMachine } from "../../harness/redis/find-system.ts";
-import { findPythonWithCelery } from "../e2e/interpreters.ts";
+import { findPythonWithCelery } from "../support/interpreters.ts";
 import type { Benchmark, Figure } from "./figure.ts";
 import { compare } from "./scenarios.ts";
 import { harness } from "./simulation.ts";

@@ -1,7 +1,7 @@
 // One short, real run each of lock, converge and compare.
 import { expect, test } from "vitest";
 import { hasRedis } from "../needs-redis.ts";
-import { armOf, folderForTest, runLock, startHarness } from "./run-harness.ts";
+import { armOf, folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
 test.runIf(hasRedis)(
   "on real processes, a job that outlasts its visibility timeout runs twice without the lock, and not with it",

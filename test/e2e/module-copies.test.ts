@@ -71,7 +71,7 @@ beforeAll(async () => {
       mkdirSync(dirname(join(folder, name)), { recursive: true });
       writeFileSync(join(folder, name), text);
     }
-    const program = await bundleProgram("test/e2e/programs/count-in-copies.ts");
+    const program = await bundleProgram("test/support/programs/count-in-copies.ts");
     const files = ["job.cjs", ...names].map((name) => join(folder, name));
     const { stdout } = await execa(process.execPath, [program, ...files], { env: { HOLDFAST_CACHE: folder } });
     lines = stdout.split("\n");

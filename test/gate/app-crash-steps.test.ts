@@ -1,6 +1,6 @@
 import { describe, test } from "vitest";
-import { home } from "../e2e/run-app.ts";
-import { startHarness } from "../e2e/run-harness.ts";
+import { home } from "../support/run-app.ts";
+import { startHarness } from "../support/run-harness.ts";
 import { atLeastOnce, killAtEachStep, payments } from "./kill-steps.ts";
 
 describe.runIf(process.platform === "linux").concurrent("worker-kill at every step", { timeout: 900_000 }, () => {

@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { latestRun } from "../e2e/run-harness.ts";
+import { latestRun } from "../support/run-harness.ts";
 import { project } from "./virtual-project.ts";
 
 const nightly = ["--due", "0 0 * * *", "--effect", "report sent", "--cores", "1"];

@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "vitest";
-import { enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
-import { startHarness } from "../e2e/run-harness.ts";
+import { enqueue, fixture, home, runApp, sent } from "../support/run-app.ts";
+import { startHarness } from "../support/run-harness.ts";
 
 const worker = ["node", fixture("worker.mjs")];
 

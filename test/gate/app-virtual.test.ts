@@ -2,7 +2,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync 
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
-import { latestRun } from "../e2e/run-harness.ts";
+import { latestRun } from "../support/run-harness.ts";
 import { findAddon } from "../tools/find-tool.ts";
 import { project } from "./virtual-project.ts";
 

@@ -2,8 +2,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "vitest";
 import { runApp as runFromCode } from "../../harness/api/runs.ts";
-import { enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
 import { hasRedis } from "../needs-redis.ts";
+import { enqueue, fixture, home, runApp, sent } from "../support/run-app.ts";
 
 const worker = ["node", fixture("worker.mjs")];
 

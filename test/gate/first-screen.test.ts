@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { firstFigures } from "../../reports/documents/lock-first-figures.ts";
 import { describeConditions } from "../../reports/summary/injected.ts";
 import { explainBacklog } from "../../reports/summary/lock-figures.ts";
-import { runLock } from "../e2e/run-harness.ts";
+import { runLock } from "../support/run-harness.ts";
 
 async function readScreen(...options) {
   const { result } = await runLock([

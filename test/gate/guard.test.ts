@@ -7,8 +7,8 @@ import { openGuard } from "../../harness/core/own-servers/guard.ts";
 import { interceptConnect } from "../../harness/core/own-servers/intercept-connect.ts";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { terminateTls } from "../../harness/core/tls/terminate.ts";
-import { until } from "../e2e/run-harness.ts";
-import { project } from "../e2e/simulations/project.ts";
+import { until } from "../support/run-harness.ts";
+import { project } from "../support/simulations/project.ts";
 
 const supervisor = await startSupervisor({ runId: `guard-${process.pid}` });
 afterAll(() => supervisor.close());

@@ -30,13 +30,14 @@ const accomplice = { "harness/lock/ring-b.ts": 'import { a } from "./ring-a.ts";
 
 const sound = {
   "harness/search/pool.ts": "export const pool = 1;\n",
-  "harness/scenario/warm/bed.ts": "export const bed = 1;\n",
+  "harness/scenario/real/bed.ts": "export const bed = 1;\n",
   "harness/contracts/lock.ts": "export interface Lock { name: string }\n",
   "harness/statistics/mean.ts": "export const mean = (a: number, b: number) => (a + b) / 2;\n",
   "harness/lock/checks/exclusion.ts": 'export { mean } from "../../statistics/mean.ts";\n',
   "harness/converge/merge.ts": "export const merge = Math.max;\n",
   "harness/app/run.ts": 'export { write as run } from "../history/journal.ts";\n',
   "harness/api/run.ts": 'export { run } from "../lock/run.ts";\n',
+  "harness/commands/run.ts": 'export { run } from "../lock/run.ts";\n',
   "harness/simulation/clock.ts": "export const now = 1;\n",
   "harness/program/plan.ts": "export const plan = 1;\n",
   "harness/scenario/virtual/bed.ts": 'export { now } from "../../simulation/clock.ts";\n',
@@ -69,10 +70,10 @@ const planted = [
   ["shared-parts-know-no-subject", "harness/simulation/bad.ts", 'export { run } from "../lock/run.ts";\n'],
   ["core-and-results-know-no-engine", "harness/core/bad-engine.ts", 'export { pause } from "../faults/pause.ts";\n'],
   ["history-and-redis-know-no-faults", "harness/redis/bad.ts", 'export { pause } from "../faults/pause.ts";\n'],
-  ["no-subject-imports-another", "harness/app/bad-scenario.ts", 'export { bed } from "../scenario/warm/bed.ts";\n'],
+  ["no-subject-imports-another", "harness/app/bad-scenario.ts", 'export { bed } from "../scenario/real/bed.ts";\n'],
   [
     "real-runs-know-no-simulation",
-    "harness/scenario/warm/bad.ts",
+    "harness/scenario/real/bad.ts",
     'export { now } from "../../simulation/clock.ts";\n',
   ],
   ["servers-know-no-search", "harness/redis/bad-program.ts", 'export { plan } from "../program/plan.ts";\n'],
@@ -80,6 +81,11 @@ const planted = [
   ["searches-know-no-program", "harness/search/bad.ts", 'export { plan } from "../program/plan.ts";\n'],
   ["real-runs-know-no-simulation", "harness/postgres/bad.ts", 'export { now } from "../simulation/clock.ts";\n'],
   ["only-the-command-line-imports-the-api", "harness/lock/bad-api.ts", 'export { run } from "../api/run.ts";\n'],
+  [
+    "only-the-command-line-and-the-api-import-commands",
+    "harness/lock/bad-command.ts",
+    'export { run } from "../commands/run.ts";\n',
+  ],
   ["cli-is-imported-by-nobody", "harness/api/bad.ts", 'export { default } from "../cli/bin.ts";\n'],
   ["cli-is-imported-by-nobody", "harness/lock/bad-cli.ts", 'export { default } from "../cli/bin.ts";\n'],
   ["contracts-import-only-contracts", "harness/contracts/bad.ts", 'export { run } from "../lock/run.ts";\n'],
@@ -94,7 +100,7 @@ const planted = [
   [
     "scenarios-are-played-and-judged-on-any-testbed",
     "harness/scenario/play/bad.ts",
-    'export { bed } from "../warm/bed.ts";\n',
+    'export { bed } from "../real/bed.ts";\n',
   ],
   ["not-to-unresolvable", "harness/lock/bad-gone.ts", 'export { gone } from "./gone.ts";\n'],
   [

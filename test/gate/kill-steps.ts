@@ -1,4 +1,4 @@
-import { fixture, runApp, sent } from "../e2e/run-app.ts";
+import { fixture, runApp, sent } from "../support/run-app.ts";
 
 export const atLeastOnce = [...sent, "--guarantee", "at-least-once"];
 export const payments = ["--postgres", fixture("crash-rows.sql"), "--effect-sql", "SELECT invoice FROM payments"];

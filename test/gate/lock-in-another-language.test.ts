@@ -1,9 +1,9 @@
 import { appendFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { describe, expect, test } from "vitest";
-import { findPythonWithRedis } from "../e2e/interpreters.ts";
-import { armOf, folderForTest, runLock, startHarness } from "../e2e/run-harness.ts";
 import { hasRedis } from "../needs-redis.ts";
+import { findPythonWithRedis } from "../support/interpreters.ts";
+import { armOf, folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
 const python = findPythonWithRedis();
 const REDIS_PY = resolve("workloads/bridges/python/redis-py-lock.py");

@@ -2,7 +2,7 @@ import { readFileSync, realpathSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { expect, test } from "vitest";
 import { exploreResultSchema } from "../../harness/results/explore-schema.ts";
-import { folderForTest, latestRun, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
 
 const violated = ({ properties }) => properties.filter(({ state }) => state === "violated").map(({ name }) => name);
 

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { judgeTrials } from "../../harness/lock/judge-trials.ts";
 import { readStoredRun } from "../../harness/lock/result/recheck.ts";
-import { holdWindowsOf, windowsOf } from "../../workloads/scenarios/reach.ts";
-import { knownScenarios } from "../../workloads/scenarios/registry.ts";
-import { folderForTest, runLock, startHarness } from "../e2e/run-harness.ts";
+import { holdWindowsOf, windowsOf } from "../../workloads/matrix-cases/reach.ts";
+import { knownScenarios } from "../../workloads/matrix-cases/registry.ts";
+import { folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
 test("a trial waits for the takeover, keeps to --concurrency, and counts only if one attempt reached its situation", async () => {
   const { folder } = await runLock([

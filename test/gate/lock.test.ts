@@ -2,8 +2,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { folderForTest, latestRun, leftovers, startHarness, until } from "../e2e/run-harness.ts";
 import { hasRedis } from "../needs-redis.ts";
+import { folderForTest, latestRun, leftovers, startHarness, until } from "../support/run-harness.ts";
 
 const violated = ({ properties }) => properties.filter(({ state }) => state === "violated").map(({ name }) => name);
 

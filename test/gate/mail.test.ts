@@ -5,8 +5,8 @@ import { createTransport } from "nodemailer";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { makeCertificate } from "../../harness/core/tls/certificate.ts";
 import { serveMail } from "../../harness/scenario/mail/entry.ts";
-import { findPython } from "../e2e/interpreters.ts";
-import { until } from "../e2e/run-harness.ts";
+import { findPython } from "../support/interpreters.ts";
+import { until } from "../support/run-harness.ts";
 
 const certificate = makeCertificate();
 const host = "127.0.0.1";

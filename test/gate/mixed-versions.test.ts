@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { folderForTest, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
 
 // These versions come from the registry. Later schedules of automerge show the known bugs of 2.0.2.
 test.each([

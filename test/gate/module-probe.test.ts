@@ -1,10 +1,10 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { probeModule } from "../../harness/api/module-probe.ts";
+import { probeModule } from "../../harness/commands/module-probe.ts";
 import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
-import { childrenIn, startChildren } from "../e2e/daemons.ts";
-import { folderForTest, until } from "../e2e/run-harness.ts";
+import { childrenIn, startChildren } from "../support/daemons.ts";
+import { folderForTest, until } from "../support/run-harness.ts";
 
 const limits = { processorS: 2, waitMs: 60_000 };
 

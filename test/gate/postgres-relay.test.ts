@@ -25,7 +25,7 @@ import {
   STARTUP,
 } from "../../harness/postgres/protocol.ts";
 import { startAndSetUp } from "../../harness/postgres/start-plain.ts";
-import { until } from "../e2e/run-harness.ts";
+import { until } from "../support/run-harness.ts";
 
 const run = {};
 beforeAll(async () => {

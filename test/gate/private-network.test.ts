@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { findLauncher } from "../../harness/core/own-servers/private-network.ts";
-import { bin, leftoversOf, startHarness, until } from "../e2e/run-harness.ts";
-import { project, usersServer } from "../e2e/simulations/project.ts";
+import { bin, leftoversOf, startHarness, until } from "../support/run-harness.ts";
+import { project, usersServer } from "../support/simulations/project.ts";
 
 /** If the run had no network of its own, this line would end a program before it dials a usual port of this machine. */
 const ONLY_INSIDE = `if (fs.readlinkSync("/proc/self/ns/net") === "${process.platform === "linux" && readlinkSync("/proc/self/ns/net")}") throw new Error("not private");`;

@@ -3,8 +3,8 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
-import { bin } from "../e2e/run-harness.ts";
-import { project } from "../e2e/simulations/project.ts";
+import { bin } from "../support/run-harness.ts";
+import { project } from "../support/simulations/project.ts";
 
 const FOLDER = "test/fixtures/promises";
 const files = Object.fromEntries(readdirSync(FOLDER).map((name) => [name, readFileSync(join(FOLDER, name), "utf8")]));

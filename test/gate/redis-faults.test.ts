@@ -1,7 +1,7 @@
 import { Redis } from "ioredis";
 import { describe, expect } from "vitest";
-import { client, connect, fate, hold, inject, place, reader, redis, single } from "../e2e/faulted-redis.ts";
 import { test } from "../needs-redis.ts";
+import { client, connect, fate, hold, inject, place, reader, redis, single } from "../support/faulted-redis.ts";
 
 describe("each fault of a Redis server is seen from outside, and gone after its healing", () => {
   test.each([

@@ -1,9 +1,9 @@
 import { describe, expect, it } from "vitest";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { renderBundleHtml } from "../../reports/html/page.ts";
-import { chromiumPath, withoutBrowser } from "../e2e/browser.ts";
-import { useReportPages } from "../e2e/report-pages.ts";
 import { exampleResults, hostileResults } from "../fixtures/results/all.ts";
+import { chromiumPath, withoutBrowser } from "../support/browser.ts";
+import { useReportPages } from "../support/report-pages.ts";
 
 const hostile = Object.entries(hostileResults).map(([name, make]) => ({ name, make }));
 

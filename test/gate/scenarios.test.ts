@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { startHarness } from "../e2e/run-harness.ts";
-import { project } from "../e2e/simulations/project.ts";
 import { makeLibrary } from "../fixtures/library/project.ts";
 import { FIXED, NO_FAULTS, VIRTUAL } from "../fixtures/scenario/project.ts";
+import { startHarness } from "../support/run-harness.ts";
+import { project } from "../support/simulations/project.ts";
 
 async function makeExample() {
   const root = project({}, ["pg"]);

@@ -1,8 +1,8 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { latestRun, startHarness } from "../e2e/run-harness.ts";
-import { project, simulationOf } from "../e2e/simulations/project.ts";
+import { latestRun, startHarness } from "../support/run-harness.ts";
+import { project, simulationOf } from "../support/simulations/project.ts";
 
 /** All that a run printed and stored. */
 function everything(cwd, { stdout, stderr }) {

@@ -7,8 +7,8 @@ import { execa, execaSync } from "execa";
 import { Redis } from "ioredis";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { testRedis } from "../../harness/test-redis/test-redis.ts";
-import { isPending, until } from "../e2e/proxy/proxied-redis.ts";
 import { hasRedis } from "../needs-redis.ts";
+import { isPending, until } from "../support/proxy/proxied-redis.ts";
 
 async function start(options) {
   const redis = await testRedis({ clusterWarning: false, ...options });

@@ -8,7 +8,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { startSupervisor } from "../../harness/core/supervisor/parent.ts";
 import { listInstalledFrameworks, TEST_SETUP_SNIPPETS } from "../../harness/scenario/recorded/frameworks.ts";
 import { prepareForwarding } from "../../harness/scenario/recorded/own-process.ts";
-import { project } from "../e2e/simulations/project.ts";
+import { project } from "../support/simulations/project.ts";
 
 /** Runs a command as `--tests` does, beside a service that says what it has got. */
 async function runTests(command, cwd) {

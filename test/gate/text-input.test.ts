@@ -1,11 +1,11 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { readConfigFile, unreadConfigFiles } from "../../harness/api/config/config-file.ts";
 import { runLock } from "../../harness/api/library.ts";
-import { lockTable, makeLockRequest } from "../../harness/api/lock/request.ts";
-import { isOfSimulation, readCounterexample } from "../../harness/api/simulation/counterexample.ts";
-import { parseWorkloadText } from "../../harness/api/workloads.ts";
+import { readConfigFile, unreadConfigFiles } from "../../harness/commands/config/config-file.ts";
+import { lockTable, makeLockRequest } from "../../harness/commands/lock/request.ts";
+import { isOfSimulation, readCounterexample } from "../../harness/commands/simulation/counterexample.ts";
+import { parseWorkloadText } from "../../harness/commands/workloads.ts";
 import { fromFlags, resolveOptions } from "../../harness/core/config/option.ts";
 import { parseRate } from "../../harness/core/config/units.ts";
 import { loadModule } from "../../harness/core/load-module.ts";
@@ -13,7 +13,7 @@ import { parseRedisUrl } from "../../harness/core/redis-url.ts";
 import { parseJson, readTextFile } from "../../harness/core/text-file.ts";
 import { readEvents } from "../../harness/history/read.ts";
 import { readResult } from "../../harness/results/store.ts";
-import { folderForTest } from "../e2e/run-harness.ts";
+import { folderForTest } from "../support/run-harness.ts";
 
 function saved(name, content) {
   const folder = folderForTest();

@@ -1,7 +1,7 @@
 import { cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
-import { bin, folderForTest } from "../e2e/run-harness.ts";
+import { bin, folderForTest } from "../support/run-harness.ts";
 
 /** A folder with the programs for virtual time, and the command to run in it. */
 export function project() {

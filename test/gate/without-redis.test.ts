@@ -2,8 +2,8 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
-import { bin, folderForTest } from "../e2e/run-harness.ts";
 import { linkProgramsWithoutRedis } from "../fixtures/redis/programs-without-redis.ts";
+import { bin, folderForTest } from "../support/run-harness.ts";
 
 /** The variables of a machine that has no Redis, and no means to get one. */
 function hideRedis(folder) {

@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import { exploreResultSchema } from "../../harness/results/explore-schema.ts";
-import { folderForTest, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
 
 async function search(options) {
   const call = `withLock(name, ttlMs, work, ${JSON.stringify(options)})`;

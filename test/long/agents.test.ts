@@ -8,8 +8,8 @@ import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
 import { type ConvergeResult, convergeResultSchema } from "../../harness/results/converge-schema.ts";
-import { childrenIn, startChildren } from "../e2e/daemons.ts";
-import { bin, folderForTest, startHarness, until } from "../e2e/run-harness.ts";
+import { childrenIn, startChildren } from "../support/daemons.ts";
+import { bin, folderForTest, startHarness, until } from "../support/run-harness.ts";
 
 let supervisor: Supervisor;
 let server: RedisServer;

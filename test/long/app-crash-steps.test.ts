@@ -2,9 +2,9 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { describe, test } from "vitest";
 import { freePort } from "../../harness/core/ports.ts";
-import { findGo } from "../e2e/interpreters.ts";
-import { fixture, home, runApp, sent } from "../e2e/run-app.ts";
 import { atLeastOnce, killAtEachStep, payments } from "../gate/kill-steps.ts";
+import { findGo } from "../support/interpreters.ts";
+import { fixture, home, runApp, sent } from "../support/run-app.ts";
 
 const onLinux = describe.runIf(process.platform === "linux").concurrent;
 const atMostOnce = [...sent, "--guarantee", "at-most-once"];

@@ -1,7 +1,7 @@
 // Real runs of `--due` that move the clocks.
 import { describe, test, vi } from "vitest";
-import { findPythonWithRedis } from "../e2e/interpreters.ts";
-import { fixture, runApp } from "../e2e/run-app.ts";
+import { findPythonWithRedis } from "../support/interpreters.ts";
+import { fixture, runApp } from "../support/run-app.ts";
 
 vi.setConfig({ testTimeout: 900_000, maxConcurrency: 2 });
 

@@ -1,6 +1,6 @@
 // That a real run records late releases, last commands and keys without a TTL. Their rules are tested in unit/harness/app.
 import { expect, test, vi } from "vitest";
-import { blamesProgram, enqueue, fixture, runApp, sent } from "../e2e/run-app.ts";
+import { blamesProgram, enqueue, fixture, runApp, sent } from "../support/run-app.ts";
 
 vi.setConfig({ testTimeout: 600_000 });
 

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa, execaSync } from "execa";
 import { afterAll, beforeAll, describe, test, vi } from "vitest";
-import { blamesProgram, fixture, runApp, sent } from "../e2e/run-app.ts";
+import { blamesProgram, fixture, runApp, sent } from "../support/run-app.ts";
 
 /** Where Debian and Ubuntu install the server. */
 const VERSIONS = "/usr/lib/postgresql";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { describe, test } from "vitest";
 import { freePort } from "../../harness/core/ports.ts";
 import { readStoredHistory } from "../../harness/history/read.ts";
-import { enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
+import { enqueue, fixture, home, runApp, sent } from "../support/run-app.ts";
 
 async function run(uses: string, place: string | number = "", ...more: string[]) {
   const work = [...sent, "--start", `${enqueue} 10`, "--workers", "1", "--guarantee", "at-most-once"];

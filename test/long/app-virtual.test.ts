@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { bin, latestRun } from "../e2e/run-harness.ts";
 import { project } from "../gate/virtual-project.ts";
+import { bin, latestRun } from "../support/run-harness.ts";
 
 const queue = ["--effect", "sent invoice (\\S+)", "--start", "node enqueue.mjs {id}"];
 const worker = ["--", "node", "worker.mjs"];

@@ -7,9 +7,9 @@ import { test, vi } from "vitest";
 import { freePort } from "../../harness/core/ports.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { appResultSchema } from "../../harness/results/app-schema.ts";
-import { canBeAlone, harnessAlone } from "../e2e/one-loopback-address.ts";
-import { blamesProgram, enqueue, fixture, home, runApp, sent } from "../e2e/run-app.ts";
-import { startHarness } from "../e2e/run-harness.ts";
+import { canBeAlone, harnessAlone } from "../support/one-loopback-address.ts";
+import { blamesProgram, enqueue, fixture, home, runApp, sent } from "../support/run-app.ts";
+import { startHarness } from "../support/run-harness.ts";
 
 // The longest test waits for three minutes, and takes several times as long on a loaded machine.
 vi.setConfig({ testTimeout: 1_800_000, maxConcurrency: 5 });

@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { benchResultSchema } from "../../harness/results/bench-schema.ts";
-import { folderForTest, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
 
 const short = ["--time", "20ms", "--rounds", "2"];
 

@@ -3,7 +3,6 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { type CompareResult, compareResultSchema } from "../../harness/results/compare-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import { folderForTest, leftoversOf, startHarness, until } from "../e2e/run-harness.ts";
 import { benchResult } from "../fixtures/results/bench-result.ts";
 import { noisyLockResult } from "../fixtures/results/compare-result.ts";
 import { convergeResult, failedConvergeResult } from "../fixtures/results/converge-result.ts";
@@ -11,6 +10,7 @@ import { lockResult, overlapFinding } from "../fixtures/results/lock-result.ts";
 import { matrixResult } from "../fixtures/results/matrix-result.ts";
 import { referencedLockResult } from "../fixtures/results/referenced-result.ts";
 import { standInBuild } from "../fixtures/results/stand-in-build.ts";
+import { folderForTest, leftoversOf, startHarness, until } from "../support/run-harness.ts";
 
 /** Stores results as runs would have, and gives the folder to run in. */
 function stored(results: Readonly<Record<string, Result>>): string {

@@ -7,7 +7,7 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
 import { convergeResultSchema } from "../../harness/results/converge-schema.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { armOf, folderForTest, startHarness, until } from "../e2e/run-harness.ts";
+import { armOf, folderForTest, startHarness, until } from "../support/run-harness.ts";
 
 const engine = ["docker", "podman"].find(
   (name) => execaSync(name, ["version", "--format", "{{.Server.Version}}"], { reject: false }).exitCode === 0,

@@ -5,7 +5,7 @@ import { execa } from "execa";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { isAlive } from "../../harness/core/supervisor/process-identity.ts";
 import type { ConvergeFailure } from "../../harness/results/converge-schema.ts";
-import { childrenIn, startChildren } from "../e2e/daemons.ts";
+import { childrenIn, startChildren } from "../support/daemons.ts";
 
 const bin = resolve("dist/harness/cli/bin.js");
 const fixture = (name: string) => resolve("test/fixtures/converge", name);

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { folderForTest, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
 
 const locksSection = readFileSync("docs/defects.md", "utf8")
   .split(/^## /m)

@@ -8,7 +8,7 @@ import { parse } from "yaml";
 import { freePort } from "../../harness/core/ports.ts";
 import { findRedis } from "../../harness/redis/find.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { bin, folderForTest, startHarness, until } from "../e2e/run-harness.ts";
+import { bin, folderForTest, startHarness, until } from "../support/run-harness.ts";
 
 interface Compose {
   services: Record<string, { image: string; command?: string[]; environment?: { REDIS_CONF?: string } }>;

@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { tagOf } from "../../harness/results/causes.ts";
 import { exploreResultSchema } from "../../harness/results/explore-schema.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { bin, folderForTest, latestRun, startHarness } from "../e2e/run-harness.ts";
+import { bin, folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
 
 test("a release without a check of the owner is found; its plan shows it again, and its test fails until it is mended", async () => {
   const cwd = folderForTest();

@@ -7,7 +7,7 @@ import type { HistoryEvent } from "../../harness/contracts/history.ts";
 import { freePort } from "../../harness/core/ports.ts";
 import { readStoredRun, type StoredRun } from "../../harness/lock/result/recheck.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { bin, folderForTest, latestRun, startHarness, until } from "../e2e/run-harness.ts";
+import { bin, folderForTest, latestRun, startHarness, until } from "../support/run-harness.ts";
 import { checkNamed } from "../unit/harness/lock/checks/hand-written.ts";
 
 const exclusion = checkNamed("exclusion");

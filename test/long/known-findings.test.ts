@@ -2,7 +2,7 @@ import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "nod
 import { join, resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import { parse } from "yaml";
-import { folderForTest, latestRun, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
 
 function project(fixtures: string) {
   const cwd = folderForTest();

@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
-import { bin, folderForTest, latestRun } from "../e2e/run-harness.ts";
+import { bin, folderForTest, latestRun } from "../support/run-harness.ts";
 
 const fixture = (name: string) => resolve("test/fixtures/locks/as-written", name);
 const withLock = ["--lock", fixture("with-lock.mjs"), "--call", "withLock(name, ttlMs, work)"];

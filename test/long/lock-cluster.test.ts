@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { runLock } from "../e2e/run-harness.ts";
+import { runLock } from "../support/run-harness.ts";
 
 const base = ["--topology", "cluster", "--rounds", "1", "--workers", "2", "--seed", "1"];
 

@@ -2,7 +2,7 @@ import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { expect, test } from "vitest";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { folderForTest, latestRun, runLock, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, latestRun, runLock, startHarness } from "../support/run-harness.ts";
 
 const fixture = (name: string) => resolve("test/fixtures/locks", name);
 

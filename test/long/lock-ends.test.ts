@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { execa, execaSync } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { readResult } from "../../harness/results/store.ts";
-import { folderForTest, latestRun, leftovers, startHarness, until } from "../e2e/run-harness.ts";
+import { folderForTest, latestRun, leftovers, startHarness, until } from "../support/run-harness.ts";
 
 const args = ["lock", "--duration", "12s", "--seed", "1"];
 const temporaryFolders = () => readdirSync(tmpdir()).filter((name) => /^holdfast-[0-9a-f]{12}$/.test(name));

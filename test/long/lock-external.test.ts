@@ -10,7 +10,7 @@ import { findRedis } from "../../harness/redis/find.ts";
 import { type RedisServer, startRedisServer } from "../../harness/redis/server.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { readPage } from "../documentation/page.ts";
-import { bin, folderForTest, latestRun, leftovers, startHarness, until } from "../e2e/run-harness.ts";
+import { bin, folderForTest, latestRun, leftovers, startHarness, until } from "../support/run-harness.ts";
 
 const PASSWORD = "s3cret/of+somebody";
 const ENCODED = encodeURIComponent(PASSWORD);

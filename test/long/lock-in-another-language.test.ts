@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { findPhpWithSymfonyLock, findPythonWithRedis, findRubyWithRedis } from "../e2e/interpreters.ts";
-import { folderForTest, latestRun, runLock, startHarness } from "../e2e/run-harness.ts";
+import { findPhpWithSymfonyLock, findPythonWithRedis, findRubyWithRedis } from "../support/interpreters.ts";
+import { folderForTest, latestRun, runLock, startHarness } from "../support/run-harness.ts";
 
 const python = findPythonWithRedis();
 

@@ -2,8 +2,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { canBeAlone, lockAlone } from "../e2e/one-loopback-address.ts";
-import { folderForTest, type LockRun, runLock, startHarness } from "../e2e/run-harness.ts";
+import { canBeAlone, lockAlone } from "../support/one-loopback-address.ts";
+import { folderForTest, type LockRun, runLock, startHarness } from "../support/run-harness.ts";
 
 /** One control is enough here: acknowledged after the release, the literal one is left out. */
 const base = ["--topology", "sentinel", "--rounds", "1", "--workers", "2", "--rate", "300", "--ack", "after"];

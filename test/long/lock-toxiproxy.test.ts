@@ -2,7 +2,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type ProxyServer, runProxyServer } from "../../harness/faults/toxiproxy-api/run-proxy-server.ts";
-import { armOf, folderForTest, runLock, startHarness } from "../e2e/run-harness.ts";
+import { armOf, folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
 let server: ProxyServer;
 beforeAll(async () => {

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
-import { type LockRun, runLock } from "../e2e/run-harness.ts";
+import { type LockRun, runLock } from "../support/run-harness.ts";
 
 /** A short run: one round, jobs that take no time to speak of. */
 const quick = (jobTime: string) => [

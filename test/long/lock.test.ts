@@ -4,7 +4,16 @@ import { execa } from "execa";
 import { describe, expect, test } from "vitest";
 import { type LockResult, lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { readResult } from "../../harness/results/store.ts";
-import { armOf, bin, folderForTest, latestRun, leftovers, runLock, startHarness, until } from "../e2e/run-harness.ts";
+import {
+  armOf,
+  bin,
+  folderForTest,
+  latestRun,
+  leftovers,
+  runLock,
+  startHarness,
+  until,
+} from "../support/run-harness.ts";
 
 const fixture = (name: string) => resolve("test/fixtures/locks", name);
 

@@ -3,7 +3,7 @@ import { join, resolve } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../harness/contracts/history.ts";
 import { lockRegistry } from "../../workloads/locks/registry.ts";
-import { armOf, folderForTest, runLock, startHarness } from "../e2e/run-harness.ts";
+import { armOf, folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
 const noTrouble = ["--faults", "none", "--rounds", "1", "--rate", "600", "--workers", "2"];
 const quiet = [...noTrouble, "--job-time", "constant(5ms)"];

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { type MatrixResult, matrixResultSchema } from "../../harness/results/matrix-schema.ts";
 import { readResult } from "../../harness/results/store.ts";
-import { folderForTest, latestRun, leftoversOf, startHarness, until } from "../e2e/run-harness.ts";
+import { folderForTest, latestRun, leftoversOf, startHarness, until } from "../support/run-harness.ts";
 
 const verdicts = ({ cells }: MatrixResult) =>
   Object.fromEntries(cells.map(({ lock, scenario, verdict }) => [`${lock} ${scenario}`, verdict]));

@@ -2,8 +2,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { type ConvergeResult, convergeResultSchema } from "../../harness/results/converge-schema.ts";
-import { folderForTest, startHarness } from "../e2e/run-harness.ts";
 import { lockResult } from "../fixtures/results/lock-result.ts";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
 
 const campaign = ["converge", "--crdt", "row-lww,document", "--schedules", "50", "--seed", "7", "--threads", "1"];
 const parse = (text: string): ConvergeResult => convergeResultSchema.parse(JSON.parse(text));

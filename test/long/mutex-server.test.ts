@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { armOf, runLock } from "../e2e/run-harness.ts";
+import { armOf, runLock } from "../support/run-harness.ts";
 
 // The checker under test: a lock that cannot be wrong, under trouble enough to break others.
 test("no check finds anything against the mutex server, whatever happens to workers, network and Redis", async () => {

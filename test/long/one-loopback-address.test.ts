@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { readStoredRun } from "../../harness/lock/result/recheck.ts";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
-import { canBeAlone, lockAlone } from "../e2e/one-loopback-address.ts";
-import { folderForTest, latestRun } from "../e2e/run-harness.ts";
+import { canBeAlone, lockAlone } from "../support/one-loopback-address.ts";
+import { folderForTest, latestRun } from "../support/run-harness.ts";
 
 describe.runIf(canBeAlone())("a system with one loopback address", () => {
   test("jobs flow, and a fault still meets the client that it is aimed at and no other", async () => {

@@ -3,8 +3,8 @@ import { existsSync } from "node:fs";
 import net from "node:net";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { startHarness } from "../e2e/run-harness.ts";
-import { project } from "../e2e/simulations/project.ts";
+import { startHarness } from "../support/run-harness.ts";
+import { project } from "../support/simulations/project.ts";
 
 vi.setConfig({ testTimeout: 900_000 });
 

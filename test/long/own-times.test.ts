@@ -1,6 +1,6 @@
 import { resolve } from "node:path";
 import { expect, test } from "vitest";
-import { folderForTest, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
 
 test.each([
   ["ttlMs: 30000", [], []],

@@ -2,8 +2,8 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test, vi } from "vitest";
-import { startHarness } from "../e2e/run-harness.ts";
-import { project } from "../e2e/simulations/project.ts";
+import { startHarness } from "../support/run-harness.ts";
+import { project } from "../support/simulations/project.ts";
 
 const SCHEMA =
   "create table votes (poll int); create table stars (post int primary key); create table notes (text text)";

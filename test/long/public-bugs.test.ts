@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { matrixResultSchema } from "../../harness/results/matrix-schema.ts";
-import { folderForTest, latestRun, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
 
 /** A public bug report. */
 interface Bug {

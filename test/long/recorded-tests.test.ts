@@ -1,9 +1,9 @@
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { startHarness } from "../e2e/run-harness.ts";
-import { project } from "../e2e/simulations/project.ts";
 import { makeService, NO_FAULTS } from "../fixtures/scenario/project.ts";
+import { startHarness } from "../support/run-harness.ts";
+import { project } from "../support/simulations/project.ts";
 
 const read = (name) => readFileSync(join(import.meta.dirname, "../fixtures/parallel-tests", name), "utf8");
 

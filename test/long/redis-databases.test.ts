@@ -1,7 +1,7 @@
 // Redirected Redis URLs keep their database numbers, and `--bullmq` adds its jobs to the workers' database.
 import { expect, test } from "vitest";
-import { startHarness } from "../e2e/run-harness.ts";
-import { project } from "../e2e/simulations/project.ts";
+import { startHarness } from "../support/run-harness.ts";
+import { project } from "../support/simulations/project.ts";
 
 const FILES = {
   "app.env": "REDIS_URL=redis://127.0.0.1:1/2\nQUEUE_URL=redis://127.0.0.1:1/5",

@@ -7,7 +7,7 @@ import { sourceAddress } from "../../harness/faults/proxy/sources.ts";
 import { mountSmallDisk } from "../../harness/lock/run/run-servers.ts";
 import { faketimeEnvironment } from "../../harness/redis/faketime.ts";
 import { startTopology } from "../../harness/redis/topologies/registry.ts";
-import { connect, fate, folder, inject, place, redis, supervisor, systemOf } from "../e2e/faulted-redis.ts";
+import { connect, fate, folder, inject, place, redis, supervisor, systemOf } from "../support/faulted-redis.ts";
 
 test("redis-misconf on a replica: it refuses writes, and lives on with what its primary sends", async () => {
   const topology = await startTopology.replicated({ redis, supervisor, folder: mkdtempSync(join(folder, "m-")) });

@@ -2,8 +2,8 @@ import { copyFileSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { extname, join, resolve } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
-import { bin, latestRun } from "../e2e/run-harness.ts";
-import { counter, project } from "../e2e/simulations/project.ts";
+import { bin, latestRun } from "../support/run-harness.ts";
+import { counter, project } from "../support/simulations/project.ts";
 import { findTool } from "../tools/find-tool.ts";
 
 const node = (cwd, args, env = {}) =>

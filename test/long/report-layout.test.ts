@@ -1,8 +1,8 @@
 import { describe, expect, it } from "vitest";
 import { spokenVerdict } from "../../reports/summary/verdict.ts";
-import { chromiumPath, withoutBrowser } from "../e2e/browser.ts";
-import { useReportPages } from "../e2e/report-pages.ts";
 import { exampleResults } from "../fixtures/results/all.ts";
+import { chromiumPath, withoutBrowser } from "../support/browser.ts";
+import { useReportPages } from "../support/report-pages.ts";
 
 /** What lies outside the window sideways and cannot be scrolled to. */
 const cutOff = `[...document.querySelectorAll('main h1, main h2, main h3, main p, main figure')]

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { startHarness } from "../e2e/run-harness.ts";
-import { project } from "../e2e/simulations/project.ts";
+import { startHarness } from "../support/run-harness.ts";
+import { project } from "../support/simulations/project.ts";
 
 const serverWith = (handler, top = "") => `import { createServer } from "node:http";
 import { Redis } from "ioredis";

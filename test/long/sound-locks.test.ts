@@ -2,8 +2,8 @@ import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSyn
 import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { subjectOf } from "../../harness/api/explore/explore.ts";
-import { findMatrixLocks } from "../../harness/api/workloads.ts";
+import { subjectOf } from "../../harness/commands/explore/explore.ts";
+import { findMatrixLocks } from "../../harness/commands/workloads.ts";
 import { bundleProgram } from "../bundle.ts";
 
 const folder = resolve("test/fixtures/locks/sound");
@@ -41,7 +41,7 @@ interface Searched {
 let searched: Searched[] = [];
 
 beforeAll(async () => {
-  const program = await bundleProgram("test/e2e/programs/search-locks.ts");
+  const program = await bundleProgram("test/support/programs/search-locks.ts");
   const locks = await findMatrixLocks(
     files.map((file) => (file === "with-metrics.ts" ? writeLockWithMetrics() : join(folder, file))),
     folder,

@@ -2,7 +2,7 @@ import { Cluster, Redis } from "ioredis";
 import { expect, onTestFinished, test } from "vitest";
 import { keySlot } from "../../harness/redis/cluster-slots.ts";
 import { testRedis } from "../../harness/test-redis/test-redis.ts";
-import { until } from "../e2e/proxy/proxied-redis.ts";
+import { until } from "../support/proxy/proxied-redis.ts";
 
 async function start(topology, connect) {
   const redis = await testRedis({ topology, clusterWarning: false });

@@ -1,8 +1,8 @@
 // The user's tests make, use and drop databases and tables as they like.
 import { expect, test } from "vitest";
-import { startHarness } from "../e2e/run-harness.ts";
-import { project } from "../e2e/simulations/project.ts";
 import { NO_FAULTS } from "../fixtures/scenario/project.ts";
+import { startHarness } from "../support/run-harness.ts";
+import { project } from "../support/simulations/project.ts";
 
 const TABLE = "create table wallets (id int primary key, cents int)";
 

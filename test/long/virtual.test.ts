@@ -8,7 +8,7 @@ import { runLaterParts } from "../../harness/lock/virtual/long-run.ts";
 import { onAllCores } from "../../harness/lock/virtual/process.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixResult } from "../../harness/results/matrix-schema.ts";
-import { folderForTest, latestRun, startHarness } from "../e2e/run-harness.ts";
+import { folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
 import { meta } from "../unit/harness/lock/result/meta.ts";
 
 test("harness lock --virtual: the usual result, which says that it is simulated, and the same history for the same seed", async () => {

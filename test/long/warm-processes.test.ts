@@ -1,8 +1,8 @@
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test, vi } from "vitest";
-import { findPython } from "../e2e/interpreters.ts";
 import { FIXED, makeService, NO_FAULTS } from "../fixtures/scenario/project.ts";
+import { findPython } from "../support/interpreters.ts";
 
 test("a lease that expires under its paused holder is a limit, unless the user names that fault", async () => {
   const { play } = makeService();

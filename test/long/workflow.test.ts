@@ -4,7 +4,7 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { bin, folderForTest, startHarness } from "../e2e/run-harness.ts";
+import { bin, folderForTest, startHarness } from "../support/run-harness.ts";
 
 const makeLock = (waitMs) => `import { Redis } from "ioredis";
 const redis = new Redis(process.env.REDIS_URL).on("error", () => {});

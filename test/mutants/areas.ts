@@ -44,7 +44,7 @@ export const areas: Area[] = [
   },
   { sources: ["harness/app/infer"], tests: [`${unit}/app/*.test.ts`] },
   {
-    sources: ["harness/scenario/jobs/crash/judge.ts", "harness/program/clock-jumps.ts"],
+    sources: ["harness/scenario/crash/judge.ts", "harness/program/clock-jumps.ts"],
     tests: [`${unit}/scenario/crash-judge.test.ts`],
   },
   { sources: ["harness/app/judge"], tests: [`${unit}/app/judge.test.ts`] },
@@ -61,8 +61,8 @@ export const areas: Area[] = [
     ),
   },
   {
-    sources: ["harness/results/known.ts", "harness/api/known"],
-    tests: [`${unit}/results/known.test.ts`, `${unit}/api/known-*.test.ts`],
+    sources: ["harness/results/known.ts", "harness/commands/known"],
+    tests: [`${unit}/results/known.test.ts`, `${unit}/commands/known-*.test.ts`],
   },
   {
     sources: ["reports/compare"],

@@ -1,7 +1,7 @@
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { execa } from "execa";
-import { findMatrixLocks } from "../../harness/api/workloads.ts";
+import { findMatrixLocks } from "../../harness/commands/workloads.ts";
 import { lockRegistry } from "../../workloads/locks/registry.ts";
 
 const bin = resolve("dist/harness/cli/bin.js");

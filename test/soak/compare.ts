@@ -2,8 +2,8 @@
 // every second one beside busy processes, and compares their HTML reports in all pairs. Runs that --out has already are used again.
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { sameOption } from "../../harness/api/compare/request.ts";
-import { findResult } from "../../harness/api/stored-run.ts";
+import { sameOption } from "../../harness/commands/compare/request.ts";
+import { findResult } from "../../harness/commands/stored-run.ts";
 import { groupBy } from "../../harness/core/collections.ts";
 import type { CompareResult } from "../../harness/results/compare-schema.ts";
 import { medianOf } from "../../harness/statistics/significance.ts";

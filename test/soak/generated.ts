@@ -1,8 +1,8 @@
 import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { execa } from "execa";
-import { subjectOf } from "../../harness/api/explore/explore.ts";
-import { findMatrixLocks } from "../../harness/api/workloads.ts";
+import { subjectOf } from "../../harness/commands/explore/explore.ts";
+import { findMatrixLocks } from "../../harness/commands/workloads.ts";
 import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
 import { bundleProgram } from "../bundle.ts";
 import type { Recipe } from "../fixtures/locks/recipes.ts";

@@ -14,7 +14,7 @@ import type { CronJobProfile } from "../infer/tick-profile.ts";
 import { kindOf, type Request } from "../record/redis-commands.ts";
 import { isStatement } from "../record/statements.ts";
 import { holdsJobLock, MISSING_JOB_WAIT_MS } from "../trial/progress.ts";
-import { msToNs, nsToMs, type Testbed } from "../trial/testbed.ts";
+import { msToNs, nsToMs, type TrialTestbed } from "../trial/testbed.ts";
 import { listWorkerPids } from "./machine.ts";
 
 const MIN_STARTUP_MS = 3_000;
@@ -31,7 +31,7 @@ const LOCK_RELEASE_TIMEOUT_MS = 50_000;
 /** Workers are idle if none of their threads was runnable in this many consecutive polls. */
 const REQUIRED_IDLE_POLLS = 3;
 
-interface CronTestbed extends Testbed {
+interface CronTestbed extends TrialTestbed {
   recorder: Recorder;
   workers: Pick<Workers, "pidOf">;
   observation: { onRequest(listener: (request: Request) => void): unknown };

@@ -10,7 +10,7 @@ import type { Load } from "../../program/load.ts";
 import type { Recorder } from "../../program/record/recorder.ts";
 import type { Workers } from "../../program/workers.ts";
 import type { Profile } from "../infer/profile.ts";
-import type { Testbed } from "../trial/testbed.ts";
+import type { TrialTestbed } from "../trial/testbed.ts";
 import { expandAppFaults, makeFaultContext } from "./fault-language.ts";
 import type { FaultTriggers } from "./fault-triggers.ts";
 import type { TickRunner } from "./moved-ticks.ts";
@@ -18,7 +18,7 @@ import type { Observation } from "./observe-round.ts";
 import type { AppServers } from "./servers.ts";
 
 /** The test environment for real processes, including the servers, proxy and workers into which faults are injected. */
-export interface RealTestbed extends Testbed {
+export interface RealTestbed extends TrialTestbed {
   recorder: Recorder;
   load: Load;
   /** The program's locks, queue commands and timing, as measured in the fault-free run. Undefined during that run. */

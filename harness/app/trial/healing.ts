@@ -17,7 +17,7 @@ import {
   waitForJobs,
 } from "./progress.ts";
 import { findRecoveryBound } from "./recovery-bound.ts";
-import { createsOwnJobs, msToNs, nsToMs, type Testbed } from "./testbed.ts";
+import { createsOwnJobs, msToNs, nsToMs, type TrialTestbed } from "./testbed.ts";
 
 /** How long restarted workers may take to look for abandoned jobs. Celery first looks after 10 s. */
 const RESTARTED_WORKER_WAIT_MS = 15_000;
@@ -61,7 +61,7 @@ interface RecoveryStatus {
  * 2. If they fail, restarted workers try. That distinguishes stuck processes from stuck data.
  * 3. If jobs are still missing, time is advanced. That distinguishes lost jobs from a long timeout.
  */
-export async function testRecovery(testbed: Testbed, options: RecoveryOptions): Promise<boolean> {
+export async function testRecovery(testbed: TrialTestbed, options: RecoveryOptions): Promise<boolean> {
   const { plan, expected, recorder, timeControl } = testbed;
   const { isTolerated = false } = options;
   const healedNs = recorder.now();
@@ -112,19 +112,19 @@ export async function testRecovery(testbed: Testbed, options: RecoveryOptions): 
 }
 
 /** Lists the job locks that are still held, but have not been renewed since `sinceNs`. */
-function listStaleLocks(testbed: Testbed, sinceNs: number): HeldLock[] {
+function listStaleLocks(testbed: TrialTestbed, sinceNs: number): HeldLock[] {
   const belongsToLeader = (lock: HeldLock) => testbed.expected.locks === "leader" && testbed.isRunning(lock);
   return testbed.activity.heldLocks().filter((lock) => lock.renewedNs <= sinceNs && !belongsToLeader(lock));
 }
 
-function newWorkerTimeouts({ expected, clock }: Testbed, waitsForTimeouts: boolean): ProgressTimeouts {
+function newWorkerTimeouts({ expected, clock }: TrialTestbed, waitsForTimeouts: boolean): ProgressTimeouts {
   const soonMs = (RESTARTED_WORKER_WAIT_MS + 2 * expected.paceMs) * clock.slowdown() + expected.startupMs;
   const limitMs = soonMs + (waitsForTimeouts ? expected.timeoutsMs : 0);
   return { firstMs: limitMs, laterMs: limitMs };
 }
 
 /** Ages Redis's data by an hour, because some queues wait that long to redeliver a dead worker's job. Resolves with false if no job is waiting for a timeout. */
-async function ageRedisDataByOneHour(testbed: Testbed, left: readonly string[]): Promise<boolean> {
+async function ageRedisDataByOneHour(testbed: TrialTestbed, left: readonly string[]): Promise<boolean> {
   const { expected, recorder, activity, stored } = testbed;
   if (expected.queue === "hidden") return false;
   const nowNs = recorder.now();
@@ -141,7 +141,7 @@ async function ageRedisDataByOneHour(testbed: Testbed, left: readonly string[]):
 
 /** Checks once whether the program works after a fault: waits for its backlog, submits new jobs, and waits for those. */
 async function checkRecovery(
-  testbed: Testbed,
+  testbed: TrialTestbed,
   after: RecoveryCheck["after"],
   limits: ProgressTimeouts,
   options: RecoveryOptions,
@@ -218,11 +218,11 @@ async function checkRecovery(
 }
 
 /** Returns the extra time to wait for a redelivery timeout that Holdfast cannot observe. Returns 0 if the user set `--recover-within`. */
-const assumedRedeliveryTimeoutMs = ({ plan, expected }: Testbed): number =>
+const assumedRedeliveryTimeoutMs = ({ plan, expected }: TrialTestbed): number =>
   plan.recoverWithinMs === undefined ? (expected.unseen?.timeoutMs ?? 0) : 0;
 
 /** How long to wait for an unfinished job that has vanished from Redis. With at-most-once delivery, losing it is allowed, so long redelivery timeouts are not awaited. */
-function missingJobTimeoutMs(testbed: Testbed, knownMs: number): number {
+function missingJobTimeoutMs(testbed: TrialTestbed, knownMs: number): number {
   const { plan, expected } = testbed;
   if (testbed.timeControl && plan.guarantee !== "at-most-once")
     return Math.max(knownMs, Math.min(plan.recoverWithinMs ?? 0, SWEEPER_WAIT_MS));
@@ -231,7 +231,7 @@ function missingJobTimeoutMs(testbed: Testbed, knownMs: number): number {
 }
 
 async function waitForBacklog(
-  testbed: Testbed,
+  testbed: TrialTestbed,
   offeredNs: number,
   limits: ProgressTimeouts,
   options: RecoveryOptions,
@@ -273,7 +273,7 @@ function backlogTimeMs({ sinceNs, firstJobNs, probeNs, hadWorkWaiting }: Backlog
  * @param maxWaitMs 0 checks only once, for work that is known to be stuck
  */
 async function waitForRemainingJobs(
-  testbed: Testbed,
+  testbed: TrialTestbed,
   { sinceNs, probeNs }: { sinceNs: number; probeNs: number },
   maxWaitMs: number,
   works: boolean,
@@ -299,7 +299,7 @@ async function waitForRemainingJobs(
 }
 
 /** Whether every job has produced its side effect. If so, unacknowledged entries that remain in the queue are not reported as stuck jobs. */
-function isAllDone({ ledger, load }: Testbed): boolean {
+function isAllDone({ ledger, load }: TrialTestbed): boolean {
   const units = ledger();
   return units.some(({ owesEffect }) => owesEffect) && !units.some(lacksEffect) && load.pending() === 0;
 }

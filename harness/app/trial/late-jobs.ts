@@ -4,7 +4,7 @@ import { waitUntil } from "../../program/clock.ts";
 import { JUMPS_MS, MAX_REAL_WAIT_MS, planRecovery, RETRY_JUMP_MS, SWEEPER_WAIT_MS } from "../../program/clock-jumps.ts";
 import { isRepeated, lacksEffect } from "../judge/guarantee.ts";
 import { missingJobWaitMs, readQueueSizes } from "./progress.ts";
-import { msToNs, nsToMs, type Testbed, type TimeControl } from "./testbed.ts";
+import { msToNs, nsToMs, type TimeControl, type TrialTestbed } from "./testbed.ts";
 
 interface LateJobOptions {
   healedNs: number;
@@ -16,7 +16,11 @@ interface LateJobOptions {
   ageRedisData?(): Promise<unknown>;
 }
 
-export async function waitForLateJobs(testbed: Testbed, time: TimeControl, options: LateJobOptions): Promise<void> {
+export async function waitForLateJobs(
+  testbed: TrialTestbed,
+  time: TimeControl,
+  options: LateJobOptions,
+): Promise<void> {
   const { plan, expected, clock, recorder, activity } = testbed;
   const obstacle = time.findObstacle();
   const periodMs = expected.startupMs + missingJobWaitMs(testbed);

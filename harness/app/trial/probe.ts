@@ -7,9 +7,9 @@ import { lacksEffect } from "../judge/guarantee.ts";
 import type { Probe } from "../judge/record.ts";
 import { probePassed } from "../judge/recovery.ts";
 import { missingJobWaitMs, waitForJobs } from "./progress.ts";
-import { createsOwnJobs, msToNs, nsToMs, type Testbed } from "./testbed.ts";
+import { createsOwnJobs, msToNs, nsToMs, type TrialTestbed } from "./testbed.ts";
 
-export const canGetNewJobs = (testbed: Testbed): boolean => createsOwnJobs(testbed) || testbed.load.canAdd();
+export const canGetNewJobs = (testbed: TrialTestbed): boolean => createsOwnJobs(testbed) || testbed.load.canAdd();
 
 interface RecoveryDeadline {
   /** When the recovery period began. Each worker must show activity after this time. */
@@ -20,7 +20,7 @@ interface RecoveryDeadline {
 }
 
 async function submitRecoveryCheckJobs(
-  testbed: Testbed,
+  testbed: TrialTestbed,
   jobs: number,
   sinceNs: number,
   leftMs: number,
@@ -49,7 +49,7 @@ async function submitRecoveryCheckJobs(
 }
 
 /** Waits until the cron job is next due, and then until it has produced its side effect or timed out. */
-async function waitForNextCronRun(testbed: Testbed, ticker: Ticker): Promise<{ tick: Tick; lastNs: number }> {
+async function waitForNextCronRun(testbed: TrialTestbed, ticker: Ticker): Promise<{ tick: Tick; lastNs: number }> {
   const { clock, recorder, activity } = testbed;
   if (testbed.movedTicks) return { tick: (await testbed.movedTicks.play()).tick, lastNs: recorder.now() };
   const passUntil =
@@ -66,7 +66,7 @@ async function waitForNextCronRun(testbed: Testbed, ticker: Ticker): Promise<{ t
 
 /** Checks that a cron job recovers from a fault. It may miss scheduled runs until the recovery deadline, but must run after that. */
 async function checkCronRecovery(
-  testbed: Testbed,
+  testbed: TrialTestbed,
   ticker: Ticker,
   { sinceNs, boundMs }: RecoveryDeadline,
 ): Promise<Probe> {
@@ -95,7 +95,7 @@ async function checkCronRecovery(
  * 1. Small probes measure when work resumes. They repeat until every normally active worker has taken part.
  * 2. A larger probe confirms it, because a worker may do one job and never ask again, or a pool may have a dead connection.
  */
-export async function submitJobsUntilRecovered(testbed: Testbed, time: RecoveryDeadline): Promise<Probe> {
+export async function submitJobsUntilRecovered(testbed: TrialTestbed, time: RecoveryDeadline): Promise<Probe> {
   if (testbed.ticker) return await checkCronRecovery(testbed, testbed.ticker, time);
   const { expected, clock, recorder } = testbed;
   const { first, confirming } = expected.probeJobs;
@@ -133,7 +133,7 @@ export async function submitJobsUntilRecovered(testbed: Testbed, time: RecoveryD
  * Resolves with undefined if that check is not needed.
  */
 export async function probeInactiveWorkers(
-  testbed: Testbed,
+  testbed: TrialTestbed,
   healedNs: number,
   boundMs: number,
 ): Promise<Probe | undefined> {

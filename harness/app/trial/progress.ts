@@ -2,7 +2,7 @@
 
 import { waitUntil } from "../../program/clock.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
-import { createsOwnJobs, msToNs, nsToMs, type Testbed } from "./testbed.ts";
+import { createsOwnJobs, msToNs, nsToMs, type TrialTestbed } from "./testbed.ts";
 
 /** How long to wait for an unfinished job that is no longer visible in Redis, in addition to the program's own timeouts. */
 export const MISSING_JOB_WAIT_MS = 5_000;
@@ -14,22 +14,24 @@ const MAX_WITHOUT_PROGRESS_MS = 120_000;
 export const sum = (numbers: Iterable<number>): number => [...numbers].reduce((total, number) => total + number, 0);
 
 /** How long to wait for an unfinished job that is no longer in Redis, since a worker may still be running it. Longer for slow jobs and on a busy machine. */
-export const missingJobWaitMs = ({ expected, clock }: Testbed): number =>
+export const missingJobWaitMs = ({ expected, clock }: TrialTestbed): number =>
   (MISSING_JOB_WAIT_MS + 2 * expected.paceMs) * clock.slowdown();
 
 /** Counts the waiting and running jobs in each Redis key. Returns none if a server does not respond. */
-export const readQueueSizes = ({ stored }: Testbed, areJobsMissing: boolean): Promise<ReadonlyMap<string, number>> =>
-  stored.open({ areJobsMissing }).catch(() => new Map());
+export const readQueueSizes = (
+  { stored }: TrialTestbed,
+  areJobsMissing: boolean,
+): Promise<ReadonlyMap<string, number>> => stored.open({ areJobsMissing }).catch(() => new Map());
 
 /** Whether a running worker holds a per-job lock. A leader-election lock does not count, because it is held even without a job. */
-export function holdsJobLock(testbed: Testbed): boolean {
+export function holdsJobLock(testbed: TrialTestbed): boolean {
   if (testbed.expected.locks === "leader") return false;
   const nowNs = testbed.recorder.now();
   return testbed.activity.heldLocks().some((lock) => lock.untilNs > nowNs && testbed.isRunning(lock));
 }
 
 /** Whether nothing has happened for so long that no job can be in progress. Programs without job locks need a longer wait, because their running jobs are invisible. */
-export function areWorkersIdle(testbed: Testbed, sinceNs: number, paceMs: number): boolean {
+export function areWorkersIdle(testbed: TrialTestbed, sinceNs: number, paceMs: number): boolean {
   const settleMs = LAST_OUTPUT_WAIT_MS + (testbed.expected.locks === "none" ? 2 * paceMs : 0);
   const lastNs = Math.max(sinceNs, testbed.activity.workedNs());
   return testbed.recorder.now() - lastNs > msToNs(settleMs) && !holdsJobLock(testbed);
@@ -53,7 +55,7 @@ export interface JobWaitResult {
   standstillMs: number;
 }
 
-export async function waitForJobs(testbed: Testbed, wait: JobWaitOptions): Promise<JobWaitResult> {
+export async function waitForJobs(testbed: TrialTestbed, wait: JobWaitOptions): Promise<JobWaitResult> {
   const { plan, expected, clock, recorder, activity, load } = testbed;
   const stalledBeforeMs = clock.stalledMs();
   const countMissing = () =>

@@ -1,7 +1,7 @@
 import type { AppPlan } from "../../program/plan.ts";
 import type { Allowance } from "../../program/record/events.ts";
 import { extraTimeForCpuLoad, extraTimeForQueueTimeout } from "../infer/timeouts.ts";
-import type { ExpectedBehavior, Testbed } from "./testbed.ts";
+import type { ExpectedBehavior, TrialTestbed } from "./testbed.ts";
 
 /** The time that a program gets to reconnect after a fault. This is about the longest retry delay of common database clients. */
 export const RECONNECT_MS = 30_000;
@@ -26,7 +26,10 @@ export interface RecoveryTimeLimit {
  * Computes a trial's recovery deadline. `--recover-within` is used exactly; the default adds time for worker start-up and machine load.
  * @param waitsForTimeouts whether a job may be waiting for one of the program's timeouts
  */
-export function findRecoveryBound({ plan, expected, clock }: Testbed, waitsForTimeouts: boolean): RecoveryTimeLimit {
+export function findRecoveryBound(
+  { plan, expected, clock }: TrialTestbed,
+  waitsForTimeouts: boolean,
+): RecoveryTimeLimit {
   const { recoverWithinMs } = plan;
   if (recoverWithinMs !== undefined) return { boundMs: recoverWithinMs, knownBoundMs: recoverWithinMs, allowances: [] };
   const timeoutsMs = waitsForTimeouts ? expected.timeoutsMs : 0;

@@ -49,7 +49,7 @@ export interface TimeControl {
   listStoredPlaces(): Promise<string[]>;
 }
 
-export interface Testbed {
+export interface TrialTestbed {
   /** Advances the fake clock, to see whether a missing job is redelivered later. Absent in simulations, and if Holdfast submits no jobs, as with a scheduler. */
   timeControl?: TimeControl | undefined;
   readonly plan: AppPlan;
@@ -80,4 +80,4 @@ export const nsToMs = (ns: number): number => ns / 1e6;
 export const msToNs = (ms: number): number => ms * 1e6;
 
 /** Whether the program generates its own jobs, as a scheduler does, and so never runs out of work. */
-export const createsOwnJobs = ({ plan }: Pick<Testbed, "plan">): boolean => plan.work.from === "program";
+export const createsOwnJobs = ({ plan }: Pick<TrialTestbed, "plan">): boolean => plan.work.from === "program";

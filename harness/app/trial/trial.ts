@@ -4,7 +4,7 @@ import { type RecoveryOptions, testRecovery } from "./healing.ts";
 import { submitJobsUntilRecovered } from "./probe.ts";
 import { holdsJobLock, missingJobWaitMs } from "./progress.ts";
 import { recoveryBoundMs } from "./recovery-bound.ts";
-import { createsOwnJobs, nsToMs, type Testbed } from "./testbed.ts";
+import { createsOwnJobs, nsToMs, type TrialTestbed } from "./testbed.ts";
 
 export interface TrialOptions extends Omit<RecoveryOptions, "usualMs"> {
   /** Injects the faults, and submits jobs while they last. Resolves when they have healed. */
@@ -14,7 +14,10 @@ export interface TrialOptions extends Omit<RecoveryOptions, "usualMs"> {
 }
 
 /** Tests one fault: runs warm-up jobs, injects the fault, and checks that old and new jobs finish. Real and simulated runs differ only in the injection. */
-export async function playTrial(testbed: Testbed, options: TrialOptions): Promise<"well" | "unwell" | "failed before"> {
+export async function playTrial(
+  testbed: TrialTestbed,
+  options: TrialOptions,
+): Promise<"well" | "unwell" | "failed before"> {
   const usualMs = options.usualMs ?? (await warmUp(testbed));
   if (usualMs === undefined) return "failed before";
   await options.inject();
@@ -22,7 +25,7 @@ export async function playTrial(testbed: Testbed, options: TrialOptions): Promis
 }
 
 /** Runs a few jobs before the faults. Resolves with how long the first one took, or with undefined if they fail. */
-async function warmUp(testbed: Testbed): Promise<number | undefined> {
+async function warmUp(testbed: TrialTestbed): Promise<number | undefined> {
   const { expected, clock, recorder } = testbed;
   const boundMs = recoveryBoundMs({}, expected) + expected.startupMs;
   const oneProbe = { ...expected, regularWorkers: [], probeJobs: { ...expected.probeJobs, confirming: 0 } };

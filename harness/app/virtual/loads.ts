@@ -6,7 +6,7 @@ import type { Service } from "../../program/virtual/service.ts";
 import type { LoadOffer } from "../../search/observed.ts";
 import type { QueueInspector } from "../infer/stored-work.ts";
 import { lacksEffect } from "../judge/guarantee.ts";
-import { createsOwnJobs, type Testbed } from "../trial/testbed.ts";
+import { createsOwnJobs, type TrialTestbed } from "../trial/testbed.ts";
 
 /** The minimum length of the period in which faults are injected and may stay active. */
 export const FAULT_WINDOW_MS = 60_000;
@@ -35,7 +35,7 @@ export function listWorkloads(service: Service): LoadOffer[] {
   return loads;
 }
 
-export async function runWorkload(service: Service, testbed: Testbed, stored: QueueInspector): Promise<void> {
+export async function runWorkload(service: Service, testbed: TrialTestbed, stored: QueueInspector): Promise<void> {
   const { plan, clock, load, loadName } = service;
   const { traffic } = service.place.scene;
   if (isColdStart(service)) await coldRestart(service, testbed, stored);
@@ -53,7 +53,7 @@ export async function runWorkload(service: Service, testbed: Testbed, stored: Qu
 }
 
 /** Restarts the workers after a simulated idle hour. Some commands are sent only at start-up, at the first request, or after a key has expired. */
-async function coldRestart(service: Service, testbed: Testbed, stored: QueueInspector): Promise<void> {
+async function coldRestart(service: Service, testbed: TrialTestbed, stored: QueueInspector): Promise<void> {
   const { workers, place } = service;
   await testbed.restartWorkers(async () => {
     await stored.letAnHourPass([]);
@@ -81,7 +81,7 @@ export function isFaultActive({ place, clock }: Service): boolean {
   return struck.some(({ name, ms = 0 }, index) => name !== "worker-clock" && struckAtMs[index]! + ms > clock.nowMs());
 }
 
-async function submitJobsDuringFaults(service: Service, { ledger }: Testbed, limitMs: number): Promise<void> {
+async function submitJobsDuringFaults(service: Service, { ledger }: TrialTestbed, limitMs: number): Promise<void> {
   const { plan, clock, load } = service;
   let offeredMs = clock.nowMs();
   async function isOver(): Promise<boolean> {

@@ -9,7 +9,7 @@ import { inspectQueues, type QueueInspector } from "../infer/stored-work.ts";
 import { extraTimeForLockExpiry } from "../infer/timeouts.ts";
 import type { JobRecord } from "../judge/record.ts";
 import { readJobs } from "../record/ledger.ts";
-import type { ExpectedBehavior, Testbed } from "../trial/testbed.ts";
+import type { ExpectedBehavior, TrialTestbed } from "../trial/testbed.ts";
 import { LEGACY_COLD_START } from "./loads.ts";
 
 /** The default deadline for a job in a simulation. Waiting costs little in virtual time, so this is longer than the usual queue timeouts. */
@@ -60,8 +60,8 @@ export function makeTestbed(
   service: Service,
   stored: QueueInspector,
   baseline: Baseline,
-  passUntil?: Testbed["passUntil"],
-): Testbed {
+  passUntil?: TrialTestbed["passUntil"],
+): TrialTestbed {
   const { plan, clock, recorder, activity, load } = service;
   const { scene } = service.place;
   const regularWorkers = listRoles(plan).flatMap((role) =>

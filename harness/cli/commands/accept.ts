@@ -1,7 +1,7 @@
-import { KNOWN_FILE, knownOptions, storedRunOptions } from "../../api/config/common-options.ts";
-import { pathOf } from "../../api/config/config-file.ts";
-import { acceptRun } from "../../api/known/accept.ts";
-import { findRunFolder } from "../../api/stored-run.ts";
+import { KNOWN_FILE, knownOptions, storedRunOptions } from "../../commands/config/common-options.ts";
+import { pathOf } from "../../commands/config/config-file.ts";
+import { acceptRun } from "../../commands/known/accept.ts";
+import { findRunFolder } from "../../commands/stored-run.ts";
 import { duration, option, text } from "../../core/config/option.ts";
 import { impossible } from "../../core/errors.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";

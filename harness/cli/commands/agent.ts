@@ -1,10 +1,10 @@
 import { availableParallelism } from "node:os";
 import { defaultAgentName, runAgent } from "../../agents/agent.ts";
 import { agentOptions } from "../../agents/options.ts";
-import { commonOptions } from "../../api/config/common-options.ts";
-import { findHere, openAgentsQueue } from "../../api/other-machines.ts";
-import { isSimulationOrder, readSimulationOrder } from "../../api/simulation/agent.ts";
-import { buildName } from "../../api/version.ts";
+import { commonOptions } from "../../commands/config/common-options.ts";
+import { findHere, openAgentsQueue } from "../../commands/other-machines.ts";
+import { isSimulationOrder, readSimulationOrder } from "../../commands/simulation/agent.ts";
+import { buildName } from "../../commands/version.ts";
 import { readConvergeOrder } from "../../converge/agent-shards.ts";
 import { type ConvergeOptions, runConverge } from "../../converge/run-converge.ts";
 import { duration, option, redisUrl, whole, word } from "../../core/config/option.ts";

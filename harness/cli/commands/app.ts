@@ -1,7 +1,7 @@
-import { describeByMode } from "../../api/app/describe-modes.ts";
-import { describeChoice, MODES } from "../../api/app/modes.ts";
-import { prepareApp } from "../../api/app/prepare.ts";
-import { appTable } from "../../api/app/request.ts";
+import { describeByMode } from "../../commands/app/describe-modes.ts";
+import { describeChoice, MODES } from "../../commands/app/modes.ts";
+import { prepareApp } from "../../commands/app/prepare.ts";
+import { appTable } from "../../commands/app/request.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
 
@@ -68,7 +68,7 @@ export const command = defineCommand({
       printPlan(planText(), request.json, io);
       return 0;
     }
-    const { reportRun } = await import("../../api/run.ts");
+    const { reportRun } = await import("../../commands/run.ts");
     return await reportRun(await record(io), request, io);
   },
 });

@@ -1,15 +1,15 @@
-import { benchOptions } from "../../api/config/command-options.ts";
-import { commonOptions } from "../../api/config/common-options.ts";
-import { pathOf } from "../../api/config/config-file.ts";
-import type { CommandIo } from "../../api/io.ts";
-import { type RequestContext, type ResolvedRequest, resolveRequest } from "../../api/request.ts";
-import { recordRun, reportRun } from "../../api/run.ts";
+import { BenchServers, benchmarkRegistry, chooseBenchmarks } from "../../commands/bench/benchmarks.ts";
+import { type BenchPlan, type MicroBenchmark, runBenchmarks } from "../../commands/bench/run-benchmarks.ts";
+import { benchOptions } from "../../commands/config/command-options.ts";
+import { commonOptions } from "../../commands/config/common-options.ts";
+import { pathOf } from "../../commands/config/config-file.ts";
+import type { CommandIo } from "../../commands/io.ts";
+import { type RequestContext, type ResolvedRequest, resolveRequest } from "../../commands/request.ts";
+import { recordRun, reportRun } from "../../commands/run.ts";
 import { type Resolved, shellQuote } from "../../core/config/option.ts";
 import type { Benchmark, BenchResult } from "../../results/bench-schema.ts";
 import { serializePlan } from "../../results/store.ts";
-import { BenchServers, benchmarkRegistry, chooseBenchmarks } from "../benchmarks.ts";
 import { defineCommand } from "../command.ts";
-import { type BenchPlan, type MicroBenchmark, runBenchmarks } from "../run-benchmarks.ts";
 
 const benchTable = { ...benchOptions, ...commonOptions } as const;
 

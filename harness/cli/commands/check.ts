@@ -1,9 +1,10 @@
 import { writeFileSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
-import { knownScenarios } from "../../../workloads/scenarios/registry.ts";
-import { storedRunOptions } from "../../api/config/common-options.ts";
-import { baseFolder } from "../../api/config/config-file.ts";
-import type { CommandIo } from "../../api/io.ts";
+import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
+import { assembleAppResult } from "../../app/result/assemble-result.ts";
+import { storedRunOptions } from "../../commands/config/common-options.ts";
+import { baseFolder } from "../../commands/config/config-file.ts";
+import type { CommandIo } from "../../commands/io.ts";
 import {
   cellsOfPlan,
   expectationsOfPlan,
@@ -11,12 +12,11 @@ import {
   findScenarios,
   readMatrixPlan,
   replayOfCell,
-} from "../../api/matrix/matrix.ts";
-import { loadReporters, runReporters } from "../../api/reporters.ts";
-import { exitCodeOf } from "../../api/run.ts";
-import { findRunFolder, newestOf } from "../../api/stored-run.ts";
-import { findMatrixLocks } from "../../api/workloads.ts";
-import { assembleAppResult } from "../../app/result/assemble-result.ts";
+} from "../../commands/matrix/matrix.ts";
+import { loadReporters, runReporters } from "../../commands/reporters.ts";
+import { exitCodeOf } from "../../commands/run.ts";
+import { findRunFolder, newestOf } from "../../commands/stored-run.ts";
+import { findMatrixLocks } from "../../commands/workloads.ts";
 import { flag } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";

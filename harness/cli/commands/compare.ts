@@ -1,4 +1,4 @@
-import { compareTable, makeCompareRequest, makeTurnsRequest } from "../../api/compare/request.ts";
+import { compareTable, makeCompareRequest, makeTurnsRequest } from "../../commands/compare/request.ts";
 import { UsageError } from "../../core/errors.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
@@ -44,9 +44,9 @@ export const command = defineCommand({
         },
       );
     const context = { cwd: io.cwd, argv: io.argv, file };
-    const { reportRun } = await import("../../api/run.ts");
+    const { reportRun } = await import("../../commands/run.ts");
     if (values.run || values.calibrate) {
-      const { compareRun, planOf, refusePlans } = await import("../../api/compare/run.ts");
+      const { compareRun, planOf, refusePlans } = await import("../../commands/compare/run.ts");
       const turns = await makeTurnsRequest(options, positionals, context);
       if (values.dryRun) {
         await refusePlans(turns, io);
@@ -55,7 +55,7 @@ export const command = defineCommand({
       }
       return await reportRun(await compareRun(turns, io), turns, io);
     }
-    const { compareStored } = await import("../../api/compare/run.ts");
+    const { compareStored } = await import("../../commands/compare/run.ts");
     const request = await makeCompareRequest(options, positionals, context);
     if (values.dryRun) {
       printPlan(serializePlan({ base: request.sides[0], head: request.sides[1] ?? "latest" }), values.json, io);

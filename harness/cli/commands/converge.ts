@@ -1,4 +1,4 @@
-import { convergeTable, makeConvergeRequest } from "../../api/converge/request.ts";
+import { convergeTable, makeConvergeRequest } from "../../commands/converge/request.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
@@ -20,8 +20,8 @@ export const command = defineCommand({
       printPlan(serializePlan(request.plan), request.json, io);
       return 0;
     }
-    const { recordConvergeRun } = await import("../../api/converge/run.ts");
-    const { reportRun } = await import("../../api/run.ts");
+    const { recordConvergeRun } = await import("../../commands/converge/run.ts");
+    const { reportRun } = await import("../../commands/run.ts");
     return await reportRun(await recordConvergeRun(request, io, { ownsProcess: true }), request, io);
   },
 });

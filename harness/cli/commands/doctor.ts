@@ -1,8 +1,8 @@
 import { cpus, freemem, release, type } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createColors } from "picocolors";
-import { wrap } from "../../api/terminal.ts";
-import { toolFacts } from "../../api/version.ts";
+import { wrap } from "../../commands/terminal.ts";
+import { toolFacts } from "../../commands/version.ts";
 import { flag, listOption, redisUrl, shellQuote, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { findLauncher } from "../../core/own-servers/private-network.ts";

@@ -1,6 +1,6 @@
-import { exploreTable, makeExploreRequest, recordExploreRun } from "../../api/explore/explore.ts";
-import { reportRun } from "../../api/run.ts";
-import { prepareSimulations } from "../../api/simulation/prepare.ts";
+import { exploreTable, makeExploreRequest, recordExploreRun } from "../../commands/explore/explore.ts";
+import { reportRun } from "../../commands/run.ts";
+import { prepareSimulations } from "../../commands/simulation/prepare.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
 

@@ -1,8 +1,8 @@
 import { writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { commonOptions } from "../../api/config/common-options.ts";
-import type { CommandIo } from "../../api/io.ts";
-import { findRunFolder } from "../../api/stored-run.ts";
+import { commonOptions } from "../../commands/config/common-options.ts";
+import type { CommandIo } from "../../commands/io.ts";
+import { findRunFolder } from "../../commands/stored-run.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { listOption, option, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";

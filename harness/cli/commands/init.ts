@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { createRequire } from "node:module";
 import { dirname, join, relative, resolve } from "node:path";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
-import { shippedFolder } from "../../api/simulation/find.ts";
+import { shippedFolder } from "../../commands/simulation/find.ts";
 import { BRIDGED_LANGUAGES } from "../../contracts/module-ref.ts";
 import { flag, isGiven, option, shellQuote, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
@@ -110,7 +110,7 @@ const noRun = (commands: string, cwd: string): UsageError =>
   );
 
 async function makeFileOfService(cwd: string, folder: string): Promise<Template> {
-  const given = (await import("../../api/app/stored-options.ts")).findLatestApp(cwd);
+  const given = (await import("../../commands/app/stored-options.ts")).findLatestApp(cwd);
   if (!given) throw noRun("harness app", cwd);
   return (await import("../init/service.ts")).makeSimulationFile(given, cwd, folder);
 }

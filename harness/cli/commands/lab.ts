@@ -1,7 +1,7 @@
 import { createInterface } from "node:readline";
 import { findScenes, type LabScene, labScenes } from "../../../workloads/lab/registry.ts";
 import { renderLab, renderLabSteps } from "../../../workloads/lab/render.ts";
-import type { CommandIo } from "../../api/io.ts";
+import type { CommandIo } from "../../commands/io.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import { flag } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";

@@ -1,4 +1,4 @@
-import { type Row, table, wrap } from "../../api/terminal.ts";
+import { type Row, table, wrap } from "../../commands/terminal.ts";
 import type { Check } from "../../contracts/check.ts";
 import { type FaultDescription, type MachineNeed, TRIGGER_EVENTS } from "../../contracts/fault.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
@@ -46,7 +46,8 @@ const listings: Readonly<Record<string, Listing>> = {
   },
   scenarios: {
     summary: "Cases for --scenario of harness matrix",
-    load: async () => (await import("../../../workloads/scenarios/registry.ts")).scenarioRegistry.map(listedScenario),
+    load: async () =>
+      (await import("../../../workloads/matrix-cases/registry.ts")).scenarioRegistry.map(listedScenario),
   },
   topologies: {
     summary: "Redis topologies for --topology",
@@ -76,7 +77,7 @@ const listings: Readonly<Record<string, Listing>> = {
   benchmarks: {
     summary: "Micro-benchmarks of harness bench",
     async load() {
-      const { benchmarkRegistry, BenchServers } = await import("../benchmarks.ts");
+      const { benchmarkRegistry, BenchServers } = await import("../../commands/bench/benchmarks.ts");
       return benchmarkRegistry(new BenchServers());
     },
   },

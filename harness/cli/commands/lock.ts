@@ -1,5 +1,5 @@
-import { lockTable, makeLockRequest } from "../../api/lock/request.ts";
-import { makeRequestWithoutRedis } from "../../api/lock/without-redis.ts";
+import { lockTable, makeLockRequest } from "../../commands/lock/request.ts";
+import { makeRequestWithoutRedis } from "../../commands/lock/without-redis.ts";
 import { messageOf } from "../../core/errors.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { describePlan } from "../../lock/plan/make-lock-plan.ts";
@@ -37,8 +37,8 @@ export const command = defineCommand({
       if (request.sweep) io.stderr("This is the first step of the sweep.\n");
       return 0;
     }
-    const { recordLockRun } = await import("../../api/lock/run.ts");
-    const { reportRun } = await import("../../api/run.ts");
+    const { recordLockRun } = await import("../../commands/lock/run.ts");
+    const { reportRun } = await import("../../commands/run.ts");
     const recorded = await recordLockRun(request, io).catch(async (error: unknown) => {
       const simulated = await makeRequestWithoutRedis(error, options, context);
       io.progress.note(`${messageOf(error)}\nThis run uses virtual time instead.`);

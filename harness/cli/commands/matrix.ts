@@ -1,5 +1,5 @@
-import { describeMatrix, makeMatrixRequest, matrixTable, recordMatrixRun } from "../../api/matrix/matrix.ts";
-import { reportRun } from "../../api/run.ts";
+import { describeMatrix, makeMatrixRequest, matrixTable, recordMatrixRun } from "../../commands/matrix/matrix.ts";
+import { reportRun } from "../../commands/run.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 

@@ -1,7 +1,7 @@
-import { storedRunOptions } from "../../api/config/common-options.ts";
-import { mergeResults, readMergeInputs } from "../../api/merge/merge.ts";
-import { outputRequest } from "../../api/request.ts";
-import { reportRun } from "../../api/run.ts";
+import { storedRunOptions } from "../../commands/config/common-options.ts";
+import { mergeResults, readMergeInputs } from "../../commands/merge/merge.ts";
+import { outputRequest } from "../../commands/request.ts";
+import { reportRun } from "../../commands/run.ts";
 import { defineCommand } from "../command.ts";
 
 export const command = defineCommand({

@@ -1,5 +1,5 @@
 import { resolve } from "node:path";
-import { commonOptions } from "../../api/config/common-options.ts";
+import { commonOptions } from "../../commands/config/common-options.ts";
 import { flag, option, seed, text, whole } from "../../core/config/option.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
 import { runProxyServer } from "../../faults/toxiproxy-api/run-proxy-server.ts";

@@ -1,5 +1,5 @@
-import { makeReplay, replayTable } from "../../api/replay/request.ts";
-import { reportRun } from "../../api/run.ts";
+import { makeReplay, replayTable } from "../../commands/replay/request.ts";
+import { reportRun } from "../../commands/run.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
 

@@ -1,10 +1,10 @@
 import { writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { renderBundleHtml } from "../../../reports/html/page.ts";
-import { storedRunOptions } from "../../api/config/common-options.ts";
-import { baseFolder } from "../../api/config/config-file.ts";
-import { loadReporters, NOT_REPORTED, runReporters } from "../../api/reporters.ts";
-import { findRunFolder } from "../../api/stored-run.ts";
+import { storedRunOptions } from "../../commands/config/common-options.ts";
+import { baseFolder } from "../../commands/config/config-file.ts";
+import { loadReporters, NOT_REPORTED, runReporters } from "../../commands/reporters.ts";
+import { findRunFolder } from "../../commands/stored-run.ts";
 import { option, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { withKnownLength } from "../../lock/result/recheck.ts";

@@ -1,6 +1,6 @@
 import { z } from "zod";
-import { configSchema } from "../../api/config/config-file.ts";
-import { knownFileSchema } from "../../api/known/file.ts";
+import { configSchema } from "../../commands/config/config-file.ts";
+import { knownFileSchema } from "../../commands/known/file.ts";
 import { resultSchema } from "../../results/result-schema.ts";
 import { defineCommand } from "../command.ts";
 

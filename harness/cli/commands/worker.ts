@@ -1,7 +1,7 @@
 import { hostname } from "node:os";
-import { commonOptions } from "../../api/config/common-options.ts";
-import { findSentModule } from "../../api/other-machines.ts";
-import { buildName } from "../../api/version.ts";
+import { commonOptions } from "../../commands/config/common-options.ts";
+import { findSentModule } from "../../commands/other-machines.ts";
+import { buildName } from "../../commands/version.ts";
 import { address, duration, option, whole, word } from "../../core/config/option.ts";
 import { UsageError } from "../../core/errors.ts";
 import { makeOwnedFolder, startSupervisor } from "../../core/supervisor/parent.ts";

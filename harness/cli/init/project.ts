@@ -2,7 +2,7 @@
 import { existsSync, realpathSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
 import { z } from "zod";
-import { git } from "../../api/version.ts";
+import { git } from "../../commands/version.ts";
 import { peekJson } from "../../core/text-file.ts";
 
 export interface Project {

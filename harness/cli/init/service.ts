@@ -1,12 +1,12 @@
 // The simulation that `harness init` makes from a run of `harness app`.
 import { join, relative, sep } from "node:path";
-import { chooseMode } from "../../api/app/modes.ts";
-import { listMissingFaults, toRefusal } from "../../api/app/obstacles.ts";
-import { readPostgresSetup } from "../../api/app/postgres.ts";
-import { appTable } from "../../api/app/request.ts";
-import type { GivenToApp } from "../../api/app/stored-options.ts";
-import { describeApp } from "../../api/app/virtual/read-options.ts";
 import { chooseFaults } from "../../app/virtual/faults.ts";
+import { chooseMode } from "../../commands/app/modes.ts";
+import { listMissingFaults, toRefusal } from "../../commands/app/obstacles.ts";
+import { readPostgresSetup } from "../../commands/app/postgres.ts";
+import { appTable } from "../../commands/app/request.ts";
+import type { GivenToApp } from "../../commands/app/stored-options.ts";
+import { describeApp } from "../../commands/app/virtual/read-options.ts";
 import { flagName, resolveOptions } from "../../core/config/option.ts";
 import type { Template } from "./templates.ts";
 

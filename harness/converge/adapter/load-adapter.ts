@@ -11,8 +11,8 @@ import { HarnessError, messageOf, UnavailableError, UsageError } from "../../cor
 import { builtFile, cacheFolder } from "../../core/folders.ts";
 import { exportedFunction, loadModule, placeOfError, reasonNotLoaded } from "../../core/load-module.ts";
 import { withinTime } from "../../core/waiting.ts";
-import { createAdapterFromDefinition, functionSchema as fn, networkSchema } from "../app/definition.ts";
 import type { CrdtRef } from "../plan.ts";
+import { createAdapterFromDefinition, functionSchema as fn, networkSchema } from "../replicas/definition.ts";
 import { same, show, valueNumber } from "../values.ts";
 import { type LoadedAdapter, withChanges } from "../world/replica.ts";
 
@@ -63,7 +63,8 @@ async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAda
   return mixVersions(versions);
 }
 
-const installVirtualGlobals = async (): Promise<void> => (await import("../app/globals.ts")).installVirtualGlobals();
+const installVirtualGlobals = async (): Promise<void> =>
+  (await import("../replicas/globals.ts")).installVirtualGlobals();
 
 interface Loaded {
   /** True: `create` gives the argument of `defineReplicas`. */

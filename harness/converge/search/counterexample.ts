@@ -1,8 +1,8 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schema.ts";
-import { listDefinedSyncOptions } from "../app/application.ts";
-import { StepLog } from "../app/step-log.ts";
 import { LAW_ORACLES } from "../oracles/end-oracles.ts";
+import { listDefinedSyncOptions } from "../replicas/application.ts";
+import { StepLog } from "../replicas/step-log.ts";
 import { cellNames } from "../schedule/pool.ts";
 import {
   EVENT_KINDS,

@@ -1,6 +1,6 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
-import { listSequentialVariants, simplifyAppStep } from "../app/steps.ts";
+import { listSequentialVariants, simplifyAppStep } from "../replicas/steps.ts";
 import { CLOCK_STEPS_MS, WRONG_DATE_STEPS_MS } from "../schedule/schedule.ts";
 import { runTask, type Task, wait } from "../task.ts";
 import { storeValue, valueNumber } from "../values.ts";

@@ -6,12 +6,12 @@ import { writeWhole, writing } from "../../core/storage-error.ts";
 import { loadAdapter } from "../adapter/load-adapter.ts";
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
 import { NOTHING_PROBED, narrowAdapter, type Probed, probeAdapter, probeWarnings } from "../adapter/probe-adapter.ts";
-import { summarizeAppForReport } from "../app/facts.ts";
-import { profileApplication } from "../app/profile.ts";
-import { listEventKinds } from "../app/step-generator.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
+import { summarizeAppForReport } from "../replicas/facts.ts";
+import { profileApplication } from "../replicas/profile.ts";
+import { listEventKinds } from "../replicas/step-generator.ts";
 import { countDeclaredKeys, POOLS } from "../schedule/pool.ts";
 import { EVENT_KINDS, eventCount, Generator, HEAD, HEADER, STRIDE } from "../schedule/schedule.ts";
 import {

@@ -8,7 +8,7 @@ import type {
   ReplicaContext,
 } from "../../contracts/crdt-adapter.ts";
 import { UsageError } from "../../core/errors.ts";
-import type { Application } from "../app/application.ts";
+import type { Application } from "../replicas/application.ts";
 import { show } from "../values.ts";
 
 /** The functions without arguments that only read a replica. */

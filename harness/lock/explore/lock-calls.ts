@@ -6,7 +6,7 @@ import { scriptCommands } from "../../faults/proxy/network/command-faults.ts";
 import { isScript } from "../../redis/commands.ts";
 import { RequestParser } from "../../redis/resp.ts";
 import { findHandle } from "../../simulation/net/sockets.ts";
-import type { World } from "../../simulation/servers/world.ts";
+import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import { Calls, noteRequest } from "../../traffic/places/calls.ts";
 import type { SentRequest } from "../../traffic/places/match-requests.ts";
 import type { Call } from "../../traffic/places/quote-source.ts";
@@ -32,7 +32,7 @@ export class LockCalls {
   private readonly parsers = new Map<object, RequestParser>();
   private calls: Calls | undefined;
 
-  watch({ time, network }: World): void {
+  watch({ time, network }: VirtualWorld): void {
     this.calls = new Calls(time, network, (socket, packet) => {
       const worker = /^worker:(\d+)$/.exec(findHandle(socket)?.process.name ?? "")?.[1];
       // A lock may also speak to other servers than Redis.

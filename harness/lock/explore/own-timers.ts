@@ -3,7 +3,7 @@ import { fileURLToPath } from "node:url";
 import { builtFile } from "../../core/folders.ts";
 import { duration } from "../../core/words.ts";
 import { loadStartNs } from "../../history/fault-windows.ts";
-import type { World } from "../../simulation/servers/world.ts";
+import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import { placeOfCaller } from "../../traffic/places/caller.ts";
 import type { LockRound } from "../checks/round.ts";
 import { withMore } from "./aimed-at-warnings.ts";
@@ -38,7 +38,7 @@ export class TimerMonitor {
   private readonly seen: (Omit<OwnTimer, "atMs"> & { atNs: number })[] = [];
   private left = MAX_TRACED;
 
-  watch({ time }: World): void {
+  watch({ time }: VirtualWorld): void {
     time.onTimer = (forMs, starter) => {
       const worker = forMs < SHORTEST_MS ? undefined : /^worker:(\d+)$/.exec(time.current.name)?.[1];
       if (worker === undefined || this.left-- <= 0) return;

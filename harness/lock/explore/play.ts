@@ -7,9 +7,9 @@ import { remembered } from "../../core/remembered.ts";
 import { planOfCell } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock, MatrixWorkloads } from "../../lock/matrix/cells.ts";
 import { jobOf } from "../../lock/worker/lock-worker.ts";
-import type { World } from "../../simulation/servers/world.ts";
+import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import type { Property } from "../../verdict/property.ts";
-import { callIn } from "../as-written/call.ts";
+import { callIn } from "../call/call.ts";
 import { type LockRound, lockRoundOf } from "../checks/round.ts";
 import { hostNameOf } from "../host-name.ts";
 import { judgeLock } from "../judge.ts";
@@ -124,7 +124,7 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     const { areTimersExact } = schedule;
     // The code of a shipped lock is bundled with that of the workers, so its timers cannot be told from theirs.
     const timers = subject.lock.family === "own" ? new TimerMonitor() : undefined;
-    const onWorld = (world: World) => {
+    const onWorld = (world: VirtualWorld) => {
       calls?.watch(world);
       timers?.watch(world);
     };

@@ -10,7 +10,7 @@ import { type RandomStream, randomStream } from "../../core/random-stream.ts";
 import { count } from "../../core/words.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
-import { callIn } from "../as-written/call.ts";
+import { callIn } from "../call/call.ts";
 import { HOT_KEY_DEFAULTS, type LockValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
 import { lockName } from "./lock-name.ts";

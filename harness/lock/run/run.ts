@@ -322,7 +322,7 @@ const FIRST_CREATION_MS = 10_000;
 /**
  * Has one worker create each lock under test and acquire a key, before any load. So a lock that cannot be created, breaks its
  * contract, or cannot log in is reported at once, and not in the middle of a run.
- * `api/module-probe.ts` cannot find these mistakes. It creates the lock before any server runs, because the plan depends
+ * `commands/module-probe.ts` cannot find these mistakes. It creates the lock before any server runs, because the plan depends
  * on what the lock can do.
  */
 async function tryLocks(turns: readonly Turn[], options: PlayTurnsOptions): Promise<void> {

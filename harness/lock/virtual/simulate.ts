@@ -10,9 +10,9 @@ import type { Journal } from "../../history/journal.ts";
 import type { VirtualNetwork } from "../../simulation/net/network.ts";
 import { simulatedFault } from "../../simulation/servers/server-faults.ts";
 import { SimulatedServer } from "../../simulation/servers/servers.ts";
-import { runWorld, startServers, type World } from "../../simulation/servers/world.ts";
+import { runWorld, startServers, type VirtualWorld } from "../../simulation/servers/world.ts";
 import { VirtualProcess, type VirtualTime } from "../../simulation/time/virtual-time.ts";
-import { redirectInNetwork } from "../as-written/redirect-virtual.ts";
+import { redirectInNetwork } from "../call/redirect-virtual.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { runArmRound } from "../run/arm-round.ts";
 import { startMutexServer } from "../run/mutex-server.ts";
@@ -56,7 +56,7 @@ export interface RoundToSimulate {
   areTimersExact?: boolean | undefined;
   startProcess: StartProcess;
   /** Called before anything happens in the world of the round. */
-  onWorld?: ((world: World) => void) | undefined;
+  onWorld?: ((world: VirtualWorld) => void) | undefined;
 }
 
 /**
@@ -91,7 +91,7 @@ const KEY_PREFIX = "holdfast:simulation:";
 
 async function runRound(
   { plan, round, arm, seed, startProcess, connectProducer }: RoundWithQueue,
-  { time, network }: World,
+  { time, network }: VirtualWorld,
   onEvent: OnEvent,
 ): Promise<void> {
   const { servers, proxy, topology } = await startServers(

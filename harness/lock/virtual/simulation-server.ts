@@ -9,7 +9,7 @@ import { remembered } from "../../core/remembered.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
-import { callIn } from "../as-written/call.ts";
+import { callIn } from "../call/call.ts";
 import { hostNameOf } from "../host-name.ts";
 import type { LockRunMeta } from "../judge-run.ts";
 import type { CellOutcome } from "../matrix/cells.ts";

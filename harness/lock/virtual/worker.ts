@@ -3,8 +3,8 @@ import { type ArmedTrigger, createTriggers, type TriggerLine, type Triggers } fr
 import type { Journal } from "../../history/journal.ts";
 import type { VirtualNetwork } from "../../simulation/net/network.ts";
 import type { VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
-import { watchOwnAddresses } from "../as-written/own-address.ts";
-import type { RedirectedProcesses } from "../as-written/redirect-virtual.ts";
+import { watchOwnAddresses } from "../call/own-address.ts";
+import type { RedirectedProcesses } from "../call/redirect-virtual.ts";
 import { hostNameOf } from "../host-name.ts";
 import type { WorkerExit } from "../messages.ts";
 import { type WorkerProcess, type WorkerProcessOptions, WorkerRefusal } from "../run/worker-process.ts";

@@ -8,7 +8,7 @@ import { chooseJobOptions } from "../../program/job-options.ts";
 import { makeUuid, STAYS_AFTER_MS } from "../../program/load.ts";
 import { REDELIVERED_ID } from "../../program/plan.ts";
 import { quotedLines, runCommand } from "../../program/shell.ts";
-import type { Deployment } from "../warm/deployment.ts";
+import type { Deployment } from "../real/deployment.ts";
 
 /** Enqueues one job with the given id. @throws UsageError if the user's producer command fails */
 export async function addJob(deployment: Deployment, number = REDELIVERED_ID): Promise<void> {

@@ -7,15 +7,15 @@ import { measureSlowdown } from "../../program/clock.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
 import { listKeyCopies } from "../../redis/key-copies.ts";
-import { loadStubsAndIgnores, type Scenario, type StubsAndIgnores } from "../load.ts";
+import { type LoadedScenario, loadStubsAndIgnores, type StubsAndIgnores } from "../load.ts";
 import type { DequeuedJob } from "../outcome.ts";
+import type { Checkpoint } from "../real/data.ts";
+import type { RecordedJob } from "../real/deliveries.ts";
+import type { Deployment } from "../real/deployment.ts";
+import type { ActionSource } from "../real/runner.ts";
 import { toKeyId } from "../search/access.ts";
 import { isQueueCommand, listNonQueueKeys, listQueueTables } from "../search/job.ts";
 import type { ScenarioOutline } from "../trial.ts";
-import type { Checkpoint } from "../warm/data.ts";
-import type { RecordedJob } from "../warm/deliveries.ts";
-import type { Deployment } from "../warm/deployment.ts";
-import type { ActionSource } from "../warm/runner.ts";
 import { addJob } from "./producer.ts";
 
 const JOB_SCENARIO_NAME = "default";
@@ -59,7 +59,7 @@ export class JobSource implements ActionSource {
     ];
   }
 
-  async load(): Promise<Scenario> {
+  async load(): Promise<LoadedScenario> {
     // The scenario's action is a no-op, because Holdfast enqueues the job itself by restoring the data that the producer stored.
     return { ...this.additions, actions: { [JOB_ACTION_NAME]: async () => new Response() } };
   }

@@ -3,7 +3,7 @@ import { groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
 import { type Answer, formatStatus, isAccepted, type Outcome } from "../outcome.ts";
-import { isRedelivered, type Trial, testsClientRetry } from "../trial.ts";
+import { isRedelivered, type ScenarioTrial, testsClientRetry } from "../trial.ts";
 import { formatRowCells, type RowDiff } from "./compare.ts";
 import { isDuplicateExternalCall, type RunVerdict } from "./judge.ts";
 import type { SequentialRequestOrder } from "./orders.ts";
@@ -38,7 +38,7 @@ interface FailureMessageContext {
 }
 
 export function explainViolation(
-  trial: Trial,
+  trial: ScenarioTrial,
   seen: Outcome,
   ruling: RunVerdict,
   { additions = {}, job = "the job" }: FailureMessageContext = {},
@@ -87,7 +87,7 @@ function describeSuccessWithoutRows(
   return `got ${formatStatuses(answers)}, but ${successes.length > 1 ? "one" : "the"} success stored nothing in ${tables}`;
 }
 
-function describeTestedSituation({ mode, actions: [first, second], failingHost }: Trial, job: string): string {
+function describeTestedSituation({ mode, actions: [first, second], failingHost }: ScenarioTrial, job: string): string {
   if (mode === "redelivered") return `Two workers ran ${job} concurrently, and`;
   if (mode === "redelivered-and-killed")
     return `One worker skipped ${job}, and the worker that was running it died. That`;
@@ -204,7 +204,11 @@ export function describeDifferences(differences: readonly RowDiff[]): string[] {
 }
 
 /** Suggests `ignore` entries where a difference may be harmless (a log table, an attempt counter). Only the user can decide that. */
-function suggestNextSteps(trial: Trial, changes: readonly RowChange[], { comparisons, nearest }: RunVerdict): string[] {
+function suggestNextSteps(
+  trial: ScenarioTrial,
+  changes: readonly RowChange[],
+  { comparisons, nearest }: RunVerdict,
+): string[] {
   const [first] = changes;
   if (!first) return [];
   const { table, host } = first.row;

@@ -1,12 +1,16 @@
 // Sends the requests of one test case to the service, and records the responses and resulting data. The code in `judge/` checks them.
 import { type Answer, isAccepted, isServerError, type Outcome } from "../outcome.ts";
-import { isRedelivered, type Trial, testsClientRetry } from "../trial.ts";
+import { isRedelivered, type ScenarioTrial, testsClientRetry } from "../trial.ts";
 import type { ScenarioExecutor } from "./player.ts";
 import type { JobDelivery, TestRunSettings, TimedAction } from "./testbed.ts";
 
 const CLIENT_RETRY_DELAYS_MS = [1_000, 10_000];
 
-export async function playTrial(player: ScenarioExecutor, trial: Trial, hints: TestRunSettings): Promise<Outcome> {
+export async function playTrial(
+  player: ScenarioExecutor,
+  trial: ScenarioTrial,
+  hints: TestRunSettings,
+): Promise<Outcome> {
   const { testbed, stubs } = player;
   const { mode, actions } = trial;
   stubs.begin(trial);
@@ -40,7 +44,7 @@ export async function playTrial(player: ScenarioExecutor, trial: Trial, hints: T
 
 async function runActions(
   { testbed, stubs }: ScenarioExecutor,
-  { mode }: Trial,
+  { mode }: ScenarioTrial,
   contenders: TimedAction[],
 ): Promise<Answer[]> {
   if (mode === "together") return await Promise.all(contenders.map(({ start }) => start()));
@@ -56,7 +60,11 @@ async function runActions(
   return answers;
 }
 
-async function runJobDeliveryTest(player: ScenarioExecutor, { mode }: Trial, action: TimedAction): Promise<Outcome> {
+async function runJobDeliveryTest(
+  player: ScenarioExecutor,
+  { mode }: ScenarioTrial,
+  action: TimedAction,
+): Promise<Outcome> {
   const { testbed, stubs } = player;
   const jobs = action.job && testbed.jobs;
   // Just send the request if it enqueues no job. That happens when a stored failure is replayed after the user's code has changed.

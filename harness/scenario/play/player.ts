@@ -3,7 +3,7 @@ import { cut } from "../../core/secrets.ts";
 import { learnFields } from "../../core/seen-secrets.ts";
 import { withoutIds } from "../../core/words.ts";
 import { scenarioError } from "../file.ts";
-import { type Scenario, toScenarioError } from "../load.ts";
+import { type LoadedScenario, toScenarioError } from "../load.ts";
 import { type Answer, type Outcome, parseBody, type Tables } from "../outcome.ts";
 import { type Cookies, createClient, makeCookies, type SendRequest } from "./client.ts";
 import { Stubs } from "./stubs.ts";
@@ -17,7 +17,7 @@ export class ScenarioExecutor {
   readonly refusals: string[] = [];
   readonly stubs: Stubs;
   readonly testbed: Testbed;
-  private readonly scenario: Scenario;
+  private readonly scenario: LoadedScenario;
   private readonly cwd: string;
   /** The errors of requests that got no response. Any other error that an action throws is a bug in the user's scenario file. */
   private readonly networkErrors = new WeakSet<object>();
@@ -26,7 +26,7 @@ export class ScenarioExecutor {
   private state: unknown;
   private isInSetup = true;
 
-  constructor(scenario: Scenario, testbed: Testbed, cwd: string) {
+  constructor(scenario: LoadedScenario, testbed: Testbed, cwd: string) {
     this.scenario = scenario;
     this.testbed = testbed;
     this.cwd = cwd;

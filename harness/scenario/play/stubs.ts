@@ -1,8 +1,8 @@
 import type { ReceivedCall, StandIn, StandInTools, StubOptions } from "../../contracts/app-scenario.ts";
 import { isTelemetry } from "../../core/host-names.ts";
-import type { Scenario } from "../load.ts";
+import type { LoadedScenario } from "../load.ts";
 import { parseBody, type Tables } from "../outcome.ts";
-import type { Trial } from "../trial.ts";
+import type { ScenarioTrial } from "../trial.ts";
 import { createClient } from "./client.ts";
 import {
   findIdempotencyKey,
@@ -46,7 +46,7 @@ export const suggestStub = (host: string, speaksHttp: boolean): string =>
 /** The stubs for a scenario's external services. The testbed routes the service's outgoing connections here. */
 export class Stubs {
   readonly received: ReceivedCall[] = [];
-  readonly services: NonNullable<Scenario["services"]>;
+  readonly services: NonNullable<LoadedScenario["services"]>;
   /** True once a stub has injected this run's fault: an error response, or a webhook that is sent early or twice. */
   hasFault = false;
   hasCallback = false;
@@ -55,18 +55,18 @@ export class Stubs {
   private readonly keyedCalls = new WeakMap<ReceivedCall, IdempotentCall>();
   private readonly testbed: Testbed;
   private readonly mailHosts = new WeakMap<ReceivedCall, string>();
-  private trial: Trial | undefined;
+  private trial: ScenarioTrial | undefined;
   private setupCallCount: number | undefined;
   /** The webhooks that stubs will send once the service has answered the request that caused them. */
   private waiting: (() => Promise<void>)[] = [];
 
-  constructor({ services = {} }: Scenario, testbed: Testbed) {
+  constructor({ services = {} }: LoadedScenario, testbed: Testbed) {
     this.services = services;
     this.testbed = testbed;
   }
 
   /** Resets the stubs to their state after the scenario's setup. */
-  begin(trial: Trial): void {
+  begin(trial: ScenarioTrial): void {
     this.setupCallCount ??= this.received.length;
     this.received.length = this.setupCallCount;
     this.trial = trial;

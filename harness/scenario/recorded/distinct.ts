@@ -3,7 +3,7 @@ import { remembered } from "../../core/remembered.ts";
 import { blankSecrets, cut } from "../../core/secrets.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
 import { parseBody } from "../outcome.ts";
-import type { Checkpoint } from "../warm/data.ts";
+import type { Checkpoint } from "../real/data.ts";
 import type { RequestChanges } from "./changes.ts";
 import { LOOKS_LIKE_ID } from "./route-names.ts";
 

@@ -2,8 +2,8 @@
 import { groupBy } from "../../core/collections.ts";
 import { remembered } from "../../core/remembered.ts";
 import { NO_CATALOG } from "../outcome.ts";
+import type { ProxiedCommand } from "../real/traffic.ts";
 import { analyzeDataAccess } from "../search/access.ts";
-import type { ProxiedCommand } from "../warm/traffic.ts";
 import { formatNumberedRequestName, type HttpExchange, isFailed, type RecordedRequest } from "./distinct.ts";
 
 /** To find two requests that lock rows in opposite orders, each request is compared with at most this many earlier ones to the same route. */

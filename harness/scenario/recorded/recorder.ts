@@ -7,11 +7,11 @@ import { learnFields, learnHeaders } from "../../core/seen-secrets.ts";
 import { withinTime } from "../../core/waiting.ts";
 import { NO_CATALOG, parseBody } from "../outcome.ts";
 import { RESPONSE_TIMEOUT_MS } from "../play/testbed.ts";
+import type { Checkpoint } from "../real/data.ts";
+import type { Deployment } from "../real/deployment.ts";
+import type { ProxiedCommand } from "../real/traffic.ts";
 import { analyzeDataAccess, listReadThenWrittenKeys, writesRows } from "../search/access.ts";
 import { listUnlockedReadModifyWrites } from "../search/likely-races.ts";
-import type { Checkpoint } from "../warm/data.ts";
-import type { Deployment } from "../warm/deployment.ts";
-import type { ProxiedCommand } from "../warm/traffic.ts";
 import { summariseChanges } from "./changes.ts";
 import {
   DistinctRequests,

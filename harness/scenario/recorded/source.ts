@@ -13,13 +13,13 @@ import { connectTo, startBalancer } from "../../program/http.ts";
 import { outputFile, quotedLines, runCommand } from "../../program/shell.ts";
 import type { RouteRow } from "../../results/simulation-schema.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
-import { loadStubsAndIgnores, type Scenario, type StubsAndIgnores } from "../load.ts";
+import { type LoadedScenario, loadStubsAndIgnores, type StubsAndIgnores } from "../load.ts";
 import { NO_CATALOG } from "../outcome.ts";
+import type { Checkpoint } from "../real/data.ts";
+import type { Deployment } from "../real/deployment.ts";
+import type { ActionSource } from "../real/runner.ts";
 import { ANY_KEY, analyzeDataAccess, writesUnignoredData } from "../search/access.ts";
 import type { ScenarioOutline } from "../trial.ts";
-import type { Checkpoint } from "../warm/data.ts";
-import type { Deployment } from "../warm/deployment.ts";
-import type { ActionSource } from "../warm/runner.ts";
 import { FailingUserTestFixer } from "./adaptations.ts";
 import { findFieldsWrittenByGets } from "./changes.ts";
 import {
@@ -80,7 +80,7 @@ export class RecordedRequestSource implements ActionSource {
   private readonly additions: StubsAndIgnores;
   private readonly tell: (sentence: string) => void;
   /** One function per recorded request, which replays it. The object is filled in after recording and never replaced, because the scenario already references it. */
-  private actions: Scenario["actions"] = {};
+  private actions: LoadedScenario["actions"] = {};
   /** When a stored failure is replayed, the names of its requests. The user's tests are stopped as soon as they have sent these. */
   private lastActions: string[] | undefined;
   private replayed: string[] = [];
@@ -131,7 +131,7 @@ export class RecordedRequestSource implements ActionSource {
     return (this.recorder?.listChosen() ?? []).filter(({ method }) => !isReadMethod(method)).map(({ name }) => name);
   }
 
-  async load(): Promise<Scenario> {
+  async load(): Promise<LoadedScenario> {
     this.actions = {};
     return { ...this.additions, actions: this.actions };
   }

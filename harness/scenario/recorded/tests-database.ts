@@ -4,7 +4,7 @@ import { MAIN_DATABASE } from "../../postgres/address.ts";
 import { IN_USER_SCHEMA } from "../../postgres/journal.ts";
 import { type LoginResolver, Logins } from "../../postgres/logins.ts";
 import { changeSql, Framer } from "../../postgres/protocol.ts";
-import type { Deployment, TestConnectionHandler } from "../warm/deployment.ts";
+import type { Deployment, TestConnectionHandler } from "../real/deployment.ts";
 
 /** Databases that the user's tests drop are kept for replaying requests, up to this many (about 8 MB each). Requests that used later ones are not tested. */
 const MAX_PRESERVED_DATABASES = 100;

@@ -10,14 +10,14 @@ import type { RecordedEntry } from "../../traffic/timeline.ts";
 import { explainViolation } from "../judge/harm.ts";
 import { isViolation } from "../judge/judge.ts";
 import { describeReusedKey } from "../play/idempotency-keys.ts";
-import { formatJobLabel, formatTestCaseName, isRedelivered, type Trial } from "../trial.ts";
+import { formatJobLabel, formatTestCaseName, isRedelivered, type ScenarioTrial } from "../trial.ts";
 import { shareAnyResource, toTableId } from "./access.ts";
 import { describeDeadlock } from "./deadlock.ts";
 import { explainDuplicateJob } from "./job-findings.ts";
 import type { JudgedRun } from "./judge-run.ts";
 import type { Profiler } from "./profiler.ts";
 
-export function findTestedProperty({ actions, mode }: Trial): string {
+export function findTestedProperty({ actions, mode }: ScenarioTrial): string {
   if (isRedelivered({ mode })) return IDEMPOTENT;
   return actions.length === 2 || mode === "early-callback" || mode === "overtaken" ? SERIALIZABLE : ATOMIC;
 }

@@ -12,7 +12,7 @@ import {
 } from "../judge/orders.ts";
 import { isAccepted, isSuccess, type Outcome } from "../outcome.ts";
 import type { TestRunSettings } from "../play/testbed.ts";
-import { isRedelivered, type Schedule, type Trial, testsClientRetry } from "../trial.ts";
+import { isRedelivered, type ScenarioTrial, type Schedule, testsClientRetry } from "../trial.ts";
 import { mayHaveScheduledRetry } from "./job-schedules.ts";
 import { BaselineFailedError, FlakyRunError, type Profiler } from "./profiler.ts";
 import type { Run, ScheduleRunOptions } from "./runner.ts";
@@ -26,7 +26,7 @@ export interface JudgedRun {
   judgeAgain?(outcome: Outcome): RunVerdict;
 }
 
-const findActionToRepeatAfterFault = (trial: Trial): string | undefined =>
+const findActionToRepeatAfterFault = (trial: ScenarioTrial): string | undefined =>
   testsClientRetry(trial) ? trial.actions[0] : undefined;
 
 export const runSchedule = (
@@ -61,7 +61,7 @@ const REPRODUCTION_ATTEMPTS_FACTOR = 8;
 /** An action whose background work takes longer than this is raced only the minimum number of times, because each run is slow. */
 const SLOW_ACTION_THRESHOLD_MS = 50;
 
-function countRaceAttempts(profiler: Profiler, { actions }: Trial): number {
+function countRaceAttempts(profiler: Profiler, { actions }: ScenarioTrial): number {
   const { least, most, commands } = RACE_ATTEMPT_LIMITS;
   const profiles = actions.map((action) => profiler.profiles.get(action)!);
   if (profiles.some(({ timing }) => timing.backgroundMs > SLOW_ACTION_THRESHOLD_MS) || profiler.awaitsPolls(actions))
@@ -102,7 +102,9 @@ async function raceWithoutPauses(
 }
 
 /** Caches sequential runs early. Confirming a bug needs two from different seconds, so this saves a wait per bug. Errors are ignored, as they recur later. */
-export async function precomputeSequentialRuns(trials: readonly { profiler: Profiler; trial: Trial }[]): Promise<void> {
+export async function precomputeSequentialRuns(
+  trials: readonly { profiler: Profiler; trial: ScenarioTrial }[],
+): Promise<void> {
   for (const { profiler, trial } of trials) {
     if (!(profiler.outline.sharesStart || profiler.outline.recorded) || trial.actions.length < 2) continue;
     for (const actions of [trial.actions, trial.actions.toReversed()])
@@ -172,7 +174,7 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
 
 async function listAcceptableSequentialOrders(
   profiler: Profiler,
-  trial: Trial,
+  trial: ScenarioTrial,
   { answers }: Outcome,
 ): Promise<SequentialRequestOrder[]> {
   const { actions } = trial;

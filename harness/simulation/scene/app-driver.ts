@@ -29,6 +29,6 @@ let driver: AppDriver | undefined;
 
 /** Few simulations need it, so it is a file of its own in the build. */
 export function loadAppDriver(host: LoaderHost): AppDriver {
-  driver ??= loadBuiltFile<AppDriver>(host, "harness/api/app/virtual/entry.js");
+  driver ??= loadBuiltFile<AppDriver>(host, "harness/commands/app/virtual/entry.js");
   return driver;
 }

@@ -18,7 +18,7 @@ const losesLastWrites = ({ name, parameters }: PlannedFault): boolean =>
   faultNamed(name)?.effects(parameters).takesKeys === "power loss";
 
 /** The time and the network that all processes of one simulation share. */
-export interface World {
+export interface VirtualWorld {
   time: VirtualTime;
   network: VirtualNetwork;
 }
@@ -34,7 +34,7 @@ interface WorldOptions {
 /** Makes a new world, and lets its time pass until `main` has ended. `prepareThread` must have been called. */
 export async function runWorld(
   { random, startNs = 0, areTimersExact }: WorldOptions,
-  main: (world: World) => Promise<void>,
+  main: (world: VirtualWorld) => Promise<void>,
 ): Promise<void> {
   const time = new VirtualTime(startNs);
   if (areTimersExact) time.timerLateNs = 0;
@@ -72,7 +72,7 @@ export interface WorldServers {
 
 /** Starts the Redis servers of a topology, and the fault proxy in front of them. */
 export async function startServers(
-  { time, network }: World,
+  { time, network }: VirtualWorld,
   { topology, faults, proxied, slowsFloods = false, seed }: ServerOptions,
 ): Promise<WorldServers> {
   const { nodes = 1, clientNodes = 1, sentinels = 0 } = topologyNamed(topology) ?? {};

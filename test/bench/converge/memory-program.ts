@@ -2,7 +2,7 @@
 // garbage collection and notes the size of the heap. Prints the sizes in MB. It must be started with --expose-gc.
 
 import { loadAdapter } from "../../../harness/converge/adapter/load-adapter.ts";
-import { profileApplication } from "../../../harness/converge/app/profile.ts";
+import { profileApplication } from "../../../harness/converge/replicas/profile.ts";
 import { ChunkRunner } from "../../../harness/converge/threads/replica-worker.ts";
 import { builtFile } from "../../../harness/core/folders.ts";
 

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, describe, expect } from "vitest";
 import { freePort } from "../../../harness/core/ports.ts";
 import { test as it } from "../../needs-redis.ts";
-import { isPending, type ProxiedRedis, startProxiedRedis, until } from "./proxied-redis.ts";
+import { isPending, type ProxiedRedis, startProxiedRedis, until } from "../../support/proxy/proxied-redis.ts";
 
 let redis: ProxiedRedis;
 beforeAll(async () => {

@@ -3,8 +3,8 @@ import { connect } from "node:net";
 import { afterAll, afterEach, beforeAll, describe, expect } from "vitest";
 import { withSides } from "../../../harness/contracts/fault.ts";
 import { sourceAddress } from "../../../harness/faults/proxy/sources.ts";
-import { isPending, type ProxiedRedis, startProxiedRedis, until } from "../../e2e/proxy/proxied-redis.ts";
 import { test as it } from "../../needs-redis.ts";
+import { isPending, type ProxiedRedis, startProxiedRedis, until } from "../../support/proxy/proxied-redis.ts";
 
 let redis: ProxiedRedis;
 beforeAll(async () => {

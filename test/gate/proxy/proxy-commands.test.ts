@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, describe, expect } from "vitest";
-import { isPending, type ProxiedRedis, startProxiedRedis, until } from "../../e2e/proxy/proxied-redis.ts";
 import { test as it } from "../../needs-redis.ts";
+import { isPending, type ProxiedRedis, startProxiedRedis, until } from "../../support/proxy/proxied-redis.ts";
 
 let redis: ProxiedRedis;
 beforeAll(async () => {

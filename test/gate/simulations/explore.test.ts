@@ -2,8 +2,8 @@ import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
-import { latestRun, startHarness } from "../../e2e/run-harness.ts";
-import { counter, project } from "../../e2e/simulations/project.ts";
+import { latestRun, startHarness } from "../../support/run-harness.ts";
+import { counter, project } from "../../support/simulations/project.ts";
 
 test("a search finds a bug, shrinks it, and writes a test that stays red until the bug is fixed", async () => {
   const cwd = project(counter(false));

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { makeRunnable } from "../../../harness/postgres/data-folder.ts";
 import { findPostgres } from "../../../harness/postgres/find.ts";
 import { startPostgres } from "../../../harness/postgres/server.ts";
-import { readFixture, simulationWith, startOwner, startSimulation } from "../../e2e/simulations/postgres.ts";
+import { readFixture, simulationWith, startOwner, startSimulation } from "../../support/simulations/postgres.ts";
 
 const BEHAVIOURS = [
   "lost update: 1",

@@ -7,7 +7,7 @@ import ts from "typescript";
 import { afterAll, describe, expect, test } from "vitest";
 import { COMMAND_FAULTS, SEARCH_FAULTS, writeFault } from "../../../harness/contracts/command-fault.ts";
 import { Channel, childProcessPort } from "../../../harness/core/channel.ts";
-import { IOREDIS, project, simulationOf, usersServer } from "../../e2e/simulations/project.ts";
+import { IOREDIS, project, simulationOf, usersServer } from "../../support/simulations/project.ts";
 import { findAddon } from "../../tools/find-tool.ts";
 
 // One process runs all simulations of this file, as it runs all schedules of a search.

@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished } from "vitest";
-import { startProxiedRedis, until } from "../../e2e/proxy/proxied-redis.ts";
+import { startProxiedRedis, until } from "../../support/proxy/proxied-redis.ts";
 
 it("the proxy passes large values in both directions", async () => {
   const redis = await startProxiedRedis();

@@ -1,7 +1,7 @@
 import type { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { type RandomStream, randomStream } from "../../../harness/core/random-stream.ts";
-import { type ProxiedRedis, startProxiedRedis } from "../../e2e/proxy/proxied-redis.ts";
+import { type ProxiedRedis, startProxiedRedis } from "../../support/proxy/proxied-redis.ts";
 
 let redis: ProxiedRedis;
 beforeAll(async () => {

@@ -9,7 +9,13 @@ import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
 import { type FaultProxy, startFaultProxy } from "../../../harness/faults/proxy/fault-proxy.ts";
 import { sourceEnvironment } from "../../../harness/faults/proxy/owners.ts";
 import { sourceAddress } from "../../../harness/faults/proxy/sources.ts";
-import { isPending, type ProxiedRedis, RawClient, startProxiedRedis, until } from "../../e2e/proxy/proxied-redis.ts";
+import {
+  isPending,
+  type ProxiedRedis,
+  RawClient,
+  startProxiedRedis,
+  until,
+} from "../../support/proxy/proxied-redis.ts";
 
 let redis: ProxiedRedis;
 beforeAll(async () => {

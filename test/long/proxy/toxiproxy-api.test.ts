@@ -7,7 +7,13 @@ import { Toxiproxy } from "toxiproxy-node-client";
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { type ProxyServer, runProxyServer } from "../../../harness/faults/toxiproxy-api/run-proxy-server.ts";
 import { ToxiproxyNetwork } from "../../../harness/faults/toxiproxy-api/toxiproxy-network.ts";
-import { isPending, type ProxiedRedis, RawClient, startProxiedRedis, until } from "../../e2e/proxy/proxied-redis.ts";
+import {
+  isPending,
+  type ProxiedRedis,
+  RawClient,
+  startProxiedRedis,
+  until,
+} from "../../support/proxy/proxied-redis.ts";
 
 let redis: ProxiedRedis;
 let server: ProxyServer;

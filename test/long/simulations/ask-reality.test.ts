@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { IOREDIS, project, simulationOf } from "../../e2e/simulations/project.ts";
-import { explore } from "../../e2e/simulations/search.ts";
+import { IOREDIS, project, simulationOf } from "../../support/simulations/project.ts";
+import { explore } from "../../support/simulations/search.ts";
 
 const crashing = (code) =>
   explore(

@@ -1,8 +1,8 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { startHarness } from "../../e2e/run-harness.ts";
-import { IOREDIS, project, simulationOf, usersServer } from "../../e2e/simulations/project.ts";
+import { startHarness } from "../../support/run-harness.ts";
+import { IOREDIS, project, simulationOf, usersServer } from "../../support/simulations/project.ts";
 
 async function replayReal(cwd) {
   await startHarness(["explore", "a.sim.mjs", "--seed", "1"], cwd);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { IOREDIS, project, simulationOf } from "../../e2e/simulations/project.ts";
-import { exploreProgram, harness, IS_TRUE } from "../../e2e/simulations/search.ts";
+import { IOREDIS, project, simulationOf } from "../../support/simulations/project.ts";
+import { exploreProgram, harness, IS_TRUE } from "../../support/simulations/search.ts";
 
 test.each([
   ["getDate", {}, "2026-01-14T23:59:54"],

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { simulationRegistry } from "../../../workloads/simulations/registry.ts";
-import { startHarness } from "../../e2e/run-harness.ts";
-import { counter, IOREDIS, project, simulationOf } from "../../e2e/simulations/project.ts";
-import { explore } from "../../e2e/simulations/search.ts";
+import { startHarness } from "../../support/run-harness.ts";
+import { counter, IOREDIS, project, simulationOf } from "../../support/simulations/project.ts";
+import { explore } from "../../support/simulations/search.ts";
 
 test.each(simulationRegistry)(
   "$name: the broken version fails with one fault, and the correct one passes",

@@ -2,8 +2,8 @@ import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
-import { startHarness, until } from "../../e2e/run-harness.ts";
-import { IOREDIS, project, simulationOf, usersServer } from "../../e2e/simulations/project.ts";
+import { startHarness, until } from "../../support/run-harness.ts";
+import { IOREDIS, project, simulationOf, usersServer } from "../../support/simulations/project.ts";
 
 const files = {
   "app.ts": `${IOREDIS}

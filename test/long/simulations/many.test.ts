@@ -6,8 +6,8 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { makeOwnedFolder, startSupervisor } from "../../../harness/core/supervisor/parent.ts";
 import { findRedis } from "../../../harness/redis/find.ts";
 import { startRedisServer } from "../../../harness/redis/server.ts";
-import { latestRun, startHarness } from "../../e2e/run-harness.ts";
-import { counter, project } from "../../e2e/simulations/project.ts";
+import { latestRun, startHarness } from "../../support/run-harness.ts";
+import { counter, project } from "../../support/simulations/project.ts";
 
 const below = (folder, files) =>
   Object.fromEntries(Object.entries(files).map(([name, text]) => [`${folder}/${name}`, text]));

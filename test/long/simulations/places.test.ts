@@ -2,8 +2,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { buildSync } from "esbuild";
 import { expect, test } from "vitest";
-import { startHarness } from "../../e2e/run-harness.ts";
-import { IOREDIS, project, simulationOf } from "../../e2e/simulations/project.ts";
+import { startHarness } from "../../support/run-harness.ts";
+import { IOREDIS, project, simulationOf } from "../../support/simulations/project.ts";
 
 const NODE_REDIS = `import { createClient } from "redis";
 const redis = await createClient({ url: process.env.REDIS_URL }).on("error", () => {}).connect();`;

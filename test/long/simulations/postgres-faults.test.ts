@@ -1,8 +1,8 @@
 import { existsSync, readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { startHarness } from "../../e2e/run-harness.ts";
-import { PAY, simulationWith, startSimulation } from "../../e2e/simulations/postgres.ts";
-import { project } from "../../e2e/simulations/project.ts";
+import { startHarness } from "../../support/run-harness.ts";
+import { PAY, simulationWith, startSimulation } from "../../support/simulations/postgres.ts";
+import { project } from "../../support/simulations/project.ts";
 
 const OPTIONS = '{ postgres: "./a.sql" }';
 const payWith = (first) =>

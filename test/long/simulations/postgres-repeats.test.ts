@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { readFixture, simulationWith, startSimulation } from "../../e2e/simulations/postgres.ts";
+import { readFixture, simulationWith, startSimulation } from "../../support/simulations/postgres.ts";
 
 test("200 contended schedules repeat to the byte on another server, in reverse order", async () => {
   const files = {

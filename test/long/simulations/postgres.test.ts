@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { simulationWith, startSimulation } from "../../e2e/simulations/postgres.ts";
-import { project, simulationOf } from "../../e2e/simulations/project.ts";
+import { simulationWith, startSimulation } from "../../support/simulations/postgres.ts";
+import { project, simulationOf } from "../../support/simulations/project.ts";
 
 /** What the simulation prints, which must be the same in a second schedule on the same server. */
 async function printedBy(options, body, files = {}) {

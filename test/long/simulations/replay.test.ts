@@ -2,10 +2,10 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
-import { latestRun, leftoversOf, startHarness } from "../../e2e/run-harness.ts";
-import { PAY, simulationWith } from "../../e2e/simulations/postgres.ts";
-import { counter, project, simulationOf, usersServer } from "../../e2e/simulations/project.ts";
-import { explore, exploreProgram, harness, IS_TRUE } from "../../e2e/simulations/search.ts";
+import { latestRun, leftoversOf, startHarness } from "../../support/run-harness.ts";
+import { PAY, simulationWith } from "../../support/simulations/postgres.ts";
+import { counter, project, simulationOf, usersServer } from "../../support/simulations/project.ts";
+import { explore, exploreProgram, harness, IS_TRUE } from "../../support/simulations/search.ts";
 
 test("a counterexample happens on real processes, and no longer when the bug is fixed", async () => {
   const cwd = project(counter(false));

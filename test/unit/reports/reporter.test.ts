@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { defineReporter } from "../../../harness/api/library.ts";
-import { readReporterModule } from "../../../harness/api/reporters.ts";
+import { readReporterModule } from "../../../harness/commands/reporters.ts";
 import { shownFolder } from "../../../reports/format.ts";
 import { context } from "../../fixtures/results/context.ts";
 import { lockResult } from "../../fixtures/results/lock-result.ts";

@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { resolveCall } from "../../../../harness/api/code-options.ts";
-import { lockTable } from "../../../../harness/api/lock/request.ts";
 import { compare, converge, type LockRunOptions, replay, runLock, runMatrix } from "../../../../harness/api/runs.ts";
+import { lockTable } from "../../../../harness/commands/lock/request.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
 
 const resolveLock = (given: LockRunOptions, cwd = "/") =>

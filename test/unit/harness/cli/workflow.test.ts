@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { parse } from "yaml";
 import { readProject } from "../../../../harness/cli/init/project.ts";
 import { makeWorkflow } from "../../../../harness/cli/init/workflow.ts";
-import { folderForTest } from "../../../e2e/run-harness.ts";
+import { folderForTest } from "../../../support/run-harness.ts";
 
 function projectWith(files) {
   const folder = folderForTest();

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { differsFromAll } from "../../../../harness/converge/app/compare-views.ts";
+import { differsFromAll } from "../../../../harness/converge/replicas/compare-views.ts";
 
 const row = (text, at) => ({ text, at });
 

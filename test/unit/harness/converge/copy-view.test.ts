@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { copyView } from "../../../../harness/converge/app/copy.ts";
+import { copyView } from "../../../../harness/converge/replicas/copy.ts";
 
 test("a view hides nothing in an iterator or a promise", () => {
   expect(copyView({ notes: new Map([["a", 1]]).keys() })).toEqual({ notes: ["a"] });

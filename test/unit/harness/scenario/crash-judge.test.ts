@@ -6,7 +6,7 @@ import {
   listCrashLeftovers,
   listJobLocations,
   RecoveryChecker,
-} from "../../../../harness/scenario/jobs/crash/judge.ts";
+} from "../../../../harness/scenario/crash/judge.ts";
 
 const snapshot = (places, effects = []) => ({
   timeMs: 0,

@@ -2,6 +2,7 @@ import { beforeAll, expect, test } from "vitest";
 import { loadSqlParser } from "../../../../harness/postgres/parser.ts";
 import { parseJsonLossless } from "../../../../harness/scenario/exact-json.ts";
 import { createClient } from "../../../../harness/scenario/play/client.ts";
+import { TrafficProxy } from "../../../../harness/scenario/real/traffic.ts";
 import { findFieldsWrittenByGets, summariseChanges } from "../../../../harness/scenario/recorded/changes.ts";
 import {
   DistinctRequests,
@@ -20,7 +21,6 @@ import {
   findLastWriteOrCommit,
   hasReadWriteConflict,
 } from "../../../../harness/scenario/search/access.ts";
-import { TrafficProxy } from "../../../../harness/scenario/warm/traffic.ts";
 
 beforeAll(loadSqlParser);
 

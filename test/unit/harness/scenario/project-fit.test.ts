@@ -10,7 +10,7 @@ import {
   sortByRaceLikelihood,
 } from "../../../../harness/scenario/search/likely-races.ts";
 import { chooseRaceEntries } from "../../../../harness/simulation/explore/race-excerpt.ts";
-import { project } from "../../../e2e/simulations/project.ts";
+import { project } from "../../../support/simulations/project.ts";
 
 beforeAll(loadSqlParser);
 

@@ -2,7 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { findWorkload } from "../../../../../harness/api/workloads.ts";
+import { findWorkload } from "../../../../../harness/commands/workloads.ts";
 import { decidePlan } from "../../../../../harness/converge/plan.ts";
 import { eventCount } from "../../../../../harness/converge/schedule/schedule.ts";
 import { ChunkRunner, Journal, ReplicaWorker } from "../../../../../harness/converge/threads/replica-worker.ts";

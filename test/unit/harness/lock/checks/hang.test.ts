@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { connectionTrials } from "../../../../../workloads/scenarios/connections.ts";
+import { connectionTrials } from "../../../../../workloads/matrix-cases/connections.ts";
 import { attempt, checkNamed, event, execution, fault, milestone, ready, runOf, worker } from "./hand-written.ts";
 
 const hang = checkNamed("hang");

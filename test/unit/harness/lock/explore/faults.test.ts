@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { subjectOf } from "../../../../../harness/api/explore/explore.ts";
-import { findMatrixLocks } from "../../../../../harness/api/workloads.ts";
+import { subjectOf } from "../../../../../harness/commands/explore/explore.ts";
+import { findMatrixLocks } from "../../../../../harness/commands/workloads.ts";
 import { COMMAND_FAULTS, LOCK_SEARCH_FAULTS, SEARCH_FAULTS } from "../../../../../harness/contracts/command-fault.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
 import { faultNamed } from "../../../../../harness/faults/registry.ts";

@@ -10,7 +10,7 @@ import {
 import { type CellOutcome, cellsOf } from "../../../../../harness/lock/matrix/cells.ts";
 import { matrixResultSchema } from "../../../../../harness/results/matrix-schema.ts";
 import { lockRegistry } from "../../../../../workloads/locks/registry.ts";
-import { scenarioRegistry } from "../../../../../workloads/scenarios/registry.ts";
+import { scenarioRegistry } from "../../../../../workloads/matrix-cases/registry.ts";
 import { lockOf, scenarioOf } from "./matrix-under-test.ts";
 
 const locks = [lockOf("a"), lockOf("broken", { family: "broken" })];

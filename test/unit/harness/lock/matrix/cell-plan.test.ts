@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { parseLockPlan } from "../../../../../harness/contracts/lock-plan.ts";
 import { planOfCell, planTrials } from "../../../../../harness/lock/matrix/cell-plan.ts";
-import { trialScenarios } from "../../../../../workloads/scenarios/registry.ts";
+import { trialScenarios } from "../../../../../workloads/matrix-cases/registry.ts";
 import { cellOf, lockOf, scenarioOf, workloads } from "./matrix-under-test.ts";
 
 const fenced = { renewal: "none", fencing: "atomic", nodes: 1, client: "x" } as const;

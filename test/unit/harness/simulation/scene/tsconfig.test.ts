@@ -2,7 +2,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { findEmit } from "../../../../../harness/simulation/scene/tsconfig.ts";
-import { folderForTest } from "../../../../e2e/run-harness.ts";
+import { folderForTest } from "../../../../support/run-harness.ts";
 
 test.each([
   ["./base", true],

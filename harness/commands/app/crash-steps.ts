@@ -1,0 +1,78 @@
+// Runs `worker-kill` at every step of one job, on servers of its own, before the timed trials.
+import { join } from "node:path";
+import { chooseExtraPort } from "../../app/real/servers.ts";
+import { HarnessError, impossible } from "../../core/errors.ts";
+import { endForeign } from "../../core/supervisor/parent.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
+import type { CrashSteps } from "../../results/app-schema.ts";
+import { killAtEachStep } from "../../scenario/crash/search.ts";
+import { CrashTestbed } from "../../scenario/crash/testbed.ts";
+import { JobSource } from "../../scenario/jobs/source.ts";
+import { Deployment } from "../../scenario/real/deployment.ts";
+import type { CommandIo } from "../io.ts";
+import type { Run } from "../run.ts";
+import { openSurroundings, type SurroundingsOptions } from "./surroundings.ts";
+import { STUBS_IN_TRIALS_MESSAGE } from "./warm.ts";
+
+/** After its effect, a job counts as finished when its worker has been idle for this long. */
+const JOB_END_IDLE_MS = 2_000;
+const REDRAW_INTERVAL_MS = 1_000;
+
+/** If the job cannot be stepped, the result says why. The timed trials then test kills, or report what is wrong with the program. */
+export async function runCrashSteps(
+  request: SurroundingsOptions & { showOutput: boolean },
+  redis: RedisInstallation,
+  run: Run<"app">,
+  io: CommandIo,
+): Promise<{ crashSteps?: CrashSteps; leftOut: string[] }> {
+  const { cwd, signal, progress } = io;
+  // With one process for each role, the commands of the job have one order.
+  const roles = request.plan.roles?.map((role) => ({ ...role, processes: 1 }));
+  const plan = { ...request.plan, roles, workers: roles?.length ?? 1 };
+  const source = await JobSource.open(plan, cwd);
+  if (source.hosts.length > 0) throw impossible(STUBS_IN_TRIALS_MESSAGE);
+  const { ignore = [] } = await source.load();
+  const surroundings = await openSurroundings({ ...request, plan, movesClock: true }, run, io);
+  const redisEnv = await surroundings.clock?.makeRedisEnvironment(redis).catch(() => undefined);
+  const deployment = await Deployment.open(
+    {
+      ...{ plan, cwd, signal, redis, redisEnv },
+      clock: redisEnv && surroundings.clock,
+      listen: request.listen ?? (await chooseExtraPort()),
+      backgroundWindowMs: plan.backgroundWithinMs ?? JOB_END_IDLE_MS,
+      supervisor: await run.supervisor(),
+      outputFolder: join(run.folder.path, "output", "worker-kill"),
+      openSurroundings: async () => surroundings,
+      onUnstubbedHost() {},
+      onLine: request.showOutput ? (name, line) => progress.note(`${name} | ${line}`) : undefined,
+    },
+    { actions: {} },
+  );
+  const testbed = new CrashTestbed(deployment, surroundings.database);
+  const startMs = performance.now();
+  let phase = "worker-kill";
+  const draw = () => progress.update({ phase, elapsedMs: performance.now() - startMs });
+  // One step can take minutes, and a progress line that stands still looks like a hang.
+  const redrawing = setInterval(draw, REDRAW_INTERVAL_MS);
+  function show(activity: string): void {
+    phase = `worker-kill: ${activity}`;
+    draw();
+  }
+  try {
+    const crashSteps = await deployment.runUntilAborted(() => killAtEachStep(testbed, ignore, show));
+    return {
+      crashSteps,
+      leftOut: crashSteps.sampledCommands.map((command) => `worker-kill after later repetitions of ${command}`),
+    };
+  } catch (error) {
+    if (!(error instanceof HarnessError) || surroundings.stopped.aborted) throw error;
+    const [reason] = error.message.split(/\.( |\n|$)/, 1);
+    progress.note(`worker-kill cannot try every step of a job, and uses timed kills instead. ${reason}.`);
+    return { leftOut: [`worker-kill at every step (${reason})`] };
+  } finally {
+    clearInterval(redrawing);
+    await testbed.close();
+    // A daemon that a worker started would take the jobs of the trials.
+    endForeign(deployment.options.supervisor);
+  }
+}

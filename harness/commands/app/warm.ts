@@ -1,0 +1,150 @@
+// Searches and replays a scenario, the user's tests, or a job that is delivered twice, on reused processes.
+
+import { join } from "node:path";
+import { chooseExtraPort } from "../../app/real/servers.ts";
+import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
+import { fillSecretsIn } from "../../core/config/secret-variables.ts";
+import { impossible } from "../../core/errors.ts";
+import { JobSource, UntestableJob } from "../../scenario/jobs/source.ts";
+import { type ActionSource, RealTimeRunner } from "../../scenario/real/runner.ts";
+import { openScenarioFile } from "../../scenario/real/scenario-source.ts";
+import { RecordedRequestSource } from "../../scenario/recorded/source.ts";
+import type { JobRedeliveryOptions } from "../../scenario/search/job-search.ts";
+import { replayScenario } from "../../scenario/search/replay.ts";
+import { createUntestedRouteRow } from "../../scenario/search/routes.ts";
+import { ScenarioSearch } from "../../scenario/search/search.ts";
+import type { Explored } from "../../search/explored.ts";
+import type { Observed } from "../../search/observed.ts";
+import type { FaultSchedule } from "../../search/strategy.ts";
+import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
+import type { SimulationRef } from "../../simulation/scene/definition.ts";
+import type { CommandIo } from "../io.ts";
+import type { Run } from "../run.ts";
+import { keepOutput } from "./output.ts";
+import { openSurroundings } from "./surroundings.ts";
+import { readService } from "./virtual/read-options.ts";
+import { checkNetwork } from "./warm-network.ts";
+
+export const STUBS_IN_TRIALS_MESSAGE =
+  "The stubs in the --scenario file work only with the fault redeliver, so tests of other faults would call your real providers. Add --only-faults redeliver, or remove `services` from the file.";
+
+/** The options of a run on reused processes that no counterexample stores. */
+export interface WarmRequest extends JobRedeliveryOptions {
+  redisBin?: string | undefined;
+  showOutput?: boolean | undefined;
+  /** True: trials follow, which have no stubs. */
+  isBeforeTrials?: boolean | undefined;
+}
+
+export interface WarmContext extends WarmRequest {
+  /** Undefined if that of the service's options. */
+  network?: string | undefined;
+  simulation: SimulationRef;
+  run: Run<"simulation">;
+  io: CommandIo;
+}
+
+/** @param live gets the function that lists the routes while the search is in progress */
+export async function searchWarm(
+  context: WarmContext,
+  options: SimulationSearchOptions,
+  live: { listRoutes?(): Explored["routes"] },
+): Promise<Explored> {
+  const { namedFaults = [], redelivers } = context;
+  const own = {
+    seed: options.seed,
+
+    killsSlowStarters: namedFaults.length > 0 || options.isTimeGiven,
+    onTestsOpened(tests: RecordedRequestSource) {
+      tests.knownNames = (options.known ?? []).flatMap(({ kind }) => kind ?? []);
+      live.listRoutes = () => tests.listRecordedRoutes().map(createUntestedRouteRow);
+    },
+  };
+  return await withRunner(context, own, async (runner, source) => {
+    const unrecorded = source instanceof RecordedRequestSource ? source.unrecorded : undefined;
+    const search = new ScenarioSearch(runner, { ...options, namedFaults, redelivers, unrecorded });
+    live.listRoutes = () => search.listRoutes();
+    await search.run();
+    const { result } = search;
+    result.leftOut.push(...(source.leftOut ?? []));
+    if (source instanceof RecordedRequestSource) result.warnings.push(...source.adaptations.assumptions);
+    return result;
+  }).catch((error: unknown): Explored => {
+    if (!(error instanceof UntestableJob)) throw error;
+    const properties = [{ name: IDEMPOTENT, state: "not tested" as const, message: error.message }];
+    return { properties, leftOut: [], limits: [], warnings: [], schedules: 0 };
+  });
+}
+
+export function replayWarm(context: WarmContext, schedule: FaultSchedule): Promise<Observed> {
+  const own = { seed: schedule.seed, killsSlowStarters: true, replayed: schedule };
+  return withRunner(context, own, async (runner) => (await replayScenario(runner, schedule)).run);
+}
+
+async function withRunner<Result>(
+  { simulation, run, io, redisBin, showOutput, network, isBeforeTrials }: WarmContext,
+  {
+    replayed,
+    onTestsOpened,
+    ...own
+  }: {
+    seed: number;
+    onTestsOpened?(tests: RecordedRequestSource): void;
+    killsSlowStarters: boolean;
+    replayed?: FaultSchedule;
+  },
+  work: (runner: RealTimeRunner, source: ActionSource) => Promise<Result>,
+): Promise<Result> {
+  const { cwd, signal, progress } = io;
+  const { postgres, listen: port, warm: _, network: stored, ...service } = fillSecretsIn(simulation.app!);
+  const { plan } = readService(service, cwd, { isVirtual: false });
+  // A worker that always uses the usual port must not find the user's Redis there.
+  const listen = port === undefined ? plan.redelivery && (await chooseExtraPort()) : Number(port);
+  // The trials do each job for real, too, and need no private network.
+  const refusesOutside = !isBeforeTrials && (await checkNetwork(network ?? stored, plan, io));
+  const wanted = {
+    plan,
+    listen,
+    refusesOutside,
+    postgres: postgres?.toString(),
+    topology: "single",
+    externalServer: undefined,
+  };
+  const tell = (sentence: string) => progress.note(sentence);
+  const tests =
+    plan.tests === undefined ? undefined : await RecordedRequestSource.open(plan.tests, plan.scenario, cwd, tell);
+  if (tests) onTestsOpened?.(tests);
+  if (replayed) tests?.stopAt(replayed);
+  const job = plan.redelivery && (await JobSource.open(plan, cwd));
+  if (job?.hosts.length && isBeforeTrials) throw impossible(STUBS_IN_TRIALS_MESSAGE);
+  const source = tests ?? job ?? (await openScenarioFile(plan.scenario!, cwd));
+  const runner = new RealTimeRunner(source, {
+    ...{ ...own, plan, cwd, signal, listen, tell },
+    redis: await run.findRedis({ redisBin }),
+    supervisor: await run.supervisor(),
+    outputFolder: join(run.folder.path, "output"),
+    openSurroundings: () => openSurroundings({ ...wanted, listen: listen ?? 0 }, run, io),
+    onLine: showOutput ? (name, line) => tell(`${name} | ${line}`) : undefined,
+  });
+  try {
+    progress.update({
+      phase: tests
+        ? "starting the service, and running the tests"
+        : job
+          ? "starting the workers, and running one job"
+          : "starting the service",
+      elapsedMs: 0,
+    });
+    if (tests ?? job) await runner.prepare();
+    while (tests?.reasonToRunAgain) {
+      tell(`${tests.reasonToRunAgain} Running the tests again.`);
+      await runner.stop();
+      await runner.prepare();
+    }
+    return await work(runner, source).finally(() => runner.stop());
+  } catch (error) {
+    if (runner.spentMs === 0 && !signal.aborted && !(error instanceof UntestableJob) && !isBeforeTrials)
+      keepOutput(error, run.folder, cwd);
+    throw error;
+  }
+}

@@ -1,0 +1,452 @@
+import { randomInt } from "node:crypto";
+import { relative, resolve } from "node:path";
+import { trialScenarios } from "../../../workloads/matrix-cases/registry.ts";
+import { awaitsCommand, numbered, type TopologyName } from "../../contracts/fault.ts";
+import type { JobTime, LockPlan } from "../../contracts/lock-plan.ts";
+import { hasRivalLoops } from "../../contracts/lock-plan.ts";
+import { isBridged } from "../../contracts/module-ref.ts";
+import { isGiven, type Resolved, withDefaults } from "../../core/config/option.ts";
+import { formatDurationMs } from "../../core/config/units.ts";
+import { impossible, messageOf, UsageError } from "../../core/errors.ts";
+import { randomStream } from "../../core/random-stream.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
+import { readTextFile } from "../../core/text-file.ts";
+import { type FaultPlan, type PlanContext, resolveEntries } from "../../faults/plan-language/fault-plan.ts";
+import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.ts";
+import { faultNamed, faultRegistry } from "../../faults/registry.ts";
+import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
+import { benchmarkScale } from "../../lock/benchmark/phase.ts";
+import { planTrials } from "../../lock/matrix/cell-plan.ts";
+import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import {
+  atSweptValue,
+  chooseHotKeyDefaults,
+  choosePauseDefaults,
+  chooseSweepDefaults,
+  countParts,
+  hasHotKeys,
+  type LockValues,
+  lockOptions,
+  refuseImpossible,
+} from "../../lock/options.ts";
+import { findChecks } from "../../lock/own-checks.ts";
+import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
+import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
+import { costOnly } from "../../lock/result/status.ts";
+import type { WrittenSweep } from "../../lock/sweep/option.ts";
+import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
+import { topologyNamed } from "../../redis/topologies/shapes.ts";
+import { notSimulated, SPEED_OF_CODE } from "../../simulation/servers/server-faults.ts";
+import { commonOptions, knownOptions } from "../config/common-options.ts";
+import { baseFolder, pathOf } from "../config/config-file.ts";
+import { type RequestContext, resolveRequest } from "../request.ts";
+import {
+  acknowledgements,
+  addCall,
+  addRenewal,
+  controlModule,
+  type FoundWorkload,
+  findWorkload,
+  isBridgedWorkload,
+  type LoadedLock,
+  loadJob,
+  loadLock,
+  loadQueue,
+  matrixLockOf,
+  matrixWorkloads,
+  queueOfLock,
+} from "../workloads.ts";
+import type { LockRequest } from "./run.ts";
+
+export const lockTable = { ...lockOptions, ...knownOptions, ...commonOptions } as const;
+
+type LockOptions = Resolved<typeof lockTable>;
+
+/** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
+export async function makeLockRequest(given: LockOptions, context: RequestContext): Promise<LockRequest> {
+  const options = completeOptions(given);
+  const { values, origins } = options;
+  const seed = values.seed ?? randomInt(2 ** 32);
+  const { plan, parts, sweep, searchedLocks, locks } = await planRun(options, context, seed);
+  refuseEncrypted(plan, values.redis);
+  refuseBesideBridge(plan, values);
+  if (values.virtual) refuseNotSimulated(plan);
+  const request = await resolveRequest("lock", lockTable, options, context, { seed });
+  const { remoteWorkers, joinHost: host, joinPort: port, joinToken: token } = values;
+  if (values.toxiproxy !== undefined) {
+    refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
+  }
+  return {
+    ...request,
+    plan,
+    config: { ...request.config, ...decidedValues(plan), faults: faultTexts(values) },
+    virtual: values.virtual,
+    parts,
+    sweep,
+    searchedLocks,
+    uncontestedLocks:
+      costOnly(plan) && !hasRivalLoops(plan) ? locks.filter((lock) => lock.family === "own" && !lock.isBridged) : [],
+    repeatsTrials: true,
+    hasBenchmarks: hasBenchmarks(options, plan),
+    externalServers: values.redis,
+    toxiproxyUrl: values.toxiproxy,
+    redisBin: pathOf(values.redisBin, origins.redisBin, context),
+    runtime: values.runtime,
+    remote: remoteWorkers === 0 ? undefined : { workers: remoteWorkers, host, port, token, cwd: context.cwd },
+  };
+}
+
+/** Adds the defaults that depend on other options. A sweep begins with its first value. @throws UsageError */
+function completeOptions(given: LockOptions): LockOptions {
+  const swept = withDefaults(lockTable, given, {
+    ...choosePauseDefaults(given.values),
+    ...chooseSweepDefaults(given.values),
+  });
+  const options = withDefaults(lockTable, swept, chooseHotKeyDefaults(swept.values));
+  refuseImpossible(options.values, options.origins);
+  return { ...options, values: atSweptValue(options.values, options.values.sweep?.values?.[0]) };
+}
+
+/** Plans the comparison and the trials. */
+async function planRun(
+  options: LockOptions,
+  context: RequestContext,
+  seed: number,
+): Promise<Pick<LockRequest, "plan" | "parts" | "sweep" | "searchedLocks"> & { locks: MatrixLock[] }> {
+  const { values, origins } = options;
+  const folderOf = (key: keyof typeof lockTable) => baseFolder(origins[key], context);
+  const count = countParts(values, isGiven(origins.rounds));
+  const roundMs = Math.floor(values.duration / count / values.rounds);
+  const shape = shapeOf(values);
+  const faultContext: PlanContext = {
+    faults: faultRegistry,
+    topology: shape.topology,
+    counts: { nodes: shape.nodes, workers: values.workers, sentinels: shape.sentinels },
+    roundMs,
+    rounds: values.rounds,
+    refusesHarmfulFaults: values.redis.length > 0 && !values.allowFaultsOnExternal,
+    hasBridgedLock: values.lock.some((text) => isBridgedWorkload(findWorkload("lock", text, folderOf("lock")))),
+    sizes: { jitter: values.jitter, pause: values.pause, clockOffset: values.clockOffset },
+  };
+  const faults = await readFaults(faultTexts(values), folderOf("faults"), faultContext, context.cwd);
+  const time = readJobTime(values.jobTime, folderOf("jobTime"));
+  const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf);
+  const experiment: LockExperiment = {
+    values,
+    seed,
+    ack,
+    queue: Object.keys(queue.options).length === 0 ? queue.ref : { ...queue.ref, options: queue.options },
+    job: { ...job.ref, time, idempotent: job.idempotent || undefined },
+    locks: locks.map(({ found, changedDefaults }) => ({
+      ...found.ref,
+      options: found.options,
+      ttlMs: queueOfLock(found) === undefined ? undefined : Number(queue.options.lockDurationMs ?? values.visibility),
+      changedDefaults: changedDefaults?.filter(({ unlessWaiting }) => !(unlessWaiting && hasHotKeys(values))),
+    })),
+    lockInQueue: locks.some(({ found }) => queueOfLock(found) !== undefined),
+    checks: await findChecks(values.check, folderOf("check")),
+    control: controlModule(),
+    faults,
+    faultContext,
+  };
+  const plan = makeLockPlan(experiment);
+  const tried = locks.map(matrixLockOf);
+  if (values.sweep) {
+    const sweep = planSweep(values.sweep, options, experiment, plan);
+    return { plan: sweep.planOf(sweep.first), sweep, searchedLocks: [], locks: tried };
+  }
+  const parts = count === 1 ? undefined : { count, planOf: (part: number) => planPart(experiment, part) };
+  const searchedLocks = isSpecial(options) ? [] : tried.filter((lock) => lock.queue === undefined && !lock.isBridged);
+  if (!hasTrials(options)) return { plan, parts, searchedLocks, locks: tried };
+  const toPlan = {
+    scenarios: trialScenarios,
+    locks: tried,
+    seed,
+    rounds: values.rounds,
+    maxConcurrency: values.concurrency,
+  };
+  const trials = planTrials(toPlan, await matrixWorkloads());
+  return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, searchedLocks, locks: tried };
+}
+
+/** @param unswept the plan that the options give without the sweep */
+function planSweep(
+  { of, values: swept }: WrittenSweep,
+  { values, origins }: LockOptions,
+  experiment: LockExperiment,
+  { arms, load, roundMs }: LockPlan,
+): PlannedSweep {
+  const value = swept?.[0] ?? (load.kind === "open" ? load.perMinute / 60 : 0);
+  const askedMs = of === "rate" && values.virtual && !isGiven(origins.duration) ? undefined : roundMs;
+  return {
+    of,
+    values: swept,
+    roundMs: askedMs,
+    first: {
+      value,
+      // Without faults, the second baseline shows nothing.
+      arms: arms.map(({ name }) => name).filter((name) => name !== "none-literal"),
+      roundMs: of === "rate" ? shortestRoundMs(value, askedMs) : roundMs,
+    },
+    planOf: (step) =>
+      makeLockPlan({
+        ...experiment,
+        values: atSweptValue(values, step.value),
+        onlyArms: step.arms,
+        faultContext: { ...experiment.faultContext, roundMs: step.roundMs },
+      }),
+  };
+}
+
+const planPart = (experiment: LockExperiment, part: number): LockPlan =>
+  makeLockPlan({ ...experiment, seed: randomStream(experiment.seed, "part", part).whole(0, 0x7fff_ffff) });
+
+/** Loads the locks, the job and the queue, and refuses them if they do not fit together. */
+async function loadWorkloads(
+  options: LockOptions,
+  shape: Shape,
+  folderOf: (key: keyof typeof lockTable) => string,
+): Promise<{
+  locks: readonly LoadedLock[];
+  job: FoundWorkload & { idempotent: boolean };
+  queue: FoundWorkload;
+  ack: LockPlan["ack"];
+}> {
+  const { values } = options;
+  const texts = addRenewal(addCall(values.lock, values.call, options.origins), values.renews, options.origins);
+  const found = texts.map((text) => findWorkload("lock", text, folderOf("lock")));
+  refuseSharedKeys(values, found);
+  const job = findWorkload("job", values.job, folderOf("job"));
+  const queue = findQueue(options, found, folderOf("queue"));
+  const ack = acknowledgement(options, queue);
+  const { idempotent = false, needsFencing = false } = await loadJob(job);
+  const locks = await Promise.all(
+    found.map(async (lock, index) => ({ text: texts[index]!, found: lock, ...(await loadLock(lock, values.virtual)) })),
+  );
+  for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
+  await loadQueue(queue);
+  return { locks, job: { ...job, idempotent }, queue, ack };
+}
+
+/** Whether the user asked for a special experiment. Then the run has neither trials nor a search. */
+const isSpecial = ({ values, origins }: LockOptions): boolean =>
+  isGiven(origins.faults) ||
+  values.sweep !== undefined ||
+  values.preset !== undefined ||
+  values.rate === "max" ||
+  !values.control;
+
+/** Trials and benchmarks need servers that the run starts, the built-in fault proxy, and workers on this machine. */
+function isSelfContained({ redis, toxiproxy, remoteWorkers, topology }: LockValues): boolean {
+  const elsewhere = redis.length > 0 || toxiproxy !== undefined || remoteWorkers > 0;
+  return !elsewhere && (topology === "single" || topology === "redlock");
+}
+
+const hasTrials = (options: LockOptions): boolean => !isSpecial(options) && isSelfContained(options.values);
+
+/** Sweeps and `--rate max` are benchmarks themselves. Other special experiments skip the benchmarks if the user shortened them. */
+function hasBenchmarks(options: LockOptions, plan: LockPlan): boolean {
+  const { values } = options;
+  if (values.sweep !== undefined || values.rate === "max" || !isSelfContained(values)) return false;
+  return !isSpecial(options) || benchmarkScale(plan) === 1;
+}
+
+interface Shape {
+  topology: TopologyName;
+  nodes: number;
+  sentinels: number;
+  clientNodes: number;
+}
+
+function shapeOf({ topology, redis }: LockValues): Shape {
+  if (redis.length > 0) {
+    return { topology: "external", nodes: redis.length, sentinels: 0, clientNodes: redis.length };
+  }
+  const { nodes, sentinels, clientNodes } = topologyNamed(topology) ?? { nodes: 1, sentinels: 0, clientNodes: 1 };
+  return { topology, nodes, sentinels, clientNodes };
+}
+
+/** The queue that the user named, or the queue to which the lock belongs. */
+function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorkload[], folder: string): FoundWorkload {
+  const ofLocks = isGiven(origins.queue) ? undefined : locks.map(queueOfLock).find((name) => name !== undefined);
+  const queue = findWorkload("queue", ofLocks ?? values.queue, folder);
+  for (const lock of ofLocks === undefined ? locks : []) {
+    const needed = queueOfLock(lock);
+    if (needed === undefined || needed === queue.entry?.name) continue;
+    throw impossible(
+      `--lock ${lock.ref.name} is the built-in lock of the queue ${needed}: use --queue ${needed}, or remove --queue.`,
+    );
+  }
+  return queue;
+}
+
+/** The lock of a queue locks a job, and not a key. So two jobs with the same key can run at the same time. */
+function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[]): void {
+  const lock = locks.find((one) => queueOfLock(one) !== undefined);
+  if (lock === undefined || keys === "per-job") return;
+  throw impossible(
+    `--lock ${lock.ref.name} locks each job separately, so it cannot protect a key that several jobs share. Remove --keys ${keys}, or use another lock.`,
+  );
+}
+
+/** Refuses what cannot reach the process of a lock in another language. */
+function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers }: LockValues): void {
+  const path = arms.find(({ lock }) => isBridged(lock))?.lock.path;
+  if (path === undefined) return;
+  if (remoteWorkers > 0)
+    throw impossible(`${path} is not JavaScript, so it can run only on this machine. Remove --remote-workers.`);
+  if (proxied && redis.some(({ tls, tlsSkipsVerification }) => tls && !tlsSkipsVerification))
+    throw impossible(
+      `The client of ${path} would check the certificate of --redis against the fault proxy's address, and reject it. Use --faults none, or a server without TLS.`,
+    );
+}
+
+/** The order of acknowledgement: what the user set, or what the queue can do. */
+function acknowledgement({ values, origins }: LockOptions, queue: FoundWorkload): LockPlan["ack"] {
+  const possible = acknowledgements(queue);
+  if (possible.includes(values.ack)) return values.ack;
+  const [instead = values.ack] = possible;
+  if (!isGiven(origins.ack)) return instead;
+  throw impossible(
+    `--ack ${values.ack} is not possible with --queue ${queue.ref.name}: BullMQ acknowledges a job only after its processor has returned. ` +
+      `Use --ack ${instead}, or --queue bullmq-manual, which fetches and completes jobs manually.`,
+  );
+}
+
+/** The faults that the user chose, or the default. */
+function faultTexts({ faults, rate }: LockValues): readonly string[] {
+  if (faults.length > 0) return faults;
+  return rate === "max" ? ["none"] : ["article"];
+}
+
+/** Reads the values of --faults: texts, files, and objects from a configuration file. */
+export async function readFaults(
+  texts: readonly string[],
+  folder: string,
+  context: PlanContext,
+  cwd: string,
+): Promise<FaultPlan> {
+  const entries: FaultEntry[] = [];
+  for (const text of texts) {
+    // A fault ends with its name or a parenthesis, and never like a file.
+    const isFile = /^[^\n]+\.(ya?ml|json[c5]?)$/i.test(text.trim());
+    if (!isFile && !/^\s*[[{]/.test(text)) {
+      entries.push(...parseEntries({ name: "--faults", text }));
+      continue;
+    }
+    // The YAML reader is loaded only if it is needed.
+    const { parseStructured } = await import("../../faults/plan-language/plan-file.ts");
+    const path = resolve(folder, text.trim());
+    const source = isFile
+      ? { name: relative(cwd, path), text: readText(path, `--faults ${text}`) }
+      : { name: "faults", text };
+    entries.push(...parseStructured(source));
+  }
+  return resolveEntries(entries, context);
+}
+
+function readJobTime(written: WrittenJobTime, folder: string): JobTime {
+  if (written.kind !== "recorded") return written;
+  const what = `--job-time recorded(${written.file})`;
+  const contents = readText(resolve(folder, written.file), what);
+  try {
+    return { kind: "recorded", valuesMs: parseRecordedMs(contents) };
+  } catch (error) {
+    throw new UsageError(`${what}: ${messageOf(error)}`, { code: "BAD_VALUE", cause: error });
+  }
+}
+
+function readText(path: string, what: string): string {
+  try {
+    return readTextFile(path);
+  } catch (error) {
+    throw new UsageError(`${what} cannot be read: ${messageOf(error)}`, { code: "NO_FILE", cause: error });
+  }
+}
+
+/** @param fencedJob the name of the job, if it needs a fencing token */
+function refuseUnfit(
+  { found: { ref }, capabilities }: LoadedLock,
+  fencedJob: string | undefined,
+  { topology, clientNodes: nodes }: Shape,
+): void {
+  if (capabilities === undefined) return;
+  if (fencedJob !== undefined && capabilities.fencing === "none") {
+    throw impossible(
+      `--job ${fencedJob} needs a fencing token, and the lock ${ref.name} has none. Use another lock, or another job.`,
+    );
+  }
+  if (topology === "sentinel" && capabilities.sentinel === false) {
+    throw impossible(
+      `The client of the lock ${ref.name} (${capabilities.client}) does not work with sentinels. ` +
+        "Use another lock, or --topology single or replicated.",
+    );
+  }
+  if (topology === "cluster" && capabilities.cluster === false) {
+    throw impossible(`The lock ${ref.name} has no cluster client. Use another lock, or another --topology.`);
+  }
+  if (capabilities.nodes > nodes) {
+    throw impossible(
+      `The lock ${ref.name} needs ${capabilities.nodes} independent Redis nodes, but this run has ${nodes}. ` +
+        `Add --topology redlock, or pass --redis URL ${capabilities.nodes} times.`,
+    );
+  }
+}
+
+/** The final values of options that were random or depend on others. */
+function decidedValues({ claimIntervalMs, ack, queueOn, topology }: LockPlan): LockRequest["config"] {
+  return { claimInterval: formatDurationMs(claimIntervalMs), ack, queueOn, topology };
+}
+
+/**
+ * Refuses faults that need to read commands, if the server uses TLS. The proxy cannot read commands then.
+ * @throws UsageError that names the fault
+ */
+function refuseEncrypted(plan: LockPlan, externalServers: readonly NodeAddress[]): void {
+  if (!externalServers.some(({ tls }) => tls)) return;
+  const blind = plan.rounds
+    .flatMap(({ faults }) => faults)
+    .find((fault) => awaitsCommand(fault) || faultNamed(fault.name)?.readsCommands);
+  if (!blind) return;
+  throw impossible(
+    `${blind.name} must read commands, which is not possible with TLS (rediss://). ` +
+      "Use byte-level or connection-level faults, or a server without TLS.",
+  );
+}
+
+/**
+ * Refuses what a Toxiproxy server cannot do: faults of commands or of single clients, links between servers, and unix sockets.
+ * @throws UsageError that names the fault, and says why
+ */
+function refuseOnToxiproxy(
+  plan: LockPlan,
+  { nodes, externalServers }: { nodes: number; externalServers: readonly NodeAddress[] },
+): void {
+  if (["replicated", "sentinel", "cluster"].includes(plan.topology)) {
+    throw impossible(
+      `--toxiproxy cannot tell replicas and sentinels from clients, so --topology ${plan.topology} needs the built-in proxy. Remove --toxiproxy.`,
+    );
+  }
+  if (externalServers.some(({ path }) => path !== undefined))
+    throw impossible("--toxiproxy cannot reach a unix socket: name the server by host and port.");
+  const names = numbered("node", nodes);
+  for (const fault of plan.rounds.flatMap(({ faults }) => faults)) {
+    const { name } = fault;
+    if (awaitsCommand(fault)) {
+      throw impossible(
+        `A Toxiproxy server cannot trigger ${name}, because it does not parse Redis commands. Remove --toxiproxy, or use another trigger.`,
+      );
+    }
+    if (faultNamed(name)?.group === "network") {
+      refuseIfUnable(fault, { nodes: names, clients: plan.workers });
+    }
+  }
+}
+
+/** @throws UsageError that names the part of the plan that cannot be simulated */
+export function refuseNotSimulated(plan: LockPlan): void {
+  const what = notSimulated(plan);
+  if (what === undefined) return;
+  const advice = what === SPEED_OF_CODE ? "add --keys 1" : "remove it";
+  throw impossible(`${what} cannot be simulated: ${advice}, or run without --virtual.`);
+}

@@ -1,0 +1,346 @@
+import { randomInt } from "node:crypto";
+import { availableParallelism } from "node:os";
+import { basename, join } from "node:path";
+import { z } from "zod";
+import { lockRegistry } from "../../../workloads/locks/registry.ts";
+import { scenarioRegistry } from "../../../workloads/matrix-cases/registry.ts";
+import type { Scenario } from "../../contracts/scenario.ts";
+import { didYouMean } from "../../core/config/nearest.ts";
+import { flagName, isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
+import { fillSecretsIn } from "../../core/config/secret-variables.ts";
+import { impossible, UsageError } from "../../core/errors.ts";
+import { formatFaults } from "../../faults/plan-language/parse.ts";
+import { faultRegistry } from "../../faults/registry.ts";
+import { assembleMatrixResult, type Expectation, expectationsOf } from "../../lock/matrix/assemble-matrix.ts";
+import { planOfCell } from "../../lock/matrix/cell-plan.ts";
+import {
+  type Cell,
+  type CellOutcome,
+  cellsOf,
+  type MatrixLock,
+  type MatrixWorkloads,
+} from "../../lock/matrix/cells.ts";
+import { type MatrixProgress, runCells } from "../../lock/matrix/run-matrix.ts";
+import { lockOptions } from "../../lock/options.ts";
+import type { MatrixCell, MatrixResult } from "../../results/matrix-schema.ts";
+import { openRunFolder, PLAN_FILE, readResult } from "../../results/store.ts";
+import { readStoredPlan } from "../../results/stored-document.ts";
+import { SIMULATED } from "../../simulation/servers/server-faults.ts";
+import { matrixOptions } from "../config/command-options.ts";
+import { commonOptions } from "../config/common-options.ts";
+import { baseFolder, pathOf } from "../config/config-file.ts";
+import type { CommandIo } from "../io.ts";
+import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
+import { type RecordedRun, recordRun } from "../run.ts";
+import { findRunFolder } from "../stored-run.ts";
+import { type Progress, table, wrap } from "../terminal.ts";
+import { addCall, addRenewal, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
+
+const { redisBin, virtual } = lockOptions;
+
+export const matrixTable = { ...matrixOptions, redisBin, virtual, ...commonOptions } as const;
+
+type MatrixFlags = Resolved<typeof matrixTable>;
+
+const planSchema = z.object({
+  schema: z.literal("harness.plan/1"),
+  kind: z.literal("matrix"),
+  seed: z.int(),
+  repeat: z.int().positive(),
+  shard: z.object({ index: z.int().nonnegative(), count: z.int().positive() }).optional(),
+  /** The values of --lock. Files have their absolute path. */
+  locks: z.array(z.string()),
+  scenarios: z.array(z.string()),
+  /** True: --self-test. Only cells that test the checks run. */
+  selfTest: z.boolean().optional(),
+  /** True: every cell is simulated in virtual time. */
+  virtual: z.boolean().optional(),
+});
+
+/** The plan of a matrix, which is stored as plan.json. */
+export type MatrixPlan = z.infer<typeof planSchema>;
+
+/** The checked options of `harness matrix`. */
+interface MatrixRequest extends ResolvedRequest {
+  plan: MatrixPlan;
+  locks: readonly MatrixLock[];
+  scenarios: readonly Scenario[];
+  cells: readonly Cell[];
+  workloads: MatrixWorkloads;
+  /** For --self-test: the verdict that each cell must have. */
+  expectations?: readonly Expectation[] | undefined;
+  sideBySide: number;
+  failOn: readonly MatrixCell["verdict"][];
+  /** The folder of an earlier run whose missing cells this run adds. */
+  resumed?: string | undefined;
+  /** The command that runs one cell again. */
+  replayOf(lock: MatrixLock, scenario: Scenario): string;
+  redisBin?: string | undefined;
+}
+
+/** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
+export async function makeMatrixRequest(options: MatrixFlags, context: RequestContext): Promise<MatrixRequest> {
+  const { values, origins } = options;
+  const { resume } = values;
+  const resumed =
+    resume === undefined ? undefined : findRunFolder(resume, { cwd: baseFolder(origins.resume, context) });
+  if (resumed !== undefined) refuseBesideResume(options);
+  if (values.shard !== undefined && !isGiven(origins.seed)) {
+    throw impossible(
+      "--shard requires --seed, so that all shards split the same matrix. Give every shard the same --seed.",
+    );
+  }
+  const stored = resumed === undefined ? undefined : readMatrixPlan(resumed);
+  if (values.selfTest) refuseBesideSelfTest(options);
+  const expectations = expectationsOfPlan(stored?.selfTest === undefined ? { selfTest: values.selfTest } : stored);
+  const tested = expectations && [...new Set(expectations.map(({ lock }) => lock))];
+  const scenarios = findScenarios(stored?.scenarios ?? values.scenario);
+  const texts =
+    stored?.locks ?? tested ?? addRenewal(addCall(values.lock, values.call, origins), values.renews, origins);
+  const locks = await findMatrixLocks(texts, baseFolder(origins.lock, context), values.virtual);
+  refuseTwice(
+    "lock",
+    locks.map(({ name }) => name),
+  );
+  refuseTwice(
+    "scenario",
+    scenarios.map(({ name }) => name),
+  );
+  const plan: MatrixPlan = stored ?? {
+    schema: "harness.plan/1",
+    kind: "matrix",
+    seed: values.seed ?? randomInt(2 ** 32),
+    repeat: values.repeat,
+    shard: values.shard,
+    locks: locks.map(({ text }) => text),
+    scenarios: scenarios.map(({ name }) => name),
+    selfTest: expectations ? true : undefined,
+    virtual: values.virtual || undefined,
+  };
+  const request = await resolveRequest("matrix", matrixTable, options, context, { seed: plan.seed });
+  const before = resumed === undefined ? undefined : readResult(resumed).config;
+  const failOn = before && !isGiven(origins.failOn) ? failOnOf(before) : values.failOn;
+  return {
+    ...request,
+    config: before ? { ...(before as ResolvedRequest["config"]), failOn } : request.config,
+    plan,
+    locks,
+    scenarios,
+    expectations,
+    resumed,
+    cells: cellsOfPlan(plan, { locks, scenarios }),
+    workloads: await matrixWorkloads(),
+    sideBySide: values.sideBySide ?? 4 * availableParallelism(),
+    failOn,
+    replay: resumed === undefined ? request.replay : replayOfPlan(plan),
+    replayOf: replayOfCell(plan),
+    redisBin: pathOf(values.redisBin, origins.redisBin, context),
+  };
+}
+
+export function failOnOf({ failOn }: MatrixResult["config"]): MatrixRequest["failOn"] {
+  return matrixOptions.failOn.read(Array.isArray(failOn) && failOn.length > 0 ? failOn : undefined);
+}
+
+/** The command that runs a whole stored plan again. */
+function replayOfPlan({ selfTest, locks, scenarios, repeat, seed, virtual }: MatrixPlan): string {
+  const tested = selfTest
+    ? ["--self-test"]
+    : [...locks.map((text) => `--lock ${shellQuote(text)}`), ...scenarios.map((name) => `--scenario ${name}`)];
+  return [
+    "npx harness matrix",
+    ...tested,
+    `--repeat ${repeat}`,
+    `--seed ${seed}`,
+    ...(virtual ? ["--virtual"] : []),
+  ].join(" ");
+}
+
+function refuseBesideResume({ origins }: MatrixFlags): void {
+  const beside = (
+    ["lock", "call", "renews", "scenario", "repeat", "seed", "shard", "selfTest", "virtual"] as const
+  ).find((key) => isGiven(origins[key]));
+  if (beside === undefined) return;
+  throw impossible(`--resume uses the plan of the earlier run. Remove --${flagName(beside)}.`);
+}
+
+function refuseBesideSelfTest({ origins }: MatrixFlags): void {
+  const beside = (["lock", "call", "renews", "scenario"] as const).find((key) => isGiven(origins[key]));
+  if (beside === undefined) return;
+  throw impossible(`--self-test has its own locks and cases: remove --${beside}.`);
+}
+
+/** The expected verdicts of a self-test. Undefined for a normal matrix. */
+export function expectationsOfPlan({ selfTest = false }: Pick<MatrixPlan, "selfTest">): Expectation[] | undefined {
+  return selfTest ? expectationsOf(lockRegistry, scenarioRegistry) : undefined;
+}
+
+/** The cells of a plan: all scenarios that fit a lock, or the cells of a self-test. */
+export function cellsOfPlan(
+  plan: MatrixPlan,
+  { locks, scenarios }: { locks: readonly MatrixLock[]; scenarios: readonly Scenario[] },
+): Cell[] {
+  const expectations = expectationsOfPlan(plan);
+  if (!expectations) return cellsOf({ ...plan, locks, scenarios });
+  const { repeat } = plan;
+  return cellsOf({ ...plan, repeat: Math.max(repeat, BROKEN_REPEATS), locks, scenarios }).filter(
+    (cell) => isExpected(expectations, cell) && (cell.repeat <= repeat || cell.lock.family === "broken"),
+  );
+}
+
+/** The least number of runs of a broken lock's cell in a self-test. The lock must break in at least one run. */
+const BROKEN_REPEATS = 2;
+
+function isExpected(expectations: readonly Expectation[], { lock, scenario }: Cell): boolean {
+  return expectations.some((expected) => expected.lock === lock.name && expected.scenario === scenario.name);
+}
+
+export function readMatrixPlan(folder: string): MatrixPlan {
+  return readStoredPlan(join(folder, PLAN_FILE), "matrix", (value) => planSchema.parse(fillSecretsIn(value)));
+}
+
+/** The command that runs one cell of a matrix again. */
+export function replayOfCell({ repeat, seed, virtual }: MatrixPlan): MatrixRequest["replayOf"] {
+  const again = repeat > 1 ? ` --repeat ${repeat}` : "";
+  return (lock, { name }) =>
+    `npx harness matrix --lock ${shellQuote(lock.text)} --scenario ${name}${again} --seed ${seed}${virtual ? " --virtual" : ""}`;
+}
+
+export function findScenarios(names: readonly string[]): readonly Scenario[] {
+  if (names.length === 0) return scenarioRegistry;
+  return names.map((name) => {
+    const found = scenarioRegistry.find((scenario) => scenario.name === name);
+    if (found) return found;
+    const hint = didYouMean(
+      name,
+      scenarioRegistry.map((scenario) => scenario.name),
+    );
+    throw new UsageError(`--scenario ${name}: there is no such matrix case.${hint}`, { code: "UNKNOWN_NAME" });
+  });
+}
+
+function refuseTwice(kind: string, names: readonly string[]): void {
+  const twice = names.find((name, index) => names.indexOf(name) !== index);
+  if (twice !== undefined) {
+    throw impossible(`--${kind} ${twice} is given twice. Remove one of them.`);
+  }
+}
+
+/** The text of --dry-run. */
+export function describeMatrix(
+  { plan, locks, scenarios, cells, sideBySide, workloads }: MatrixRequest,
+  width: number,
+): string {
+  const lines = [
+    ...wrap(
+      `${cells.length} cells: ${locks.length} locks x ${scenarios.length} cases, where applicable; runs per cell: ${plan.repeat}, ${sideBySide} in parallel; seed ${plan.seed}.`,
+      width,
+    ),
+    "",
+    ...scenarios.flatMap((scenario) => {
+      const own = cells.filter((cell) => cell.scenario === scenario);
+      const [first] = own;
+      const faults = first ? formatFaults(planOfCell(first, workloads).rounds[0]!.faults, faultRegistry) : "";
+      const names = [...new Set(own.map(({ lock }) => lock.name))];
+      return [
+        scenario.name,
+        ...table(
+          [
+            ["  what", scenario.summary],
+            ["  correct", scenario.correctLock],
+            ["  faults", faults || "none"],
+            ["  reached if", scenario.reach.map(({ name }) => name).join("; ") || "always"],
+            ["  locks", names.length === locks.length ? "all" : names.join(", ") || "none"],
+          ],
+          width,
+        ),
+        "",
+      ];
+    }),
+  ];
+  return `${lines.join("\n").trimEnd()}\n`;
+}
+
+/** Runs the cells of a matrix, stores each result, and makes the reports. */
+export async function recordMatrixRun(request: MatrixRequest, io: CommandIo): Promise<RecordedRun<MatrixResult>> {
+  const { plan, resumed } = request;
+  const opened = resumed === undefined ? undefined : openRunFolder(resumed, basename(resumed));
+  return await recordRun({ kind: "matrix", request, io, folder: opened }, async (run) => {
+    const redis = request.plan.virtual ? undefined : await run.findRedis(request);
+    const { folder } = run;
+    const ranBeforeMs = resumed === undefined ? 0 : readResult(folder.path).durationMs;
+    if (resumed === undefined) folder.writePlan(plan);
+    const outcomes = new Map<string, CellOutcome>();
+    const resultNow = (interrupted: string | undefined) => {
+      const envelope = run.envelope();
+      return assembleMatrixResult({
+        ...request,
+        outcomes,
+        meta: {
+          ...envelope,
+          ...metaOf(request),
+          durationMs: ranBeforeMs + envelope.durationMs,
+          interrupted,
+        },
+      });
+    };
+    run.begin(resultNow);
+    try {
+      const { cells, workloads } = request;
+      const supervisor = await run.supervisor();
+      const options = { cells, workloads, outcomes, supervisor, folder: folder.path, signal: io.signal };
+      const onCell = showProgress(io.progress);
+      if (redis === undefined) {
+        const { simulateMatrix } = await import("../../lock/virtual/simulate-matrix.ts");
+        await simulateMatrix({ ...options, onCell });
+      } else {
+        await runCells({
+          ...options,
+          redis,
+          onCell,
+          temporaryFolder: await run.temporaryFolder(),
+          capacity: request.sideBySide,
+          startsAtOnce: availableParallelism(),
+        });
+      }
+    } catch (error) {
+      run.breakOff(error);
+    }
+    return resultNow(run.interruption());
+  });
+}
+
+function metaOf({ plan, config, replay, replayOf, failOn, locks }: MatrixRequest) {
+  const missing = locks.filter((lock) => lock.missing !== undefined);
+  return {
+    seed: plan.seed,
+    config: { ...config },
+    replay,
+    replayOf,
+    failOn,
+    warnings: [
+      ...(plan.virtual ? [SIMULATED] : []),
+      ...missing.map(({ name, missing: why }) => `${name} did not run: ${why}.`),
+      ...(plan.shard ? [`This is part ${plan.shard.index + 1} of ${plan.shard.count} of the matrix.`] : []),
+    ],
+  };
+}
+
+/** Shows how many cells are done, how many broke, and what runs. */
+function showProgress(progress: Progress): (at: MatrixProgress) => void {
+  const startedMs = performance.now();
+  let broke = 0;
+  let begunWith: number | undefined;
+  return ({ done, of, running, ended }) => {
+    begunWith ??= done;
+    if (ended && (ended.outcome.verdict === "broke" || ended.outcome.verdict === "hung")) broke += 1;
+    const elapsedMs = performance.now() - startedMs;
+    const perCellMs = done > begunWith ? elapsedMs / (done - begunWith) : undefined;
+    progress.update({
+      phase: `cell ${done} of ${of}${running[0] === undefined ? "" : `, ${running.at(-1)?.replaceAll("~", " ")}`}`,
+      elapsedMs,
+      totalMs: perCellMs === undefined ? undefined : elapsedMs + perCellMs * (of - done),
+      violations: broke,
+    });
+  };
+}

@@ -1,0 +1,181 @@
+import { spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
+import { constants } from "node:os";
+import type { LockCapabilities } from "../contracts/lock-adapter.ts";
+import { HarnessError } from "../core/errors.ts";
+import { builtFile } from "../core/folders.ts";
+import { foreignProcesses, killGroupOf, signalProcess } from "../core/supervisor/process-identity.ts";
+import type { LockDescription } from "./module-probe/describe-lock.ts";
+import type { MadeLock } from "./module-probe/make-lock.ts";
+
+/** How long a module of a user may compute, and how long it may wait. A busy machine does not make these limits stricter. */
+const LIMITS = { processorS: 15, waitMs: 60_000 };
+/** The time limit for a module that neither computes nor waits, in ms. For example, it may call another program synchronously. */
+const BLOCKED_MS = 600_000;
+/** How many modules are probed at the same time. */
+const LANES = 2;
+/** The messages of the probe process: it begins to load the module, the module is loaded, and what it has learnt of a lock. */
+export type ProbeMessage = "begins" | "came back" | "still waits" | LockFacts;
+
+type LockFacts = MadeLock & { description?: LockDescription };
+
+/** A signal came while a module of the user was being loaded. */
+class InterruptedLoad extends HarnessError {
+  constructor(path: string, signal: "SIGINT" | "SIGTERM") {
+    super(`Interrupted by ${signal} while ${path} was being loaded.`, {
+      code: "INTERRUPTED",
+      exitCode: signal === "SIGINT" ? 130 : 143,
+    });
+  }
+}
+
+export interface ModuleProbe {
+  /** A sentence that begins with the path: the module ends its process, or loading it never ends. */
+  cannotLoad?: string;
+  /** A sentence: the module was loaded, but its createLock does not return a lock. */
+  noLock?: string | undefined;
+  /** The capabilities of the lock. Undefined: createLock returns no lock without a Redis. */
+  capabilities?: LockCapabilities | undefined;
+  /** What the module of a lock declares, or why it cannot be used. */
+  description?: LockDescription | undefined;
+}
+
+interface ProbeOptions {
+  limits?: typeof LIMITS;
+  /** If this is given, createLock is called too, with these options. */
+  lockOptions?: Readonly<Record<string, unknown>>;
+  /** True: the module writes its files into memory. */
+  isVirtual?: boolean;
+}
+
+/**
+ * A shell script that runs the probe, prints its exit code, and keeps running. So the id of its process group stays
+ * valid until this process kills the group. If this process is gone, standard input ends, and the script kills the
+ * group itself.
+ */
+const LEADER = `
+exec 4<&0
+ulimit -c 0
+ulimit -S -t "$1"
+shift
+(read -r _ <&4; kill -KILL 0) &
+"$@" </dev/null >/dev/null 4<&-
+echo $?
+wait`;
+
+const probes = new Map<string, Promise<ModuleProbe>>();
+/** The last probe of each lane. The next one begins after it. */
+const lanes: Promise<unknown>[] = Array.from({ length: LANES }, () => Promise.resolve());
+
+/**
+ * Loads a module of a user in a separate process first. The module could end its process, or never finish loading. If a module other than a lock
+ * only throws, this is reported when it is loaded again. It is also fine if createLock throws or waits, because there is no Redis yet.
+ */
+export function probeModule(
+  path: string,
+  { limits = LIMITS, lockOptions, isVirtual = false }: ProbeOptions = {},
+): Promise<ModuleProbe> {
+  const key = JSON.stringify([path, lockOptions, isVirtual]);
+  let probe = probes.get(key);
+  if (!probe) {
+    const lane = probes.size % LANES;
+    probe = (lanes[lane] as Promise<unknown>).then(() => startProbe(path, limits, lockOptions, isVirtual));
+    lanes[lane] = probe;
+    probes.set(key, probe);
+  }
+  return probe;
+}
+
+/** Why a module cannot be loaded: it ends its process, or never finishes loading. Undefined: it does neither. */
+export async function whyNotLoadable(path: string): Promise<string | undefined> {
+  return (await probeModule(path)).cannotLoad;
+}
+
+function startProbe(
+  path: string,
+  { processorS, waitMs }: typeof LIMITS,
+  lockOptions: ProbeOptions["lockOptions"],
+  isVirtual: boolean,
+): Promise<ModuleProbe> {
+  return new Promise((resolve, reject) => {
+    const mark = randomUUID();
+    const args = [
+      builtFile("harness/commands/module-probe/entry.js"),
+      path,
+      mark,
+      String(waitMs),
+      isVirtual ? "memory" : "disk",
+    ];
+    if (lockOptions !== undefined) args.push(JSON.stringify(lockOptions));
+    const child = spawn("/bin/sh", ["-c", LEADER, "sh", String(processorS), process.execPath, ...args], {
+      stdio: ["pipe", "pipe", "ignore", "ipc"],
+      // A separate process group, so that processes that the module starts are ended too.
+      detached: true,
+    });
+    let exitCode = "";
+    child.stdout?.setEncoding("utf8").on("data", (text: string) => {
+      exitCode += text.trim();
+      killGroupOf(child);
+    });
+    let begins = false;
+    let cameBack = false;
+    let made: LockFacts = {};
+    let waitedS: number | undefined;
+    let timer: NodeJS.Timeout | undefined;
+    const interrupt = (signal: NodeJS.Signals) => {
+      killGroupOf(child);
+      settle(() => reject(new InterruptedLoad(path, signal as "SIGINT" | "SIGTERM")));
+    };
+    function settle(how: () => void): void {
+      clearTimeout(timer);
+      for (const signal of ["SIGINT", "SIGTERM"]) process.off(signal, interrupt);
+      // A daemon has left the process group.
+      for (const daemon of foreignProcesses(mark)) signalProcess(daemon, "SIGKILL");
+      how();
+    }
+    for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, interrupt);
+    child.on("message", (message: ProbeMessage) => {
+      if (message === "begins") {
+        begins = true;
+        timer = setTimeout(() => {
+          waitedS = BLOCKED_MS / 1000;
+          killGroupOf(child);
+        }, BLOCKED_MS);
+      }
+      if (message === "still waits") waitedS = waitMs / 1000;
+      cameBack ||= message === "came back";
+      if (typeof message === "object") made = { ...made, ...message };
+    });
+    // If the probe process cannot start, the module is loaded without a probe.
+    child.on("error", () => settle(() => resolve({})));
+    child.on("close", () =>
+      settle(() => {
+        const loop = `it has used ${processorS} s of CPU time and is still running. Look for an infinite loop`;
+        if (begins && !cameBack) {
+          resolve({ cannotLoad: `${path} ${howLoadingEnds(exitCode, loop, waitedS)}.` });
+        } else if (exitCode === TIME_USED_UP) {
+          resolve({ noLock: `createLock of ${path} does not return: ${loop}` });
+        } else {
+          const { flaw: noLock, capabilities, description } = made;
+          resolve({ noLock, capabilities, description });
+        }
+      }),
+    );
+  });
+}
+
+/** Node's exit code if a top-level await never resolves, and nothing else is left to do. */
+const UNSETTLED_AWAIT = "13";
+/** A shell's exit code for a process that SIGXCPU ended. */
+const TIME_USED_UP = String(128 + constants.signals.SIGXCPU);
+
+function howLoadingEnds(exitCode: string, loop: string, waitedS: number | undefined): string {
+  const hangs = "never finishes loading:";
+  if (exitCode === TIME_USED_UP) return `${hangs} ${loop}`;
+  if (waitedS !== undefined) {
+    return `${hangs} after ${waitedS} s it was still waiting. Look for a top-level await that never resolves`;
+  }
+  if (exitCode === UNSETTLED_AWAIT) return `${hangs} it has a top-level await that never resolves`;
+  const how = exitCode === "" ? "a signal to its process group" : `exit code ${exitCode}`;
+  return `exits its process while loading (${how}). Look for a call to process.exit that runs on import`;
+}

@@ -1,0 +1,101 @@
+import { Channel } from "../../core/channel.ts";
+import { messageOf } from "../../core/errors.ts";
+import { startNodeChild } from "../../core/node-child.ts";
+import { findLauncher } from "../../core/own-servers/private-network.ts";
+import { adoptSecrets, shareSecrets } from "../../core/secrets.ts";
+import { findPostgres } from "../../postgres/find.ts";
+import { type FindRedisOptions, findRedis } from "../../redis/find.ts";
+import type { Result } from "../../results/result-schema.ts";
+import { openRunFolder } from "../../results/store.ts";
+import type { CommandIo } from "../io.ts";
+import { PAGE_REPORTER, tellBegin } from "../reporters.ts";
+import type { RecordedRun, RunRequest } from "../run.ts";
+import type { Inside, Outside } from "./messages.ts";
+import { type Recorders, recorders } from "./recorders.ts";
+
+/** The network of a run, and the servers that it starts. A missing one must be fetched before the run loses the way out. */
+export interface NetworkNeeds {
+  isPrivate: boolean;
+  /** True: where the system allows no private network, the run begins without one, and guards its processes in another way or stops. */
+  hasSubstitute?: boolean | undefined;
+  redis?: Pick<FindRedisOptions, "redisBin"> | undefined;
+  hasPostgres: boolean;
+}
+
+/**
+ * Records a run in the network that it asks for. The reporters stay in this process, and keep its network.
+ * @throws UnavailableError if the system allows no private network
+ */
+export function recordInNetwork<Name extends keyof Recorders>(
+  name: Name,
+  request: Parameters<Recorders[Name]>[0],
+  io: CommandIo,
+  needs: NetworkNeeds,
+): ReturnType<Recorders[Name]> {
+  const recording = needs.isPrivate ? recordPrivately(name, request, io, needs) : recorders[name](request as never, io);
+  return recording as ReturnType<Recorders[Name]>;
+}
+
+/** A stored service names its private network, because its setup may reach the user's servers in any other. */
+export const readNeeds = (app: Readonly<Record<string, unknown>> = {}, named?: string): NetworkNeeds => ({
+  isPrivate: (named ?? app.network) === "private",
+  hasSubstitute: Boolean(app.warm) && named === undefined,
+  redis: app.warm ? {} : undefined,
+  hasPostgres: app.postgres !== undefined,
+});
+
+async function recordPrivately(
+  name: keyof Recorders,
+  request: RunRequest,
+  io: CommandIo,
+  needs: NetworkNeeds,
+): Promise<RecordedRun<Result>> {
+  const { progress, signal, cwd, argv, colour, width } = io;
+  const launcher = await findLauncher().catch((error: unknown) =>
+    needs.hasSubstitute ? undefined : Promise.reject(error),
+  );
+  if (!launcher) return await recorders[name](request as never, io);
+  const note = (line: string) => progress.note(line);
+  if (needs.redis) await findRedis({ redisBin: needs.redis.redisBin, onProgress: note });
+  if (needs.hasPostgres) await findPostgres({ onProgress: note });
+
+  const { child, port } = startNodeChild("harness/commands/private-network/entry.js", {
+    name: "The run in the private network",
+    launcher,
+    // Ctrl-C must reach only this process, which passes it on.
+    detached: true,
+    outputs: ["inherit"],
+  });
+  const ended = new Promise((resolve) => port.onClose(resolve));
+  let folder = "";
+  let result: Result | undefined;
+  const channel = new Channel<Inside, Outside>(port, {
+    note,
+    announce: (text) => progress.announce(text),
+    update: (state) => progress.update(state),
+    end: () => progress.end(),
+    stdout: (text) => io.stdout(text),
+    stderr: (text) => io.stderr(text),
+    setRunFolder(path) {
+      folder = path;
+      io.setRunFolder(path);
+    },
+    begin: (begin) => tellBegin(begin, { ...request, folder, io }),
+    recorded(made, secrets) {
+      result = made;
+      adoptSecrets(secrets);
+    },
+  });
+  const abort = () => channel.notify("abort", messageOf(signal.reason));
+  if (signal.aborted) abort();
+  signal.addEventListener("abort", abort);
+  const facts = { environment: { ...io.environment }, cwd, argv, colour, width };
+  const liveReporters = request.reporters.map(({ name }) => name).filter((name) => name === PAGE_REPORTER);
+  const order = { name, liveReporters, request: { ...request, reporters: [] }, io: facts, secrets: shareSecrets() };
+  const error = await channel.call("record", order).catch((thrown: unknown) => thrown);
+  signal.removeEventListener("abort", abort);
+  if (child.connected) child.disconnect();
+  await ended;
+  if (!result) throw error;
+  return { result, folder: openRunFolder(folder, result.id), error };
+}

@@ -1,0 +1,454 @@
+import { existsSync } from "node:fs";
+import { basename, dirname, extname, join, resolve } from "node:path";
+import { crdtRegistry } from "../../workloads/crdts/registry.ts";
+import { jobRegistry } from "../../workloads/jobs.ts";
+import { locatePackage } from "../../workloads/load-package.ts";
+import { lockRegistry } from "../../workloads/locks/registry.ts";
+import { queueRegistry } from "../../workloads/queues/registry.ts";
+import type { Job } from "../contracts/job.ts";
+import type { LockModule } from "../contracts/lock-adapter.ts";
+import {
+  isBridged,
+  type LockRegistryEntry,
+  type ModuleRef,
+  type NeededPackage,
+  type QueueRegistryEntry,
+  type RegistryEntry,
+} from "../contracts/module-ref.ts";
+import type { CrdtRef } from "../converge/plan.ts";
+import type { ReplayFile } from "../converge/replay-file.ts";
+import { didYouMean } from "../core/config/nearest.ts";
+import { type Origin, shellLiteral, splitList } from "../core/config/option.ts";
+import { parseDurationMs, UnitError } from "../core/config/units.ts";
+import { impossible, messageOf, UnavailableError, UsageError } from "../core/errors.ts";
+import { builtFile } from "../core/folders.ts";
+import { exportedFunction, loadModule } from "../core/load-module.ts";
+import { GUIDE } from "../lock/bridge/languages.ts";
+import { callIn, parseCall } from "../lock/call/call.ts";
+import { type MatrixLock, type MatrixWorkloads, plainCapabilities } from "../lock/matrix/cells.ts";
+import { armName } from "../lock/plan/make-lock-plan.ts";
+import { describeLock } from "./module-probe/describe-lock.ts";
+import { type ModuleProbe, probeModule } from "./module-probe.ts";
+
+const registries = { lock: lockRegistry, job: jobRegistry, queue: queueRegistry, crdt: crdtRegistry } as const;
+
+export type WorkloadKind = keyof typeof registries;
+
+/** A workload: its module, its options, and its entry in the registry. A user's file has no entry. */
+export interface FoundWorkload {
+  ref: ModuleRef & Pick<CrdtRef, "packages">;
+  options: WorkloadOptions;
+  entry?: RegistryEntry;
+}
+
+/**
+ * Finds a workload by its name in the registry, or as a file of the user.
+ * @param folder the folder for relative paths
+ * @throws UsageError for an unknown name, and for a file that does not exist
+ */
+export function findWorkload(kind: WorkloadKind, text: string, folder: string): FoundWorkload {
+  const { place, isFile, options } = readText(kind, text);
+  // Look in the registry first, because the names of broken CRDTs have a slash and look like paths.
+  const entry = registries[kind].find(({ name }) => name === place);
+  const versions = kind === "crdt" ? versionsOf(place) : undefined;
+  if (versions) return versions;
+  if (entry) return { ref: builtIn(entry), options, entry };
+  if (isFile) {
+    const path = resolve(folder, place);
+    if (!existsSync(path))
+      throw new UsageError(`--${kind} ${place}: there is no such file (${path}).`, { code: "NO_FILE" });
+    return { ref: { name: basename(path, extname(path)), path }, options };
+  }
+  const file = [".ts", ".js", ".mjs", ".cjs"]
+    .map((ending) => `${place}${ending}`)
+    .find((name) => existsSync(join(folder, name)));
+  const hint = file
+    ? ` For the local file, write ./${file}.`
+    : didYouMean(
+        place,
+        registries[kind].map(({ name }) => name),
+      );
+  throw new UsageError(`--${kind} ${place}: there is no such ${kind}.${hint}`, { code: "UNKNOWN_NAME" });
+}
+
+/**
+ * Finds the data type of a counterexample. A user's module is first searched relative to the counterexample file, so
+ * that the file can be run from any folder. Otherwise the original `--crdt` argument is used.
+ * @param path the path of the counterexample file; undefined if it came from code
+ * @throws UsageError if the data type is not found
+ */
+export function crdtOfCounterexample(
+  { argument, module, options, regionNames }: ReplayFile["crdt"],
+  path: string | undefined,
+  cwd: string,
+): CrdtRef {
+  const place = module === undefined || path === undefined ? undefined : resolve(dirname(path), module);
+  if (place !== undefined && !existsSync(place) && !existsSync(resolve(cwd, argument))) {
+    throw new UsageError(
+      `${path} was recorded with the data type ${argument}, but there is no such file here or in ${dirname(place)}. Run this command in the data type's folder, or move the counterexample back to where it was written.`,
+      { code: "NO_FILE" },
+    );
+  }
+  const { ref } = findWorkload("crdt", place !== undefined && existsSync(place) ? place : argument, cwd);
+  return { ...ref, argument, options, regionNames };
+}
+
+/**
+ * Reads versions of a built-in library: `yjs@13.5.0,yjs@13.6.33`. They form one data type, with one version per region.
+ */
+function versionsOf(text: string): FoundWorkload | undefined {
+  const parts = text.split(",").map((part) => /^([a-z][\w-]*)@(.+)$/.exec(part.trim()));
+  const entry = crdtRegistry.find(({ name, needsPackage }) => needsPackage !== undefined && name === parts[0]?.[1]);
+  if (entry === undefined || parts.some((part) => part?.[1] !== entry.name)) return undefined;
+  const packageName = entry.needsPackage!.slice(0, entry.needsPackage!.lastIndexOf("@"));
+  if (parts.some((part) => !/^\d+\.\d+\.\d+/.test(part![2]!))) {
+    throw new UsageError(
+      `--crdt ${text}: name an exact version, such as ${entry.name}@${entry.needsPackage!.split("@").at(-1)}.`,
+      {
+        code: "BAD_VALUE",
+      },
+    );
+  }
+  const packages = parts.map((part) => `${packageName}@${part![2]}`);
+  return { ref: { ...builtIn(entry), name: text, packages }, options: {}, entry };
+}
+
+function readText(kind: WorkloadKind, text: string): ReturnType<typeof parseWorkloadText> {
+  try {
+    return parseWorkloadText(text);
+  } catch (error) {
+    throw new UsageError(`--${kind} ${text}: ${messageOf(error)}`, { code: "BAD_VALUE", cause: error });
+  }
+}
+
+export function controlModule(): ModuleRef {
+  return findWorkload("lock", "none", ".").ref;
+}
+
+/**
+ * Puts `--call` among the options of each lock that is a file, unless it has a call of its own. Plans, commands and tests keep it there.
+ * @throws UsageError if the call is wrong, or no lock is a file
+ */
+export function addCall(
+  texts: readonly string[],
+  call: string | undefined,
+  origins: { readonly lock?: Origin; readonly call?: Origin },
+): readonly string[] {
+  if (call === undefined) return texts;
+  const refuse = (problem: string): never => {
+    throw new UsageError(`--call ${shellLiteral(call)}: ${problem}.`, { code: "BAD_VALUE" });
+  };
+  try {
+    parseCall(call);
+  } catch (error) {
+    refuse(messageOf(error));
+  }
+  // The call of a configuration belongs to the lock of this configuration.
+  if (origins.call?.kind === "file" && origins.lock?.kind !== "file") return texts;
+  const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
+  if (!locks.some(({ isFile }) => isFile)) refuse("it needs the file of your lock. Add --lock ./my-lock.js");
+  if (locks.every((lock) => !lock.isFile || isBridgedText(lock)))
+    refuse(`it applies only to JavaScript locks. A lock in another language must define with_lock (${GUIDE})`);
+  return locks.map(({ text, place, isFile, options }) => {
+    if (!isFile || isBridgedText({ place, options }) || callIn(options) !== undefined) return text;
+    if (Object.keys(options).length > 0) refuse(`only adapters accept options. Put the options of ${text} in the call`);
+    return `${place}(call=${call})`;
+  });
+}
+
+const isBridgedText = ({ place, options }: Omit<WorkloadText, "isFile">): boolean =>
+  isBridged({ path: place, options });
+
+/** True: the lock runs in a process of another language. */
+export const isBridgedWorkload = ({ ref, options }: FoundWorkload): boolean => isBridged({ ...ref, options });
+
+/**
+ * Puts `--renews` among the options of each lock that has a call, or is in another language.
+ * @throws UsageError if none has
+ */
+export function addRenewal(
+  texts: readonly string[],
+  renews: boolean,
+  origins: { readonly lock?: Origin; readonly renews?: Origin },
+): readonly string[] {
+  if (!renews || (origins.renews?.kind === "file" && origins.lock?.kind !== "file")) return texts;
+  const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
+  if (!locks.some((lock) => callIn(lock.options) || isBridgedText(lock)))
+    throw new UsageError(
+      '--renews is for a lock with --call. An adapter declares renewal itself: capabilities: { renewal: "auto" }.',
+      { code: "BAD_VALUE" },
+    );
+  return locks.map(({ text, place, options }) => {
+    if (callIn(options)) return `${place}(renews=true, call=${options.call})`;
+    const pairs = Object.entries({ ...options, renews: true }).map((pair) => pair.join("="));
+    return isBridgedText({ place, options }) ? `${place}(${pairs.join(", ")})` : text;
+  });
+}
+
+/**
+ * Checks the module of a lock, and learns what the lock can do. A module of the user is never loaded in this process, because it may
+ * connect to a server.
+ * @param isVirtual true: the lock will run only in virtual time, so it writes no files here either
+ * @throws UsageError, or UnavailableError if a package must be installed
+ */
+export async function loadLock(
+  found: FoundWorkload,
+  isVirtual = false,
+): Promise<Pick<LockModule, "capabilities" | "changedDefaults">> {
+  refuseOtherLanguage(found, isVirtual);
+  await refuseUnloadable("lock", found, isVirtual);
+  const made = await probeOf("lock", found, isVirtual);
+  const description = found.entry ? describeLock(await load("lock", found), found.ref.path) : made.description;
+  const { refusal, capabilities, changedDefaults, packages = [] } = description ?? {};
+  if (refusal !== undefined) throw new UsageError(refusal, { code: "BAD_MODULE" });
+  refuseMissing("lock", found, packages);
+  if (made.noLock !== undefined) throw new UsageError(`--lock: ${made.noLock}.`, { code: "BAD_MODULE" });
+  return { capabilities: made.capabilities ?? capabilities, changedDefaults };
+}
+
+/** Sources of languages that have no shipped bridge. */
+const OTHER_SOURCE = /\.(go|rs|java|kt|scala|cs|exs?|erl|c|cc|cpp|swift|lua|pl|sh|jar)$/;
+
+/** Refuses a lock in another language that has no bridge, or would have to run in virtual time. @throws UsageError */
+function refuseOtherLanguage(found: FoundWorkload, isVirtual: boolean): void {
+  const { path } = found.ref;
+  if (isBridgedWorkload(found) && isVirtual)
+    throw impossible(
+      `${path} cannot run in virtual time, which supports only JavaScript. Use harness lock or harness matrix, with a real Redis and without --virtual.`,
+    );
+  if (!isBridgedWorkload(found) && OTHER_SOURCE.test(path))
+    throw new UsageError(
+      `--lock: ${path} is in a language for which Holdfast has no bridge (a small program that calls the lock). Port the bridge that \`npx harness init python\` writes, and pass your program: --lock './my-lock(bridge=true)' (${GUIDE}).`,
+      { code: "BAD_MODULE" },
+    );
+}
+
+/**
+ * Loads the module of a queue, to check it.
+ * @throws UsageError, or UnavailableError if a package must be installed
+ */
+export async function loadQueue(found: FoundWorkload): Promise<void> {
+  const module = await load("queue", found);
+  refuseUnknownOptions("queue", found, (found.entry as QueueRegistryEntry | undefined)?.options);
+  refuseUnless(() => exportedFunction(module, "createConsumer", found.ref.path), "queue");
+  refuseUnless(() => exportedFunction(module, "createProducer", found.ref.path), "queue");
+  refuseMissing("queue", found, (module as { packages?: NeededPackage[] }).packages ?? []);
+}
+
+/** For the lock of a queue: the name of this queue. */
+export function queueOfLock({ entry }: FoundWorkload): string | undefined {
+  return (entry as LockRegistryEntry | undefined)?.queue;
+}
+
+/** The orders of acknowledgement that are possible with a queue. With a queue of the user, both are. */
+export function acknowledgements({ entry }: FoundWorkload): QueueRegistryEntry["ack"] {
+  return (entry as QueueRegistryEntry | undefined)?.ack ?? ["inside", "after"];
+}
+
+export async function loadJob(found: FoundWorkload): Promise<Job> {
+  const module = await load("job", found);
+  refuseUnknownOptions("job", found, []);
+  const job = (module.job ?? module) as Partial<Job>;
+  if (typeof job.perform === "function") return job as Job;
+  throw new UsageError(
+    `--job ${found.ref.path}: a job module exports \`job\` with a function \`perform\`; this one exports ${exportsOf(module)}.`,
+    { code: "BAD_MODULE" },
+  );
+}
+
+/** @param known undefined for a user's module, which checks its options itself */
+function refuseUnknownOptions(
+  kind: WorkloadKind,
+  { ref, options }: FoundWorkload,
+  known: readonly string[] | undefined,
+): void {
+  const unknown = Object.keys(options).find((name) => known?.includes(name) === false);
+  if (known === undefined || unknown === undefined) return;
+  const what =
+    known.length === 0 ? `A ${kind} such as ${ref.name} takes no options` : `${ref.name} takes ${known.join(", ")}`;
+  throw new UsageError(`--${kind} ${ref.name}: there is no option "${unknown}". ${what}.`, { code: "UNKNOWN_OPTION" });
+}
+
+function exportsOf(module: Record<string, unknown>): string {
+  const names = Object.keys(module).filter((name) => name !== "default");
+  return names.join(", ") || (module.default === null ? "null" : "nothing");
+}
+
+/** Refuses a module of the user that never finishes loading, or ends the process. @throws UsageError */
+export async function refuseUnloadable(kind: WorkloadKind, found: FoundWorkload, isVirtual = false): Promise<void> {
+  const { cannotLoad } = await probeOf(kind, found, isVirtual);
+  if (cannotLoad !== undefined) throw new UsageError(`--${kind}: ${cannotLoad}`, { code: "BAD_MODULE" });
+}
+
+/** Loads a user's module in a separate process first. Built-in modules need this only if the lock has options. */
+async function probeOf(
+  kind: WorkloadKind,
+  { ref, options, entry }: FoundWorkload,
+  isVirtual: boolean,
+): Promise<ModuleProbe> {
+  if (entry !== undefined && (kind !== "lock" || Object.keys(options).length === 0)) return {};
+  return probeModule(ref.path, kind === "lock" ? { lockOptions: options, isVirtual } : {});
+}
+
+async function load(kind: WorkloadKind, found: FoundWorkload): Promise<Record<string, unknown>> {
+  const { ref, entry } = found;
+  await refuseUnloadable(kind, found);
+  try {
+    return await loadModule(ref.path);
+  } catch (error) {
+    if (entry?.needsPackage !== undefined && isMissingPackage(error)) {
+      throw new UnavailableError(
+        `--${kind} ${ref.name} needs the package ${entry.needsPackage}: npm install --save-dev ${entry.needsPackage}`,
+        { code: "MISSING_PACKAGE", cause: error },
+      );
+    }
+    throw new UsageError(`--${kind}: ${messageOf(error)}`, { code: "BAD_MODULE", cause: error });
+  }
+}
+
+/** Refuses a workload whose packages are not installed. Otherwise this would show only when the workload is made. */
+function refuseMissing(kind: WorkloadKind, { ref }: FoundWorkload, packages: readonly NeededPackage[]): void {
+  for (const needed of packages) {
+    try {
+      locatePackage(needed);
+    } catch (error) {
+      throw new UnavailableError(`--${kind} ${ref.name}: ${messageOf(error)}`, {
+        code: "MISSING_PACKAGE",
+        cause: error,
+      });
+    }
+  }
+}
+
+function isMissingPackage(error: unknown): boolean {
+  for (let cause: unknown = error; cause instanceof Error; cause = cause.cause) {
+    const { code } = cause as { code?: string };
+    if (code === "ERR_MODULE_NOT_FOUND" || code === "MODULE_NOT_FOUND") return true;
+  }
+  return false;
+}
+
+function refuseUnless(check: () => unknown, kind: WorkloadKind): void {
+  try {
+    check();
+  } catch (error) {
+    throw new UsageError(`--${kind}: ${messageOf(error)}.`, { code: "BAD_MODULE", cause: error });
+  }
+}
+
+const builtIn = ({ name, module }: RegistryEntry): ModuleRef => ({
+  name,
+  path: builtFile(`workloads/${module.replace(/(?=#|$)/, ".js")}`),
+});
+
+type WorkloadOptions = Readonly<Record<string, string | number | boolean>>;
+
+/** A workload as written: `set-nx`, `./my-lock.ts`, `my-lock.ts(retries=3, fast=true)`. */
+interface WorkloadText {
+  /** A name from the registry, or a path. */
+  place: string;
+  isFile: boolean;
+  options: WorkloadOptions;
+}
+
+/** Throws `UnitError` for options that are not name=value. */
+export function parseWorkloadText(text: string): WorkloadText {
+  const [, place = text, inner] = /^([^=]+?\.[cm]?[jt]s|[^()]+)\((.*)\)$/s.exec(text.trim()) ?? [];
+  return {
+    place: place.trim(),
+    isFile: looksLikeFile(place.trim()),
+    options: inner === undefined ? {} : readOptions(inner),
+  };
+}
+
+const looksLikeFile = (place: string): boolean =>
+  /[/\\]/.test(place) || /\.[cm]?[jt]s$/.test(place) || OTHER_SOURCE.test(place) || isBridged({ path: place });
+
+function readOptions(inner: string): WorkloadOptions {
+  const pairs = splitList(inner).map((pair) => {
+    const [, key, value] = /^([A-Za-z_$][\w$-]*)\s*=\s*(.*)$/s.exec(pair) ?? [];
+    if (key === undefined || value === undefined)
+      throw new UnitError(`"${pair}" is not a valid option; write name=value.`);
+    return [key, readValue(key, value.trim())] as const;
+  });
+  return Object.fromEntries(pairs);
+}
+
+/** The value of an option. If its name ends with `Ms`, the value can have a unit: `renewEveryMs=2s`. */
+function readValue(key: string, text: string): string | number | boolean {
+  if (text === "true" || text === "false") return text === "true";
+  if (/^-?\d+(\.\d+)?$/.test(text)) return Number(text);
+  if (/Ms$/.test(key)) return parseDurationMs(text);
+  return text.replace(/^(["'])(.*)\1$/s, "$2");
+}
+
+/** The queues and jobs for a matrix. The module of a job says whether it needs fencing tokens. */
+export async function matrixWorkloads(): Promise<MatrixWorkloads> {
+  const jobs = new Map(
+    await Promise.all(
+      jobRegistry.map(async ({ name }) => {
+        const found = findWorkload("job", name, ".");
+        const { needsFencing = false } = await loadJob(found);
+        return [name, { ...found.ref, needsFencing }] as const;
+      }),
+    ),
+  );
+  return {
+    queue(name) {
+      const found = findWorkload("queue", name, ".");
+      return { module: found.ref, ack: acknowledgements(found) };
+    },
+    job(name) {
+      const job = jobs.get(name);
+      if (!job) throw new Error(`there is no job named ${name}`);
+      return job;
+    },
+    scenarios: builtFile("workloads/matrix-cases/registry.js"),
+  };
+}
+
+/**
+ * The locks of a matrix, with what each can do. Without names, these are all built-in locks. If the package of a lock is not installed, the lock is left
+ * out with a message. But if the user named the lock, this is an error.
+ */
+export async function findMatrixLocks(
+  texts: readonly string[],
+  folder: string,
+  isVirtual = false,
+): Promise<MatrixLock[]> {
+  const named = texts.length > 0;
+  const all = lockRegistry.filter(({ family }) => family !== "control").map(({ name }) => name);
+  return await Promise.all((named ? texts : all).map((text) => findMatrixLock(text, folder, named, isVirtual)));
+}
+
+async function findMatrixLock(text: string, folder: string, named: boolean, isVirtual: boolean): Promise<MatrixLock> {
+  const found = findWorkload("lock", text, folder);
+  try {
+    return matrixLockOf({ text, found, ...(await loadLock(found, isVirtual)) });
+  } catch (error) {
+    if (named || !(error instanceof UnavailableError)) throw error;
+    const needed = found.entry?.needsPackage ?? "a package that is not installed";
+    return { ...matrixLockOf({ text, found }), missing: `it needs ${needed}, which is not installed` };
+  }
+}
+
+/** A lock as the user wrote it, with the capabilities that its module declares. */
+export interface LoadedLock extends Pick<LockModule, "capabilities" | "changedDefaults"> {
+  text: string;
+  found: FoundWorkload;
+}
+
+export function matrixLockOf({ text, found, capabilities }: LoadedLock): MatrixLock {
+  const entry = found.entry as LockRegistryEntry | undefined;
+  const module = { ...found.ref, options: found.options };
+  return {
+    text: entry ? text : text.replace(/^[^(]+/, found.ref.path),
+    name: armName(module),
+    summary: entry?.summary ?? `A lock of your own: ${found.ref.path}`,
+    family: entry?.family ?? "own",
+    capabilities: { ...plainCapabilities, ...capabilities },
+    queue: entry?.queue,
+    isBridged: isBridged(module) || undefined,
+    module,
+  };
+}

@@ -1,0 +1,147 @@
+// Saves and restores the service's Redis and PostgreSQL data, and restarts its workers with the fake clock at a chosen time.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { groupBy } from "../../core/collections.ts";
+import { type Database, type EffectList, listLines, listRows } from "../../program/effect-lists.ts";
+import { jobIn } from "../../program/effects.ts";
+import { explainFixedProcesses } from "../../program/fixed-clock.ts";
+import type { MovedClock } from "../../program/moved-clock.ts";
+import { isReadFromData } from "../../program/plan.ts";
+import { listKeyCopies } from "../../redis/key-copies.ts";
+import { UntestableJob } from "../jobs/source.ts";
+import { subtractMultiset } from "../judge/compare.ts";
+import type { Checkpoint } from "../real/data.ts";
+import type { Deployment } from "../real/deployment.ts";
+import { ANY_KEY } from "../search/access.ts";
+import { indexKeysAndRows, type JobEffect, type Snapshot } from "./snapshot.ts";
+
+const DISCONNECT_TIMEOUT_MS = 2_000;
+/** The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would never end. */
+const BUSY_FRACTION_COUNTED_AS_IDLE = 0.1;
+
+export class CrashTestbed {
+  readonly deployment: Deployment;
+  /** The reason why this program's clock cannot be faked, for the report. Undefined if it can. */
+  fixedClockReason: string | undefined;
+  private readonly database: Database | undefined;
+  /** The query of `--effect-sql` or the command of `--effect-command`. */
+  private effectList: EffectList | undefined;
+  private initialEffectLines: { text: string }[] = [];
+  private checkpoint!: Checkpoint;
+
+  constructor(deployment: Deployment, database: Database | undefined) {
+    this.deployment = deployment;
+    this.database = database;
+  }
+
+  private get clock(): MovedClock | undefined {
+    return this.fixedClockReason ? undefined : this.deployment.options.clock;
+  }
+
+  nowMs(): number {
+    return this.clock?.nowMs() ?? Date.now();
+  }
+
+  /** Starts the workers, and pauses their commands in the proxy. */
+  async start(): Promise<void> {
+    const { deployment } = this;
+    deployment.traffic.describesStatements = true;
+    await deployment.startService();
+    this.fixedClockReason = deployment.options.clock
+      ? explainFixedProcesses(deployment.processes.listPids())
+      : "this system or its Redis cannot use libfaketime";
+    await deployment.testbed.deliveries.holdWorkers();
+    this.checkpoint = await deployment.data.makeCheckpoint();
+    this.effectList = await this.openEffectList();
+    this.initialEffectLines = await this.readEffectLines();
+    await deployment.effects.forget();
+  }
+
+  private async openEffectList(): Promise<EffectList | undefined> {
+    const { plan, supervisor, cwd } = this.deployment.options;
+    const { effects } = plan;
+    if (effects?.in === "sql") return this.database && listRows(effects.query, this.database);
+    if (effects?.in !== "command") return undefined;
+    return listLines(effects.command, { supervisor, cwd, env: await this.deployment.makeTestEnvironment() });
+  }
+
+  async takeSnapshot(): Promise<Snapshot> {
+    const { data } = this.deployment;
+    // Read the job's side effects before the data, so that the snapshot never has a side effect without the writes that preceded it.
+    const effects = await this.listEffects();
+    const keys = await listKeyCopies(data.redis);
+    const journals = new Map(
+      await data.inEachDatabase(async (database) => [database, await database.listJournal()] as const),
+    );
+    const items = indexKeysAndRows(keys, [...journals.values()].flat());
+    const keyTables = await data.readChangedKeys(this.checkpoint, [ANY_KEY], 0);
+    return { timeMs: this.nowMs(), keys, journals, items, effects, keyTables, tables: await data.readChanges() };
+  }
+
+  /** Lists the job's side effects since the data was last restored. If they are read from the data, restored ones are included. */
+  private async listEffects(): Promise<JobEffect[]> {
+    const { effects } = this.deployment.options.plan;
+    if (!isReadFromData(effects)) return await this.deployment.effects.list();
+    return subtractMultiset(await this.readEffectLines(), this.initialEffectLines)
+      .flatMap(({ text }) => jobIn(text, new RegExp(effects.pattern)) ?? [])
+      .map((identity) => ({ identity }));
+  }
+
+  private async readEffectLines(): Promise<{ text: string }[]> {
+    const lines = (await this.effectList?.read()) ?? [];
+    return lines.map((line) => ({ text: line.trim() })).filter(({ text }) => text !== "");
+  }
+
+  /**
+   * Kills the workers, restores `snapshot` if one is given, and starts new workers no earlier than `timeMs`.
+   * Resolves with the effects that existed before the new workers started.
+   */
+  async restartAt(timeMs: number, snapshot?: Snapshot): Promise<JobEffect[]> {
+    let effects: JobEffect[] = [];
+    const { processes, traffic, signal } = this.deployment;
+    await processes.crashAll(async () => {
+      // Wait until the killed workers' connections have closed, because a leftover blocking read could take the restored job.
+      for (let ms = 0; traffic.connectionCount > 0 && ms < DISCONNECT_TIMEOUT_MS; ms += 5)
+        await sleep(5, undefined, { signal });
+      traffic.gate.open();
+      if (snapshot) await this.restore(snapshot);
+      effects = await this.listEffects();
+      if (timeMs > this.nowMs()) this.clock?.set(timeMs);
+      processes.beginSchedule();
+      traffic.begin([], []);
+      traffic.isRecording = true;
+    });
+    return effects;
+  }
+
+  private async restore({ timeMs, keys, journals }: Snapshot): Promise<void> {
+    const { data, effects } = this.deployment;
+    this.clock?.set(timeMs);
+    const { tables: failed } = await data.restore({ ...this.checkpoint, keys });
+    for (const [database, journal] of journals)
+      for (const [table, rows] of groupBy(journal, ({ table }) => table))
+        if (!(await database.writeRows(rows))) failed.push(table);
+    if (failed.length > 0) throw new UntestableJob(`The table ${failed[0]} could not be restored.`);
+    await effects.forget();
+  }
+
+  /** Returns a function that sleeps, and tells how long the workers were idle since its last call. Waiting for a CPU is not idle time. */
+  createIdleMeter(): (sleepMs: number) => Promise<number> {
+    const { processes, traffic, signal } = this.deployment;
+    let polledMs = performance.now();
+    return async (sleepMs) => {
+      await sleep(sleepMs, undefined, { signal });
+      // A worker whose command is paused waits for Holdfast, and has not finished its job.
+      const isIdle = (await processes.isIdle()) && !traffic.gate.findNext(processes.listWorkerNames("any"));
+      const weight = isIdle ? 1 : BUSY_FRACTION_COUNTED_AS_IDLE;
+      const elapsedMs = performance.now() - polledMs;
+      polledMs += elapsedMs;
+      return weight * elapsedMs;
+    };
+  }
+
+  async close(): Promise<void> {
+    await this.effectList?.close?.();
+    await this.deployment.close();
+  }
+}

@@ -1,0 +1,260 @@
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, describe, expect, test } from "vitest";
+import { DEFAULT_FAULTS } from "../../../../../harness/app/default-faults.ts";
+import { appOptions } from "../../../../../harness/app/options.ts";
+import { virtualOptions } from "../../../../../harness/app/virtual/options.ts";
+import { command as appCommand } from "../../../../../harness/cli/commands/app.ts";
+import { formatHelp } from "../../../../../harness/cli/help.ts";
+import { findSubjects } from "../../../../../harness/cli/init/subjects.ts";
+import { checkApp } from "../../../../../harness/commands/app/check.ts";
+import { MODES } from "../../../../../harness/commands/app/modes.ts";
+import { prepareApp } from "../../../../../harness/commands/app/prepare.ts";
+import { appTable } from "../../../../../harness/commands/app/request.ts";
+import { commonOptions } from "../../../../../harness/commands/config/common-options.ts";
+import { appReplay } from "../../../../../harness/commands/replay/app.ts";
+import { flagName, fromFlags, resolveOptions } from "../../../../../harness/core/config/option.ts";
+import { UsageError } from "../../../../../harness/core/errors.ts";
+
+const cwd = mkdtempSync(join(tmpdir(), "holdfast-modes-"));
+for (const file of ["worker.mjs", "shop.scenario.mjs"]) writeFileSync(join(cwd, file), "");
+afterAll(() => rmSync(cwd, { recursive: true }));
+
+const context = { cwd, argv: [], file: undefined };
+const [node, python] = [
+  ["node", "worker.mjs"],
+  ["python3", "worker.py"],
+];
+const virtual = "true";
+const effect = "sent (\\S+)";
+const scenario = "shop.scenario.mjs";
+
+const toTexts = (options) => Object.fromEntries(Object.entries(options).map(([key, text]) => [key, [text]]));
+const resolve = (options, ...more) => resolveOptions(appTable, [fromFlags(toTexts(options)), ...more]);
+const dryRun = async (options, command = node) =>
+  JSON.parse((await prepareApp(resolve(options), command, context)).planText());
+
+/** Empty: the command line is accepted. */
+async function findRefusal(options, command = node) {
+  try {
+    await checkApp(resolve(options), command, context);
+    return "";
+  } catch (error) {
+    if (error instanceof UsageError && error.exitCode === 64) return error.message;
+    throw error;
+  }
+}
+
+/** A value for each option. It is the one that a user writes who is advised to add the option. */
+const SAMPLES = {
+  ...{
+    workers: "2",
+    role: "api=node worker.mjs",
+    startWithin: "5s",
+    env: "A=b",
+    postgres: "empty",
+    network: "private",
+  },
+  ...{ scenario, tests: "npm test", backgroundWithin: "1s", showOutput: "true", effect, effectFile: "sent.log" },
+  ...{ effectCommand: "cat rows", effectSql: "SELECT 1", effectHttp: "path", guarantee: "at-least-once" },
+  ...{ check: "node worker.mjs", never: "STALE", recoverWithin: "5s", answerWithin: "2s", assume: "job-names" },
+  ...{ start: "node worker.mjs", due: "1h", bullmq: "q", jobOptions: "{}", http: "true", request: "GET /" },
+  ...{ header: "A: b", data: "{}", jobs: "5", rate: "5/s", faults: "worker-kill(at=1s)", skipFaults: "reset" },
+  ...{ onlyFaults: "drop-idle", bail: "true", duration: "5s", seed: "1", topology: "cluster", sentinelName: "main" },
+  ...{ redis: "redis://127.0.0.1:6390", listen: "0", redisBin: "redis-server", virtual, time: "5s", schedules: "3" },
+  ...{ cores: "1", shard: "1/2" },
+};
+const keyOf = (flag) => Object.keys(SAMPLES).find((key) => `--${flagName(key)}` === flag);
+
+/** The options that choose the mode, and no others. */
+const choose = ({ work, isVirtual }) => ({ ...(work === "actions" && { scenario }), ...(isVirtual && { virtual }) });
+const makeValid = (mode) => ({ ...choose(mode), ...(mode.work === "jobs" && { effect }) });
+/** The fault `redeliver` needs jobs that the run adds. */
+const withQueue = (mode) => ({ ...makeValid(mode), ...(mode.work === "jobs" && { bullmq: "q" }) });
+
+/** Each way to follow the advice of a refusal, with the option that it adds or, for `--virtual`, leaves out. */
+function listAdvised(refusal, options) {
+  const lists =
+    refusal.match(/(?<=\b([Aa]dd|[Uu]se|give|replace it with|check with|done:) )(--[\w-]+(, | or )?)+/g) ?? [];
+  const ways = lists
+    .flatMap((list) => list.match(/--[\w-]+/g))
+    .map((flag) => {
+      const replaced = refusal.includes(`replace it with ${flag}`) ? ["effectSql"] : [];
+      const isOnly = refusal.includes(`${flag} as the only effect option`);
+      const kept = Object.entries(options).filter(
+        ([key]) => !replaced.includes(key) && !(isOnly && key.startsWith("effect")),
+      );
+      return { flag, next: { ...Object.fromEntries(kept), [keyOf(flag)]: SAMPLES[keyOf(flag)] } };
+    });
+  const dropped = /leave out (--virtual( and --[\w-]+)*)/i.exec(refusal)?.[1].split(" and ").map(keyOf);
+  const real = Object.fromEntries(Object.entries(options).filter(([key]) => !dropped?.includes(key)));
+  return dropped ? [...ways, { flag: "--virtual", next: real }] : ways;
+}
+
+/** Whether the refusal undoes an advice about this flag. */
+function undoes(refusal, flag) {
+  if (flag === "--virtual") return /--virtual|virtual time|a real run|warm processes|does not work/.test(refusal);
+  const names = new RegExp(`${flag}(?![\\w-])`);
+  const isRival = / both /.test(refusal) && names.test(refusal);
+  // A refusal that asks for a further option, or for other values, offers to leave this one out only as a second way.
+  return (
+    isRival ||
+    new RegExp(`(Leave out|Remove) ${names.source}|--virtual, or leave out ${names.source}`, "").test(refusal)
+  );
+}
+
+test("there is a sample for each option", () => {
+  expect(Object.keys(SAMPLES).toSorted()).toEqual(Object.keys({ ...appOptions, ...virtualOptions }).toSorted());
+});
+
+describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
+  test("--dry-run shows the mode with its defaults and faults", async () => {
+    expect(await dryRun(withQueue(mode))).toMatchObject({
+      mode: name,
+      workers: Number(mode.defaults.workers ?? 3),
+      network: mode.defaults.network,
+      possibleFaults: mode.faults,
+    });
+    expect(await dryRun({ ...makeValid(mode), workers: "5" })).toMatchObject({ workers: 5 });
+  });
+
+  test("refuses the options and faults of its row by name, and takes those that it ignores", async () => {
+    // These options choose another mode.
+    const choosers = ["tests", ...(mode.isVirtual ? [] : ["start", "bullmq"])];
+    for (const key of mode.refuses.flatMap(({ options }) => options).filter((key) => !choosers.includes(key)))
+      expect(await findRefusal({ ...makeValid(mode), [key]: SAMPLES[key] })).toContain(`--${flagName(key)}`);
+    for (const key of mode.ignores)
+      expect((await dryRun({ ...makeValid(mode), [key]: SAMPLES[key] })).ignoredFlags).toEqual([`--${flagName(key)}`]);
+    for (const onlyFaults of DEFAULT_FAULTS) {
+      const isTaken = [...mode.faults, ...mode.ignoredFaults].includes(onlyFaults);
+      const refusal = await findRefusal({ ...withQueue(mode), onlyFaults });
+      expect(refusal).toMatch(isTaken ? /^$/ : `--only-faults ${onlyFaults} does not work`);
+    }
+    expect(await findRefusal({ ...makeValid(mode), topology: "single", faults: "none", http: "false" })).toBe("");
+  });
+
+  test("no refusal advises an option that the next one refuses", async () => {
+    const changes = [
+      {},
+      ...Object.entries(SAMPLES).map(([key, text]) => ({ [key]: text })),
+      ...[{ env: "MAIL={effects}" }, { effect: "sent" }, { start: "python3 add.py" }, { onlyFaults: "worker-clock" }],
+    ];
+    const starts = [choose(mode), makeValid(mode)];
+    // Each option meets one of each kind that can make an advice wrong.
+    const backgrounds = [{}, { due: "1h" }, { bullmq: "q" }, { start: "python3 add.py" }, { schedules: "3" }];
+    backgrounds.push({ topology: "cluster" }, { effectCommand: "cat rows" }, { effectHttp: "path" }, { never: "A" });
+    const lines = starts.flatMap((start) =>
+      backgrounds.flatMap((one) => changes.map((other) => ({ ...start, ...one, ...other }))),
+    );
+    let followed = 0;
+    for (const command of [node, python])
+      for (const options of lines) {
+        const refusal = await findRefusal(options, command);
+        // What stands in the way of the other mode is no advice for this one.
+        for (const { flag, next } of listAdvised(refusal.split("\n")[0], options)) {
+          const second = (await findRefusal(next, command)).split("\n")[0];
+          if (undoes(second, flag)) expect.fail(`${JSON.stringify([options, command])}\n1. ${refusal}\n2. ${second}`);
+          followed += 1;
+        }
+      }
+    expect(followed).toBeGreaterThan(0);
+  });
+
+  test("the help names the mode", () => {
+    expect(formatHelp(appCommand, "", 200, false)).toMatch(new RegExp(`${name} +${mode.summary}`));
+  });
+
+  test.each([
+    [{ env: "MAIL={effects}/send" }, node, "--env MAIL contains {effects}"],
+    [{}, [...node, "{effects}"], "A command contains {effects}"],
+    [{ role: "api=node worker.mjs {effects}" }, node, "A command contains {effects}"],
+  ])("{effects} in %j %j needs --effect-http", async (options, command, problem) => {
+    expect(await findRefusal({ ...makeValid(mode), ...options }, command)).toContain(problem);
+    if (mode.work === "jobs")
+      expect(await findRefusal({ ...choose(mode), ...options, effectHttp: "path" }, command)).toBe("");
+  });
+});
+
+test("warm processes have four faults, and virtual time has small defaults", async () => {
+  expect((await dryRun({ scenario })).possibleFaults.toSorted()).toEqual([
+    "redeliver",
+    "reset",
+    "worker-kill",
+    "worker-stop",
+  ]);
+  expect(await dryRun({ virtual, effect, bullmq: "q" })).toMatchObject({ workers: 2, work: { jobs: 4 } });
+  expect(await dryRun({ effect, bullmq: "q" })).toMatchObject({ workers: 3, work: { jobs: 100 } });
+});
+
+test("where the clocks cannot be moved to a nightly job, the advice leads to a run that is accepted", async ({
+  onTestFinished,
+}) => {
+  const nightly = { due: "0 3 * * *", effect: "sent" };
+  const { platform } = process;
+  const runOn = (value) => void Object.defineProperty(process, "platform", { value });
+  onTestFinished(() => runOn(platform));
+  runOn("linux");
+  expect(await findRefusal(nightly, python)).toBe("");
+  expect(await findRefusal({ ...nightly, virtual }, python)).toContain("Leave out --virtual");
+  expect(await findRefusal({ ...nightly, redis: "redis://127.0.0.1:1" }, python)).toContain("Leave out --redis");
+  runOn("darwin");
+  expect(await findRefusal(nightly, node)).toContain("Add --virtual");
+  for (const options of [nightly, { ...nightly, virtual }]) {
+    const refusal = await findRefusal(options, python);
+    expect(refusal).not.toContain("--virtual");
+    expect(refusal).toMatch(/macOS.*every 10s or more often/);
+  }
+  expect(await findRefusal({ ...nightly, due: "5s" }, python)).toBe("");
+});
+
+test.each([
+  [{ virtual, effect, onlyFaults: "redis-kill" }, "use refuse, which in this mode injects"],
+  [{ virtual, tests: "npm test" }, "--tests does not work in virtual time. Leave out --virtual"],
+  [{ effect, bullmq: "q", data: '{"url":"{effects}"}' }, "--data contains {effects}"],
+])("%j is refused", async (options, text) => {
+  expect(await findRefusal(options)).toContain(text);
+});
+
+test("a variable may set the options of a search for a run that has none", async () => {
+  const variable = { kind: "environment", nameOf: () => "HARNESS_TIME", texts: { time: ["5s"] } };
+  expect((await checkApp(resolve({ effect }, variable), node, context)).mode.name).toBe("jobs on real processes");
+});
+
+async function storePlan(options, command, change = (plan) => plan) {
+  const folder = join(cwd, "harness-results", "latest");
+  mkdirSync(folder, { recursive: true });
+  const { plan } = await checkApp(resolve(options), command, context);
+  writeFileSync(join(folder, "plan.json"), JSON.stringify(change(plan)));
+  return join(folder, "plan.json");
+}
+
+test("an older plan with {effects} and no receiver replays with the empty text of its run", async () => {
+  const given = { options: toTexts({ effect, env: "MAIL={effects}/send" }), command: [...node, "--to={effects}"] };
+  const path = await storePlan({ effect }, node, (plan) => ({ ...plan, given }));
+  const { planText } = await appReplay(path, resolveOptions(commonOptions, []), context);
+  expect(JSON.parse(planText())).toMatchObject({ env: { MAIL: "/send" }, command: [...node, "--to="] });
+});
+
+test.each([
+  [{ effect }, node, ["virtual", "virtual", "real"]],
+  [{ effect, virtual }, node, ["virtual", "virtual", "real"]],
+  [{ effect }, python, ["real", "real"], "starts python3"],
+  [{ effectCommand: "cat rows" }, node, ["real", "real"], "--effect-command"],
+  [{ effect, virtual, due: "5s" }, node, ["virtual", "virtual", "real"]],
+  [{ scenario }, node, ["real", "real"]],
+  [{ scenario, virtual: "false" }, node, ["real", "real"]],
+  [{ scenario, virtual }, node, ["virtual", "virtual"]],
+])("init --ci after %j %j writes only runs that are accepted", async (options, command, expected, why) => {
+  await storePlan(options, command);
+  const [{ gate, nightly, note, needsPrivateNetwork }] = await findSubjects(cwd);
+  const lines = [gate, ...nightly.map((step) => step.command)];
+  expect(lines.map((line) => (line.includes("--virtual") ? "virtual" : "real"))).toEqual(expected);
+  expect(note ?? "").toMatch(why ?? /^$/);
+  expect(needsPrivateNetwork).toBe("scenario" in options && expected[0] === "real");
+  for (const line of lines) {
+    const flags = [...line.matchAll(/(--[\w-]+)(?: '([^']*)'| ([^-\s]\S*))?/g)];
+    const written = flags.map(([, flag, quoted, plain]) => [keyOf(flag), quoted ?? plain ?? "true"]);
+    expect(await findRefusal(Object.fromEntries(written), command), line).toBe("");
+  }
+});

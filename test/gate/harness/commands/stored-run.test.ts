@@ -1,0 +1,59 @@
+import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { findResult, findRunFolder, lastingPath } from "../../../../harness/commands/stored-run.ts";
+import { renderBundleHtml } from "../../../../reports/html/page.ts";
+import { reported } from "../../../fixtures/results/context.ts";
+import { convergeResult } from "../../../fixtures/results/converge-result.ts";
+import { lockResult } from "../../../fixtures/results/lock-result.ts";
+
+const cwd = realpathSync(mkdtempSync(join(tmpdir(), "holdfast-stored-")));
+afterAll(() => rmSync(cwd, { recursive: true }));
+
+test("a path by way of latest is that of the run itself, from the working directory", () => {
+  mkdirSync(join(cwd, "results/converge-1"), { recursive: true });
+  writeFileSync(join(cwd, "results/converge-1/plan.json"), "{}");
+  symlinkSync("converge-1", join(cwd, "results/latest"));
+  expect(lastingPath("results/latest/plan.json", cwd)).toBe("results/converge-1/plan.json");
+  expect(lastingPath("./results/converge-1/plan.json", cwd)).toBe("./results/converge-1/plan.json");
+  expect(lastingPath("../results/latest/plan.json", join(cwd, "results"))).toBe("converge-1/plan.json");
+  expect(lastingPath("results/latest/none.json", cwd)).toBe("results/latest/none.json");
+});
+
+test("a run is found by its path, or by the name that it has in the folder for results", () => {
+  const find = (named: string) => findRunFolder(named, { cwd, out: "results" });
+  const run = join(cwd, "results/converge-1");
+  expect(find("results/latest")).toBe(run);
+  expect(find("latest")).toBe(run);
+  expect(find("converge-1")).toBe(run);
+  expect(() => find("converge-2")).toThrow(
+    `There is no run at ${join(cwd, "converge-2")}, and no run with that name in ${join(cwd, "results")}.`,
+  );
+});
+
+function findInPage(name: string, page: string, suffix = "") {
+  writeFileSync(join(cwd, name), page);
+  return findResult(name + suffix, { cwd, out: "results" }).result;
+}
+
+test("an HTML report is enough to compare its run", () => {
+  const result = lockResult();
+  expect(findInPage("alone.html", reported("html", result))).toMatchObject(JSON.parse(JSON.stringify(result)));
+});
+
+test("of a bundle with several runs, one must be named", () => {
+  const page = renderBundleHtml([lockResult(), convergeResult()]);
+  expect(() => findInPage("all.html", page)).toThrow(/Name one of its runs: all.html#1 .*all.html#2/);
+  expect(findInPage("all.html", page, "#2").kind).toBe("converge");
+});
+
+test("an older report needs the result of its own run beside it", () => {
+  const result = lockResult();
+  const older = reported("html", result).replace(/<template data-result.*/, "");
+  expect(() => findInPage("older.html", older)).toThrow("Pass the run's result.json instead");
+  writeFileSync(join(cwd, "result.json"), JSON.stringify({ ...result, id: "another" }));
+  expect(() => findInPage("older.html", older)).toThrow("Pass the run's result.json instead");
+  writeFileSync(join(cwd, "result.json"), JSON.stringify(result));
+  expect(findInPage("older.html", older).id).toBe(result.id);
+});

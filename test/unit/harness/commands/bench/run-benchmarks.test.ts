@@ -1,0 +1,98 @@
+import { expect, test } from "vitest";
+import { chooseBenchmarks } from "../../../../../harness/commands/bench/benchmarks.ts";
+import { type MicroBenchmark, runBenchmarks, timeBatch } from "../../../../../harness/commands/bench/run-benchmarks.ts";
+
+const named = (name: string, more: Partial<MicroBenchmark> = {}): MicroBenchmark => ({
+  name,
+  group: "clock",
+  unit: "ns",
+  summary: name,
+  prepare: () => ({ run: () => timeBatch(10, () => Math.sqrt(2)) }),
+  ...more,
+});
+
+test("benchmarks run in turns, and each is closed; a batch counts by its operations", async () => {
+  const seen: string[] = [];
+  const closed: string[] = [];
+  const fixed = (name: string, tookMs: number, ratioTo?: string) =>
+    named(name, {
+      ...(ratioTo === undefined ? {} : { ratioTo }),
+      prepare: () => ({
+        run: () => ({ tookMs, operations: 1_000 }),
+        warning: () => (name === "b" ? "b was slow" : undefined),
+        close: async () => void closed.push(name),
+      }),
+    });
+  const { benchmarks, warnings } = await runBenchmarks([fixed("a", 1), fixed("b", 2, "a")], {
+    rounds: 2,
+    timeMs: 5,
+    signal: new AbortController().signal,
+    onProgress: ({ name, round }) => seen.push(`${name}${round}`),
+  });
+  expect(seen).toEqual(["b0", "a0", "a1", "b1", "b2", "a2"]);
+  expect(closed).toEqual(["b", "a"]);
+  // 1 ms for 1,000 operations: 1,000 ns each.
+  expect(benchmarks[0]).toMatchObject({ name: "a", unit: "ns", p50: 1_000, ratioTo: null, goal: null });
+  // Two rounds carry no interval. A batch is a mean of many: of single operations nothing is known.
+  expect(benchmarks[1]?.ratioTo).toEqual({ name: "a", ratio: 2, range: null });
+  expect(benchmarks[1]?.p99).toBe(null);
+  expect(benchmarks[1]?.rounds).toHaveLength(2);
+  expect(warnings).toEqual(["b was slow"]);
+});
+
+test("a ratio is that of rounds of one minute, however much the minutes differ", async () => {
+  const minutes = [1, 1, 9, 2, 30, 4, 1, 12];
+  const drifting = (name: string, factor: number, ratioTo?: string) =>
+    named(name, {
+      ...(ratioTo === undefined ? {} : { ratioTo }),
+      prepare: () => ({ run: () => ({ tookMs: factor * (minutes[round] ?? 1), operations: 1_000 }) }),
+    });
+  let round = 0;
+  const { benchmarks } = await runBenchmarks([drifting("a", 1), drifting("b", 1.5, "a")], {
+    rounds: 7,
+    timeMs: 1,
+    signal: new AbortController().signal,
+    onProgress: (progress) => {
+      round = progress.round;
+    },
+  });
+  const { ratio, range } = benchmarks[1]?.ratioTo ?? {};
+  expect([ratio, ...(range ?? [])]).toEqual([1.5, 1.5, 1.5].map((value) => expect.closeTo(value, 6)));
+});
+
+test("an abort keeps what was measured; an error is no figure", async () => {
+  const controller = new AbortController();
+  const options = { rounds: 3, timeMs: 5, signal: controller.signal };
+  const { benchmarks } = await runBenchmarks([named("a"), named("b")], {
+    ...options,
+    onProgress: ({ name, round }) => (name === "a" && round === 2 ? controller.abort() : undefined),
+  });
+  expect(benchmarks.map(({ rounds }) => rounds.length)).toEqual([1, 2]);
+  const broken = named("broken", {
+    prepare: () => ({
+      run() {
+        throw new Error("no lock");
+      },
+    }),
+  });
+  const fresh = { ...options, signal: new AbortController().signal, onProgress: () => {} };
+  await expect(runBenchmarks([broken], fresh)).rejects.toThrow("no lock");
+});
+
+test("names choose by their parts, with what they are set against", () => {
+  const all = [
+    named("lock/bare"),
+    named("lock/set-nx", { ratioTo: "lock/bare" }),
+    named("lock/of-npm", { ratioTo: "lock/bare", onlyByName: true }),
+    named("crdt/document/apply"),
+    named("crdt/document/receive"),
+    named("crdt/yjs/apply", { onlyByName: true }),
+  ];
+  const names = (...wanted: string[]) => chooseBenchmarks(all, wanted).map(({ name }) => name);
+  expect(names()).toEqual(["lock/bare", "lock/set-nx", "crdt/document/apply", "crdt/document/receive"]);
+  expect(names("lock/of-npm")).toEqual(["lock/bare", "lock/of-npm"]);
+  expect(names("crdt/document")).toEqual(["crdt/document/apply", "crdt/document/receive"]);
+  expect(names("crdt/yjs")).toEqual(["crdt/yjs/apply"]);
+  expect(names("crdt")).toEqual(["crdt/document/apply", "crdt/document/receive"]);
+  expect(() => names("lock/setnx")).toThrow('There is no benchmark "lock/setnx". Did you mean "lock/set-nx"?');
+});

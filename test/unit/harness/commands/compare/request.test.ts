@@ -1,0 +1,96 @@
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { readSide, sameOption, splitWords } from "../../../../../harness/commands/compare/request.ts";
+import { orderOf } from "../../../../../harness/commands/compare/run.ts";
+import { differencesOf, refusal } from "../../../../../reports/compare/compare.ts";
+import { lockResult } from "../../../../fixtures/results/lock-result.ts";
+
+let cwd: string;
+beforeAll(() => {
+  cwd = mkdtempSync(join(tmpdir(), "holdfast-side-"));
+  mkdirSync(join(cwd, "base", "dist", "harness", "cli"), { recursive: true });
+  writeFileSync(join(cwd, "base", "dist", "harness", "cli", "bin.js"), "");
+  writeFileSync(join(cwd, "fast.config.json"), "{}");
+});
+afterAll(() => rmSync(cwd, { recursive: true, force: true }));
+
+const side = (text: string, common?: string) => readSide(text, common, cwd);
+
+describe("a side of a comparison by runs", () => {
+  it("is options in quotes, of harness lock unless said", () => {
+    expect(side("--lock set-nx --ttl 2s")).toMatchObject({
+      kind: "lock",
+      args: ["--lock", "set-nx", "--ttl", "2s"],
+      foreign: false,
+      label: "--lock set-nx --ttl 2s",
+    });
+    expect(side("converge --crdt document").kind).toBe("converge");
+  });
+
+  it("is a configuration file, with or without options", () => {
+    expect(side("fast.config.json --ttl 2s").args).toEqual(["--config", join(cwd, "fast.config.json"), "--ttl", "2s"]);
+  });
+
+  it("is a build: a checkout, or its command", () => {
+    const bin = join(cwd, "base", "dist", "harness", "cli", "bin.js");
+    expect(side("base")).toMatchObject({ bin, foreign: true, args: [] });
+    expect(side(`${bin} converge --regions 4`)).toMatchObject({ bin, kind: "converge", args: ["--regions", "4"] });
+  });
+
+  it("names benchmarks by words", () => {
+    expect(side("base bench clock measure")).toMatchObject({ kind: "bench", args: ["clock", "measure"] });
+  });
+
+  it("begins with what both have in common", () => {
+    expect(side("base", "lock --rate 600").args).toEqual(["--rate", "600"]);
+    expect(side("--ttl 2s", "base --rate 600")).toMatchObject({
+      foreign: true,
+      args: ["--rate", "600", "--ttl", "2s"],
+    });
+    expect(side("", "converge --regions 4").label).toBe("converge --regions 4");
+  });
+
+  it.each([
+    ["--rounds 3", undefined, "The comparison sets --rounds itself. Pass --pairs"],
+    ["--duration=3s", undefined, "Pass --round"],
+    ["converge --time 3s", undefined, "Pass --round"],
+    ["--seed 3", undefined, "Pass --seed to harness compare"],
+    ["--no-control", undefined, "The comparison sets --control itself."],
+    ["lock --ttl 1s", "converge", "--common selects the command converge, but this argument selects lock"],
+    ["nowhere", undefined, '"nowhere" is not recognized. Expected a build'],
+  ])("%s is refused", (text, common, message) => {
+    expect(() => side(text, common)).toThrow(message);
+  });
+});
+
+it("two stored results may be compared if they have the same rate, in whatever unit it was written", () => {
+  const ran = (rate: string) => {
+    const result = lockResult();
+    return { ...result, config: { ...result.config, rate } };
+  };
+  const refused = (rate: string) => refusal(differencesOf(ran("1200/min"), ran(rate), sameOption));
+  expect(refused("1200")).toBeUndefined();
+  expect(refused("1201")).toContain("rate: 1200/min vs. 1201");
+});
+
+it("takes turns, ABBA", () => {
+  expect([1, 2, 3].map((number) => orderOf(number)[0])).toEqual(["base", "head", "base"]);
+});
+
+describe("splitWords", () => {
+  it.each([
+    ["", []],
+    ["  --rate   600 ", ["--rate", "600"]],
+    ["--job-time 'constant(3s)' --lock=\"my lock\"", ["--job-time", "constant(3s)", "--lock=my lock"]],
+    ["a\\ b '' \"\"", ["a b", "", ""]],
+    [`--faults "latency(delay=3ms), jitter(base='1ms')"`, ["--faults", "latency(delay=3ms), jitter(base='1ms')"]],
+  ])("%j", (text, words) => {
+    expect(splitWords(text)).toEqual(words);
+  });
+
+  it("refuses a quote that is not closed", () => {
+    expect(() => splitWords("--lock 'a")).toThrow("is not closed");
+  });
+});

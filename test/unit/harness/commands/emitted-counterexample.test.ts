@@ -1,0 +1,19 @@
+import { expect, test } from "vitest";
+import { callExplore } from "../../../../harness/commands/regression-test.ts";
+import { parseKnown } from "../../../../harness/commands/simulation/counterexample.ts";
+
+const counterexample = { property: "atomic", seed: 7, faults: [], trial: ["pay", "é😀"], bookkeeping: ["tokens.uses"] };
+
+test("an emitted test has the counterexample that was found, also its lists of texts", () => {
+  const [constant] = callExplore({}, { counterexample }).body.split("assertHolds");
+  expect(new Function(`${constant} return counterexample;`)()).toEqual(counterexample);
+});
+
+test("texts that 0.4.0 emitted as objects of characters are read, and other objects are refused", () => {
+  const spread = (texts) => texts.map((text) => ({ ...text }));
+  const { trial, bookkeeping } = counterexample;
+  expect(parseKnown({ ...counterexample, trial: spread(trial), bookkeeping: spread(bookkeeping) })).toEqual(
+    counterexample,
+  );
+  expect(() => parseKnown({ ...counterexample, trial: [{ name: "pay" }] })).toThrow("trial.0");
+});

@@ -1,0 +1,142 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { KNOWN_FILE } from "../../../../harness/commands/config/common-options.ts";
+import { addToKnownFile, readKnownFile } from "../../../../harness/commands/known/file.ts";
+import { loadAccepted } from "../../../../harness/commands/known/option.ts";
+
+function fileWith(content?: string | Buffer): string {
+  const folder = mkdtempSync(join(tmpdir(), "holdfast-known-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const path = join(folder, "known.yaml");
+  if (content !== undefined) writeFileSync(path, content);
+  return path;
+}
+
+const found = (faults, more = {}) => ({
+  subject: "node a.js",
+  property: "never",
+  faults,
+  message: "It said: no",
+  ...more,
+});
+const edited = `# Ask Ada first
+schema: harness.known/1
+findings:
+  - command: app # since March
+    subject: node a.js
+    property: 404
+    faults: [reset, worker-kill + partition]
+    reason: no
+`;
+
+test("what is written is read again, one entry for the faults of one property", () => {
+  const path = fileWith();
+  const findings = [
+    found(["reset"]),
+    found(["a", "b"]),
+    found([], { property: "x: 'y' # z" }),
+    found(undefined, { kind: "k" }),
+  ];
+  addToKnownFile(path, "app", findings, "");
+  expect(readKnownFile(path)).toEqual(findings.map(({ message: _, ...key }) => ({ ...key, command: "app" })));
+  expect(readFileSync(path, "utf8").match(/command:/g)).toHaveLength(3);
+});
+
+test.each([
+  ["a byte order mark and CRLF", `\ufeff${edited.replaceAll("\n", "\r\n")}`],
+  ["UTF-16", Buffer.from(`\ufeff${edited.replaceAll("\n", "\r\n")}`, "utf16le")],
+])("a file with %s keeps its comments, reasons and line ends", (_, content) => {
+  const path = fileWith(content);
+  addToKnownFile(path, "app", [found(["reset"])], "later");
+  expect(readKnownFile(path)).toMatchObject([
+    { property: "404", faults: ["reset"], reason: "no" },
+    { property: "404", faults: ["worker-kill", "partition"], reason: "no" },
+    { property: "never", reason: "later" },
+  ]);
+  const text = readFileSync(path, "utf8");
+  expect(text).toMatch(/^# Ask Ada first\r\n.*# since March/s);
+  expect(text).not.toMatch(/[^\r]\n/);
+});
+
+test.each(["", "# nothing yet", "schema: harness.known/1\nfindings:\n", '{"schema":"harness.known/1","findings":[]}'])(
+  "%j has no entries, and takes one",
+  (content) => {
+    const path = fileWith(content);
+    expect(readKnownFile(path)).toEqual([]);
+    addToKnownFile(path, "app", [found(["reset"])], "");
+    expect(readKnownFile(path)).toHaveLength(1);
+  },
+);
+
+test("secrets stay out", () => {
+  const path = fileWith();
+  addToKnownFile(
+    path,
+    "app",
+    [found([], { subject: "node a.js redis://ada:hunter2222@db", message: "redis://ada:hunter2222@db" })],
+    "",
+  );
+  expect(readFileSync(path, "utf8")).not.toContain("hunter2222");
+});
+
+test.each([
+  ["a misspelt field, which would widen the entry", edited.replace("faults", "fault"), /findings.0.*fault/],
+  ["an empty list of faults", edited.replace(/\[.*\]/, "[]"), /findings.0.faults/],
+  ["a newer version", edited.replace("/1", "/2"), /harness.known\/2/],
+  ["broken YAML", `${edited}  - [`, /line \d/],
+])("%s is refused, and the file stays", (_, content, message) => {
+  const path = fileWith(content);
+  expect(() => addToKnownFile(path, "app", [found([])], "")).toThrow(message);
+  expect(readFileSync(path, "utf8")).toBe(content);
+});
+
+test("a file may begin with any number of comments and blank lines", () => {
+  expect(readKnownFile(fileWith(`${"# a note\n\n".repeat(500)}${edited}`))).toHaveLength(2);
+});
+
+test.each([
+  ["[none]", []],
+  ["[a+b]", ["a", "b"]],
+  ["[none + a]", ["none", "a"]],
+])("the faults %s are %j", (written, faults) => {
+  expect(readKnownFile(fileWith(edited.replace(/\[.*\]/, written)))).toMatchObject([{ faults }]);
+});
+
+test.each(["[a +]", "[+ a]", "[a ++ b]"])("the faults %s are refused", (written) => {
+  expect(() => readKnownFile(fileWith(edited.replace(/\[.*\]/, written)))).toThrow(
+    "several joined with +, as in a + b",
+  );
+});
+
+test("findings share an entry only if subject, property and kind agree", () => {
+  const path = fileWith();
+  const others = [{ subject: "node b.js" }, { property: "check" }, { kind: "k" }].map((more) => found(["a"], more));
+  addToKnownFile(path, "app", [found(["a"], { message: `${"x".repeat(201)}\nmore` }), found(["b"]), ...others], "");
+  const text = readFileSync(path, "utf8");
+  expect(text.match(/command:/g)).toHaveLength(4);
+  expect(text).toContain(`example: ${"x".repeat(200)}\n`);
+  expect(text).not.toContain("\r");
+});
+
+test("--known names a file that must exist, and without it the one in the folder counts", async () => {
+  const cwd = dirname(fileWith(edited));
+  const load = (known) =>
+    loadAccepted({ values: { known }, origins: { known: { kind: "flag" } } } as never, { cwd, file: undefined });
+  expect(await load(undefined)).toEqual([]);
+  expect(await load("known.yaml")).toHaveLength(2);
+  await expect(load("other.yaml")).rejects.toThrow("there is no file");
+  writeFileSync(join(cwd, KNOWN_FILE), edited);
+  expect(await load(undefined)).toHaveLength(2);
+  expect(await load("none")).toEqual([]);
+});
+
+test("entries stand apart, in the form of a block", () => {
+  const path = fileWith("schema: harness.known/1\nfindings: []\n");
+  addToKnownFile(path, "app", [found(["a", "b"]), found([], { property: "p" })], "why");
+  const entry = (property, faults) =>
+    `  - command: app\n    subject: node a.js\n    property: ${property}\n    faults:\n      - ${faults}\n` +
+    `    example: "It said: no"\n    reason: why\n`;
+  expect(readFileSync(path, "utf8")).toContain(`findings:\n${entry("never", "a + b")}\n${entry("p", "none")}`);
+});

@@ -1,0 +1,106 @@
+import { tmpdir } from "node:os";
+import { expect, test } from "vitest";
+import { lockTable, makeLockRequest } from "../../../../../harness/commands/lock/request.ts";
+import { fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/option.ts";
+import { turnsOf } from "../../../../../harness/lock/run/turns.ts";
+
+const request = (flags: Given["texts"] = {}) =>
+  makeLockRequest(resolveOptions(lockTable, [fromFlags({ seed: ["1"], ...flags })]), {
+    cwd: tmpdir(),
+    argv: ["lock"],
+    file: undefined,
+  });
+
+/** What the plan leaves for the pause between two rounds, in which workers connect and servers are emptied, ms. */
+const PAUSE_MS = 1_000;
+
+test("the default run is planned to take no longer than 90 s", async () => {
+  const { plan } = await request();
+  const turns = turnsOf(plan);
+  expect(turns.map(({ arm }) => arm.name)).toEqual(expect.arrayContaining(["none", "set-nx"]));
+  expect(plan.trials?.length).toBeGreaterThan(0);
+  const plannedMs = turns.reduce((sum, turn) => sum + turn.plan.roundMs + PAUSE_MS, 0);
+  expect(plannedMs).toBeLessThanOrEqual(90_000);
+});
+
+test("the default faults need no permission on a server of somebody else", async () => {
+  const { plan } = await request({ redis: ["redis://127.0.0.1:1"] });
+  const names = plan.rounds.flatMap(({ faults }) => faults.map(({ name }) => name));
+  expect(names).toEqual(expect.arrayContaining(["partition", "worker-stop"]));
+  await expect(request({ redis: ["redis://127.0.0.1:1"], faults: ["redis-pause(for=1s)"] })).rejects.toThrow(
+    "would affect other clients",
+  );
+});
+
+test("a sweep of keys lets one cycle of each worker compete, and has no trials", async () => {
+  const { sweep, searchedLocks, replay } = await request({ sweep: ["keys=8,1"] });
+  const plan = sweep!.planOf({ ...sweep!.first, value: 8 });
+  expect(sweep!.first.value).toBe(1);
+  expect(plan.load).toEqual({ kind: "max", inFlight: 1, hotKeys: { count: 8, holdMs: 2, retryAfterMs: 10 } });
+  expect([plan.trials, searchedLocks]).toEqual([undefined, []]);
+  expect(replay).toBe("npx harness lock --sweep keys=8,1 --seed 1");
+});
+
+test("a sweep of the rate has one baseline and no faults, and begins at the given rate", async () => {
+  const { plan } = await request({ sweep: ["rate"], rate: ["100/s"] });
+  expect(plan.arms.map(({ name }) => name)).toEqual(["none", "set-nx"]);
+  expect(plan.rounds.map(({ arrivals, faults }) => [arrivals.length, faults.length])).toEqual([
+    [150, 0],
+    [150, 0],
+  ]);
+});
+
+const faultsOf = async (flags: Given["texts"]) =>
+  (await request(flags)).plan.rounds.map(({ faults }) => faults.map(({ id: _, ...fault }) => fault));
+
+test("--jitter, --pause and --clock-offset change their sizes, and keep the rest of the plan", async () => {
+  const { plan } = await request();
+  const expected = structuredClone(plan);
+  for (const { faults } of expected.rounds) {
+    const named = (name: string) => faults.find((fault) => fault.name === name)!;
+    Object.assign(named("latency").parameters, { p99: 50 });
+    Object.assign(named("redis-pause"), { forMs: 1_000 });
+    Object.assign(named("worker-clock").parameters, { offset: -5_000 });
+  }
+  expect((await request({ jitter: ["50ms"], pause: ["1s"], clockOffset: ["-5s"] })).plan).toEqual(expected);
+  expect((await request({ jitter: ["1.5ms"], pause: ["2s"], clockOffset: ["1m"] })).plan).toEqual(plan);
+  expect((await faultsOf({ jitter: ["50us"] }))[0]![0]!.parameters).toMatchObject({ base: 0.05, p99: 0.05 });
+});
+
+test.each([
+  ["jitter", "latency", {}],
+  ["pause", "redis-pause", {}],
+  ["pause", "partition", { redis: ["redis://127.0.0.1:1"] }],
+  ["clockOffset", "worker-clock", {}],
+])("%s 0 leaves out %s, and the other faults keep their times and targets", async (flag, name, flags) => {
+  const all = await faultsOf(flags);
+  expect(all[0]!.map((fault) => fault.name)).toContain(name);
+  const others = all.map((faults) => faults.filter((fault) => fault.name !== name));
+  expect(await faultsOf({ ...flags, [flag]: ["0"] })).toEqual(others);
+});
+
+test("a long pause makes the rounds longer, and the worker still stops after it", async () => {
+  const { plan } = await request({ pause: ["20s"] });
+  expect(plan.roundMs).toBe(23_000);
+  expect(plan.rounds[0]!.faults.slice(2)).toMatchObject([
+    { name: "redis-pause", trigger: { atMs: 400 }, forMs: 20_000 },
+    { name: "worker-stop", trigger: { atMs: 20_550 }, forMs: 2_400 },
+  ]);
+  await expect(request({ pause: ["20s"], duration: ["15s"] })).rejects.toThrow("that fits 3 rounds is 66s");
+});
+
+test("a size changes a profile that stands among other faults", async () => {
+  const [faults] = await faultsOf({ pause: ["1s"], faults: ["incident, worker-kill(at=1s)"] });
+  expect(faults).toContainEqual(expect.objectContaining({ name: "redis-pause", forMs: 1_000 }));
+});
+
+test.each([
+  [{ jitter: ["50ms"], faults: ["redis-pause(for=1s)"] }, "write jitter(base=200us, p99=50ms) in --faults"],
+  [{ pause: ["1s"], faults: ["harsh"] }, "--pause changes only the fault profile default or incident"],
+  [{ pause: ["0"], faults: ["none"] }, "remove --pause and name only the faults that you want"],
+  [{ clockOffset: ["1m"], preset: ["incident"] }, "write worker-clock(offset=+60s, target=worker:any) in --faults"],
+  [{ jitter: ["5ms"], rate: ["max"] }, "--rate max measures only performance, without faults: remove either --jitter"],
+  [{ pause: ["1s"], sweep: ["rate"] }, "--sweep measures only performance, without faults: remove either --pause"],
+])("a size beside faults that it cannot change is refused: %j", async (flags, way) => {
+  await expect(request(flags)).rejects.toThrow(way);
+});

@@ -1,0 +1,75 @@
+import { connect } from "node:net";
+import { expect, test } from "vitest";
+import { tryMakingLock } from "../../../../../harness/commands/module-probe/make-lock.ts";
+import type { LockContext, LockModule } from "../../../../../harness/contracts/lock-adapter.ts";
+
+const make = (createLock: unknown) => tryMakingLock({ createLock } as Partial<LockModule>, "my.ts", {});
+const lock = {
+  capabilities: { renewal: "manual", fencing: "none", nodes: 1, client: "any" },
+  extend: () => {},
+  acquire: () => {},
+  release: () => {},
+  redisKeys: () => [],
+  close: async () => {},
+};
+
+test.each([
+  ["an empty object", () => ({}), "the lock created by my.ts lacks `acquire`, `release`, `redisKeys`"],
+  ["null", async () => null, "createLock() in my.ts returned null; it must return a lock, or a promise of one"],
+  ["nothing", () => {}, "createLock() in my.ts returned nothing; it must return a lock, or a promise of one"],
+  ["no capabilities", () => ({ ...lock, capabilities: null }), "the lock created by my.ts has no `capabilities`"],
+  [
+    "a key outside of the run's own",
+    () => ({ ...lock, redisKeys: (key: string) => [{ node: 1, db: 0, key: `mine:${key}` }] }),
+    "my.ts locks the key mine:holdfast-key-1, which does not contain the `keyPrefix` passed to createLock. " +
+      "A run may write only keys with that prefix. Include `keyPrefix` in the key",
+  ],
+])("%s is no lock", async (_what, createLock, flaw) => {
+  expect(await make(createLock)).toEqual({ flaw });
+});
+
+test("a library's own prefix before the run's is no flaw", async () => {
+  const redisKeys = (keyPrefix: string) => (key: string) => [{ node: 1, db: 0, key: `mutex:${keyPrefix}${key}` }];
+  const made = await make(({ keyPrefix }: LockContext) => ({ ...lock, redisKeys: redisKeys(keyPrefix) }));
+  expect(made.flaw).toBeUndefined();
+});
+
+test("a lock is one, says what it can do, and is closed", async () => {
+  let isClosed = false;
+  const close = async () => {
+    isClosed = true;
+  };
+  expect(await make(() => ({ ...lock, close }))).toEqual({ capabilities: lock.capabilities });
+  expect(isClosed).toBe(true);
+});
+
+test.each([
+  [
+    "throws",
+    () => {
+      throw new Error("no Redis here");
+    },
+  ],
+  ["never resolves", () => new Promise(() => {})],
+  [
+    "waits for the server's first word",
+    ({ nodes: [node] }: LockContext) =>
+      new Promise((_, reject) => {
+        const socket = connect({ host: node!.host, port: node!.port });
+        socket
+          .on("data", () => {})
+          .on("error", reject)
+          .unref();
+      }),
+  ],
+])("one that %s is left to the run", async (_what, createLock) => {
+  expect(await make(createLock)).toEqual({});
+});
+
+test("one that closes for ever is left to the run", async () => {
+  expect((await make(() => ({ ...lock, close: () => new Promise(() => {}) }))).flaw).toBeUndefined();
+});
+
+test("a module without createLock is not for this to judge", async () => {
+  expect(await tryMakingLock({}, "my.ts", {})).toEqual({});
+});

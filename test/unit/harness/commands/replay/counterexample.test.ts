@@ -1,0 +1,33 @@
+import { expect, test } from "vitest";
+import { aboutDefect, outcomeOf } from "../../../../../harness/commands/replay/defect.ts";
+import type { LockPlan } from "../../../../../harness/contracts/lock-plan.ts";
+import { NO_CONTROL } from "../../../../../harness/lock/result/status.ts";
+import type { LockResult } from "../../../../../harness/results/lock-schema.ts";
+import { headline } from "../../../../../reports/summary/lock.ts";
+import { lockResult, overlapFinding } from "../../../../fixtures/results/lock-result.ts";
+
+const defect = { tag: "ownership: deleted", title: "A worker deleted the lock of another worker", inherent: false };
+const unknown: LockResult = { ...lockResult(), status: "unknown", statusReason: NO_CONTROL, findings: [] };
+
+test("the headline names the defect that was asked for", () => {
+  const findings = ["extended", "deleted"].map((kind) => ({ ...overlapFinding(), check: "ownership", class: kind }));
+  expect(headline(aboutDefect({ ...unknown, status: "failed", findings }, defect))).toMatch(/^A worker deleted/);
+});
+
+test("the verdict asks for no control, and keeps other doubts", () => {
+  expect(aboutDefect(unknown, defect).statusReason).not.toContain("baseline");
+  expect(aboutDefect({ ...unknown, statusReason: "Redis died." }, defect).statusReason).toBe("Redis died.");
+});
+
+test("another run is no advice if the lock did not send the command that a fault waits for", () => {
+  const plan = { rounds: [{ faults: [{ id: "f1", trigger: { kind: "on", event: "command" } }] }] };
+  const said = (injectedAtMs: number | null) =>
+    outcomeOf(
+      defect,
+      { ...unknown, faults: [{ ...unknown.faults[0]!, id: "f1", injectedAtMs }] },
+      plan as unknown as LockPlan,
+    );
+  expect(said(null)).toMatch(/never sent the command.*regression test/);
+  expect(said(null)).not.toContain("another run");
+  expect(said(5)).toContain("another run");
+});

@@ -1,0 +1,34 @@
+import { expect, test } from "vitest";
+import { lockTable } from "../../../../harness/commands/lock/request.ts";
+import { replayCommand } from "../../../../harness/commands/request.ts";
+import { fromEnvironment, fromFlags, resolveOptions, shellQuote } from "../../../../harness/core/config/option.ts";
+
+test("has what differs from the defaults, wherever it came from, and the seed", () => {
+  const flags = fromFlags({
+    jobTime: ["constant(3s)"],
+    lock: ["set-nx", "./my lock.ts"],
+    preset: ["incident"],
+    redis: ["redis://user:secret@host:6379/0"],
+    allowFaultsOnExternal: ["true"],
+    json: ["true"],
+    out: ["elsewhere"],
+  });
+  const sources = [flags, fromEnvironment(lockTable, { HARNESS_WORKERS: "6" })];
+  const again = replayCommand("lock", lockTable, resolveOptions(lockTable, sources), { seed: 7 });
+  // Other tests of this process may have taken the name of the variable.
+  expect(again.replace(/\$\w+/, "$VARIABLE")).toBe(
+    "npx harness lock --workers 6 --job-time 'constant(3s)' --lock set-nx --lock './my lock.ts' --preset incident " +
+      '--allow-faults-on-external --redis "redis://user:$VARIABLE@host:6379/0" --seed 7',
+  );
+});
+
+test("quotes for the shell only what needs it", () => {
+  expect(shellQuote("20/s")).toBe("20/s");
+  expect(shellQuote("it's")).toBe("'it'\\''s'");
+  expect(shellQuote("")).toBe("''");
+});
+
+test.each(["false", "0", "off"])("a flag that was switched off by %s stays off", (text) => {
+  const options = resolveOptions(lockTable, [fromEnvironment(lockTable, { HARNESS_CONTROL: text })]);
+  expect(replayCommand("lock", lockTable, options)).toBe("npx harness lock --no-control");
+});

@@ -1,0 +1,132 @@
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import type { CommandIo } from "../../../../harness/commands/io.ts";
+import { type Run, recordRun } from "../../../../harness/commands/run.ts";
+import { UsageError } from "../../../../harness/core/errors.ts";
+import type { BenchResult } from "../../../../harness/results/bench-schema.ts";
+import { createRunFolder, type RunFolder, readResult } from "../../../../harness/results/store.ts";
+
+let out: string;
+beforeEach(() => {
+  out = mkdtempSync(join(tmpdir(), "holdfast-run-"));
+});
+afterEach(() => {
+  vi.useRealTimers();
+  rmSync(out, { recursive: true });
+});
+
+const stored = () => readResult(join(out, "latest"));
+const refusal = new UsageError("The module is wrong.");
+
+/** A run that has begun. Its work records something by adding a warning. */
+function record(
+  work: (run: Run<"bench">, warnings: string[]) => void,
+  { signal = new AbortController().signal, folder }: { signal?: AbortSignal; folder?: RunFolder } = {},
+) {
+  const ignore = () => {};
+  const io: CommandIo = {
+    stdout: ignore,
+    stderr: ignore,
+    setRunFolder: ignore,
+    progress: { update: ignore, announce: () => {}, note: ignore, end: ignore },
+    environment: {},
+    cwd: out,
+    argv: [],
+    colour: { stdout: false, stderr: false },
+    width: 100,
+    signal,
+  };
+  const request = { argv: [], outFolder: out, reporters: [], json: false };
+  return recordRun({ kind: "bench", request, io, folder }, async (run) => {
+    const warnings: string[] = [];
+    const soFar = (statusReason: string): BenchResult => ({
+      schema: "harness.result/1",
+      kind: "bench",
+      ...run.envelope(),
+      status: "interrupted",
+      statusReason,
+      seed: 0,
+      config: {},
+      replay: "",
+      findings: [],
+      benchmarks: [],
+      warnings,
+    });
+    run.begin(soFar);
+    work(run, warnings);
+    return { ...soFar("Done."), status: "passed" };
+  });
+}
+
+test("the result is stored before, during and after the work", async () => {
+  const seen: unknown[] = [];
+  await record((run, warnings) => {
+    seen.push(stored());
+    warnings.push("one");
+    run.save();
+    seen.push(stored());
+  });
+  expect([...seen, stored()]).toMatchObject([
+    { status: "interrupted", warnings: [] },
+    { status: "interrupted", warnings: ["one"] },
+    { status: "passed", warnings: ["one"] },
+  ]);
+});
+
+test("the progress is stored every few seconds", async () => {
+  vi.useFakeTimers({ toFake: ["performance"] });
+  const phases: unknown[] = [];
+  await record((run) => {
+    for (const round of [1, 2, 3]) {
+      vi.advanceTimersByTime(3_000);
+      run.showAndSave({ phase: `round ${round}`, elapsedMs: 0 });
+      phases.push(/round \d/.exec(stored().statusReason)?.[0]);
+    }
+  });
+  expect(phases).toEqual([undefined, "round 2", "round 2"]);
+});
+
+test("if the work throws, the result has the error and what was recorded", async () => {
+  const error = new Error("A thread died");
+  const recorded = await record((_, warnings) => {
+    warnings.push("one");
+    throw error;
+  });
+  expect(recorded.error).toBe(error);
+  expect(stored()).toMatchObject({ status: "interrupted", statusReason: "A thread died.", warnings: ["one"] });
+});
+
+test("a signal that ends the work is no error", async () => {
+  const signal = AbortSignal.abort(refusal);
+  expect(await record(() => signal.throwIfAborted(), { signal })).toMatchObject({
+    error: undefined,
+    result: { status: "interrupted" },
+  });
+});
+
+function refuse(): never {
+  throw refusal;
+}
+
+test("a run that is refused before it recorded anything leaves no folder", async () => {
+  await expect(record(refuse)).rejects.toBe(refusal);
+  expect(readdirSync(out)).toEqual([]);
+});
+
+test.each<[string, (run: Run<"bench">) => void]>([
+  ["saved", (run) => run.save()],
+  ["wrote a file", (run) => run.folder.writeFile("history.ndjson", "")],
+])("a run that is refused after it %s keeps its folder", async (_, write) => {
+  await record((run) => {
+    write(run);
+    refuse();
+  });
+  expect(stored().statusReason).toBe(refusal.message);
+});
+
+test("the folder of an earlier run is never removed", async () => {
+  await record(refuse, { folder: createRunFolder({ out, kind: "bench" }) });
+  expect(stored().statusReason).toBe(refusal.message);
+});

@@ -1,0 +1,50 @@
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { codeFacts } from "../../../../harness/commands/version.ts";
+
+let folder: string;
+let commits: string[];
+const git = (cwd: string, ...args: string[]) =>
+  execFileSync("git", ["-c", "user.name=t", "-c", "user.email=t@example.org", ...args], {
+    cwd,
+    encoding: "utf8",
+  }).trim();
+
+/** A repository on the branch feature, and beside it a checkout of its first commit without a branch, as CI makes it. */
+beforeAll(() => {
+  folder = mkdtempSync(join(tmpdir(), "holdfast-code-"));
+  const head = join(folder, "head");
+  mkdirSync(head);
+  git(head, "init", "-q", "-b", "feature");
+  writeFileSync(join(head, "lock.ts"), "1");
+  git(head, "add", ".");
+  git(head, "commit", "-qm", "one");
+  git(head, "worktree", "add", "-q", "--detach", "../base");
+  writeFileSync(join(head, "lock.ts"), "2");
+  git(head, "commit", "-qam", "two");
+  commits = [git(join(folder, "base"), "rev-parse", "HEAD"), git(head, "rev-parse", "HEAD")];
+});
+
+afterAll(() => rmSync(folder, { recursive: true, force: true }));
+
+const facts = (argv: string[], environment = {}) => codeFacts(argv, { cwd: join(folder, "head"), environment });
+
+test("a run is named by the branch and the commit of its folder, or of the module under test", () => {
+  const [base, head] = commits;
+  expect(facts(["lock", "--lock", "set-nx"])).toEqual({ commit: head, branch: "feature", dirty: false });
+  expect(facts(["lock", "--lock", "../base/lock.ts(retries=3)"])).toEqual({ commit: base, branch: null, dirty: false });
+});
+
+test("CI says what a commit without a branch is called, and nothing of other commits", () => {
+  const ofPullRequest = { GITHUB_SHA: commits[0], GITHUB_REF_NAME: "42/merge" };
+  expect(facts(["lock", "--lock=../base/lock.ts"], ofPullRequest)?.branch).toBe("#42");
+  const ofAnother = { GITHUB_SHA: commits[1], GITHUB_REF_NAME: "42/merge" };
+  expect(facts(["lock", "--lock=../base/lock.ts"], ofAnother)?.branch).toBeNull();
+});
+
+test("outside of a repository there is no such name", () => {
+  expect(codeFacts(["lock"], { cwd: folder, environment: {} })).toBeUndefined();
+});

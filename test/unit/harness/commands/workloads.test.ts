@@ -1,0 +1,40 @@
+import { expect, test } from "vitest";
+import { findWorkload, parseWorkloadText } from "../../../../harness/commands/workloads.ts";
+
+test.each([
+  ["set-nx", { place: "set-nx", isFile: false, options: {} }],
+  ["./my-lock.ts", { place: "./my-lock.ts", isFile: true, options: {} }],
+  ["my-lock.cjs", { place: "my-lock.cjs", isFile: true, options: {} }],
+  [
+    "my-lock.ts(retries=3, fast=true, every=2s, name='a b')",
+    { place: "my-lock.ts", isFile: true, options: { retries: 3, fast: true, every: "2s", name: "a b" } },
+  ],
+])("%s", (text, parsed) => {
+  expect(parseWorkloadText(text)).toEqual(parsed);
+});
+
+test("an option that counts in ms takes a unit", () => {
+  expect(parseWorkloadText("set-nx-renewing(renewEveryMs=2s)").options).toEqual({ renewEveryMs: 2_000 });
+  expect(parseWorkloadText("set-nx-renewing(renewEveryMs=500)").options).toEqual({ renewEveryMs: 500 });
+  expect(() => parseWorkloadText("x(renewEveryMs=soon)")).toThrow('"soon" is not a valid duration');
+});
+
+test("an option without a value is refused", () => {
+  expect(() => parseWorkloadText("set-nx(retries)")).toThrow('"retries" is not a valid option; write name=value.');
+});
+
+test("versions of a library that ships are one data type, each with its package", () => {
+  const { ref } = findWorkload("crdt", "automerge@2.0.2,automerge@3.5.0", "/");
+  expect(ref).toMatchObject({
+    name: "automerge@2.0.2,automerge@3.5.0",
+    packages: ["@automerge/automerge@2.0.2", "@automerge/automerge@3.5.0"],
+  });
+  expect(() => findWorkload("crdt", "document@1.0.0", "/")).toThrow("there is no such crdt");
+});
+
+test("a library is taken in an exact version", () => {
+  expect(findWorkload("crdt", "yjs@13.5.0", ".").ref.packages).toEqual(["yjs@13.5.0"]);
+  for (const text of ["yjs@latest", "yjs@^13", "yjs@13"]) {
+    expect(() => findWorkload("crdt", text, ".")).toThrow(/name an exact version, such as yjs@\d+\.\d+\.\d+\./);
+  }
+});

@@ -1,0 +1,86 @@
+import { expect, test } from "vitest";
+import { addCall } from "../../../../../harness/commands/workloads.ts";
+import { adaptByCall } from "../../../../../harness/lock/call/call.ts";
+import { proposeCall } from "../../../../../harness/lock/call/propose-call.ts";
+
+const context = { nodes: [], keyPrefix: "run:", clock: Date, options: {} };
+const { signal } = new AbortController();
+const make = async (module: Record<string, unknown>, call: string) =>
+  await adaptByCall(module, call, "my.js").createLock(context);
+
+async function cycle(module: Record<string, unknown>, call: string) {
+  const lock = await make(module, call);
+  const grant = await lock.acquire("a", 1_200, { signal });
+  return grant.outcome === "granted" ? (await lock.release("a", grant.token)).outcome : grant.outcome;
+}
+
+test.each([
+  ["withLock(work, name, ttlMs)", ["run:a", 1_200], true],
+  ["withLock(work, name, ttlSeconds)", ["run:a", 2], true],
+  ["withLock(work, { key: name, ttlMs, mode: 'a b' })", [{ key: "run:a", ttlMs: 1_200, mode: "a b" }], true],
+  ["withLock(work, [name])", [["run:a"]], undefined],
+  ["locks.withLock(work, name)", ["run:a"], undefined],
+  ["withLock(async () => work(), name)", ["run:a"], undefined],
+  [
+    "withLock(async ({ held = true }) => { const done = await work(); return held && done; }, name)",
+    ["run:a"],
+    undefined,
+  ],
+  ["withLock(work, ttlMs > 0 ? name : null, 'a; default(b)', Math.min(ttlMs, 5))", ["run:a", "a; default(b)", 5], true],
+  ["default(work, name)", ["run:a"], undefined],
+])("%s passes on its arguments", async (call, expected, keepsTtl) => {
+  const calls: unknown[] = [];
+  const withLock = (work: (handle: object) => unknown, ...args: unknown[]) => calls.push(args) && work({});
+  const module = { withLock, locks: { withLock }, default: withLock };
+  expect(await cycle(module, call)).toBe("released");
+  expect(calls).toEqual([expected]);
+  expect((await make(module, call)).capabilities.keepsTtl).toBe(keepsTtl);
+});
+
+test("a pair releases with what its first step returned, or took", async () => {
+  const seen: unknown[] = [];
+  const module = { take: async (token?: string) => seen.push(token) && "T", free: (token: string) => seen.push(token) };
+  await cycle(module, "token = take(name); free(token)");
+  expect(seen.splice(0)).toEqual(["run:a", "T"]);
+  await cycle(module, "take(token, name); free(token)");
+  expect(seen).toEqual([expect.stringMatching(/^[\da-f-]{36}$/), seen[0]]);
+});
+
+test.each([[null], [false], [0], [{ acquired: false }]])("a pair that returns %j refuses", async (answer) => {
+  expect(await cycle({ take: async () => answer }, "lock = take(name); lock.release()")).toBe("refused");
+});
+
+test.each([
+  ["withLock", "it lacks the arguments"],
+  ["withLock(name, work", "it is not valid JavaScript"],
+  ["withLock(ttlMs, work)", "does not pass `name`"],
+  ["withLock(name, (work) => work())", "needs either the `work` callback or a second statement"],
+  ["withLock(name, ttlMs)", "needs either the `work` callback or a second statement"],
+  ["withLock(name); withLock(name, token)", "neither passes nor assigns `token`"],
+  ["withLock(name, ttl, work)", "`ttl` is neither an export of my.js (withLock)"],
+  ["withLock.run(name, work)", "`withLock.run` in my.js is not a function"],
+])("%s is refused", (call, message) => {
+  expect(() => adaptByCall({ withLock() {} }, call, "my.js")).toThrow(message);
+});
+
+test.each([
+  ["{ withLock(key, ttl, fn) {} }", "withLock(name, ttlMs, work)"],
+  ["{ locks: new (class { run(resource, task, ttlSeconds = 30) {} })() }", "locks.run(name, work, ttlSeconds)"],
+  ["{ withLock(key, fn, { ttl = 5, retries } = {}) {} }", "withLock(name, work, { ttl: ttlMs })"],
+  [
+    "{ acquireLock(key, ttlMs) {}, releaseLock(key, token) {} }",
+    "token = acquireLock(name, ttlMs); releaseLock(name, token)",
+  ],
+  ["{ add(a, b) {} }", undefined],
+])("the exports %s suggest a call", (source, call) => {
+  expect(proposeCall(new Function(`return ${source}`)())).toBe(call);
+});
+
+test("the call goes to the files among the locks", () => {
+  const call = "f(name, work)";
+  const own = "./b.js(call=g(name, work))";
+  expect(addCall(["set-nx", "./a.js", own], call, {})).toEqual(["set-nx", `./a.js(call=${call})`, own]);
+  expect(() => addCall(["set-nx"], call, {})).toThrow("it needs the file of your lock");
+  const origins = { call: { kind: "file", detail: "" }, lock: { kind: "flag", detail: "" } } as const;
+  expect(addCall(["./adapter.js"], call, origins)).toEqual(["./adapter.js"]);
+});
