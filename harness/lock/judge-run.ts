@@ -6,9 +6,10 @@ import { duration } from "../core/words.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
 import { isExact, MAX_LATE_NS, subtractPauses, traceLateness } from "../history/trace-times.ts";
 import { tagOf, uniteFindings } from "../results/causes.ts";
-import type { ArmResult, ExploredLock, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
+import type { ArmResult, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
 import { mergeProperties } from "../verdict/verdict.ts";
+import { judgeBenchmarkCrashes } from "./benchmark/crashes.ts";
 import { checkRegistry, gravestFirst } from "./checks/registry.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
 import { judgeLock, type LockCheckResults, limitLines } from "./judge.ts";
@@ -44,10 +45,16 @@ interface JudgedRun
   checks: string[];
 }
 
-interface RunOptions {
+/** The results of the phases that are not in the history: the search in virtual time, and the benchmarks. */
+export type OtherPhases = Pick<LockResult, "explored" | "costs" | "latency" | "fullLoad" | "benchmarkCrashes">;
+
+export function pickOtherPhases({ explored, costs, latency, fullLoad, benchmarkCrashes }: OtherPhases): OtherPhases {
+  const lists = Object.entries({ explored, costs, latency, fullLoad, benchmarkCrashes });
+  return Object.fromEntries(lists.filter(([, list]) => list?.length));
+}
+
+interface RunOptions extends OtherPhases {
   scenarios: readonly Scenario[];
-  /** The results of the searches in virtual time. */
-  explored?: readonly ExploredLock[] | undefined;
   /** The user's own checks. */
   checks?: readonly Check[] | undefined;
 }
@@ -56,7 +63,10 @@ interface RunOptions {
 export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOptions): LockResult {
   const warnings = [...(meta.warnings ?? []), ...traceWarnings(run)];
   const unknown = [...(meta.unknown ?? []), ...unansweredServers(run.armRounds)];
-  return assembleLockResult(run, judgeRun(run, options), { ...meta, unknown, warnings });
+  return {
+    ...assembleLockResult(run, judgeRun(run, options), { ...meta, unknown, warnings }),
+    ...pickOtherPhases(options),
+  };
 }
 
 const NOT_BRIDGED =
@@ -65,17 +75,18 @@ const NOT_BRIDGED =
 /** Judges the comparison and each trial, each by its own plan. */
 export function judgeRun(
   { plan, armRounds }: CheckedRun,
-  { scenarios, explored = [], checks = [] }: RunOptions,
+  { scenarios, explored = [], benchmarkCrashes = [], checks = [] }: RunOptions,
 ): JudgedRun {
   const comparison = judgeLock({ plan, armRounds: roundsOfPlan(armRounds, plan) }, { checks });
   const trials = judgeTrials(plan.trials ?? [], armRounds, { scenarios, checks });
   const all = [comparison, ...trials];
-  const real = uniteFindings(all.map(({ findings }) => findings));
+  const crashes = judgeBenchmarkCrashes(benchmarkCrashes);
+  const real = uniteFindings([...all, crashes].map(({ findings }) => findings));
   const searched = explored.flatMap(({ findings = [] }) => findings as Finding[]);
   const isNew = (one: Finding) =>
     !one.inherent && !real.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
   const findings = gravestFirst([...real, ...searched.filter(isNew)]);
-  const properties = mergeProperties([...all, ...explored].flatMap((one) => one.properties ?? []));
+  const properties = mergeProperties([...all, crashes, ...explored].flatMap((one) => one.properties ?? []));
   const isExplained = (one: Finding) => findings.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
   return {
     properties,

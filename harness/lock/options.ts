@@ -336,6 +336,11 @@ export const lockOptions = {
     examples: ["redis://127.0.0.1:6379/3"],
     summary: "Use these Redis servers instead of starting new ones",
   }),
+  allowSaturation: flag({
+    group: servers,
+    summary:
+      "Also measure peak throughput on the --redis servers. This puts them under full load for about ten seconds",
+  }),
   runtime: option({
     group: servers,
     type: oneOf("process", "docker"),
@@ -440,6 +445,8 @@ const rules: readonly Rule[] = [
       : undefined,
   ({ allowFaultsOnExternal, redis }) =>
     allowFaultsOnExternal && redis.length === 0 ? "--allow-faults-on-external requires --redis." : undefined,
+  ({ allowSaturation, redis }) =>
+    allowSaturation && redis.length === 0 ? "--allow-saturation requires --redis." : undefined,
   ({ commandTimeout, ttl }) =>
     commandTimeout !== undefined && commandTimeout >= ttl
       ? `--command-timeout ${formatDurationMs(commandTimeout)} is not shorter than the TTL of ${formatDurationMs(ttl)}: ` +

@@ -197,6 +197,8 @@ const armSchema = armFiguresSchema.extend({
   changedDefaults: z.array(changedDefaultSchema).optional(),
   /** The lease of a lock inside the queue. Other locks have the TTL of the plan. */
   ttlMs: z.number().optional(),
+  /** The longest TTL that Redis saw, if the lock chose another one than it was given. */
+  givenTtlMs: z.number().optional(),
   /** Whether a command of the lock carried a time of day. Absent: there is no trace. */
   sendsTimeOfDay: z.boolean().optional(),
   /** True: the lock runs a function while it is held, so a wrapper turned it into acquire and release. Only with `--rate max`. */
@@ -368,7 +370,54 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
   /** The same calls in consecutive parts of equal length. Their spread shows how noisy the machine was. */
   slices: z.array(timedCallsSchema),
   /** A separate phase with one Redis pause. Latency counts from each request's scheduled time, so it includes queueing. */
-  underPause: z.object({ pauseMs: z.number(), phaseMs: z.number(), acquire: latencySchema }).optional(),
+  underPause: z
+    .object({
+      pauseMs: z.number(),
+      phaseMs: z.number(),
+      /** The granted calls. Before 0.7, every call that returned. */
+      acquire: latencySchema,
+      /** Calls that threw, or were refused although their key was free. Absent before 0.7. */
+      errors: z.int().optional(),
+      /** Requests that had no answer at the end of the phase. Absent before 0.7. */
+      unfinished: z.int().optional(),
+    })
+    .optional(),
+  /** How much the machine disturbed the measurement. Absent before 0.7. */
+  stalls: z
+    .object({
+      /** The share of the calls that a stall of the machine may have delayed. */
+      disturbedShare: z.number(),
+      /** True: the distributions above omit those calls. False: too few would have remained. */
+      isFiltered: z.boolean(),
+      /** Every granted acquire. */
+      unfiltered: latencySchema,
+    })
+    .optional(),
+});
+
+/** Means over many calls on free keys. */
+const callCostSchema = z.object({
+  /** Redis commands, including those inside scripts. */
+  commands: z.number(),
+  /** Round trips to Redis that the call awaits sequentially. */
+  roundTrips: z.number(),
+  /** Time spent in the lock's own timers. */
+  sleepMs: z.number(),
+});
+
+/** What a lock costs on any machine, counted in virtual time. */
+const lockCostsSchema = z.object({
+  arm: z.string(),
+  acquire: callCostSchema,
+  release: callCostSchema,
+  /** The mean time for which a caller still waits after its key was released. Absent: the lock does not wait for a busy key. */
+  busyKeyWaitMs: z.number().optional(),
+});
+
+const benchmarkCrashSchema = z.object({
+  arm: z.string(),
+  benchmark: z.enum(["latency", "throughput"]),
+  error: z.string(),
 });
 
 export const lockResultSchema = z.object({
@@ -413,6 +462,10 @@ export const lockResultSchema = z.object({
   fullLoad: z.array(fullLoadSchema).optional(),
   /** One entry for each lock. Absent if the run had no benchmark phase, and before 0.6. */
   latency: z.array(latencyBenchmarkSchema).optional(),
+  /** One entry for each lock that has benchmarks and runs in virtual time. Absent before 0.7. */
+  costs: z.array(lockCostsSchema).optional(),
+  /** Workers that crashed in a benchmark. The history does not record them. */
+  benchmarkCrashes: z.array(benchmarkCrashSchema).optional(),
   /** What looks wrong, and did no harm. */
   suspicions: z.array(findingSchema).optional(),
   warnings: z.array(z.string()),
@@ -422,6 +475,8 @@ export const lockResultSchema = z.object({
 
 export type Latency = z.infer<typeof latencySchema>;
 export type LatencyBenchmark = z.infer<typeof latencyBenchmarkSchema>;
+export type LockCosts = z.infer<typeof lockCostsSchema>;
+export type BenchmarkCrash = z.infer<typeof benchmarkCrashSchema>;
 export type FullLoad = z.infer<typeof fullLoadSchema>;
 export type FullLoadSlices = z.infer<typeof fullLoadSlicesSchema>;
 export type Backlog = z.infer<typeof backlogSchema>;

@@ -1,7 +1,11 @@
-import { plural } from "../../../reports/format.ts";
+import { plural, visible } from "../../../reports/format.ts";
 import { armTitle } from "../../../reports/summary/lock.ts";
+import { describeDuplicates } from "../../../reports/summary/lock-figures.ts";
+import type { ArmRound } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { expectedBenchmarksMs } from "../../lock/benchmark/phase.ts";
+import { roundsOfPlan } from "../../lock/judge-trials.ts";
+import { roundFactsOf } from "../../lock/result/round-facts.ts";
 import type { LockProgress } from "../../lock/run/run.ts";
 import { type Turn, turnsInOrder } from "../../lock/run/turns.ts";
 import { sum } from "../../statistics/sums.ts";
@@ -14,12 +18,12 @@ const BETWEEN_ROUNDS_MS = 700;
 export function showLockProgress(
   plan: LockPlan,
   progress: Progress,
-  hasBenchmarks = false,
+  { hasBenchmarks = false, isConcurrent = false } = {},
   searchEnded?: Promise<void>,
 ) {
   const benchmarksMs = hasBenchmarks ? expectedBenchmarksMs(plan) : 0;
   const startedMs = performance.now();
-  const turns = turnsInOrder(plan, hasBenchmarks);
+  const turns = turnsInOrder(plan, isConcurrent);
   let latest: LockProgress | string = "starting servers and workers";
   let turnStartedMs = startedMs;
   let twice = 0;
@@ -34,11 +38,11 @@ export function showLockProgress(
     }
     const jobs = now.jobsSent();
     const seconds = Math.max(1, (performance.now() - turnStartedMs) / 1_000);
-    // Trials and baselines overlap.
+    // Trials, baselines and concurrent rounds overlap.
     const leftMs = sum(
       turns.slice(now.done),
       ({ plan, trial, arm }) =>
-        (plan.roundMs + BETWEEN_ROUNDS_MS) / (trial || (hasBenchmarks && arm.role === "control") ? 2 : 1),
+        (plan.roundMs + BETWEEN_ROUNDS_MS) / (trial || isConcurrent || arm.role === "control" ? 2 : 1),
     );
     // If the effect log is busy, the last count is shown.
     twice = await now.surplusEffects().catch(() => twice);
@@ -89,4 +93,18 @@ export function nameOfTurn(
   const index = trials.findIndex(({ plan }) => plan.rounds[0]?.round === round);
   if (index < 0) return `replaying a defect found in virtual time, ${arm}`;
   return `trial ${index + 1} of ${trials.length} (${trials[index]!.scenario}), ${arm}`;
+}
+
+/** "Duplicate jobs: 49 of 300 (16.3%) without a lock, 0 of 300 with set-nx." */
+export function describeDuplicateCounts(plan: LockPlan, armRounds: readonly ArmRound[]): string {
+  const baseline = plan.arms.findLast(({ role }) => role === "control");
+  const counts = plan.arms
+    .filter((arm) => arm.role === "lock" || arm === baseline)
+    .map(({ name, role }) => {
+      const rounds = roundsOfPlan(armRounds, plan).filter(({ arm }) => arm === name);
+      const jobs = rounds.map((round) => roundFactsOf(round, plan).jobs);
+      const total = { executed: sum(jobs, (one) => one.executed), duplicated: sum(jobs, (one) => one.duplicated) };
+      return `${describeDuplicates(total)} ${role === "lock" ? `with ${visible(name, 40)}` : "without a lock"}`;
+    });
+  return `Duplicate jobs: ${counts.join(", ")}.`;
 }

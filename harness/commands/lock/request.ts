@@ -16,6 +16,7 @@ import { type FaultEntry, parseEntries } from "../../faults/plan-language/parse.
 import { faultNamed, faultRegistry } from "../../faults/registry.ts";
 import { refuseIfUnable } from "../../faults/toxiproxy-api/toxiproxy-network.ts";
 import { benchmarkScale } from "../../lock/benchmark/phase.ts";
+import type { BenchmarkName } from "../../lock/benchmark/run-benchmarks.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import {
@@ -87,7 +88,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     uncontestedLocks:
       costOnly(plan) && !hasRivalLoops(plan) ? locks.filter((lock) => lock.family === "own" && !lock.isBridged) : [],
     repeatsTrials: true,
-    hasBenchmarks: hasBenchmarks(options, plan),
+    benchmarks: chooseBenchmarks(options, plan),
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
     redisBin: pathOf(values.redisBin, origins.redisBin, context),
@@ -236,7 +237,7 @@ const isSpecial = ({ values, origins }: LockOptions): boolean =>
   values.rate === "max" ||
   !values.control;
 
-/** Trials and benchmarks need servers that the run starts, the built-in fault proxy, and workers on this machine. */
+/** Trials need servers that the run starts, the built-in fault proxy, and workers on this machine. */
 function isSelfContained({ redis, toxiproxy, remoteWorkers, topology }: LockValues): boolean {
   const elsewhere = redis.length > 0 || toxiproxy !== undefined || remoteWorkers > 0;
   return !elsewhere && (topology === "single" || topology === "redlock");
@@ -245,10 +246,11 @@ function isSelfContained({ redis, toxiproxy, remoteWorkers, topology }: LockValu
 const hasTrials = (options: LockOptions): boolean => !isSpecial(options) && isSelfContained(options.values);
 
 /** Sweeps and `--rate max` are benchmarks themselves. Other special experiments skip the benchmarks if the user shortened them. */
-function hasBenchmarks(options: LockOptions, plan: LockPlan): boolean {
+function chooseBenchmarks(options: LockOptions, plan: LockPlan): BenchmarkName[] {
   const { values } = options;
-  if (values.sweep !== undefined || values.rate === "max" || !isSelfContained(values)) return false;
-  return !isSpecial(options) || benchmarkScale(plan) === 1;
+  if (values.sweep !== undefined || values.rate === "max" || !isSelfContained({ ...values, redis: [] })) return [];
+  if (isSpecial(options) && benchmarkScale(plan) < 1) return [];
+  return values.redis.length === 0 || values.allowSaturation ? ["latency", "throughput"] : ["latency"];
 }
 
 interface Shape {

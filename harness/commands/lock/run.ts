@@ -1,72 +1,48 @@
-import { appendFileSync, existsSync, readFileSync, rmSync } from "node:fs";
+import { appendFileSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import type { HistoryHeader } from "../../contracts/history.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
-import { StorageError, writing } from "../../core/storage-error.ts";
+import { writing } from "../../core/storage-error.ts";
 import { faultRegistry } from "../../faults/registry.ts";
-import { HISTORY_FILE, JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
-import { readStoredHistory, tornWarnings } from "../../history/read.ts";
-import type { Benchmarks } from "../../lock/benchmark/run-benchmarks.ts";
-import { assembleLockResult, type LockRunMeta, resultOfRun } from "../../lock/judge-run.ts";
+import { HISTORY_FILE } from "../../history/journal.ts";
+import { readStoredHistory, type StoredHistory, tornWarnings } from "../../history/read.ts";
+import { assembleLockResult, type LockRunMeta, type OtherPhases, resultOfRun } from "../../lock/judge-run.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { loadChecks } from "../../lock/own-checks.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
-import type { RemoteHosts } from "../../lock/remote/hosts.ts";
-import { newToken } from "../../lock/remote/wire.ts";
-import { planRepeats } from "../../lock/run/repeat-trials.ts";
-import { startServersAndRun } from "../../lock/run/run.ts";
-import { prepareServerEnvironment, type ServerEnvironment } from "../../lock/run/run-servers.ts";
+import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
 import { turnsOf } from "../../lock/run/turns.ts";
-import { WorkerRefusal } from "../../lock/run/worker-process.ts";
 import type { PlannedSweep } from "../../lock/sweep/steps.ts";
 import type { PlannedParts } from "../../lock/virtual/long-run.ts";
-import type { RedisInstallation } from "../../redis/find-system.ts";
-import { withFullStop } from "../../results/causes.ts";
 import { applyAccepted } from "../../results/known.ts";
-import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
+import type { LockResult } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
 import { SIMULATED } from "../../simulation/servers/server-faults.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { CommandIo } from "../io.ts";
-import { sentModules } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { NOT_JUDGED, type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { Progress } from "../terminal.ts";
-import { buildName } from "../version.ts";
-import { nameOfTurn, showLockProgress } from "./progress.ts";
-import type { Search } from "./search.ts";
+import { type RealRunRequest, runPhases } from "./phases.ts";
+import { nameOfTurn } from "./progress.ts";
 
 /** The checked options of `harness lock`, and the plan. */
-export interface LockRequest extends ResolvedRequest {
-  plan: LockPlan;
+export interface LockRequest extends ResolvedRequest, RealRunRequest {
   /** True: servers, network and workers are simulated in virtual time. */
   virtual: boolean;
   /** True: the run is in virtual time only because no Redis was found. */
   lacksRedis?: true | undefined;
   /** Only a long run in virtual time has parts. */
   parts?: PlannedParts | undefined;
-  /** With `--sweep`. The plan is then that of its first step. */
-  sweep?: PlannedSweep | undefined;
-  /** These locks are also searched in virtual time, before their rounds. */
+  /** These locks are also searched in virtual time. */
   searchedLocks: readonly MatrixLock[];
   /** The user's locks, if the plan only measures their cost. Each meets rivals once after the rounds, in virtual time. */
   uncontestedLocks?: readonly MatrixLock[] | undefined;
-  /** True: the run ends with the latency and throughput benchmarks. */
-  hasBenchmarks?: boolean;
-  /** True: a trial that missed its situation runs again. A replay runs only the attempts in its plan. */
-  repeatsTrials?: boolean;
-  /** The servers of --redis. Empty: the run starts its own. */
-  externalServers: readonly NodeAddress[];
-  /** A Toxiproxy server, which is used instead of the built-in fault proxy. */
-  toxiproxyUrl?: URL | undefined;
   redisBin?: string | undefined;
   runtime?: "process" | "docker";
-  /** The address at which other hosts join, and how many workers run there. */
-  remote?: { workers: number; host: string; port: number; token: string | undefined; cwd: string } | undefined;
   /** Changes the result before it is stored. */
   amend?: ((result: LockResult) => LockResult) | undefined;
 }
@@ -116,7 +92,7 @@ async function recordInPieces(
       search: undefined,
       triesLocksFirst,
     };
-    const { error } = await runAndStoreHistory(piece, options);
+    const { error } = await runPhases(piece, options);
     if (error !== undefined) throw error;
     triesLocksFirst = false;
     return await judge(plan, folder, meta);
@@ -147,7 +123,7 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   run.begin((reason) => unfinished(request, metaNow(reason)));
 
   const search = await startSearch(request, run, io);
-  const { error, hadServers, benchmarks, repeats } = await runAndStoreHistory(request, {
+  const { error, hadServers, benchmarks, repeats, history } = await runPhases(request, {
     run,
     folder,
     redis,
@@ -167,14 +143,13 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   const meta = metaNow(run.interruption());
   run.save(meta.interrupted ?? NOT_JUDGED);
   const allWarnings = [...(meta.warnings ?? []), ...warnings, ...(benchmarks?.warnings ?? [])];
-  const { latency = [], fullLoad = [] } = benchmarks ?? {};
-  const result = await judge(played, folder, { ...meta, warnings: allWarnings, unknown: doubts }, explored);
-  return {
-    ...result,
-    ...(explored.length > 0 && { explored }),
-    ...(latency.length > 0 && { latency }),
-    ...(fullLoad.length > 0 && { fullLoad }),
-  };
+  return await judge(
+    played,
+    folder,
+    { ...meta, warnings: allWarnings, unknown: doubts },
+    { ...benchmarks, explored },
+    history,
+  );
 }
 
 const withTrials = (plan: LockPlan, more: readonly PlannedTrial[]): LockPlan =>
@@ -201,8 +176,7 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
     const { explored = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
     const now = metaNow(run.interruption());
     const all = { ...now, warnings: [...(now.warnings ?? []), ...warnings], unknown: [...gaps, ...doubts] };
-    const result = await judge(plan, run.folder, all, explored);
-    return explored.length === 0 ? result : { ...result, explored };
+    return await judge(plan, run.folder, all, { explored });
   })();
   if (!parts) return await firstPart;
 
@@ -319,102 +293,9 @@ function metaOf({ plan, config, replay, lacksRedis }: LockRequest, storedPlan: {
 const unfinished = ({ plan }: LockRequest, meta: LockRunMeta): LockResult =>
   assembleLockResult({ plan, armRounds: [] }, {}, meta);
 
-interface ExperimentOptions {
-  run: Run<"lock">;
-  /** Gets the journals and the history. */
-  folder: RunFolder;
-  /** False: an earlier piece of the run has shown that the locks can work. */
-  triesLocksFirst?: boolean;
-  redis: RedisInstallation;
-  environment: ServerEnvironment;
-  io: CommandIo;
-  search: Search | undefined;
-}
-
-/** Runs the plan, and merges the journals into the history. Returns the error that ended the run early. */
-async function runAndStoreHistory(
-  request: LockRequest,
-  { run, folder, triesLocksFirst, redis, environment, io, search }: ExperimentOptions,
-): Promise<{ error?: unknown; hadServers: boolean; benchmarks?: Benchmarks | undefined; repeats: PlannedTrial[] }> {
-  const { plan, externalServers, toxiproxyUrl } = request;
-  const { startedAt } = run;
-  const hosts = await remoteHosts(request, io);
-  const startedAtMonotonicNs = String(process.hrtime.bigint());
-  const shown = showLockProgress(plan, io.progress, request.hasBenchmarks, search?.ended);
-  const repeats: PlannedTrial[] = [];
-  async function repeatTrials(played: readonly PlannedTrial[]): Promise<PlannedTrial[]> {
-    const planned = request.repeatsTrials ? await planRepeats(played, folder.path, knownScenarios) : [];
-    repeats.push(...planned);
-    return planned;
-  }
-  let brokeOff: unknown;
-  let benchmarks: Benchmarks | undefined;
-  try {
-    benchmarks = await startServersAndRun({
-      plan,
-      runId: folder.id,
-      folder: folder.path,
-      temporaryFolder: await run.temporaryFolder(),
-      supervisor: await run.supervisor(),
-      redis,
-      environment,
-      externalServers,
-      toxiproxyUrl,
-      hosts,
-      startedAtMonotonicNs,
-      signal: io.signal,
-      triesLocksFirst,
-      runsAlone: request.sweep !== undefined,
-      moreTrials: search?.trials,
-      repeatTrials,
-      onProgress: shown.at,
-      searchEnded: search?.ended,
-      onBenchmark: request.hasBenchmarks ? shown.atBenchmark : undefined,
-    });
-  } catch (error) {
-    brokeOff =
-      error instanceof WorkerRefusal
-        ? new UsageError(withFullStop(error.message), { code: "WORKER_REFUSED", cause: error })
-        : error;
-  } finally {
-    shown.end();
-    await hosts?.close();
-  }
-  const hadServers = existsSync(join(folder.path, JOURNALS_FOLDER));
-  try {
-    await storeHistory(folder.path, {
-      runId: folder.id,
-      startedAt: startedAt.toISOString(),
-      startedAtMonotonicNs,
-    });
-  } catch (error) {
-    if (!(error instanceof StorageError)) throw error;
-    return { error: brokeOff ?? error, hadServers, repeats };
-  }
-  return { error: brokeOff, hadServers, benchmarks, repeats };
-}
-
 /** Whether the run began before this error ended it. It did not if a usage error came before the first event. */
 async function hasBegun(folder: string, brokeOff: HarnessError): Promise<boolean> {
   return !(brokeOff instanceof UsageError) || (await readStoredHistory(folder)).events > 0;
-}
-
-/** Waits until other hosts have joined, if some workers run there. These are always the last workers. */
-async function remoteHosts({ plan, remote }: LockRequest, io: CommandIo): Promise<RemoteHosts | undefined> {
-  if (!remote) return undefined;
-  const { awaitHosts } = await import("../../lock/remote/hosts.ts");
-  const first = plan.workers - remote.workers + 1;
-  return await awaitHosts({
-    host: remote.host,
-    port: remote.port,
-    signal: io.signal,
-    token: remote.token ?? newToken(),
-    tellsToken: remote.token === undefined,
-    build: buildName(),
-    workers: Array.from({ length: remote.workers }, (_, index) => first + index),
-    modulesOf: (assignment) => sentModules(assignment, remote.cwd),
-    tell: (line) => io.stderr(`${line}\n`),
-  });
 }
 
 /** Checks the stored history, and makes the result. */
@@ -422,13 +303,14 @@ async function judge(
   plan: LockPlan,
   folder: RunFolder,
   meta: LockRunMeta,
-  explored: readonly ExploredLock[] = [],
+  phases: OtherPhases = {},
+  alreadyRead?: StoredHistory,
 ): Promise<LockResult> {
-  const history = await readStoredHistory(folder.path);
+  const history = alreadyRead ?? (await readStoredHistory(folder.path));
   const warnings = [...(meta.warnings ?? []), ...tornWarnings(history)];
   return resultOfRun(
     { plan, armRounds: history.armRounds },
     { ...meta, warnings },
-    { scenarios: knownScenarios, explored, checks: await loadChecks(plan) },
+    { ...phases, scenarios: knownScenarios, checks: await loadChecks(plan) },
   );
 }

@@ -24,7 +24,7 @@ const AROUND_PAUSE_MS = 700;
  */
 export async function measureLatency(
   phase: BenchmarkPhase,
-  { faults, roundMs }: { faults: readonly PlannedFault[]; roundMs: number },
+  { faults, roundMs, isExternal }: { faults: readonly PlannedFault[]; roundMs: number; isExternal: boolean },
   system: SystemUnderTest,
 ): Promise<Omit<LatencyBenchmark, "arm">> {
   const { workers, scale, nextStartNs, signal } = phase;
@@ -58,7 +58,7 @@ export async function measureLatency(
   }
 
   const jitter = permanentJitter(faults, roundMs);
-  await send(WARM_UP_MS * scale, Number.POSITIVE_INFINITY, jitter);
+  await send(WARM_UP_MS * scale, isExternal ? CALLS_PER_SECOND : Number.POSITIVE_INFINITY, jitter);
   await send(SETTLE_MS * scale, CALLS_PER_SECOND, jitter);
   const measureMs = Math.max(MIN_MEASURE_MS, MEASURE_MS * scale);
   const measured = summariseCycles(await send(measureMs, CALLS_PER_SECOND, jitter), measureMs);

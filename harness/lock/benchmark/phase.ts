@@ -7,6 +7,8 @@ export interface BenchmarkPhase {
   workers: Pick<RoundWorkers, "takeJobs" | "timeCalls" | "timeJobs">;
   /** See `benchmarkScale`. */
   scale: number;
+  /** The time since the start of the run. */
+  nowNs(): number;
   /** A time by which every worker will have received a message that is sent now, in ns since the start of the run. */
   nextStartNs(): number;
   signal: AbortSignal;
@@ -19,7 +21,7 @@ export const benchmarkScale = ({ roundMs, rounds }: LockPlan): number =>
   // Round lengths are rounded down to whole milliseconds.
   Math.min(1, ((roundMs + 1) * rounds.length) / FULL_BENCHMARK_FROM_MS);
 
-const TYPICAL_MS_PER_LOCK = 23_000;
+const TYPICAL_MS_PER_LOCK = 16_000;
 
 /** An estimate for the progress line. */
 export const expectedBenchmarksMs = (plan: LockPlan): number =>

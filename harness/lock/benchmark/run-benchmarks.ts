@@ -1,83 +1,88 @@
+import { setImmediate } from "node:timers/promises";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { isBridged } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
 import { unlessAborted, withinTime } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import type { FullLoad, LatencyBenchmark } from "../../results/lock-schema.ts";
+import type { BenchmarkCrash, FullLoad, LatencyBenchmark } from "../../results/lock-schema.ts";
 import { mean } from "../../statistics/quantiles.ts";
+import { findLanguage } from "../bridge/languages.ts";
 import { loadProducer, type Turn, turnsOf, type WorkerSetup, workersFor } from "../run/turns.ts";
 import type { RoundWorkers } from "../run/worker-process.ts";
+import { watchCrashes } from "./crashes.ts";
 import { measureLatency } from "./latency.ts";
 import { type BenchmarkPhase, benchmarkScale } from "./phase.ts";
 import { measureThroughput } from "./throughput.ts";
 
-export type BenchmarkName = "latency" | "throughput";
+export type BenchmarkName = BenchmarkCrash["benchmark"];
 
 export interface Benchmarks {
   latency: LatencyBenchmark[];
   fullLoad: FullLoad[];
-  /** One sentence for each benchmark that could not finish. */
+  benchmarkCrashes: BenchmarkCrash[];
+  /** One sentence for each benchmark that could not finish, or whose figure includes more than the lock. */
   warnings: string[];
 }
 
 interface BenchmarkOptions extends WorkerSetup {
   plan: LockPlan;
   signal: AbortSignal;
-  onBenchmark(name: BenchmarkName, arm: string): void;
+  onStart(name: BenchmarkName, arm: string): void;
 }
 
 const MESSAGE_DELAY_NS = 20e6;
 /** How long a benchmark may take in addition to the length of a round. Only a lock that blocks its worker needs so long. */
 const TIMEOUT_MS = 120_000;
+/** A worker that takes longer than this to close is not worth reusing. */
+const FINISH_MS = 1_000;
 
 /** One benchmark of one lock. */
 interface Step {
   name: BenchmarkName;
   turn: Turn;
-  workers?: RoundWorkers;
 }
 
-/** Runs one benchmark at a time. The rounds have decided the verdict, so a benchmark that fails only leaves a warning. */
-export class BenchmarkRunner {
-  private readonly options: BenchmarkOptions;
-  private readonly steps: readonly Step[];
+/** Runs one benchmark at a time. One that cannot finish leaves a warning, unless a worker crashed in it. */
+export async function runBenchmarks(names: readonly BenchmarkName[], options: BenchmarkOptions): Promise<Benchmarks> {
+  const { plan, signal } = options;
+  const results: Benchmarks = { latency: [], fullLoad: [], benchmarkCrashes: [], warnings: [] };
+  for (const step of planSteps(plan))
+    if (names.includes(step.name) && !signal.aborted) await runStep(step, options, results);
+  const baseline = plan.arms.findLast(({ role }) => role === "control");
+  const withoutLock = mean(results.fullLoad.flatMap(({ slices }) => slices?.withoutLock ?? []));
+  if (baseline && withoutLock !== null) results.fullLoad.unshift({ arm: baseline.name, jobsPerSecond: withoutLock });
+  return results;
+}
 
-  constructor(options: BenchmarkOptions) {
-    this.options = options;
-    this.steps = planSteps(options.plan);
-  }
-
-  /** Saves time by starting the first lock's workers while the last baseline runs. They are idle until their turn. */
-  startWorkersAhead(): void {
-    for (const step of this.steps.slice(0, 2)) step.workers ??= startWorkers(step, this.options);
-  }
-
-  async run(): Promise<Benchmarks> {
-    const { options, steps } = this;
-    const { plan, signal } = options;
-    const results: Benchmarks = { latency: [], fullLoad: [], warnings: [] };
-    await Promise.allSettled(steps.map(({ workers }) => unlessAborted(signal, workers?.load())));
-    for (const step of steps) {
-      if (signal.aborted) break;
-      const { name, turn, workers = startWorkers(step, options) } = step;
-      options.onBenchmark(name, turn.arm.name);
-      try {
-        if (name === "latency") results.latency.push(await latencyOf(turn, workers, options));
-        else results.fullLoad.push(await throughputOf(turn, workers, options));
-      } catch (error) {
-        if (!signal.aborted)
-          results.warnings.push(`The ${name} of ${turn.arm.name} was not measured: ${messageOf(error)}`);
-      } finally {
-        workers.kill();
-      }
+async function runStep(step: Step, options: BenchmarkOptions, results: Benchmarks): Promise<void> {
+  const { name, turn } = step;
+  const { name: arm, lock } = turn.arm;
+  const { servers, signal, startedAtMonotonicNs } = options;
+  options.onStart(name, arm);
+  const workers = startWorkers(step, options);
+  const journal = watchCrashes(BigInt(startedAtMonotonicNs), (error) => {
+    results.benchmarkCrashes.push({ arm, benchmark: name, error });
+    workers.kill();
+  });
+  try {
+    await unlessAborted(signal, Promise.all([workers.load(), servers.empty()]));
+    await unlessAborted(signal, workers.connect(journal));
+    if (name === "latency") {
+      results.latency.push(await latencyOf(turn, workers, options));
+      await workers.finish(FINISH_MS);
+      return;
     }
-    const baseline = plan.arms.findLast(({ role }) => role === "control");
-    const withoutLock = mean(results.fullLoad.flatMap(({ slices }) => slices?.withoutLock ?? []));
-    if (baseline && withoutLock !== null) results.fullLoad.unshift({ arm: baseline.name, jobsPerSecond: withoutLock });
-    return results;
-  }
-
-  close(): void {
-    for (const { workers } of this.steps) workers?.kill();
+    results.fullLoad.push(await throughputOf(turn, workers, options));
+    if (isBridged(lock) && !findLanguage(lock))
+      results.warnings.push(
+        `The throughput of ${arm} includes the cost of its bridge, which cannot run without the lock.`,
+      );
+  } catch (error) {
+    // A crash rejects the worker's call just before it is recorded.
+    await setImmediate();
+    if (!signal.aborted) results.warnings.push(`The ${name} of ${arm} was not measured: ${messageOf(error)}`);
+  } finally {
+    workers.kill();
   }
 }
 
@@ -99,8 +104,11 @@ function planSteps(plan: LockPlan): Step[] {
 function startWorkers({ name, turn }: Step, options: WorkerSetup): RoundWorkers {
   if (name === "latency") return workersFor(turn, options, "benchmark");
   const { servers } = options;
-  const lockNodes = servers.topology.clientNodes.map(({ direct: { host, port, db } }) => ({ host, port, db }));
-  return workersFor(turn, { ...options, servers: { ...servers, lockNodes, markOf: () => ({}) } }, "benchmark");
+  return workersFor(
+    turn,
+    { ...options, servers: { ...servers, lockNodes: servers.directNodes, markOf: () => ({}) } },
+    "benchmark",
+  );
 }
 
 async function latencyOf(
@@ -110,7 +118,7 @@ async function latencyOf(
 ): Promise<LatencyBenchmark> {
   const { topology, network } = options.servers;
   const system = { workers: workers.targets, nodes: topology.nodes, topology, network };
-  const conditions = { faults: round.faults, roundMs: plan.roundMs };
+  const conditions = { faults: round.faults, roundMs: plan.roundMs, isExternal: plan.topology === "external" };
   return { arm: arm.name, ...(await runPhase(workers, options, (phase) => measureLatency(phase, conditions, system))) };
 }
 
@@ -123,16 +131,15 @@ async function throughputOf({ arm, plan }: Turn, workers: RoundWorkers, options:
   }
 }
 
-/** Measures once all workers have started. */
+/** Measures until a worker breaks or stops responding. */
 async function runPhase<Measured>(
   workers: RoundWorkers,
-  { plan, servers, startedAtMonotonicNs, signal }: BenchmarkOptions,
+  { plan, startedAtMonotonicNs, signal }: BenchmarkOptions,
   measure: (phase: BenchmarkPhase) => Promise<Measured>,
 ): Promise<Measured> {
-  const nextStartNs = (): number => Number(process.hrtime.bigint() - BigInt(startedAtMonotonicNs)) + MESSAGE_DELAY_NS;
-  await unlessAborted(signal, Promise.all([workers.load(), servers.empty()]));
-  await unlessAborted(signal, workers.connect());
-  const measuring = measure({ workers, scale: benchmarkScale(plan), nextStartNs, signal });
+  const nowNs = (): number => Number(process.hrtime.bigint() - BigInt(startedAtMonotonicNs));
+  const nextStartNs = (): number => nowNs() + MESSAGE_DELAY_NS;
+  const measuring = measure({ workers, scale: benchmarkScale(plan), nowNs, nextStartNs, signal });
   const racing = unlessAborted(signal, Promise.race([measuring, workers.broken]));
   return await withinTime(TIMEOUT_MS + 2 * plan.roundMs, racing, () => {
     throw new Error("a worker stopped responding.");

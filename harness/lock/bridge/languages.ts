@@ -23,3 +23,9 @@ export function bridgeCommand(lock: Omit<ConfiguredModule, "name">): string[] {
   const own = join(dirname(lock.path), file);
   return [...start, existsSync(own) ? own : join(shippedBridgeFolder(language.name), file), lock.path];
 }
+
+/** A lock that does nothing, for the same interpreter. Undefined: the lock is JavaScript, or is its own bridge. */
+export function findBaseline<Module extends ConfiguredModule>(lock: Module): Module | undefined {
+  const language = findLanguage(lock);
+  return language && { ...lock, path: join(shippedBridgeFolder("baselines"), `no-lock${language.ending}`) };
+}

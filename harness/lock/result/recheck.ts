@@ -10,7 +10,7 @@ import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
 import { CHECK_ERROR } from "../judge.ts";
-import { assembleLockResult, judgeRun } from "../judge-run.ts";
+import { assembleLockResult, judgeRun, pickOtherPhases } from "../judge-run.ts";
 import { loadChecks } from "../own-checks.ts";
 
 export type StoredRun = CheckedRun & StoredHistory;
@@ -42,7 +42,7 @@ export async function recheck(
   }
   const run = await readStoredRun(folder);
   const checks = await loadChecks({ checks: [...new Set([...(run.plan.checks ?? []), ...moreChecks])] });
-  const outcome = judgeRun(run, { scenarios, explored: stored.explored, checks });
+  const outcome = judgeRun(run, { ...pickOtherPhases(stored), scenarios, checks });
   const interrupted = stored.status === "interrupted" ? reasonOfInterruption(stored.statusReason) : undefined;
   const { file, sha256, faultsText } = stored.plan;
   const { parts } = stored;
@@ -66,7 +66,7 @@ export async function recheck(
     unknown: gap === undefined ? doubts : [gap, ...doubts],
     interrupted,
   });
-  return { run, result: { ...result, explored: stored.explored, fullLoad: stored.fullLoad, latency: stored.latency } };
+  return { run, result: { ...result, ...pickOtherPhases(stored) } };
 }
 
 export function readPlan(folder: string): LockPlan {

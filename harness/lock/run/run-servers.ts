@@ -34,6 +34,8 @@ export interface RunServers {
   topology: RunningTopology;
   /** The lock's nodes for workers: the addresses of the proxy, where there is one. */
   lockNodes: readonly LockNode[];
+  /** The same nodes without the proxy. Only a Unix socket still needs it. */
+  directNodes: readonly LockNode[];
   /** The queue of the rounds, or of a trial, which may have it elsewhere. */
   queueNodes(plan: Pick<LockPlan, "queueOn">): QueueNodes;
   witnessNode: LockNode;
@@ -64,7 +66,7 @@ interface QueueNodes {
   direct: LockNode;
 }
 
-interface RunServersOptions {
+export interface RunServersOptions {
   plan: LockPlan;
   redis: RedisInstallation;
   environment: ServerEnvironment;
@@ -109,14 +111,14 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
   return {
     topology,
     lockNodes,
+    directNodes: clientNodes.map(directNode),
     network: network?.faults,
     ownersOf: (address) => network?.owners?.get(address) ?? [],
     proxyTraces: plan.traceBy === "proxy" ? await traceByProxy(clientNodes, network) : undefined,
     mutexAddress: mutex.address,
     queueNodes({ queueOn }) {
       if (ownQueue && queueOn === "own") return { ofWorkers: loopback(ownQueue), direct: loopback(ownQueue) };
-      const direct = lockNode(first.direct.path === undefined ? first.direct : first.address);
-      return { ofWorkers: lockNode(first.address), direct };
+      return { ofWorkers: lockNode(first.address), direct: directNode(first) };
     },
     witnessNode: loopback(witness),
     markOf(worker) {
@@ -192,6 +194,9 @@ async function openTopology(options: RunServersOptions, runNetwork: RunNetwork |
 }
 
 const loopback = ({ host, port }: { host: string; port: number }): LockNode => ({ host, port, db: 0 });
+
+const directNode = ({ direct, address }: RedisNodeHandle): LockNode =>
+  lockNode(direct.path === undefined ? direct : address);
 
 function lockNode({ path: _, ...address }: NodeAddress): LockNode {
   return address;

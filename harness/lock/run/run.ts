@@ -1,24 +1,19 @@
 import { setMaxListeners } from "node:events";
-import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
-import { isBridged } from "../../contracts/module-ref.ts";
 import { deferred } from "../../core/deferred.ts";
-import type { NodeAddress } from "../../core/redis-url.ts";
+import { isBuiltIn } from "../../core/folders.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { JOURNALS_FOLDER, journalPath, openJournal } from "../../history/journal.ts";
-import type { RedisInstallation } from "../../redis/find-system.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import { type BenchmarkName, BenchmarkRunner, type Benchmarks } from "../benchmark/run-benchmarks.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
 import { type ArmRoundPhase, type ArmRoundTrace, runArmRound } from "./arm-round.ts";
 import { type EffectLogReader, readEffectLog } from "./effect-log.ts";
 import { watchProcessors } from "./processors.ts";
-import { type RunServers, type ServerEnvironment, startRunServers } from "./run-servers.ts";
+import type { RunServers } from "./run-servers.ts";
 import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
 import { loadProducer, type Turn, turnsInOrder, turnsOfTrials, type WorkerSetup, workersFor } from "./turns.ts";
-import { createWorkerPool, wasBaseline } from "./worker-pool.ts";
 import { type RoundWorkers, WorkerRefusal } from "./worker-process.ts";
 
 /** The progress of a run. It is reported at each change of phase. */
@@ -35,86 +30,21 @@ export interface LockProgress {
   activeFaults(): readonly string[];
 }
 
-interface LockRunOptions extends Omit<WorkerSetup, "servers"> {
+export interface PlayTurnsOptions extends WorkerSetup {
   plan: LockPlan;
-  redis: RedisInstallation;
-  environment: ServerEnvironment;
-  /** Redis servers of the user, which run already. Empty: the run starts its own. */
-  externalServers: readonly NodeAddress[];
-  /** A Toxiproxy server that takes the place of the built-in proxy. */
-  toxiproxyUrl?: URL | undefined;
   /** Ends the run early: the load stops, the faults are healed, and what was recorded is kept. */
   signal: AbortSignal;
-  /** False: the locks are not tried before the first round. */
-  triesLocksFirst?: boolean | undefined;
-  /** True: no round begins while another drains, because an overloaded round would take processor time from it. */
-  runsAlone?: boolean | undefined;
-  /** Further trials, which are not known when the run begins. Asked for when the others are over. */
+  /** Further sets of servers, on which other turns can run at the same time. */
+  spareServers?: readonly RunServers[] | undefined;
+  /** True: the rounds only count duplicates, so a lock's round need not have the machine to itself. */
+  isConcurrent?: boolean | undefined;
+  /** Further trials, which are not known when the run begins. Asked for when the others have begun. */
   moreTrials?: (() => Promise<readonly PlannedTrial[]>) | undefined;
   /** Called whenever all trials are over. Returns further attempts at those that missed their situation. */
   repeatTrials?: ((played: readonly PlannedTrial[]) => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockProgress): void;
-  /** Resolves when the search in virtual time is over. No round of a lock starts before that, because its calls are timed. */
+  /** Resolves when the search in virtual time is over. A turn that runs alone waits for that. */
   searchEnded?: Promise<void> | undefined;
-  /** If set, the run ends with benchmarks, which are not in the history. It is called as each one starts. */
-  onBenchmark?: ((name: BenchmarkName, arm: string) => void) | undefined;
-}
-
-/**
- * Runs a lock plan on servers and workers of its own. Each process writes one journal for each round. Whatever happens,
- * servers, proxy and workers have ended when this returns.
- * @throws Error when the run could not go on. What was recorded until then stays in the journals
- */
-export async function startServersAndRun(options: LockRunOptions): Promise<Benchmarks | undefined> {
-  const { onBenchmark } = options;
-  const opening = Array.from({ length: countServerSets(options) }, (_, index) => {
-    const temporaryFolder = join(options.temporaryFolder, index === 0 ? "servers" : `servers-${index + 1}`);
-    mkdirSync(temporaryFolder);
-    const needsQueueServer = index === 0 && onBenchmark !== undefined;
-    return startRunServers({ ...options, temporaryFolder, needsQueueServer, keyPrefix: keyPrefixOf(options.runId) });
-  });
-  const opened = await unlessAborted(options.signal, Promise.all(opening)).catch((error: unknown) => {
-    // Closes all servers, including those that are still starting.
-    for (const one of opening) void one.then((late) => late.close()).catch(() => {});
-    throw error;
-  });
-  const [servers, ...spareServers] = opened as [RunServers, ...RunServers[]];
-  const playing = { ...options, servers, triesLocksFirst: options.triesLocksFirst ?? true };
-  const benchmarks = onBenchmark && new BenchmarkRunner({ ...playing, onBenchmark });
-  // With benchmarks, all baselines run first, and their warm processes then serve the locks.
-  const pool = createWorkerPool(undefined, wasBaseline);
-  const reusing = benchmarks ? { ...playing, startProcess: pool.start } : playing;
-  try {
-    await playTurns({ ...reusing, spareServers, onLastBaseline: () => benchmarks?.startWorkersAhead() }).finally(
-      pool.close,
-    );
-    // Even idle servers wake up many times a second, which would disturb the benchmarks.
-    await Promise.all(opened.splice(1).map((one) => one.close()));
-    return await benchmarks?.run();
-  } finally {
-    benchmarks?.close();
-    await Promise.all(opened.map((one) => one.close()));
-  }
-}
-
-/**
- * With a second set of servers, a round starts while the previous round's queue drains. Two baselines run concurrently and
- * drain together, so the round after them needs a third set. A fourth lets another pair, or four trials, run concurrently.
- * A lock in another language has more trials, which mostly wait.
- */
-function countServerSets({ plan, externalServers, toxiproxyUrl, hosts, runsAlone }: LockRunOptions): number {
-  const startsAllItself = externalServers.length === 0 && toxiproxyUrl === undefined && hosts === undefined;
-  if (plan.load.kind !== "open" || !startsAllItself || runsAlone) return 1;
-  if (plan.topology !== "single") return 2;
-  if (plan.trials) return plan.arms.some(({ lock }) => isBridged(lock)) ? 8 : 4;
-  return plan.arms.filter(({ role }) => role === "control").length > 1 ? 3 : 2;
-}
-
-interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServers" | "environment">, WorkerSetup {
-  /** Further sets of servers. Then the load of a round begins while the queue of the round before drains. */
-  spareServers?: readonly RunServers[] | undefined;
-  /** Called when the load of the last baseline has begun, if other processes may start beside it. */
-  onLastBaseline?: (() => void) | undefined;
   /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
   triesLocksFirst: boolean;
   /** How long workers may take to end, beyond the TTL and the longest job, ms. */
@@ -125,15 +55,18 @@ interface PlayTurnsOptions extends Omit<LockRunOptions, "redis" | "externalServe
 interface ServerSet {
   servers: RunServers;
   witness: EffectLogReader;
-  /** Resolves when its latest round is over. */
-  idle: Promise<void>;
+  /** Resolves when its current turn is over. Undefined: it is free. */
+  playing?: Promise<void> | undefined;
 }
 
-/** Runs a lock plan on servers that run already. The workers have ended when this returns. */
+/**
+ * Runs a lock plan on servers that run already. Each process writes one journal for each round.
+ * @throws Error when the run could not go on. What was recorded until then stays in the journals
+ */
 export async function playTurns(options: PlayTurnsOptions): Promise<void> {
   const { plan, folder, moreTrials } = options;
   writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
-  const turns = turnsInOrder(plan, options.onBenchmark !== undefined);
+  const turns = turnsInOrder(plan, options.isConcurrent);
   if (turns.length === 0) throw new Error("the plan has no rounds");
   options.hosts?.begin(options.servers, options.startedAtMonotonicNs);
   const { signal, breakOff } = earlyEnd(options);
@@ -176,8 +109,8 @@ function earlyEnd(options: PlayTurnsOptions): EarlyEnd {
 }
 
 /**
- * Plays turns in their order. While the jobs of one turn drain, the workers of the next one start. With two sets of
- * servers, its load begins then, too:
+ * Plays turns in their order, each on the first free set of servers. Some turns need the machine to themselves for their load.
+ * Only draining overlaps those:
  *
  * ```
  * servers        | load 1 | drain 1 |       | load 3 | drain 3 |
@@ -192,45 +125,38 @@ class TurnPlayer {
   private readonly turns: Turn[] = [];
   /** The index of the first turn that has not begun. */
   private next = 0;
-  /** The workers of this turn and of the following ones, if they were started ahead. */
-  private readonly waiting: RoundWorkers[] = [];
+  /** The workers of that turn, if they have been started. */
+  private waiting: RoundWorkers | undefined;
 
   constructor(options: PlayTurnsOptions & EarlyEnd) {
     this.options = options;
-    const open = (servers: RunServers) => ({
+    this.serverSets = [options.servers, ...(options.spareServers ?? [])].map((servers) => ({
       servers,
       witness: readEffectLog(servers.witnessNode),
-      idle: Promise.resolve(),
-    });
-    this.serverSets = [options.servers, ...(options.spareServers ?? [])].map(open);
+    }));
   }
 
   add(turns: readonly Turn[]): void {
     this.turns.push(...turns);
   }
 
-  /** Starts the workers of the first turn, and of the second one if it runs beside it. */
   startFirstWorkers(): void {
-    this.startNextWorkers(this.hasRoom(0) && this.hasRoom(1) ? 2 : 1);
-  }
-
-  /** Starts the workers of so many next turns, unless they run already. */
-  private startNextWorkers(turns = 1): void {
-    const { options, waiting } = this;
-    const end = Math.min(this.next + turns, this.turns.length);
-    for (let index = this.next + waiting.length; index < end && !options.signal.aborted; index += 1)
-      waiting.push(workersFor(this.turns[index] as Turn, { ...options, servers: this.serverSetOf(index).servers }));
+    this.waiting = workersFor(this.turns[0] as Turn, this.options);
   }
 
   /** Resolves when every turn has begun, and a further one may begin. */
   async beginAll(): Promise<void> {
+    const { options } = this;
     while (this.next < this.turns.length) {
-      const serverSet = this.serverSetOf(this.next);
-      await serverSet.idle;
-      await this.waitForQuiet(this.turns[this.next] as Turn);
-      if (this.options.signal.aborted) return;
-      this.startNextWorkers();
-      await this.begin(this.next++, serverSet, this.waiting.shift() as RoundWorkers);
+      const turn = this.turns[this.next] as Turn;
+      const serverSet = await this.findFreeServers();
+      if (options.signal.aborted) return;
+      const workers = this.waiting ?? workersFor(turn, { ...options, servers: serverSet.servers });
+      this.waiting = workers;
+      await this.waitForQuiet(turn);
+      if (options.signal.aborted) return;
+      this.waiting = undefined;
+      await this.begin(this.next++, serverSet, workers);
     }
   }
 
@@ -245,76 +171,62 @@ class TurnPlayer {
     }
   }
 
-  private async waitForAll(): Promise<void> {
-    await Promise.all(this.serverSets.map(({ idle }) => idle));
-  }
-
-  /** Delays a lock's round until the search and all other load are over. A round without faults only measures, so it also waits for all draining. */
-  private async waitForQuiet({ arm, round, trial }: Turn): Promise<void> {
-    const { signal, searchEnded } = this.options;
-    if (trial) return;
-    // More than two concurrent baselines could overload the machine at a high rate.
-    if (arm.role === "control") return await this.loadsEnded.filter((_, index) => !this.turns[index]?.trial).at(-2);
-    await Promise.all(this.loadsEnded);
-    await unlessAborted(signal, searchEnded);
-    if (round.faults.length === 0) await this.waitForAll();
-  }
-
   /** Waits for the turns that have begun. */
   async close(): Promise<void> {
     await this.waitForAll();
-    for (const workers of this.waiting) workers.kill();
+    this.waiting?.kill();
     for (const { witness } of this.serverSets) witness.close();
   }
 
-  private serverSetOf(index: number): ServerSet {
-    return this.serverSets[index % this.serverSets.length] as ServerSet;
+  private async findFreeServers(): Promise<ServerSet> {
+    await Promise.race(this.serverSets.map(({ playing }) => playing));
+    return this.serverSets.find(({ playing }) => playing === undefined) as ServerSet;
   }
 
-  /**
-   * Whether other work may run beside a turn. No lock is measured in a baseline or a trial, and their workers mostly wait. The replay of
-   * a defect and a repeated trial run alone, because their timing matters.
-   */
-  private hasRoom(index: number): boolean {
-    const turn = this.turns[index];
-    if (turn?.trial) return this.serverSets.length > 2 && !turn.trial.defect && !turn.trial.isRepeat;
-    return this.serverSets.length > 1 && turn?.arm.role === "control";
+  private async waitForAll(): Promise<void> {
+    await Promise.all(this.serverSets.map(({ playing }) => playing));
   }
 
-  /** Resolves when the next turn may begin: at once if both have room, or else when this one drains. With one set of servers, when it is over. */
+  /** Whether a turn's timing matters: that of a lock whose calls are timed, of a replayed defect, or of a repeated trial. */
+  private runsAlone({ arm, trial }: Turn): boolean {
+    if (trial) return trial.defect !== undefined || trial.isRepeat === true;
+    return arm.role === "lock" && !this.options.isConcurrent;
+  }
+
+  private async waitForQuiet(turn: Turn): Promise<void> {
+    const { signal, searchEnded, isConcurrent } = this.options;
+    if (this.runsAlone(turn)) {
+      await Promise.all(this.loadsEnded);
+      await unlessAborted(signal, searchEnded);
+      // A round without faults only measures, so even draining would disturb it.
+      if (turn.round.faults.length === 0) await this.waitForAll();
+    } else if (!isConcurrent && !turn.trial) {
+      // More than two concurrent baselines could overload the machine at a high rate.
+      await this.loadsEnded.at(-2);
+    }
+  }
+
+  /** Resolves when the next turn may start its workers: once this turn's load has begun, or has ended if it runs alone. */
   private begin(index: number, serverSet: ServerSet, workers: RoundWorkers): Promise<void> {
     const { options, turns } = this;
     const turn = turns[index] as Turn;
     workers.broken.catch(options.breakOff);
-    const { promise: loadEnded, resolve: endLoad } = deferred();
-    this.loadsEnded.push(loadEnded);
-    return new Promise((nextMayBegin) => {
-      const onPhase = (phase: ArmRoundPhase) => {
-        // Once the next turn has begun, only that one reports its progress.
-        if (index === this.next - 1) options.onProgress(progressOf(turn, index, phase, serverSet.witness));
-        const hasRoom = this.hasRoom(index);
-        if (phase.phase !== "load") endLoad();
-        else if (hasRoom) {
-          this.startNextWorkers(countTurnsAhead(turn));
-          if (index === turns.findLastIndex(({ arm }) => arm.role === "control")) options.onLastBaseline?.();
-        }
-        if (phase.phase !== (hasRoom && this.hasRoom(index + 1) ? "load" : "drain")) return;
-        this.startNextWorkers();
-        if (this.serverSets.length > 1) nextMayBegin();
-      };
-      serverSet.idle = runTurn(turn, { ...options, ...serverSet, workers }, onPhase)
-        .catch(options.breakOff)
-        .then(endLoad)
-        .then(nextMayBegin);
-    });
+    const [loadBegan, loadEnded] = [deferred(), deferred()];
+    this.loadsEnded.push(loadEnded.promise);
+    const onPhase = (phase: ArmRoundPhase): void => {
+      // Once the next turn has begun, only that one reports its progress.
+      if (index === this.next - 1) options.onProgress(progressOf(turn, index, phase, serverSet.witness));
+      (phase.phase === "load" ? loadBegan : loadEnded).resolve();
+    };
+    serverSet.playing = runTurn(turn, { ...options, ...serverSet, workers }, onPhase)
+      .catch(options.breakOff)
+      .then(() => {
+        serverSet.playing = undefined;
+        loadEnded.resolve();
+      });
+    return this.runsAlone(turn) ? loadEnded.promise : Promise.race([loadBegan.promise, loadEnded.promise]);
   }
 }
-
-/** With more workers, two further sets of processes would take too much memory. */
-const FEW_WORKERS = 8;
-
-/** For how many turns the workers start beside this one. Trials overlap, so each starts only one set. */
-const countTurnsAhead = ({ plan, trial }: Turn): number => (trial || plan.workers > FEW_WORKERS ? 1 : 2);
 
 /** How long createLock may take before the first fault, ms. */
 const FIRST_CREATION_MS = 10_000;
@@ -338,6 +250,8 @@ async function tryLocks(turns: readonly Turn[], options: PlayTurnsOptions): Prom
           // The checks judge other errors of a lock.
           if (error instanceof WorkerRefusal) throw error;
         });
+        // A process that ends its work normally can be reused.
+        if (isBuiltIn(turn.arm.lock)) await workers.finish(FIRST_CREATION_MS);
       } finally {
         workers.kill();
       }

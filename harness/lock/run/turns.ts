@@ -3,7 +3,6 @@
 import { join } from "node:path";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../contracts/lock-plan.ts";
-import { isBridged } from "../../contracts/module-ref.ts";
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
 import { exportedFunction, loadModule } from "../../core/load-module.ts";
@@ -38,20 +37,11 @@ export function turnsOf(plan: LockPlan): Turn[] {
 
 /**
  * The order in which turns run. Normally that is the plan's balanced order, so that drift in the machine's speed favours no arm.
- * If benchmarks measure the speed instead, all baselines go first: they can overlap with each other and with the search.
+ * Among concurrent turns the longest go first, so that all end at about the same time.
  */
-export function turnsInOrder(plan: LockPlan, hasBenchmarks: boolean): Turn[] {
+export function turnsInOrder(plan: LockPlan, isConcurrent = false): Turn[] {
   const turns = turnsOf(plan);
-  if (!hasBenchmarks) return turns;
-  const baselines = turns.filter(({ arm }) => arm.role === "control");
-  // A lock in another language has no search. Its many trials use that time instead, spread among the baselines.
-  const early = turns.filter(({ arm, trial }) => trial && isBridged(arm.lock));
-  const trialsEach = Math.ceil(early.length / baselines.length);
-  const first = baselines.flatMap((turn, index) => [
-    turn,
-    ...early.slice(index * trialsEach, (index + 1) * trialsEach),
-  ]);
-  return [...new Set([...first, ...turns])];
+  return isConcurrent ? turns.toSorted((a, b) => b.plan.roundMs - a.plan.roundMs) : turns;
 }
 
 export const turnsOfTrials = (trials: readonly PlannedTrial[] = []): Turn[] =>

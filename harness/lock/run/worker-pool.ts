@@ -1,3 +1,4 @@
+import { isBridged } from "../../contracts/module-ref.ts";
 import { isBuiltIn } from "../../core/folders.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { type ConnectedProcess, type StartWorkerProcess, startWorkerProcess } from "./worker-process.ts";
@@ -8,6 +9,8 @@ import { type ConnectedProcess, type StartWorkerProcess, startWorkerProcess } fr
  */
 export interface WorkerPool {
   start: StartWorkerProcess;
+  /** Ends the oldest idle processes, until this many remain. */
+  shrinkTo(count: number): void;
   /** Ends the idle processes. */
   close(): void;
 }
@@ -21,9 +24,16 @@ type ReuseRule = (before: WorkerAssignment, next: WorkerAssignment) => boolean;
 /** Keeps one lock library from disturbing another. */
 const hasSameLock: ReuseRule = (before, next) => before.arm.lock.path === next.arm.lock.path;
 
-/** A baseline with built-in workloads has run no code under test, so any lock can follow it. A host name is fixed at process start. */
-export const wasBaseline: ReuseRule = ({ arm, plan }, next) =>
-  arm.role === "control" && isBuiltIn(plan.job) && isBuiltIn(plan.queue) && !plan.hasOwnHosts && !next.plan.hasOwnHosts;
+/**
+ * A user's module may keep state, so its process is never reused. A lock in another language keeps its state in a process that ends
+ * with the round. A host name is fixed at process start.
+ */
+export const hasNoUserState: ReuseRule = ({ arm: { lock }, plan }, next) =>
+  (isBuiltIn(lock) || isBridged(lock)) &&
+  isBuiltIn(plan.job) &&
+  isBuiltIn(plan.queue) &&
+  !plan.hasOwnHosts &&
+  !next.plan.hasOwnHosts;
 
 export function createWorkerPool(
   startProcess: StartWorkerProcess = startWorkerProcess,
@@ -32,6 +42,9 @@ export function createWorkerPool(
   let idle: { assignment: WorkerAssignment; child: ConnectedProcess }[] = [];
   const leave = (child: ConnectedProcess) => {
     idle = idle.filter((entry) => entry.child !== child);
+  };
+  const shrinkTo = (count: number): void => {
+    for (const { child } of idle.splice(0, Math.max(0, idle.length - count))) child.signal("SIGKILL");
   };
 
   return {
@@ -46,16 +59,11 @@ export function createWorkerPool(
         recycle(child) {
           idle.push({ assignment, child });
           void child.exited.then(() => leave(child));
-          for (const { child: oldest } of idle.slice(0, Math.max(0, idle.length - MAX_IDLE))) {
-            leave(oldest);
-            oldest.signal("SIGKILL");
-          }
+          shrinkTo(MAX_IDLE);
         },
       });
     },
-    close() {
-      for (const { child } of idle) child.signal("SIGKILL");
-      idle = [];
-    },
+    shrinkTo,
+    close: () => shrinkTo(0),
   };
 }

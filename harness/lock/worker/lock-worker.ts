@@ -20,7 +20,7 @@ import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, nullJournal, openJournal } from "../../history/journal.ts";
 import { type CallSchedule, type TimedCycle, timeCalls } from "../benchmark/time-calls.ts";
 import { type SliceSchedule, type TimedJobs, timeJobs } from "../benchmark/time-jobs.ts";
-import { createBridgedLock } from "../bridge/bridged-lock.ts";
+import { findBaseline } from "../bridge/languages.ts";
 import { adaptByCall, callIn } from "../call/call.ts";
 import { needsRelay, startLoginRelay } from "../call/login-relay.ts";
 import { watchOwnAddresses } from "../call/own-address.ts";
@@ -298,16 +298,20 @@ export function createLockOf(module: Record<string, unknown>, path: string, call
   return nodes === 1 ? create : (context) => create({ ...context, nodes: context.nodes.slice(0, nodes) });
 }
 
-/** The lock of the plan's baseline, which grants every acquire at once. */
-async function createBaselineLock({ plan, lockNodes, keyPrefix }: WorkerAssignment, clock: WallClock): Promise<Lock> {
-  const path = plan.arms.find(({ role }) => role === "control")?.lock.path;
-  if (path === undefined) throw new Error("The worker was told to run without the lock, but the plan has no baseline");
-  return await createLockOf(await loadModule(path), path)({ nodes: lockNodes, options: {}, keyPrefix, clock });
+/** A lock that grants every acquire at once. Beside a lock in another language it crosses the same bridge, whose cost is not the lock's. */
+async function createBaselineLock(assignment: WorkerAssignment, clock: WallClock): Promise<Lock> {
+  const { plan, arm, lockNodes, keyPrefix } = assignment;
+  const baseline = plan.arms.find(({ role }) => role === "control");
+  if (!baseline) throw new Error("The worker was told to run without the lock, but the plan has no baseline");
+  const lock = findBaseline(arm.lock) ?? baseline.lock;
+  const createLock = await loadLockOf({ ...assignment, arm: { ...baseline, lock } });
+  return await createLock({ nodes: lockNodes, options: {}, keyPrefix, clock });
 }
 
 async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<CreateLock> {
   if (!isBridged(lock))
     return createAsLock(createLockOf(await asLock(() => loadModule(lock.path)), lock.path, callIn(lock.options)));
+  const { createBridgedLock } = await import("../bridge/bridged-lock.ts");
   // Another process does not mark its connections. So it gets the ports of this worker.
   const ownPorts = mark && "ownPorts" in mark ? mark.ownPorts : {};
   return (context) => {

@@ -1,0 +1,158 @@
+// The phases of a lock run on real servers.
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
+import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
+import { UsageError } from "../../core/errors.ts";
+import type { NodeAddress } from "../../core/redis-url.ts";
+import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
+import { readStoredHistory, type StoredHistory } from "../../history/read.ts";
+import { type BenchmarkName, type Benchmarks, runBenchmarks } from "../../lock/benchmark/run-benchmarks.ts";
+import type { RemoteHosts } from "../../lock/remote/hosts.ts";
+import { newToken } from "../../lock/remote/wire.ts";
+import { planRepeats } from "../../lock/run/repeat-trials.ts";
+import { canShareMachine, openResources, type RunResources } from "../../lock/run/resources.ts";
+import { playTurns } from "../../lock/run/run.ts";
+import type { ServerEnvironment } from "../../lock/run/run-servers.ts";
+import { WorkerRefusal } from "../../lock/run/worker-process.ts";
+import type { PlannedSweep } from "../../lock/sweep/steps.ts";
+import type { RedisInstallation } from "../../redis/find-system.ts";
+import { withFullStop } from "../../results/causes.ts";
+import type { RunFolder } from "../../results/store.ts";
+import type { CommandIo } from "../io.ts";
+import { sentModules } from "../other-machines.ts";
+import type { Run } from "../run.ts";
+import { buildName } from "../version.ts";
+import { describeDuplicateCounts, showLockProgress } from "./progress.ts";
+import type { Search } from "./search.ts";
+
+/** What to run, and where. */
+export interface RealRunRequest {
+  plan: LockPlan;
+  /** With `--sweep`. The plan is then that of its first step. */
+  sweep?: PlannedSweep | undefined;
+  /** The benchmarks with which the run ends. */
+  benchmarks?: readonly BenchmarkName[];
+  /** True: a trial that missed its situation runs again. A replay runs only the attempts in its plan. */
+  repeatsTrials?: boolean;
+  /** The servers of --redis. Empty: the run starts its own. */
+  externalServers: readonly NodeAddress[];
+  /** A Toxiproxy server, which is used instead of the built-in fault proxy. */
+  toxiproxyUrl?: URL | undefined;
+  /** The address at which other hosts join, and how many workers run there. */
+  remote?: { workers: number; host: string; port: number; token: string | undefined; cwd: string } | undefined;
+}
+
+interface PhaseOptions {
+  run: Run<"lock">;
+  /** Gets the journals and the history. */
+  folder: RunFolder;
+  /** False: an earlier piece of the run has shown that the locks can work. */
+  triesLocksFirst?: boolean;
+  redis: RedisInstallation;
+  environment: ServerEnvironment;
+  io: CommandIo;
+  search: Search | undefined;
+}
+
+interface PlayedPhases {
+  /** What ended the run early. */
+  error?: unknown;
+  hadServers: boolean;
+  repeats: PlannedTrial[];
+  /** Absent if no phase had to read it. */
+  history?: StoredHistory;
+  benchmarks?: Benchmarks;
+}
+
+/** Runs the rounds and trials, stores their history, and then runs the benchmarks. All servers and workers have ended when this returns. */
+export async function runPhases(request: RealRunRequest, options: PhaseOptions): Promise<PlayedPhases> {
+  const { plan, benchmarks = [] } = request;
+  const { run, folder, triesLocksFirst = true, redis, environment, io, search } = options;
+  const setup = {
+    plan,
+    runId: folder.id,
+    folder: folder.path,
+    temporaryFolder: await run.temporaryFolder(),
+    supervisor: await run.supervisor(),
+    signal: io.signal,
+    hosts: await remoteHosts(request, io),
+    startedAtMonotonicNs: String(process.hrtime.bigint()),
+  };
+  const isConcurrent = benchmarks.length > 0 && canShareMachine(plan);
+  const shown = showLockProgress(
+    plan,
+    io.progress,
+    { hasBenchmarks: benchmarks.length > 0, isConcurrent },
+    search?.ended,
+  );
+  const played: PlayedPhases = { hadServers: false, repeats: [] };
+  let resources: RunResources | undefined;
+
+  async function repeatTrials(trials: readonly PlannedTrial[]): Promise<PlannedTrial[]> {
+    const planned = request.repeatsTrials ? await planRepeats(trials, folder.path, knownScenarios) : [];
+    played.repeats.push(...planned);
+    return planned;
+  }
+
+  async function playRounds(): Promise<void> {
+    const needs = { isSweep: request.sweep !== undefined, needsQueueServer: benchmarks.includes("throughput") };
+    resources = await openResources({ ...request, ...setup, ...needs, redis, environment });
+    await playTurns({
+      ...setup,
+      ...resources,
+      isConcurrent,
+      triesLocksFirst,
+      moreTrials: search?.trials,
+      searchEnded: search?.ended,
+      repeatTrials,
+      onProgress: shown.at,
+    });
+  }
+
+  async function mergeJournals(): Promise<void> {
+    await setup.hosts?.close();
+    played.hadServers = existsSync(join(folder.path, JOURNALS_FOLDER));
+    const { runId, startedAtMonotonicNs } = setup;
+    await storeHistory(folder.path, { runId, startedAt: run.startedAt.toISOString(), startedAtMonotonicNs });
+  }
+
+  function keepError(error: unknown): void {
+    played.error ??=
+      error instanceof WorkerRefusal
+        ? new UsageError(withFullStop(error.message), { code: "WORKER_REFUSED", cause: error })
+        : error;
+  }
+
+  try {
+    await playRounds().catch(keepError);
+    await mergeJournals().catch(keepError);
+    if (!resources || benchmarks.length === 0 || played.error !== undefined || io.signal.aborted) return played;
+    await resources.closeSpares();
+    played.history = await readStoredHistory(folder.path);
+    io.progress.announce(describeDuplicateCounts(plan, played.history.armRounds));
+    played.benchmarks = await runBenchmarks(benchmarks, { ...setup, ...resources, onStart: shown.atBenchmark });
+    return played;
+  } finally {
+    shown.end();
+    await resources?.close().catch(keepError);
+  }
+}
+
+/** Waits until other hosts have joined, if some workers run there. These are always the last workers. */
+async function remoteHosts({ plan, remote }: RealRunRequest, io: CommandIo): Promise<RemoteHosts | undefined> {
+  if (!remote) return undefined;
+  const { awaitHosts } = await import("../../lock/remote/hosts.ts");
+  const first = plan.workers - remote.workers + 1;
+  return await awaitHosts({
+    host: remote.host,
+    port: remote.port,
+    signal: io.signal,
+    token: remote.token ?? newToken(),
+    tellsToken: remote.token === undefined,
+    build: buildName(),
+    workers: Array.from({ length: remote.workers }, (_, index) => first + index),
+    modulesOf: (assignment) => sentModules(assignment, remote.cwd),
+    tell: (line) => io.stderr(`${line}\n`),
+  });
+}

@@ -1,0 +1,42 @@
+// A benchmark has no history, but a worker that crashes in it fails the run all the same.
+import type { Finding } from "../../contracts/check.ts";
+import { lastErrorLine } from "../../core/errors.ts";
+import { type Journal, nullJournal } from "../../history/journal.ts";
+import { sentence, tagOf } from "../../results/causes.ts";
+import type { BenchmarkCrash } from "../../results/lock-schema.ts";
+import type { Property } from "../../verdict/property.ts";
+import { noCrash } from "../checks/no-crash.ts";
+
+/** A journal that records nothing, and reports each crash of a worker with its last error. */
+export const watchCrashes = (startNs: bigint, onCrash: (error: string) => void): Journal => ({
+  ...nullJournal(startNs),
+  record({ outcome, detail: { stderr = "", code, signal } = {} }) {
+    if (outcome === "crashed") onCrash(lastErrorLine(String(stderr)) || `it ended with ${signal ?? `code ${code}`}`);
+  },
+});
+
+export function judgeBenchmarkCrashes(crashes: readonly BenchmarkCrash[]): {
+  findings: Finding[];
+  properties: Property[];
+} {
+  const findings = crashes.map(
+    ({ arm, benchmark, error }): Finding => ({
+      arm,
+      check: "hygiene",
+      class: "unplanned exit",
+      count: 1,
+      message: sentence(`A worker crashed in the ${benchmark} benchmark: ${error}`),
+      evidence: [],
+    }),
+  );
+  const properties = findings.map(
+    (finding): Property => ({
+      arm: finding.arm,
+      name: noCrash.property,
+      state: "violated",
+      message: finding.message,
+      findings: [tagOf(finding)],
+    }),
+  );
+  return { findings, properties };
+}

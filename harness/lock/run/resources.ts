@@ -1,0 +1,78 @@
+// The servers and worker processes that all phases of a lock run share.
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { isBridged } from "../../contracts/module-ref.ts";
+import { isBuiltIn } from "../../core/folders.ts";
+import { unlessAborted } from "../../core/waiting.ts";
+import { keyPrefixOf } from "../../redis/leftover-keys.ts";
+import type { RemoteHosts } from "../remote/hosts.ts";
+import { type RunServers, type RunServersOptions, startRunServers } from "./run-servers.ts";
+import { createWorkerPool, hasNoUserState } from "./worker-pool.ts";
+import { type StartWorkerProcess, startWorkerProcess } from "./worker-process.ts";
+
+export interface RunResources {
+  servers: RunServers;
+  spareServers: readonly RunServers[];
+  startProcess: StartWorkerProcess;
+  /** Keeps one set of servers and workers. Even idle servers wake up many times a second, which would disturb a benchmark. */
+  closeSpares(): Promise<void>;
+  close(): Promise<void>;
+}
+
+interface ResourceOptions extends Omit<RunServersOptions, "keyPrefix"> {
+  hosts: RemoteHosts | undefined;
+  signal: AbortSignal;
+  /** True: a round may overload the machine, so no other round overlaps it or inherits its processes. */
+  isSweep: boolean;
+}
+
+export async function openResources(options: ResourceOptions): Promise<RunResources> {
+  const { plan, hosts, isSweep, runId, signal } = options;
+  const sharesResources = plan.load.kind === "open" && hosts === undefined && !isSweep;
+  const opening = Array.from({ length: sharesResources ? countServerSets(options) : 1 }, (_, index) => {
+    const temporaryFolder = join(options.temporaryFolder, index === 0 ? "servers" : `servers-${index + 1}`);
+    mkdirSync(temporaryFolder);
+    const needsQueueServer = index === 0 && options.needsQueueServer === true;
+    return startRunServers({ ...options, temporaryFolder, needsQueueServer, keyPrefix: keyPrefixOf(runId) });
+  });
+  const opened = await unlessAborted(signal, Promise.all(opening)).catch((error: unknown) => {
+    // Closes all servers, including those that are still starting.
+    for (const one of opening) void one.then((late) => late.close()).catch(() => {});
+    throw error;
+  });
+  const pool = createWorkerPool(undefined, hasNoUserState);
+  return {
+    servers: opened[0] as RunServers,
+    spareServers: opened.slice(1),
+    startProcess: sharesResources ? pool.start : startWorkerProcess,
+    async closeSpares() {
+      pool.shrinkTo(plan.workers);
+      await Promise.all(opened.splice(1).map((one) => one.close()));
+    },
+    async close() {
+      pool.close();
+      await Promise.all(opened.splice(0).map((one) => one.close()));
+    },
+  };
+}
+
+/**
+ * Three sets let both baselines and a lock run concurrently. A user's lock gets a fourth, on which its new workers start meanwhile.
+ * A lock in another language has many trials, which mostly wait.
+ */
+function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOptions): number {
+  if (externalServers.length > 0 || toxiproxyUrl !== undefined) return 1;
+  if (plan.topology !== "single") return 2;
+  if (!plan.trials || plan.arms.every(({ lock }) => isBuiltIn(lock) && !isBridged(lock))) return 3;
+  return plan.arms.some(({ lock }) => isBridged(lock)) ? 8 : 4;
+}
+
+/** Beyond these, concurrent rounds could overload two cores, and the lock would seem to fall behind its jobs. */
+const LIGHT_LOAD = { workers: 8, perMinute: 3_000 };
+
+/** Whether the rounds of a plan that has benchmarks may all run concurrently. Rounds without faults are measurements themselves. */
+export function canShareMachine({ load, workers, rounds }: LockPlan): boolean {
+  const isLight = load.kind === "open" && load.perMinute <= LIGHT_LOAD.perMinute && workers <= LIGHT_LOAD.workers;
+  return isLight && rounds.some(({ faults }) => faults.length > 0);
+}
