@@ -1,5 +1,5 @@
 import { LOCAL } from "../../core/host-names.ts";
-import { ENVIRONMENT } from "../../simulation/scene/redis-layout.ts";
+import { ENVIRONMENT } from "../../redis/default-address.ts";
 
 /** Sets the usual variables that are missing, since many modules do not load without them. Returns the function that removes them. */
 export function offerAddress(): () => void {

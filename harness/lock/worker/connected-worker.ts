@@ -2,7 +2,6 @@ import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Job } from "../../contracts/job.ts";
 import type { CreateLock, LostListener } from "../../contracts/lock-adapter.ts";
-import { findHotKeys } from "../../contracts/lock-plan.ts";
 import type { QueueModule } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
@@ -76,7 +75,7 @@ export async function connectWorker(
         keyPrefix,
         clock,
         commandTimeoutMs,
-        mayWait: findHotKeys(plan) !== undefined,
+        mayWait: load.kind === "max" && load.hotKeys !== undefined,
       }),
     ).catch((error: unknown) => {
       throw new Error(`createLock() in ${path} threw: ${messageOf(error)}`, { cause: error });

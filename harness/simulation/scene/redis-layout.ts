@@ -1,10 +1,6 @@
 import { z } from "zod";
 import { nameAddress } from "../../core/host-names.ts";
-
-export const REDIS_ADDRESS = { host: "localhost", port: 6379 } as const;
-const REDIS_URL = `redis://${REDIS_ADDRESS.host}:${REDIS_ADDRESS.port}`;
-/** What a simulation and its processes find in their environment. */
-export const ENVIRONMENT = { REDIS_URL, REDIS_HOST: REDIS_ADDRESS.host, REDIS_PORT: String(REDIS_ADDRESS.port) };
+import { REDIS_ADDRESS } from "../../redis/default-address.ts";
 
 /** The Redis servers of a simulation. */
 export interface RedisLayout {

@@ -4,14 +4,13 @@ import type { Accept, Wire } from "../../core/wire.ts";
 import { POSTGRES_PORT } from "../../postgres/address.ts";
 import { refuseLogin } from "../../postgres/faults.ts";
 import { isPostgres } from "../../postgres/protocol.ts";
+import { REDIS_PORTS } from "../../redis/default-address.ts";
 import { isHttp, isResp, Link, type LinkEnds, type LinkWatcher } from "../../traffic/link.ts";
 import { makeStubAddress } from "../net/names.ts";
 import type { Actor } from "./actor.ts";
 import { FIRST_ADDRESS } from "./redis-layout.ts";
 import type { SimulationStage } from "./stage.ts";
 import { TEST } from "./traffic.ts";
-
-export const REDIS_PORTS = new Set([6379, 6380]);
 
 /** Decides where each connection of a simulation leads. None leads out of it. */
 export class Switchboard {
