@@ -15,6 +15,8 @@ export interface ReportDocument {
   setting: string;
   /** The evidence that is shown beside the verdict. */
   evidence: readonly Block[];
+  /** The failures after the first. The terminal gives each a line, and a section of the report has the details. */
+  furtherCauses?: readonly ShownCause[];
   /** Sums up long evidence, so it stands on the side of the verdict: above on a page, and below in the terminal. */
   overview?: Table | undefined;
   /** True: `evidence` has the lines of each new violation, so the table of properties does not repeat them. */

@@ -35,6 +35,8 @@ export interface Finding {
   diagnosis?: Diagnosis | undefined;
   /** The title of its class, for a check that reports do not know. */
   title?: string | undefined;
+  /** For how long a key without a holder stayed in Redis. */
+  blockedMs?: number | undefined;
 }
 
 /**

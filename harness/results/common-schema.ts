@@ -22,6 +22,7 @@ export const findingSchema = z.object({
     .object({ cause: z.string(), certainty: z.enum(["proven", "likely"]), fix: z.string().optional() })
     .optional(),
   title: z.string().optional(),
+  blockedMs: z.number().optional(),
   evidence: z.array(
     historyEventSchema.extend({
       note: z.string().optional(),

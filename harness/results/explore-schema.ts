@@ -36,7 +36,9 @@ const defectSchema = z.object({
 });
 
 /** A command that looks wrong, but does not fail the run. */
-const suspicionSchema = defectSchema.pick({ tag: true, steps: true, replay: true }).extend({ message: z.string() });
+const suspicionSchema = defectSchema
+  .pick({ tag: true, steps: true, replay: true })
+  .extend({ message: z.string(), blockedMs: z.number().optional() });
 
 /** How much of one fault the lock tolerates if nothing else goes wrong. */
 const marginSchema = z.object({
@@ -67,6 +69,8 @@ export const exploreResultSchema = z.object({
   /** Empty if the lock breaks without any fault. If the time ran out, some margins are missing. */
   margins: z.array(marginSchema),
   warnings: z.array(z.string()),
+  /** The names of the trials that ran on real processes, if the lock could not be simulated. */
+  realTrials: z.array(z.string()).optional(),
 });
 
 export type ExploredDefect = z.infer<typeof defectSchema>;

@@ -1,7 +1,7 @@
 import type { Finding } from "../../harness/contracts/check.ts";
 import type { ExploredDefect, ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { ReportDocument, ShownCause } from "../document.ts";
-import { causesOf, textOfFinding, titleOfFinding } from "../evidence/describe.ts";
+import { causesOf, textOfFinding, titleOfFinding, withBlockedTime } from "../evidence/describe.ts";
 import { cellFaultsNear } from "../evidence/lanes.ts";
 import { causeInSchedule } from "../evidence/schedule-cause.ts";
 import { formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
@@ -12,19 +12,22 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
   const isRenewed = !margins.some(({ fault }) => fault === "long job");
   const worst = worstDefect(result);
   const others = defects.filter((defect) => defect !== worst);
+  const loose = causesWithoutDefect(result);
   return {
     kind: "search for defects",
     setting: `${visible(lock, 60)} in virtual time, lease ${formatDuration(ttlMs)}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
-    causes: causesOfSearch(result),
+    causes: [...causesOfDefects(result), ...loose],
     sources: defects.flatMap(({ sources = [] }) => sources),
     warnings: suspicions.map(warningOf),
     evidence: worst ? [{ causes: [causeOfDefect(result, worst)] }] : [],
+    furtherCauses: [...others.map((defect) => causeOfDefect(result, defect)), ...loose].filter(
+      ({ inherent }) => !inherent,
+    ),
     sections: [
       {
         id: "defects",
         title: worst ? "Other findings" : "What was found",
-        // The terminal has a line for each limit.
-        notInTerminal: others.every(({ inherent }) => inherent),
+        notInTerminal: true,
         lead: worst && "The first defect is shown with the verdict, not in this list.",
         blocks: [{ causes: others.map((defect) => causeOfDefect(result, defect)) }],
       },
@@ -44,6 +47,7 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
       {
         id: "margins",
         title: "Margins",
+        notInTerminal: worst !== undefined,
         lead: `Each fault was injected alone, at the most harmful moment in a ${isRenewed ? "job that outlasts the lease" : "short job"}.`,
         blocks: [{ list: margins.map(({ told }) => told) }],
       },
@@ -57,24 +61,26 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
   };
 }
 
-function warningOf({ tag, message }: { tag: string; message: string }): string {
+function warningOf({ tag, message, blockedMs }: NonNullable<ExploreResult["suspicions"]>[number]): string {
   const [check = "", kind = ""] = tag.split(": ");
   const title = textOfFinding({ check, class: kind })?.title;
-  return `${title === undefined ? message : `${title}.`} This alone does not fail the run.`;
+  return `${title === undefined ? message : `${withBlockedTime(title, { blockedMs })}.`} This alone does not fail the run.`;
 }
 
-/** The causes of the defects, and of the findings that belong to no defect. */
-function causesOfSearch(result: ExploreResult): ShownCause[] {
-  const { defects, findings } = result;
+function causesWithoutDefect({ defects, findings }: ExploreResult): ShownCause[] {
   const told = defects.flatMap((defect) => [...defect.findings, ...(defect.consequences ?? [])]);
-  const ofDefects = defects.flatMap((defect) => {
+  return causesOf(findings.filter((_, place) => !told.includes(place)));
+}
+
+function causesOfDefects(result: ExploreResult): ShownCause[] {
+  const { defects, findings } = result;
+  return defects.flatMap((defect) => {
     const cause = causeOfDefect(result, defect);
     // A consequence has the evidence of its own schedule.
     const consequences = (defect.consequences ?? []).flatMap((place) => causesOf([findings[place]!]));
     const why = `It follows from another violation. ${titleOfFinding(cause.root)}.`;
     return [cause, ...consequences.map((one) => ({ ...one, why, explanation: why, fix: cause.fix }))];
   });
-  return [...ofDefects, ...causesOf(findings.filter((_, place) => !told.includes(place)))];
 }
 
 export function exploreHeadline(result: ExploreResult): string {

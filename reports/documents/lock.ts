@@ -1,7 +1,7 @@
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { ArmResult, FaultRecord, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import type { Block, ReportDocument, Section, ShownCause } from "../document.ts";
-import { causesOf } from "../evidence/describe.ts";
+import { causesOf, withBlockedTime } from "../evidence/describe.ts";
 import { faultsNear } from "../evidence/lanes.ts";
 import { formatDuration, formatNumber, targetText, visible } from "../format.ts";
 import { runOverTime, type TimedArm } from "../html/charts/over-time.ts";
@@ -45,8 +45,11 @@ export function lockDocument(result: LockResult): ReportDocument {
           terminalSummary: result.sweep ? undefined : summariseForTerminal(result),
         }),
     causes,
-    warnings: causesOf(suspicions).map(({ arm, title }) => `${arm}: ${title}. This alone does not fail the run.`),
+    warnings: causesOf(suspicions).map(
+      ({ arm, title, root }) => `${arm}: ${withBlockedTime(title, root)}. This alone does not fail the run.`,
+    ),
     evidence: worst,
+    furtherCauses: causes.slice(worst.length).filter(({ inherent }) => !inherent),
     sections: [
       // The table of properties says in a line what these two sections say in full.
       { ...others, notInTerminal: true },

@@ -269,6 +269,10 @@ function suffix(outcome: string): string {
 
 function describeFault(event: Evidence, outcome: string): string {
   const name = textOf(event.detail?.name) ?? textOf(event.detail?.id) ?? "a fault";
+  if (outcome === "hit") {
+    const { worker, command = "command" } = event.detail ?? {};
+    return visible(`${name} hits worker ${worker}'s ${command}${replyOf(event)}`, 200);
+  }
   const target = textOf(event.detail?.target);
   const verb =
     faultWords.get(outcome) ??
@@ -308,3 +312,7 @@ function factsOf(
 function shortToken(token: string): string {
   return token.length > 12 ? `${visible(token.slice(0, 8))}…` : visible(token);
 }
+
+/** The title of a warning, with the time for which its leftover key keeps other workers out. */
+export const withBlockedTime = (title: string, { blockedMs }: Pick<ShownFinding, "blockedMs">): string =>
+  blockedMs === undefined ? title : `${title}. The key blocked other workers for ${formatDuration(blockedMs)}`;

@@ -1,4 +1,5 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
+import { classOf } from "../../harness/lock/checks/registry.ts";
 import { tagOf, timesText } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import {
@@ -70,6 +71,8 @@ function renderDocument(result: Result, document: ReportDocument, { paint, width
   const verdict = spokenVerdict(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
   const properties = propertyTableOf(result, document);
+  const { furtherCauses, causes = [] } = document;
+  const listed = furtherCauses ? causes.flatMap(({ findings }) => findings.map(({ message }) => message)) : [];
   return [
     paint.quiet(paragraph(setting, width)),
     ...sections.filter(({ notInTerminal }) => !notInTerminal).map((section) => renderSection(section, paint, width)),
@@ -82,8 +85,9 @@ function renderDocument(result: Result, document: ReportDocument, { paint, width
       ...figureNotes.map((note) => paragraph(note, width)),
     ].join("\n"),
     ...evidence.map((block) => renderBlock(block, paint, width, verdictText)),
+    (furtherCauses ?? []).map((cause) => renderFurtherCause(cause, paint, width)).join("\n"),
     overview ? renderTable(overview, paint, width) : "",
-    properties ? renderProperties(properties, paint, width, verdictText) : "",
+    properties ? renderProperties(properties, paint, width, [verdictText, ...listed].join(" ")) : "",
     renderVerdict(result, verdict, paint, width),
     renderEnding(result, verdict, folder, paint, width),
   ];
@@ -154,6 +158,11 @@ export function renderCauses(causes: readonly ShownCause[], paint: Paint, width:
   ].join("\n\n");
 }
 
+function renderFurtherCause({ arm, title, fix }: ShownCause, paint: Paint, width: number): string {
+  const text = `${visible(arm, 60)}: ${title}.${fix === undefined ? "" : ` Fix: ${fix}`}`;
+  return paragraph(visible(text, 1500), width, "  ", `${paint.tone("bad", "✗")} `);
+}
+
 function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictText, brief = false }: Shown): string {
   const { arm, why, fix, inherent, findings, steps, consequences, example, replay, test } = cause;
   const [{ message }] = findings;
@@ -186,6 +195,10 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
   ].join("\n");
 }
 
+/** These notes label events in the page's picture. In a list, the event's own line says the same. */
+const RESTATES_EVENT =
+  /^worker \d+( (asks for|is granted) \S+| ends its hold \(release\)| holds the lock from here|'s key is expired)$/;
+
 /** The steps of an example, or the events of the first finding in order. They are indented by four spaces. */
 export function proofLines(
   { findings, steps, example }: ShownCause,
@@ -204,9 +217,13 @@ export function proofLines(
   const lines = described.flatMap(({ actor, what, facts, note }, index) => {
     const lead = `    ${padStart(times[index] ?? "", timeWidth)}  ${padEnd(actor, actorWidth)}  `;
     const line = paragraph([what, ...facts].join(", "), width, indent, paint.quiet(lead));
-    return note === undefined ? [line] : [line, paint.strong(paragraph(`← ${note}`, width, indent))];
+    return note === undefined || RESTATES_EVENT.test(note)
+      ? [line]
+      : [line, paint.strong(paragraph(`← ${note}`, width, indent))];
   });
-  if (common.length > 0) lines.unshift(paint.quiet(`    ${common.join(", ")}`));
+  // The number of a lock's round only locates the events in the history. The page has it.
+  const heading = classOf(findings[0]) ? common.filter((part) => !part.startsWith("round ")) : common;
+  if (heading.length > 0) lines.unshift(paint.quiet(`    ${heading.join(", ")}`));
   const more = evidence.length - maxEvents;
   return more > 0 ? [...lines, paint.quiet(`    ... ${formatNumber(more)} more events in the result file`)] : lines;
 }

@@ -197,6 +197,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     suspicions: suspicions.map(({ tag, findings, schedule }, index) => ({
       tag,
       message: findings[0]!.message,
+      blockedMs: findings[0]!.blockedMs,
       steps: stepsOf(schedule),
       replay: storePlan(`suspicion-${index + 1}.json`, planOf(schedule, subject), run, io.cwd),
     })),
@@ -226,15 +227,16 @@ function statusOfSearch({ properties, tried }: Explored): Pick<ExploreResult, "s
 
 /** A fault may only happen to be there when another mistake does harm. Then the advice that it suggests would not help. */
 const isUncertain = ({ needsExactTiming, schedule, findings }: Defect): boolean =>
-  needsExactTiming || (schedule.faults.length > 0 && findings[0]!.diagnosis?.certainty === "likely");
+  schedule.faults.length > 0 && (needsExactTiming || findings[0]!.diagnosis?.certainty === "likely");
 
-/** Defects with a known cause come first, and limits last. In each group, the less certain ones come later. */
+/** Defects with a known cause come first, and limits last. In each group, those without a fault come first, and the less certain ones last. */
 export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
   const ranked = gravestFirst(defects.map(({ findings }) => findings[0]!));
   const group = ({ inherent, findings }: Defect) =>
     inherent ? 2 : findings.some(({ diagnosis }) => diagnosis) ? 0 : 1;
   const rank = (defect: Defect) =>
-    ranked.indexOf(defect.findings[0]!) + (2 * group(defect) + Number(isUncertain(defect))) * ranked.length;
+    ranked.indexOf(defect.findings[0]!) +
+    (3 * group(defect) + Math.sign(defect.schedule.faults.length) + Number(isUncertain(defect))) * ranked.length;
   return defects.toSorted((a, b) => rank(a) - rank(b));
 }
 

@@ -1,3 +1,4 @@
+import { withBlockedTime } from "../../../reports/evidence/describe.ts";
 import { causeInSchedule } from "../../../reports/evidence/schedule-cause.ts";
 import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
@@ -110,7 +111,9 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
 /** Everything that looked wrong without breaking a check, as one text. */
 function describeHarmless({ suspicions }: Explored): string | undefined {
   if (suspicions.length === 0) return undefined;
-  const titles = new Set(suspicions.map(({ findings }) => causeInSchedule(findings).title));
+  const titles = new Set(
+    suspicions.map(({ findings }) => withBlockedTime(causeInSchedule(findings).title, findings[0]!)),
+  );
   return `${[...titles].join(". ")}. This alone does not fail the run.`;
 }
 

@@ -33,6 +33,8 @@ export interface Case {
   executions: readonly Execution[];
   /** The finding shows the case with the greatest weight. Default: 0. */
   weight?: number;
+  /** For how long a key without a holder stayed in Redis. */
+  blockedNs?: number;
   /** What happened, as sentences. Only facts. */
   message(): string;
   notes(): readonly Note[];
@@ -50,31 +52,6 @@ export type Note = readonly [
   note: string,
   ends?: Pick<Evidence, "promiseEndsAtNs" | "holdEndsAtNs">,
 ];
-
-/** Beside its noted events, evidence has at most this many commands: the last ones. */
-const MAX_COMMANDS = 12;
-
-/** The noted events of a case, and between them the commands of the workers that took part, in the order of time. */
-export function evidenceOf(round: LockRound, { notes, executions }: Case): Evidence[] {
-  const noted = new Map<HistoryEvent, Evidence>();
-  for (const [event, note, ends] of notes()) {
-    if (!event) continue;
-    const before = noted.get(event);
-    noted.set(event, { ...(before ?? event), note: before ? `${before.note}; ${note}` : note, ...ends });
-  }
-  const times = [...noted.keys()].filter(({ op }) => op !== "witness" && op !== "round").map(({ atNs }) => atNs);
-  const commands = round
-    .commandsOn(executions[0]?.key ?? "\n", { startNs: Math.min(...times), endNs: Math.max(...times) })
-    .filter((event) => !noted.has(event) && executions.some(({ worker }) => worker === event.detail.worker))
-    // Of a script, the call and what it changed.
-    .filter(({ detail }) => detail.client !== "lua" || keyChangeOf(detail).kind !== "read")
-    .slice(-MAX_COMMANDS);
-  // A command of a real server is recorded when the trace is read, which may be after the reply.
-  const timeOf = (event: HistoryEvent) => (event.op === "trace" ? round.timeOf(event as CommandEvent) : event.atNs);
-  return [...commands, ...noted.keys()]
-    .map((event) => ({ ...(noted.get(event) ?? event), atNs: Math.round(timeOf(event)) }))
-    .sort((a, b) => a.atNs - b.atNs);
-}
 
 export function worker(event: { worker: number; incarnation?: number }): string {
   return (event.incarnation ?? 1) > 1

@@ -16,6 +16,7 @@ import { lastLeaseOf } from "../../history/keys.ts";
 import { SAMPLE_EVERY_NS } from "../../history/round-index.ts";
 import { type Case, type Checker, type Note, whyNoGrant, worker } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
+import { findFailedRenewal } from "./failed-renewal.ts";
 import { certainPart, type Hold, type LeasePromise } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import type { Holders } from "./takeover.ts";
@@ -51,6 +52,7 @@ export const mutualExclusion: Checker = {
         "validity: used-up lease",
         "renewal: shortened lease",
         "renewal: ran out",
+        "renewal: stopped by an error",
       ],
     },
     "exclusion: released early": {
@@ -270,6 +272,9 @@ function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWind
     !effects.link &&
     effects.server !== "gone" &&
     key.endNs - endNs > 0.6 * round.ttlMs * 1e6;
+  // A lock that tries again at its usual interval has not stopped, even if that interval leaves no time for a second try.
+  const failed = findFailedRenewal(round, hold);
+  if (failed && !failed.hasStopped) return failed.fault;
   const sinceNs = key
     ? Math.min(lastLeaseOf(key).atNs, key.endNs - round.ttlMs * 1e6) - round.errorNs
     : (hold.acquire.invoke?.atNs ?? hold.startNs);

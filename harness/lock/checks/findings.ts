@@ -1,6 +1,7 @@
 import type { Diagnosis, Finding, FindingClass } from "../../contracts/check.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
-import { type Case, evidenceOf } from "./checker.ts";
+import type { Case } from "./checker.ts";
+import { evidenceOf } from "./evidence.ts";
 import type { LockRound } from "./round.ts";
 
 /** A case, as the judge has sorted it. */
@@ -44,6 +45,7 @@ function toFinding(shown: SortedCase, count: number, cases: readonly SortedCase[
     count,
     ...(round.capabilities.holders > 1 && { title: shown.text.title.replace(/^Two (?=.* held)/, "Too many ") }),
     message: shown.message(),
+    ...(shown.blockedNs !== undefined && { blockedMs: Math.round(shown.blockedNs / 1e6) }),
     inherent: kind === "limit" || undefined,
     kind,
     property,

@@ -150,7 +150,14 @@ function theft(round: LockRound, touch: Touch, thief: Pick<Execution, "worker"> 
       ]
     : [`Worker ${thief.worker}`, worker(execution)];
   const read = () => separateRead(round, touch);
-  const own = "id" in thief ? round.holdsNamed(key).find((other) => other.execution === thief) : undefined;
+  const own =
+    "id" in thief
+      ? round
+          .holdsNamed(key)
+          .find(
+            (other) => other.execution === thief && round.keysOf(other).some(({ startNs }) => startNs <= change.atNs),
+          )
+      : undefined;
   const ownKey = own && round.keysOf(own).find(({ node }) => node === entry.node);
   return {
     tag: `ownership: ${verb}`,

@@ -25,6 +25,7 @@ import { hang } from "./hang.ts";
 import type { Hold } from "./holds.ts";
 import { wedgedWorkers } from "./idle-workers.ts";
 import { type LockRound, nameOf } from "./round.ts";
+import { deadlocks, TAKE_KEYS_TOGETHER } from "./several-keys.ts";
 import { isOwn, type TakenTime, takenTimesOf } from "./taken-times.ts";
 import { askingDuring } from "./trace.ts";
 
@@ -50,6 +51,11 @@ export const progress: Checker = {
         "ownership: extended",
       ],
       timed: true,
+    },
+    "liveness: deadlock": {
+      title: "Two workers each took one key of a lock, and waited until the other's key expired",
+      why: "The lock takes its keys in no fixed order, and keeps one while it waits for another, which is a deadlock.",
+      fix: TAKE_KEYS_TOGETHER,
     },
     "hygiene: one key for two names": {
       title: "Two different lock names map to the same Redis key",
@@ -131,6 +137,7 @@ export const progress: Checker = {
   cases: (round) => [
     ...refusals(round),
     ...sharedKeys(round),
+    ...deadlocks(round),
     ...[...round.index.executions.values()].flatMap((execution) =>
       callsOf(execution).flatMap(
         (call) => hang(round, execution, call) ?? forgottenScript(round, execution, call) ?? [],

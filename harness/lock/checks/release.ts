@@ -1,13 +1,5 @@
 import { count, duration } from "../../core/words.ts";
-import {
-  coveredNs,
-  endOfRoundNs,
-  faultWindows,
-  makesServerUnreachable,
-  reachesNode,
-  type Span,
-  serverClockStep,
-} from "../../history/fault-windows.ts";
+import { coveredNs, faultWindows, makesServerUnreachable, reachesNode } from "../../history/fault-windows.ts";
 import { type Change, type Entry, lastChangeOf } from "../../history/keys.ts";
 import { isUnsuccessful } from "../../history/round-index.ts";
 import { isRequest, wordsOf } from "../../history/trace-events.ts";
@@ -26,6 +18,7 @@ import {
 import type { Hold } from "./holds.ts";
 import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
 import { type Asking, askingDuring } from "./trace.ts";
+import { blockedDuring, blockedNotes, isMarker, isUndisturbed, unheldSpan, unnoticedKeys } from "./unheld-keys.ts";
 import { isRelative } from "./valid-grant.ts";
 
 export const release: Checker = {
@@ -109,6 +102,7 @@ export const release: Checker = {
         ungranted(round, entry) ??
         [],
     ),
+    ...unnoticedKeys(round),
     ...round.holds.flatMap((hold) => [...(longLease(round, hold) ?? []), ...(commandsAfterRelease(round, hold) ?? [])]),
   ],
 };
@@ -126,55 +120,12 @@ function blockingEntries(round: LockRound): Entry[] {
   return [...ofHolds, ...round.entries.filter((entry) => !round.holderOf(entry) && isLikeHolds(entry))];
 }
 
-/** The time at the end of an entry in which nobody held its lock. After a step of the server's clock, nobody can say when a TTL is over. */
-function unheldSpan(round: LockRound, entry: Entry): Span {
-  const step = lastChangeOf(entry).ttlMs === null ? undefined : serverClockStep(round.index, entry.node, entry);
-  const endNs = Math.min(entry.endNs, endOfRoundNs(round.index), step?.startNs ?? Number.POSITIVE_INFINITY);
-  const holds = round
-    .holdsNamed(nameOf(entry))
-    .filter(
-      ({ startNs, execution }) => startNs < endNs && execution.worker === (entry.written.worker ?? execution.worker),
-    );
-  return { startNs: Math.max(entry.startNs, ...holds.map((hold) => hold.endNs + hold.errorNs)), endNs };
-}
-
 /** The longest time for which a server had a key that nobody held, ns. */
 export const longestOrphanNs = (round: LockRound): number =>
   blockingEntries(round).reduce((longest, entry) => {
     const { startNs, endNs } = unheldSpan(round, entry);
     return Math.max(longest, endNs - startNs);
   }, 0);
-
-/** An acquire within the span that did not get the lock, although nobody held it and no fault was active. */
-function blockedDuring(round: LockRound, name: string, span: Span): Asking | undefined {
-  if (span.endNs <= span.startNs) return undefined;
-  return askingDuring(round.index)(span).findLast((call) => {
-    const { execution, startNs, endNs } = call;
-    const [acquire] = execution.acquires;
-    const isKeptOut = acquire?.end && isUnsuccessful(acquire) ? startNs >= span.startNs && endNs <= span.endNs : false;
-    // A lock that waits refuses nobody.
-    const isWaiting = Math.min(endNs, span.endNs) - Math.max(startNs, span.startNs) > (round.ttlMs * 1e6) / 2;
-    if (call.name !== name || !(isKeptOut || isWaiting)) return false;
-    const during = { startNs: Math.max(startNs, span.startNs), endNs: Math.min(endNs, span.endNs) };
-    const isHeld = round
-      .holdsNamed(name)
-      .some(
-        (hold) =>
-          hold.startNs - round.errorNs < during.endNs && hold.endNs > during.startNs && hold.execution !== execution,
-      );
-    return (
-      !isHeld &&
-      !round
-        .faultsDuring(during, execution.worker)
-        .some(({ effects }) => !effects.hitsOneCommand || acquire?.end?.error)
-    );
-  });
-}
-
-const blockedNotes = (call: Asking | undefined): Note[] => [
-  [call?.execution.acquires[0]?.invoke, `${call && worker(call.execution)} asks for the lock, which nobody holds`],
-  [call?.execution.acquires[0]?.end, `the answer: ${call?.execution.acquires[0]?.end?.outcome}`],
-];
 
 /** A real server expires keys a little late, and a renewal may be under way at the release, ns. */
 const marginNs = ({ capabilities }: LockRound): number => (capabilities.isSimulated ? 100e6 : 1e9);
@@ -206,6 +157,7 @@ function orphan(round: LockRound, entry: Entry): Case | undefined {
     atNs: overdue.startNs,
     executions: [hold, blocked].flatMap((one) => one?.execution ?? []),
     weight: unheld.endNs - unheld.startNs,
+    blockedNs: unheld.endNs - unheld.startNs,
     notes: (): Note[] => [
       [entry.written.event, "the key is written"],
       [hold?.endEvent, `${hold && worker(hold.execution)} ends its hold (${hold?.endedBy})`],
@@ -250,21 +202,6 @@ const mayHaveAsked = (round: LockRound, entry: Entry, { atNs, worker: sender }: 
     ({ name, execution }) => name === nameOf(entry) && execution.worker === sender,
   );
 
-/** A release may leave a key on purpose: it writes a marker into it, or gives it a last TTL. */
-function isMarker(round: LockRound, entry: Entry): boolean {
-  const isOfRelease = (change: Change) =>
-    [0, round.errorNs].some((earlierNs) =>
-      round.isOfRelease(nameOf(entry), { ...change, atNs: change.atNs - earlierNs }),
-    );
-  const hold = round.holderOf(entry);
-  if (!hold) return isOfRelease(entry.written) || entry.written.event.detail.client === "fault";
-  // The release may have changed another field of the hash.
-  const isChanged = (own: Entry) =>
-    own.node === entry.node &&
-    (own.end?.by ? isOfRelease(own.end.by) : own.changes.length > 0 && isOfRelease(lastChangeOf(own)));
-  return round.entriesOf(hold).some(isChanged);
-}
-
 /** A release that nothing disturbed, and after which the key stayed until it expired. */
 function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
   const hold = round.holderOf(entry);
@@ -306,6 +243,7 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
     atNs: end.atNs,
     executions: [hold, blocked].flatMap((one) => one?.execution ?? []),
     isHarmless: !blocked,
+    blockedNs: entry.endNs - end.atNs,
     diagnosis,
     message: () =>
       `The key for ${hold.key} remained on node ${entry.node} for ${duration(entry.endNs - end.atNs)} after ${worker(hold.execution)} had released it.`,
@@ -336,6 +274,7 @@ function writtenAgain(round: LockRound, entry: Entry): Case | undefined {
     tag: "hygiene: renewal after release",
     atNs: startNs,
     executions: [hold.execution],
+    blockedNs: entry.endNs - startNs,
     diagnosis: () =>
       likely(
         "A renewal was in flight during the release, and recreated the deleted key.",
@@ -423,6 +362,8 @@ function ungranted(round: LockRound, entry: Entry): Case | undefined {
   if (faults.length > 0 && (isQuorum ? mayHaveTried() : isLate)) return undefined;
   const tries = () =>
     round.commandsOn(name, call).filter((event) => isRequest(event) && event.detail.worker === call.execution.worker);
+  // A key on a minority of the servers keeps nobody out.
+  const isHarmless = isQuorum || isLate || !isUndisturbed(round, call, entry) || !blockedDuring(round, name, entry);
   const isResent = () => new Set(tries().map(commandOf)).size < tries().length;
   return {
     tag: isQuorum
@@ -432,8 +373,10 @@ function ungranted(round: LockRound, entry: Entry): Case | undefined {
         : "liveness: left by a refusal",
     atNs: Math.max(call.endNs, entry.startNs),
     executions: [call.execution],
+    isHarmless,
+    blockedNs: entry.endNs - entry.startNs,
     message: () =>
-      `${worker(call.execution)} was refused ${name}, although ${commandOf(entry.written.event)} wrote its key on node ${entry.node}. The key stayed until it expired.`,
+      `${worker(call.execution)} was refused ${name}, although ${commandOf(entry.written.event)} wrote its key on node ${entry.node}. The key stayed for ${duration(entry.endNs - entry.startNs)}, until it expired.`,
     diagnosis:
       isQuorum || isLate
         ? undefined
@@ -443,7 +386,12 @@ function ungranted(round: LockRound, entry: Entry): Case | undefined {
                   "The command was retried, and the retry found the key that the first attempt had written.",
                   "After a refusal, read the key: if it contains your token, you hold the lock.",
                 )
-              : undefined,
+              : isHarmless
+                ? undefined
+                : likely(
+                    "The lock reports a refusal without deleting a key that it has written.",
+                    "Grant the lock if Redis wrote the key. If acquire gives up after that, delete each key that it has taken.",
+                  ),
     notes: () => [
       [entry.written.event, "this takes the key"],
       [call.execution.acquires[0]?.end, "the acquire is refused"],

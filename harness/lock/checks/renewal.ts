@@ -16,6 +16,7 @@ import {
   worker,
 } from "./checker.ts";
 import { longestWaitMs, NOTICES_WITHIN_NS, tellsHolder } from "./exclusion.ts";
+import { findFailedRenewal } from "./failed-renewal.ts";
 import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import { isRelative } from "./valid-grant.ts";
@@ -28,6 +29,18 @@ export const renewal: Checker = {
       why: "No renewal extended the key before the end of its lease.",
       followsFrom: ["renewal: shortened lease"],
       timed: true,
+    },
+    "renewal: stopped by an error": {
+      title: "The lock stopped renewing its key after one error",
+      why: "One renewal got an error reply, and the lock did not try again although Redis was available.",
+      fix: "Catch errors inside the renewal loop, and keep renewing until the release. Renew after a third of the TTL, so that a retry still finds the key.",
+      timed: true,
+    },
+    "renewal: no time to retry": {
+      title: "The lock renews so rarely that one failed renewal lets its key expire",
+      why: "The next renewal is not due before the end of the lease.",
+      fix: "Renew after a third of the TTL, or retry a failed renewal sooner.",
+      suspicion: true,
     },
     "renewal: given up": {
       title: "The lock stopped renewing its key, and aborted a job although nothing had gone wrong",
@@ -88,9 +101,17 @@ export const renewal: Checker = {
   },
   cases: (round) =>
     round.holds.flatMap((hold) =>
-      [lostKey, notResumed, ignoredLoss, shortened, extendedNothing, takenAgain, flood, lostAfterRelease].flatMap(
-        (find) => find(round, hold) ?? [],
-      ),
+      [
+        lostKey,
+        afterError,
+        notResumed,
+        ignoredLoss,
+        shortened,
+        extendedNothing,
+        takenAgain,
+        flood,
+        lostAfterRelease,
+      ].flatMap((find) => find(round, hold) ?? []),
     ),
 };
 
@@ -196,6 +217,22 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     );
   // With several servers, a majority that is counted wrongly leaves the same events. So does a renewal that sets no TTL.
   return caseOf(hold, { ...found, message, ...(round.capabilities.nodes === 1 && !idle && { diagnosis }) }, ...notes);
+}
+
+/** One error cost the holder its key. `lostKey` judges locks that can abort their job. */
+function afterError(round: LockRound, hold: Hold): Case | undefined {
+  const failed = tellsHolder(round, hold) ? undefined : findFailedRenewal(round, hold);
+  if (!failed) return undefined;
+  const { error, key, hasStopped } = failed;
+  const message = () =>
+    `A renewal of ${hold.key} by ${worker(hold.execution)} got an error reply. The key expired ${duration(key.endNs - error.atNs)} later without another attempt, while the job was still running.`;
+  return caseOf(
+    hold,
+    { tag: hasStopped ? "renewal: stopped by an error" : "renewal: no time to retry", atNs: key.endNs, message },
+    [error, "this renewal fails"],
+    [key.end?.event, "no renewal has followed"],
+    [hold.endEvent, "the job ends"],
+  );
 }
 
 /** The usual interval between renewals, as a fraction of the TTL. */

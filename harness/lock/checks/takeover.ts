@@ -9,6 +9,7 @@ import { type Case, commandOf, likely, type Note, proven, worker } from "./check
 import type { Hold } from "./holds.ts";
 import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
 import { type LockRound, nameOf } from "./round.ts";
+import { findExpiredPart, TAKE_KEYS_TOGETHER } from "./several-keys.ts";
 
 /** What is known of an overlap beside the holds themselves. */
 export interface Explanation extends Pick<Case, "tag" | "limit" | "diagnosis"> {
@@ -44,7 +45,7 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
       sameHolder(round, overlap) ?? {
         ...plain,
         reason: "their leases had not expired",
-        ...separateKeys(round, overlap),
+        ...(expiredPart(round, overlap) ?? separateKeys(round, overlap)),
       }
     );
   const { hold, key } = gone;
@@ -100,6 +101,25 @@ function overwrittenKey(round: LockRound, { holders }: Holders): Omit<Explanatio
         };
       }
     }
+  }
+  return undefined;
+}
+
+/** The lock has several keys, and a holder's first one expired long before its last. */
+function expiredPart(round: LockRound, { holders, later }: Holders): Omit<Explanation, "tag"> | undefined {
+  for (const hold of holders) {
+    const part = findExpiredPart(round, hold, later.startNs);
+    if (!part) continue;
+    const who = worker(hold.execution);
+    return {
+      reason: `${who}'s key ${part.physicalKey} had expired`,
+      diagnosis: () =>
+        proven("The lease of one key ran down while the lock waited for another key.", TAKE_KEYS_TOGETHER),
+      notes: [
+        [part.written.event, `${who} takes its first key`],
+        [part.end?.event, `${who}'s first key is gone`],
+      ],
+    };
   }
   return undefined;
 }

@@ -71,7 +71,11 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
   const { longestTtlMs: leaseMs } = holder;
   if (renewal !== "auto" && leaseMs > PAST_LEASE_MS && leaseMs <= LONGEST_WAIT_MS)
     yield { ...withOverdueJob(schedule, leaseMs), roundMs: leaseMs + ROUND_MS };
-  if (fencing === "none") return;
+  if (fencing === "none") {
+    // The lock must be released after a job that throws. A lock with fencing tokens runs a job that cannot throw.
+    yield { ...schedule, jobsThrow: true, jobs: [jobAt(0, 50), jobAt(100, 50)] };
+    return;
+  }
   // The counter of the fencing tokens must not expire while nobody uses the lock.
   const idleMs = Math.min(Math.max(IDLE_MS, holder.longestTtlMs + 5_000), LONGEST_IDLE_MS);
   yield { ...schedule, roundMs: idleMs + 1_000, jobs: [0, 200, idleMs].map((atMs) => jobAt(atMs, 50)) };

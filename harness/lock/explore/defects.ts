@@ -9,7 +9,7 @@ import type { Outcome } from "./observe.ts";
 import { provoke } from "./random-schedules.ts";
 import { hasSameFix, isSameMistake, mayHaveReason, outlivedLease, type Seen } from "./same-mistake.ts";
 import { type Schedule, stepsOf } from "./schedule.ts";
-import { type FindAgain, hasFewSteps, isReliable, shrinkForReplay, shrinkSchedule } from "./shrink.ts";
+import { type FindAgain, hasFewSteps, isFaultFree, isReliable, shrinkForReplay, shrinkSchedule } from "./shrink.ts";
 
 /** A violation or a limit, in the smallest schedule that shows it. */
 export interface Defect extends Example {
@@ -55,6 +55,9 @@ const MAX_PROVOCATIONS = 60;
 const MAX_AIMS = 3;
 /** For a defect that needs exact timing or many steps, at most this many later schedules are tested as a replacement. A long schedule is tested only in the first quarter of these tries. */
 const MAX_CANDIDATES = 20;
+
+/** The processor time for shrinking one example. An example that is not fully shrunk proves the same defect. */
+const SHRINK_LIMIT_MS = 8_000;
 
 /** One cause in one schedule. */
 interface Cause extends Seen, Pick<Defect, "faults" | "faultCalls"> {
@@ -102,6 +105,16 @@ export class Defects {
     return [...this.reported.values()];
   }
 
+  /** The processor time at which the first violation was seen, even if it still waits to be reported. */
+  get firstViolationAtMs(): number {
+    const violations = [...this.all.filter(({ inherent }) => !inherent), ...(this.waiting ?? [])];
+    return Math.min(...violations.map(({ foundAfterMs }) => foundAfterMs));
+  }
+
+  get hasViolation(): boolean {
+    return this.all.some(({ inherent }) => !inherent);
+  }
+
   /** Reports the new defects of a schedule, and remembers its new warnings. */
   async collect(schedule: Schedule, outcome: Outcome, foundAfter: number): Promise<void> {
     const { isBrief, accepts, cpuMs } = this.options;
@@ -129,9 +142,11 @@ export class Defects {
     const known = this.reported.get(name);
     const joinOther = (one: Seen) => this.joinOtherDefect(one, inherent, name);
     if (known && !inherent) this.addConsequences(known, seen);
-    if ((known && (inherent || !isWeak(known))) || this.unconfirmed.has(seen.tag) || joinOther(seen)) return;
+    const dropsFaults = known !== undefined && isFaultFree(seen) && !isFaultFree(known);
+    if ((known && (inherent || !(dropsFaults || isWeak(known)))) || this.unconfirmed.has(seen.tag) || joinOther(seen))
+      return;
     const findAgain = this.finderOf(seen);
-    if (known) {
+    if (known && !dropsFaults) {
       const tries = this.candidates.get(name) ?? 0;
       if (tries >= (hasFewSteps(seen) ? MAX_CANDIDATES : MAX_CANDIDATES / 4)) return;
       this.candidates.set(name, tries + 1);
@@ -145,15 +160,15 @@ export class Defects {
     // Nobody replays a limit on real processes, so its timing does not matter.
     const { kind: _, ...small } =
       keepsSchedules || inherent
-        ? { ...(keepsSchedules ? seen : await shrinkSchedule(seen, findSmaller)), needsExactTiming: false }
-        : await shrinkForReplay(seen, findSmaller);
+        ? { ...(keepsSchedules ? seen : await this.shrinkInTime(seen, findSmaller)), needsExactTiming: false }
+        : await shrinkForReplay(seen, findSmaller, () => cpuMs() - startedMs > SHRINK_LIMIT_MS);
     const defect = {
       ...(this.reported.get(name) ?? { inherent, foundAfter, foundAfterMs, consequences: [] }),
       ...small,
       faultsBefore: seen.schedule.faults.length,
       shrunkInMs: cpuMs() - startedMs,
     };
-    if (known ? !isBetter(defect, known) : joinOther(defect)) return;
+    if (known ? !(dropsFaults || isBetter(defect, known)) : joinOther(defect)) return;
     const confirmed = inherent ? defect : await this.finderOf(seen, this.options.confirm)(defect.schedule);
     if (!confirmed) {
       this.unconfirmed.add(seen.tag);
@@ -217,7 +232,7 @@ export class Defects {
       if (seen.findings.some(({ check }) => checks.includes(check))) continue;
       if (this.all.some((defect) => !defect.inherent && hasSameFix(seen, defect))) continue;
       const { tag, schedule, findings } =
-        this.options.keepsSchedules || this.options.isBrief ? seen : await shrinkSchedule(seen, this.finderOf(seen));
+        this.options.keepsSchedules || this.options.isBrief ? seen : await this.shrinkInTime(seen, this.finderOf(seen));
       examples.push({ tag, schedule, findings });
     }
     return examples;
@@ -230,6 +245,12 @@ export class Defects {
       tag &&
       `The search found "${tag}", but could not reproduce it in a fresh process. The lock may keep state between schedules, for example in a dependency or a file.`
     );
+  }
+
+  private shrinkInTime(seen: Cause, findAgain: FindAgain<Cause>): Promise<Cause> {
+    const { cpuMs } = this.options;
+    const deadlineMs = cpuMs() + SHRINK_LIMIT_MS;
+    return shrinkSchedule(seen, async (schedule) => (cpuMs() > deadlineMs ? undefined : await findAgain(schedule)));
   }
 
   private finderOf(wanted: Cause, play = this.options.play): FindAgain<Cause> {
@@ -264,8 +285,12 @@ function showsAsMuch(smaller: Seen, first: Seen): boolean {
 const isWeak = (defect: Defect): boolean => defect.needsExactTiming || !hasFewSteps(defect);
 
 const isBetter = (one: Defect, other: Defect): boolean =>
-  !one.needsExactTiming && (other.needsExactTiming || stepsOf(one.schedule).length < stepsOf(other.schedule).length);
+  !one.needsExactTiming &&
+  (isFaultFree(one) || !isFaultFree(other)) &&
+  (other.needsExactTiming || stepsOf(one.schedule).length < stepsOf(other.schedule).length);
 
 /** The lowest rank is reported first. `worker-stop` ranks later, because a real run on a busy machine may excuse its findings. */
 const rankOf = ({ schedule }: Seen): number =>
-  stepsOf(schedule).length + (schedule.faults.some(({ name }) => name === "worker-stop") ? 0.5 : 0);
+  (isFaultFree({ schedule }) ? 0 : 1) +
+  stepsOf(schedule).length +
+  (schedule.faults.some(({ name }) => name === "worker-stop") ? 0.5 : 0);

@@ -15,6 +15,7 @@ import type { ScheduleRunner } from "./runner.ts";
 import { type KnownDefect, type Schedule, stepsOf } from "./schedule.ts";
 import { type Searched, type SearchOptions, search, searchAgain } from "./search.ts";
 import { markIfInconclusive, unfinishedTable } from "./table.ts";
+import { isBeyondSimulation } from "./unsimulated.ts";
 
 export interface ExploreOptions
   extends ProcessOwner,
@@ -58,7 +59,8 @@ export async function explore(subject: Subject, options: ExploreOptions, start =
       },
     });
   } catch (error) {
-    if (!isGap(error)) throw error;
+    if (!isBeyondSimulation(error)) throw error;
+    if (!isGap(error) && sofar.defects.every(({ inherent }) => inherent)) throw error;
     const properties = unfinishedTable(subject.lock.name, sofar.defects, error.message);
     const nothing = { leftOut: [], further: [], limits: [], suspicions: [], margins: [], warnings: [] };
     return { ...sofar, ...nothing, properties, doubt: undefined, gap: error.message };
@@ -103,7 +105,7 @@ async function searchAndMeasure(
     const tested = searched.properties.filter(({ state }) => state !== "not tested");
     const properties = markIfInconclusive(known && tested.length > 0 ? tested : searched.properties, doubt);
     const explored = { ...searched, properties, doubt, warnings, margins: [] };
-    if (known || isBrief || !holder) return explored;
+    if (known || isBrief || !holder || searched.hasEndedEarly) return explored;
 
     let [turn, usedMs, isCutShort] = [0, 0, false];
     const breaks = async (schedule: Schedule) => {

@@ -7,6 +7,8 @@ export interface Holder {
   commands: readonly { name: string; atMs: number }[];
   /** The longest expiry that these commands gave to any key, such as a fencing counter. */
   longestTtlMs: number;
+  /** True: one acquire of this worker or of a rival sent different commands, or used different keys. */
+  acquiresInSteps?: boolean | undefined;
 }
 
 /** Commands that are closer than this belong to one call of the lock. */

@@ -1,8 +1,9 @@
 import { isDeepStrictEqual } from "node:util";
 import type { PlannedFault } from "../../contracts/fault.ts";
-import type { CommandDetail, HistoryEvent } from "../../contracts/history.ts";
+import type { CommandDetail, FaultDetail, HistoryEvent } from "../../contracts/history.ts";
 import { remembered } from "../../core/remembered.ts";
 import { scriptCommands } from "../../faults/proxy/network/command-faults.ts";
+import { ReplyFramer } from "../../faults/proxy/resp/framers.ts";
 import { isScript } from "../../redis/commands.ts";
 import { RequestParser } from "../../redis/resp.ts";
 import { findHandle } from "../../simulation/net/sockets.ts";
@@ -10,6 +11,7 @@ import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import { Calls, noteRequest } from "../../traffic/places/calls.ts";
 import type { SentRequest } from "../../traffic/places/match-requests.ts";
 import type { Call } from "../../traffic/places/quote-source.ts";
+import { shownReply } from "../../traffic/timeline.ts";
 
 /** The command of a fault, and the line of the lock that sends it. */
 export interface FaultCall extends Call {
@@ -22,44 +24,86 @@ interface SentCommand {
   name: string;
   args: readonly string[];
   request: SentRequest;
+  /** What the client received. Absent: nothing. */
+  reply?: string;
+  repliedAtNs?: number;
+}
+
+/** Pairs the replies on one connection with its commands. */
+class Connection {
+  readonly parser = new RequestParser();
+  readonly unanswered: SentCommand[] = [];
+  /** After a subscription, messages arrive that answer no command. */
+  private isSubscribed = false;
+  private nowNs = 0;
+  private readonly framer = new ReplyFramer(({ bytes }) => {
+    const command = this.unanswered.shift();
+    this.isSubscribed ||= command?.name.endsWith("SUBSCRIBE") === true;
+    if (command && !this.isSubscribed) Object.assign(command, { reply: shownReply(bytes), repliedAtNs: this.nowNs });
+  });
+
+  receive(packet: Buffer, nowNs: number): void {
+    this.nowNs = nowNs;
+    this.framer.scan(packet);
+  }
 }
 
 const findPlace = ({ request: { origin } }: SentCommand): string | undefined => origin?.call ?? origin?.library;
 
-/** Finds the lines of code behind the commands of one schedule. */
+/** Finds the lines of code and the replies of the commands of one schedule. */
 export class LockCalls {
   private readonly sent: SentCommand[] = [];
-  private readonly parsers = new Map<object, RequestParser>();
+  private readonly connections = new Map<object, Connection>();
   private calls: Calls | undefined;
 
   watch({ time, network }: VirtualWorld): void {
     this.calls = new Calls(time, network, (socket, packet) => {
       const worker = /^worker:(\d+)$/.exec(findHandle(socket)?.process.name ?? "")?.[1];
       // A lock may also speak to other servers than Redis.
-      if (!worker || (!this.parsers.has(socket) && packet[0] !== 0x2a)) return;
+      if (!worker || (!this.connections.has(socket) && packet[0] !== 0x2a)) return;
       const commands: string[][] = [];
-      remembered(this.parsers, socket, () => new RequestParser()).push(packet, commands);
+      const { parser, unanswered } = remembered(this.connections, socket, () => new Connection());
+      parser.push(packet, commands);
       for (const [word = "", ...args] of commands) {
         const request = noteRequest(packet, Buffer.from([word, ...args].join(" "), "latin1"), word)!;
         this.sent.push({ worker: Number(worker), atNs: time.nowNs, name: word.toUpperCase(), args, request });
+        unanswered.push(this.sent.at(-1)!);
       }
     });
+    this.calls.onReply = (socket, packet) => this.connections.get(socket)?.receive(packet, time.nowNs);
   }
 
   stop(): void {
     this.calls?.finish();
   }
 
-  /** Gives each command of the trace the place of the last such command that its worker had sent. A script passes its place on. */
+  /** Gives each command of the trace the place and the reply of the last such command that its worker had sent. A script passes its place on. */
   addPlaces(events: readonly HistoryEvent[]): void {
     const ofScripts = new Map<number, string | undefined>();
     for (const event of events) {
+      if (event.op === "fault") this.describeHits(event.detail as Partial<FaultDetail>);
       if (event.op !== "trace" || event.detail?.kind !== "command") continue;
       const detail = event.detail as CommandDetail;
       const same = this.sent.findLast((one) => one.atNs <= event.atNs && isTraced(one, detail));
       if (detail.client !== "lua") ofScripts.set(detail.node, same && findPlace(same));
       const place = ofScripts.get(detail.node);
       if (place !== undefined) Object.assign(detail, { place });
+      const underWay = this.sent.filter(
+        (one) => one.atNs <= event.atNs && event.atNs <= (one.repliedAtNs ?? 0) && isTraced(one, detail),
+      );
+      // Equal commands may be under way together, such as to several servers. Their replies cannot be told apart.
+      const [reply, different] = new Set(underWay.map((one) => one.reply));
+      if (detail.client !== "lua" && reply && !different) Object.assign(detail, { reply });
+    }
+  }
+
+  private describeHits({ hits = [], params }: Partial<FaultDetail>): void {
+    const names = commandNames(params?.command);
+    for (const hit of hits) {
+      const same = this.sent.findLast(
+        ({ worker, atNs, name }) => hit.source === `client:${worker}` && atNs <= hit.atNs && names.includes(name),
+      );
+      if (same) Object.assign(hit, { command: same.name, place: findPlace(same) });
     }
   }
 
@@ -80,9 +124,7 @@ export class LockCalls {
         ),
     );
     const waitsFor = trigger.kind === "on" ? trigger.command : undefined;
-    const names = String(waitsFor ?? parameters.command)
-      .split("|")
-      .flatMap((one) => scriptCommands.get(one) ?? one);
+    const names = commandNames(waitsFor ?? parameters.command);
     const workers = targets.flatMap((target) => /^(?:worker|client):(\d+)/.exec(target)?.[1] ?? []).map(Number);
     const fitting = this.sent.filter(
       (one) => names.includes(one.name) && (workers.length === 0 || workers.includes(one.worker)),
@@ -100,3 +142,9 @@ const isTraced = ({ worker, name, args }: SentCommand, traced: CommandDetail): b
   worker === traced.worker &&
   name === traced.command &&
   traced.args.every((arg, at) => args[at]?.startsWith(at === 0 && isScript(name) ? arg.replace(/#\w{8}$/, "") : arg));
+
+/** The commands that a fault's `SET|EVAL` stands for. */
+const commandNames = (pattern: unknown): string[] =>
+  String(pattern)
+    .split("|")
+    .flatMap((one) => scriptCommands.get(one) ?? one);

@@ -10,6 +10,7 @@ import { findKeys, readTtlMs } from "../../redis/commands.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 import type { LockRound } from "../checks/round.ts";
+import { askingDuring } from "../checks/trace.ts";
 import { faultsToShow } from "../matrix/judge-cell.ts";
 import type { Target } from "./aimed-at-warnings.ts";
 import { contention } from "./aimed-schedules.ts";
@@ -114,7 +115,24 @@ export function holderIn(round: LockRound): Holder | undefined {
   const ttlsMs = index.trace
     .filter(isCommand)
     .map(({ detail: { command, args, serverMs } }) => readTtlMs(command, args, serverMs) ?? 0);
-  return { worker, commands, longestTtlMs: Math.ceil(Math.max(0, ...ttlsMs)) };
+  return {
+    worker,
+    commands,
+    longestTtlMs: Math.ceil(Math.max(0, ...ttlsMs)),
+    acquiresInSteps: acquiresInSteps(round) || undefined,
+  };
+}
+
+function acquiresInSteps(round: LockRound): boolean {
+  const commands = commandsOf(round);
+  return askingDuring(round.index)({ startNs: 0, endNs: Number.POSITIVE_INFINITY }).some(
+    ({ execution, startNs, endNs }) => {
+      const own = commands.filter(
+        ({ atNs, detail }) => detail.worker === execution.worker && atNs >= startNs && atNs <= endNs,
+      );
+      return new Set(own.map((event) => `${nameOfCommand(event)} ${event.detail.physicalKey}`)).size > 1;
+    },
+  );
 }
 
 /** The end of the lease, or else the last two events of the evidence. */

@@ -1,6 +1,7 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { ScenarioLock } from "../../contracts/scenario.ts";
+import type { HarnessError } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { count } from "../../core/words.ts";
 import { type Budget, type Runner, runInOrder, type SearchProgress } from "../../search/pool.ts";
@@ -12,10 +13,12 @@ import type { Holder } from "./faults-at-commands.ts";
 import type { Outcome } from "./observe.ts";
 import { TimerFollower } from "./own-timers.ts";
 import { listUnawaited, type OwnTimes, withOwnTimes } from "./own-times.ts";
+import { races } from "./races.ts";
 import { drawSchedule, varySchedule } from "./random-schedules.ts";
 import type { Ran } from "./runner.ts";
 import { type KnownDefect, type Schedule, withOwnKeys } from "./schedule.ts";
 import { SearchTable } from "./table.ts";
+import { isBeyondSimulation } from "./unsimulated.ts";
 
 export interface Tried {
   schedules: number;
@@ -51,14 +54,19 @@ export interface Searched {
   suspicions: Example[];
   /** Why the lock cannot pass even if no defect was found, as a sentence. */
   doubt: string | undefined;
+  /** True: the lock has failed, and further schedules were too slow or could not run. */
+  hasEndedEarly?: boolean;
 }
 
 /** How many schedules that showed a new order are kept, to vary them later. */
 const MAX_KEPT = 200;
 
+/** How much processor time a search spends on further defects once its verdict is certain, unless `--time` gives it more. */
+const AFTER_VIOLATION_MS = 20_000;
+
 /**
- * First runs the aimed schedules, and the provocations that test whether their warnings lead to harm. These depend on the lock alone.
- * Then random schedules take turns with further provocations. A seed and a number of schedules give the same findings on any machine.
+ * First runs the aimed schedules, beginning with those without a fault, and the provocations that test whether their warnings lead to harm. These depend on the lock alone.
+ * Then random schedules take turns with further provocations. A seed and a number of schedules give the same verdict on any machine.
  */
 export async function search(options: SearchOptions, accepts?: DefectsOptions["accepts"]): Promise<Searched> {
   const { lock, holder, ownTimes, seed, budget } = options;
@@ -66,9 +74,13 @@ export async function search(options: SearchOptions, accepts?: DefectsOptions["a
   const { tried, defects, kept, commands } = run;
   const faultFree = contention(lock);
   const long = holder && ownTimes ? withOwnTimes(ownTimes, holder.worker, faultFree) : [];
-  const aimed = [faultFree, ...(holder ? aimedAt(holder, faultFree, lock) : []), ...long].filter(({ faults }) =>
-    faults.every(run.isWanted),
-  );
+  const aimed = [
+    faultFree,
+    ...(holder ? [...aimedAt(holder, faultFree, lock), ...races(holder, faultFree)] : []),
+    ...long,
+  ]
+    .filter(({ faults }) => faults.every(run.isWanted))
+    .sort((a, b) => Math.sign(a.faults.length) - Math.sign(b.faults.length));
   const ofWarning = () => run.provocation("aimed") ?? run.provocation("warnings");
   await run.all(() => (aimed.length > 0 ? { schedule: aimed.shift()!, role: "aimed" } : ofWarning()));
   await defects.reportWaiting();
@@ -137,13 +149,19 @@ class Search {
   /** How many aimed schedules had no plan. Random ones are drawn again. */
   private unplayed = 0;
   private checkError: string | undefined;
+  /** Why the search ended before all of its schedules had run. */
+  private earlyEnd: string | undefined;
+  /** The error that ended a process. No further schedule runs, but the violations so far are still confirmed. */
+  private failure: HarnessError | undefined;
 
   constructor(options: SearchOptions, rules: Pick<DefectsOptions, "accepts" | "keepsSchedules">) {
     this.options = options;
     this.accepts = rules.accepts;
     this.timers = new TimerFollower(options.lock.capabilities.nodes);
     const play = async (schedule: Schedule) => {
-      const { outcome, cpuMs } = await (await options.runners[0]!)(schedule);
+      if (this.failure) return undefined;
+      const runner = await options.runners[0]!;
+      const { outcome, cpuMs = 0 } = (await runner(schedule).catch(this.noteFailure)) ?? {};
       this.cpuMs += cpuMs;
       this.showProgress();
       return outcome;
@@ -153,6 +171,28 @@ class Search {
 
   readonly isWanted = ({ name }: Fault): boolean => name === "written" || !this.options.skipFaults?.includes(name);
 
+  private readonly noteFailure = (error: unknown): undefined => {
+    if (!isBeyondSimulation(error)) throw error;
+    this.failure ??= error;
+    this.earlyEnd = "the simulation could not run one of them";
+  };
+
+  /** A broken lock can make every schedule slow, for example by retrying without a pause. */
+  private async endIfDecided(): Promise<void> {
+    const {
+      defects,
+      cpuMs,
+      options: { budget },
+    } = this;
+    const deadlineMs = Math.max(
+      defects.firstViolationAtMs + AFTER_VIOLATION_MS,
+      "timeMs" in budget ? 2 * budget.timeMs : 0,
+    );
+    if (cpuMs <= deadlineMs) return;
+    await defects.reportWaiting();
+    if (defects.hasViolation) this.earlyEnd ??= "the lock had already failed";
+  }
+
   provocation(of: keyof Defects["provocations"]): Planned | undefined {
     const schedule = this.defects.provocations[of].pop();
     return schedule && { schedule, role: "provocation", testsWarning: of === "aimed" };
@@ -160,6 +200,7 @@ class Search {
 
   /** Runs schedules until there is none, or until `isOver`. */
   async all(next: () => Planned | undefined, isOver = () => false): Promise<void> {
+    if (this.earlyEnd) return;
     const { lock, runners } = this.options;
     const ofPlanned = runners.map(async (runner) => {
       const run = await runner;
@@ -176,9 +217,10 @@ class Search {
         this.cpuMs += cpuMs;
         if (outcome) await this.learn(planned, outcome);
         else if (planned.role === "aimed" || planned.testsWarning) this.unplayed += 1;
-        return isOver();
+        await this.endIfDecided();
+        return this.earlyEnd !== undefined || isOver();
       },
-    });
+    }).catch(this.noteFailure);
   }
 
   private showProgress(): void {
@@ -214,9 +256,11 @@ class Search {
   async result(): Promise<Searched> {
     const { tried, defects, table } = this;
     const suspicions = await defects.suspicions();
+    if (this.failure && !defects.hasViolation) throw this.failure;
     const doubt = defects.doubt() ?? this.checkError;
     const { leftOut, ...judged } = table.result(defects.all);
     const { skipFaults = [], ownTimes } = this.options;
+    if (this.earlyEnd) leftOut.push(`the remaining schedules, because ${this.earlyEnd}`);
     if (ownTimes) leftOut.push(...listUnawaited(ownTimes));
     leftOut.push(...this.timers.listUnfollowed());
     if (this.unplayed > 0)
@@ -229,6 +273,7 @@ class Search {
       limits: [...table.limits.values()],
       suspicions,
       doubt,
+      hasEndedEarly: this.earlyEnd !== undefined,
     };
   }
 }

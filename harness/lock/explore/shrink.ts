@@ -14,6 +14,8 @@ export type FindAgain<Found> = (schedule: Schedule) => Promise<Found | undefined
 /** A reader can follow three steps. For a schedule with more, the search looks longer for a smaller one. */
 export const hasFewSteps = ({ schedule }: Shown): boolean => stepsOf(schedule).length <= 3;
 
+export const isFaultFree = ({ schedule }: Shown): boolean => schedule.faults.length === 0;
+
 /** A schedule is reliable if it shows its defect with this many other timings, too. */
 const OTHER_TIMINGS = 6;
 
@@ -31,6 +33,7 @@ export const shrinkSchedule = <Found extends Shown>(found: Found, findAgain: Fin
 export async function shrinkForReplay<Found extends Shown>(
   found: Found,
   play: FindAgain<Found>,
+  isTimeOver = () => false,
 ): Promise<Found & { needsExactTiming: boolean }> {
   let left = MAX_SCHEDULES;
   const findAgain = onceEach((schedule: Schedule) => {
@@ -41,11 +44,13 @@ export async function shrinkForReplay<Found extends Shown>(
   for (const timings of [0, 2, OTHER_TIMINGS]) {
     if (!(await isReliable(found, findAgain, timings))) break;
     const small = await shrinkSchedule(found, async (schedule) => {
-      const smaller = left < 0 ? undefined : await findAgain(schedule);
+      const smaller = left < 0 || isTimeOver() ? undefined : await findAgain(schedule);
       return smaller && (await isReliable(smaller, findAgain, timings)) ? smaller : undefined;
     });
     if (await isReliable(small, findAgain)) return { ...small, needsExactTiming: false };
     smallest ??= small;
+    // A fault that only makes a race more likely would be taken for its cause.
+    if (isTimeOver() || (isFaultFree(small) && !isFaultFree(found))) break;
   }
   return { ...smallest!, needsExactTiming: true };
 }

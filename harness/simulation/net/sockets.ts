@@ -139,7 +139,7 @@ export class SocketHandle extends Handle implements Side {
   receive(bytes: Buffer): void {
     if (this.isClosed) return;
     this.hasAnswer = true;
-    this.network.watcher?.receiving(this.socket);
+    this.network.watcher?.receiving(this.socket, bytes);
     this.take(bytes);
   }
 

@@ -134,7 +134,8 @@ export function floodDelay(): (line: CommandLine) => number {
   const last = new Map<string, { repliedMs: number; repeats: number }>();
   return ({ atMs, client, words }) => {
     if (client === "lua") return 0;
-    const command = `${client} ${words.join(" ")}`;
+    // A retry may carry a new timestamp.
+    const command = `${client} ${words.join(" ").replace(/\b\d{13}\b/g, "")}`;
     const before = last.get(command);
     const repeats = before && atMs - before.repliedMs < PAUSE_MS ? before.repeats + 1 : 1;
     const delayMs = repeats > FLOOD_REPEATS ? FLOOD_DELAY_MS : 0;

@@ -9,7 +9,7 @@ export interface SocketWatcher {
   /** The other end will get this very buffer. */
   sending(socket: object, packet: Buffer): void;
   /** Until the next event, code runs because this socket has got bytes. */
-  receiving(socket: object): void;
+  receiving(socket: object, packet?: Buffer): void;
 }
 
 // Finds the line of code behind each request, without knowing any client. The stack of a write seldom has it, because clients queue,
@@ -45,6 +45,8 @@ type OnPacket = (socket: object, packet: Buffer) => void;
 
 /** Watches the calls of one run, from its construction until `finish`. */
 export class Calls implements SocketWatcher {
+  /** Hears of the bytes that a socket receives. */
+  onReply: OnPacket | undefined;
   private readonly reader = new OriginReader();
   private readonly time: Events;
   private readonly onPacket: OnPacket | undefined;
@@ -97,7 +99,8 @@ export class Calls implements SocketWatcher {
     this.onPacket?.(socket, packet);
   }
 
-  receiving(socket: object): void {
+  receiving(socket: object, packet?: Buffer): void {
+    if (packet) this.onReply?.(socket, packet);
     this.received = { socket, event: this.time.eventsRun, tick: ++this.tick, hasSettled: false };
     this.lastReceipts.set(socket, this.received);
   }

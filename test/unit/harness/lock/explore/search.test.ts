@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import type { Finding } from "../../../../../harness/contracts/check.ts";
+import { HarnessError } from "../../../../../harness/core/errors.ts";
 import { written } from "../../../../../harness/lock/explore/faults.ts";
 import { parseSchedule, type Schedule, stepsOf } from "../../../../../harness/lock/explore/schedule.ts";
 import { search, searchAgain } from "../../../../../harness/lock/explore/search.ts";
@@ -311,8 +312,10 @@ test("before anything is left to chance, each command of a holder goes wrong in 
   const between = ["paused for 1.3 s.", "died."].map(
     (way) => `Between its first SET and the next DEL, worker 2 ${way}`,
   );
-  expect(played.slice(1, 13).flatMap(stepsOf)).toEqual([...each("DEL"), ...between, ...each("SET")]);
-  expect(played.slice(15, 24).flatMap(stepsOf)).toEqual([
+  const withFaults = played.slice(played.findIndex(({ faults }) => faults.length > 0));
+  expect(withFaults.filter(({ faults }) => faults.length === 0)).toEqual([]);
+  expect(withFaults.slice(0, 12).flatMap(stepsOf)).toEqual([...each("DEL"), ...between, ...each("SET")]);
+  expect(withFaults.slice(14, 23).flatMap(stepsOf)).toEqual([
     "After 0.28 s, worker 2 could not reach server 1 for 1.3 s.",
     "After 0.28 s, Redis went down for 1.3 s.",
     "After 0.32 s, Redis restarted with its keys.",
@@ -388,4 +391,36 @@ test("a limit in the schedule of a known defect does not end the search for it",
   ];
   const { tags, schedules } = await foundAgain(findingsOf);
   expect([tags, schedules > 1]).toEqual([["exclusion: broken promise"], true]);
+});
+
+test("a fault that only makes a race reliable is not reported", async () => {
+  const { defects } = await searched((schedule) =>
+    has("worker-stop")(schedule) || isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
+  );
+  expect(defects.map(({ schedule }) => schedule.faults)).toEqual([[]]);
+});
+
+test.each([
+  [10, false],
+  [3_000, true],
+])("if each schedule of a failed lock takes %i ms, the search ends early: %s", async (cpuMs, hasEndedEarly) => {
+  const { options, run } = fakeSearch(() => [finding("exclusion", "broken promise")], { holder });
+  const runners = [async (schedule) => ({ ...(await run(schedule)), cpuMs })];
+  const result = await search({ ...options, runners, budget: { schedules: 200 } });
+  expect(result).toMatchObject({ hasEndedEarly, defects: [{ tag: "exclusion: broken promise" }] });
+  expect(result.tried.schedules < 10).toBe(hasEndedEarly);
+  expect(result.defects[0].shrunkInMs).toBeLessThanOrEqual(8_000 + 7 * cpuMs);
+});
+
+test.each([true, false])("a process that gets stuck loses no violation (has one: %s)", async (isBroken) => {
+  const { options, run, seen } = fakeSearch(() => (isBroken ? [finding("exclusion", "broken promise")] : []), {
+    holder,
+  });
+  const stuck = new HarnessError("It never awaits.", { code: "NEVER_YIELDS", exitCode: 2 });
+  const searching = search({
+    ...options,
+    runners: [(one) => (seen.played.length < 3 ? run(one) : Promise.reject(stuck))],
+  });
+  if (isBroken) expect((await searching).properties).toMatchObject([{ state: "violated" }]);
+  else await expect(searching).rejects.toBe(stuck);
 });

@@ -29,6 +29,7 @@ describe("the classes", () => {
         ...OUTLIVED,
         "validity: dead grant",
         "renewal: ran out",
+        "renewal: stopped by an error",
         "renewal: given up",
         "orphan lock: kept alive",
         "liveness: left by a release",

@@ -339,9 +339,17 @@ describe("the key of a refused acquire", () => {
     [[2_111, 3_200], LATE],
   );
   rule(
+    "is a violation if it keeps somebody out, unless a fault or a slow real call may have caused it",
+    ([events, real]) => said([events, set(2_005), attempt(3, [2_500, 2_510])], { real }),
+    [[call], "left by a refusal"],
+    [[[call, during("partition", "worker:2", 900, 1_001)]], LEFT],
+    [[refused(2_000, 2_049), true], "left by a refusal"],
+    [[refused(2_000, 2_050), true], LEFT],
+  );
+  rule(
     "belongs to a call of its worker for its lock that was refused before the expiry",
     (calls) => said([calls, set(2_005)]),
-    [refused(2_000, 3_004), LEFT],
+    [refused(2_000, 3_004), "left by a refusal"],
     [refused(2_000, 3_005), ""],
     [refused(2_000, 2_010, { outcome: "failed" }), ""],
     [refused(2_000, 2_010, { key: "k2" }), ""],

@@ -1,0 +1,87 @@
+import type { Evidence } from "../../contracts/check.ts";
+import type { HistoryEvent } from "../../contracts/history.ts";
+import { groupBy } from "../../core/collections.ts";
+import type { Span } from "../../history/fault-windows.ts";
+import { keyChangeOf } from "../../history/key-changes.ts";
+import { type CommandEvent, isCommand } from "../../history/trace-events.ts";
+import type { Case } from "./checker.ts";
+import { hitsOf } from "./fault-hits.ts";
+import type { LockRound } from "./round.ts";
+
+/** Beside its noted events, evidence has at most this many commands and events of faults: the last ones. */
+const MAX_COMMANDS = 8;
+const MAX_FAULT_EVENTS = 4;
+
+/** The noted events of a case, and between them the commands and faults of the workers that took part, in the order of time. */
+export function evidenceOf(round: LockRound, { notes, executions, kind }: Case & { kind?: string }): Evidence[] {
+  const noted = new Map<HistoryEvent, Evidence>();
+  for (const [event, note, ends] of notes()) {
+    if (!event) continue;
+    const before = noted.get(event);
+    noted.set(event, { ...(before ?? event), note: before ? `${before.note}; ${note}` : note, ...ends });
+  }
+  const times = [...noted.keys()].filter(({ op }) => op !== "witness" && op !== "round").map(({ atNs }) => atNs);
+  const span = { startNs: Math.min(...times), endNs: Math.max(...times) };
+  const workers = executions.map(({ worker }) => worker);
+  const sent = round
+    .commandsOn(executions[0]?.key ?? "\n", span)
+    .filter((event) => noted.has(event) || workers.includes(event.detail.worker ?? 0))
+    // Of a script, the call and what it changed.
+    .filter(({ detail }) => detail.client !== "lua" || keyChangeOf(detail).kind !== "read");
+  const commands = (kind === "violation" ? withoutRepeats(round, sent) : sent)
+    .filter((event) => !noted.has(event))
+    .slice(-MAX_COMMANDS);
+  const faults = kind === "violation" ? faultEventsIn(round, span, workers).slice(-MAX_FAULT_EVENTS) : [];
+  // A command of a real server is recorded when the trace is read, which may be after the reply.
+  const timeOf = (event: HistoryEvent) => (event.op === "trace" ? round.timeOf(event as CommandEvent) : event.atNs);
+  return [...new Set([...commands, ...noted.keys(), ...faults])]
+    .map((event) => {
+      const reply =
+        kind === "violation" && event.op === "trace" ? replayedReply(round, event as CommandEvent) : undefined;
+      return {
+        ...(noted.get(event) ?? event),
+        atNs: Math.round(timeOf(event)),
+        ...(reply && { detail: { reply, ...event.detail } }),
+      };
+    })
+    .sort((a, b) => a.atNs - b.atNs);
+}
+
+/** Keeps only the first of the commands that a polling or renewing worker repeats with the same result. */
+function withoutRepeats(round: LockRound, commands: readonly CommandEvent[]): CommandEvent[] {
+  const identify = (event: CommandEvent) => {
+    const { worker, node, command, args } = event.detail;
+    // A retry may carry a new timestamp.
+    return `${worker} ${node} ${command} ${args} ${replayedReply(round, event)}`.replace(/\b\d{13}\b/g, "");
+  };
+  return [...groupBy(commands, identify).values()].map(([first]) => first!);
+}
+
+/** The commands of these workers that a fault hit, and the start and end of each other fault that reached them. */
+function faultEventsIn(round: LockRound, span: Span, workers: readonly number[]): HistoryEvent[] {
+  return [...new Set([...new Set(workers)].flatMap((worker) => round.faultsDuring(span, worker)))]
+    .flatMap((fault) =>
+      fault.healed?.detail?.hits
+        ? hitsOf(fault).filter(({ detail }) => workers.includes(Number(detail?.worker)))
+        : [fault.injected ?? [], fault.healed ?? []].flat(),
+    )
+    .filter(({ atNs }) => atNs >= span.startNs && atNs <= span.endNs)
+    .sort((a, b) => a.atNs - b.atNs);
+}
+
+/** The trace of a server has no replies. Those of the commands that take, renew and delete a string follow from the replayed key. */
+function replayedReply(round: LockRound, event: CommandEvent): string | undefined {
+  if (!isCommand(event) || event.key === undefined) return undefined;
+  const { command, args, node, physicalKey } = event.detail;
+  const atNs = round.timeOf(event);
+  if (round.isUnknown(event.key, { startNs: atNs, endNs: atNs }, node)) return undefined;
+  const entries = round.entriesNamed(event.key).filter((one) => one.node === node && one.physicalKey === physicalKey);
+  const hasEffect = entries.some(({ written, changes, end }) =>
+    [written, end?.by, ...changes].some((by) => by?.event === event),
+  );
+  const { kind } = keyChangeOf(event.detail);
+  if (command === "SET" && kind === "write" && !args.some((word) => /^get$/i.test(word)))
+    return hasEffect ? "OK" : "nil";
+  const isCounted = kind === "delete" ? args.length === 1 : kind !== "none";
+  return /^(SETNX|DEL|UNLINK|P?EXPIRE)$/.test(command) && isCounted ? String(Number(hasEffect)) : undefined;
+}

@@ -1,0 +1,73 @@
+// A lock may need several keys on one server, and take them one at a time.
+import { duration } from "../../core/words.ts";
+import type { Entry } from "../../history/keys.ts";
+import { type Case, worker } from "./checker.ts";
+import type { Hold } from "./holds.ts";
+import { type LockRound, nameOf } from "./round.ts";
+import type { Asking } from "./trace.ts";
+import { findWriter } from "./unheld-keys.ts";
+
+export const TAKE_KEYS_TOGETHER =
+  "Take all keys in one Lua script. Or take them one at a time in sorted order, and renew the earlier keys once you have the last.";
+
+const isTakenKey = ({ type, written }: Entry): boolean => type === "string" && written.isChecked;
+
+const areSiblings = (one: Entry, other: Entry): boolean =>
+  one.node === other.node && one.physicalKey !== other.physicalKey && isTakenKey(one) && isTakenKey(other);
+
+/** Two acquires each had one key and kept asking for the other's, until one of the keys expired. */
+export function deadlocks(round: LockRound): Case[] {
+  return round.entries
+    .filter(({ end }) => end?.how === "expired")
+    .flatMap((first) =>
+      round
+        .entriesNamed(nameOf(first))
+        .flatMap((second) => (areSiblings(first, second) && deadlock(round, first, second)) || []),
+    );
+}
+
+function deadlock(round: LockRound, first: Entry, second: Entry): Case | undefined {
+  const span = { startNs: Math.max(first.startNs, second.startNs), endNs: first.endNs };
+  if (span.endNs <= span.startNs || second.endNs < span.endNs) return undefined;
+  const [one, other] = [findWriter(round, first), findWriter(round, second)];
+  if (!one || !other || one.execution.worker === other.execution.worker) return undefined;
+  // After a lost reply, a worker has a key that it knows nothing of.
+  if (Math.min(one.endNs, other.endNs) < span.endNs || round.faultsDuring({ ...span, startNs: 0 }).length > 0)
+    return undefined;
+  const findTry = ({ execution, name }: Asking, { physicalKey }: Entry) =>
+    round
+      .commandsOn(name, span)
+      .find(({ detail }) => detail.worker === execution.worker && detail.physicalKey === physicalKey);
+  const [tryOfOne, tryOfOther] = [findTry(one, second), findTry(other, first)];
+  if (!tryOfOne || !tryOfOther) return undefined;
+  const [who, rival] = [worker(one.execution), worker(other.execution)];
+  return {
+    tag: "liveness: deadlock",
+    atNs: span.startNs,
+    executions: [one.execution, other.execution],
+    message: () =>
+      `${who} and ${rival} each took one key of ${one.name}. Nobody held the lock, and the keys blocked all workers for ${duration(span.endNs - span.startNs)}, until one expired.`,
+    notes: () => [
+      [first.written.event, `${who} takes this key`],
+      [second.written.event, `${rival} takes this key`],
+      [tryOfOne, `${who} waits for ${rival}'s key`],
+      [tryOfOther, `${rival} waits for ${who}'s key`],
+      [first.end?.event, "only this ends the deadlock"],
+    ],
+  };
+}
+
+/** A key that the hold's acquire took before its last one, and that had expired by this time. */
+export function findExpiredPart(round: LockRound, hold: Hold, atNs: number): Entry | undefined {
+  const last = round.decidingKeyOf(hold);
+  return round
+    .entriesNamed(hold.key)
+    .findLast(
+      (entry) =>
+        last &&
+        areSiblings(entry, last) &&
+        entry.end?.how === "expired" &&
+        entry.endNs <= atNs &&
+        findWriter(round, entry)?.execution === hold.execution,
+    );
+}

@@ -1,0 +1,19 @@
+// An acquire of several commands can interleave with another worker's acquire or release, without any fault.
+import type { Holder } from "./faults-at-commands.ts";
+import { jobAt, MAX_WORKERS, type Schedule } from "./schedule.ts";
+
+const HOLD_MS = 20;
+/** Less than a round trip, so that a release falls into each gap between two commands of an acquire. */
+const STEP_MS = 0.1;
+const STEPS = 20;
+/** A seed decides the delay of each packet, and the lock's own random choices. */
+const SEEDS = 12;
+
+/** Short schedules in which workers ask for the lock at the same moment, or just as it is released. */
+export function* races({ acquiresInSteps }: Holder, usual: Schedule): Generator<Schedule> {
+  if (!acquiresInSteps) return;
+  for (let step = 0; step < STEPS; step++)
+    yield { ...usual, workers: 2, jobs: [jobAt(0, HOLD_MS), jobAt(HOLD_MS + step * STEP_MS, HOLD_MS)] };
+  const jobs = Array.from({ length: MAX_WORKERS }, () => jobAt(0, 100));
+  for (let seed = 1; seed <= SEEDS; seed++) yield { ...usual, jobs, seed };
+}
