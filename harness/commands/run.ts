@@ -152,7 +152,7 @@ export class Run<Kind extends Result["kind"]> {
 
   async findRedis(options: Pick<FindRedisOptions, "redisBin" | "runtime">): Promise<RedisInstallation> {
     const { progress } = this.#options.io;
-    this.#redis = await findRedis({
+    this.#redis ??= await findRedis({
       ...options,
       supervisor: await this.supervisor(),
       onProgress: (line) => progress.note(line),

@@ -148,6 +148,8 @@ export interface PlannedFault {
    * fault, it must be the same lock.
    */
   takeoverWaitMs?: number;
+  /** True: a fault with `takeoverWaitMs` also ends when an acquire of its target throws an error. */
+  endsAtAcquireError?: boolean;
 }
 
 /** The processes on the two sides of a partition, such as `client:1` and `node:2`. */

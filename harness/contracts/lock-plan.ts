@@ -74,6 +74,7 @@ const plannedFault: z.ZodType<PlannedFault> = z.object({
   ]),
   forMs: z.number().positive().exactOptional(),
   takeoverWaitMs: z.number().positive().exactOptional(),
+  endsAtAcquireError: z.boolean().exactOptional(),
 });
 
 const plannedRound = z.object({
@@ -164,6 +165,8 @@ const plannedTrial = z.object({
   plan: planWithoutTrials,
   /** True: an earlier attempt missed its situation, so this one runs alone. */
   isRepeat: z.boolean().exactOptional(),
+  /** True: the lock is in JavaScript, but could not be searched in virtual time. */
+  replacesSearch: z.boolean().exactOptional(),
   /** What a search in virtual time found with this plan. The trial shows whether it also happens on real processes. */
   defect: z
     .object({
@@ -171,6 +174,8 @@ const plannedTrial = z.object({
       tag: z.string(),
       /** What happened, without a full stop. */
       title: z.string(),
+      /** The faults, as sentences. */
+      steps: z.array(z.string()).readonly().exactOptional(),
     })
     .exactOptional(),
 });

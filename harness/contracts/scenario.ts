@@ -13,6 +13,8 @@ export interface ScenarioLock {
   queue?: string | undefined;
   /** True: the lock runs in a process of another language, which faults inside a worker cannot reach. */
   isBridged?: boolean | undefined;
+  /** True: the lock is in JavaScript, but cannot be searched in virtual time. */
+  isUnsimulated?: boolean | undefined;
 }
 
 /** A job of a scenario. `atMs` is counted from the start of the load. */
@@ -58,6 +60,8 @@ export interface ScenarioPlan {
   faults: string;
   /** Faults that end at a takeover instead of after their `for`, by name, with the longest wait. See `PlannedFault`. */
   takeoverWaitsMs?: Readonly<Record<string, number>>;
+  /** True: those faults also end when the client gives up. */
+  endsAtAcquireError?: boolean;
   /** How much longer than usual a call of the lock may take. */
   ownTimerMs?: number;
   roundMs: number;
@@ -98,3 +102,6 @@ export interface Scenario {
   /** How much processor time it needs. A scenario that mostly waits has 1, the default. */
   weight?: number;
 }
+
+/** How long a trial's outage waits for the client to give up. PHP's read timeout and the retries of redis-py 8 take about 60 s. */
+export const LONGEST_OUTAGE_MS = 75_000;

@@ -1,7 +1,7 @@
 import { type PlannedFault, parseTargets } from "../contracts/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "./triggers.ts";
 
-/** Detects the takeover that ends a fault with `takeoverWaitMs`: a worker that the fault does not target gets the lock. */
+/** Detects the takeover that ends a fault with `takeoverWaitMs`: a worker that the fault does not target gets the lock, or its target gives up. */
 export class TakeoverDetector {
   private readonly fault: PlannedFault;
   private readonly triggerId: string;
@@ -21,7 +21,8 @@ export class TakeoverDetector {
 
   triggersFor(worker: number): ArmedTrigger[] {
     const isTarget = parseTargets(this.fault.targets.join(" ")).workers.includes(worker);
-    return isTarget ? [] : [{ faultId: this.triggerId, event: "grant", nth: 0, stopHere: false }];
+    if (isTarget && !this.fault.endsAtAcquireError) return [];
+    return [{ faultId: this.triggerId, event: isTarget ? "acquire error" : "grant", nth: 0, stopHere: false }];
   }
 
   /** Returns true if the line answers one of this detector's triggers. */

@@ -11,7 +11,7 @@ export interface ArmedTrigger {
   stopHere: boolean;
 }
 
-export type TriggerEvent = (typeof WORKER_EVENTS)[number];
+export type TriggerEvent = (typeof WORKER_EVENTS)[number] | "acquire error";
 
 /** A line on the trigger pipe. It is written synchronously, so that it arrives even if the worker stops right after. */
 export interface TriggerLine {

@@ -8,8 +8,8 @@ export type KeyChange =
   | { kind: "delete"; ifValue?: string | undefined }
   /** Removes the named fields or members, or those whose score lies in a range. */
   | { kind: "remove"; fits(member: string, value: string): boolean; isByName: boolean }
-  /** A TTL of null is none. `onlyIf` is the option of EXPIRE. */
-  | { kind: "expire"; ttlMs: number | null; onlyIf?: string | undefined }
+  /** A TTL of null is none. `onlyIf` is the option of EXPIRE. With `fields`, only these fields of a hash expire. */
+  | { kind: "expire"; ttlMs: number | null; onlyIf?: string | undefined; fields?: readonly string[] }
   | { kind: "rename"; from: string; to: string; onlyIf: "absent" | "any" }
   /** `count`: INCR and its kin. `none`: the command neither reads nor changes the key. `unknown`: it may do anything. */
   | { kind: "read" | "count" | "flush" | "none" | "unknown" };
@@ -69,6 +69,15 @@ export function keyChangeOf({
     case "PEXPIREAT":
     case "EXPIREAT":
       return ttlMs === undefined ? REFUSED : { kind: "expire", ttlMs, onlyIf: third.toUpperCase() };
+    case "HPEXPIRE":
+    case "HEXPIRE":
+    case "HPEXPIREAT":
+    case "HEXPIREAT":
+      return ttlMs === undefined
+        ? REFUSED
+        : { kind: "expire", ttlMs, onlyIf: third.toUpperCase(), fields: splitAtFields(args).fields };
+    case "HSETEX":
+      return readHSetEx(args, ttlMs);
     case "HSET":
     case "HMSET":
       return writeMembers("hash", pairs(args.slice(1)));
@@ -139,6 +148,31 @@ function readSet(value: string, options: readonly string[], ttlMs: number | unde
     } else if (option !== "GET") return { kind: "unknown" };
   }
   return write;
+}
+
+/** Splits `key option... FIELDS count field...`. */
+function splitAtFields([, ...words]: readonly string[]): { options: string[]; fields: string[] } {
+  const capitals = words.map((word) => word.toUpperCase());
+  const at = capitals.indexOf("FIELDS");
+  return { options: capitals.slice(0, at), fields: words.slice(at + 2) };
+}
+
+function readHSetEx(args: readonly string[], ttlMs: number | undefined): KeyChange {
+  const { options, fields } = splitAtFields(args);
+  // With several fields, a condition applies to all of them together. Valkey's NX and XX apply to the key.
+  if (fields.length !== 2 || options.includes("NX") || options.includes("XX")) return { kind: "unknown" };
+  const onlyIf = options.includes("FNX") ? "absent" : options.includes("FXX") ? "present" : "any";
+  return {
+    ...writeMembers("hash", pairs(fields), onlyIf),
+    ttlMs: options.includes("KEEPTTL") ? undefined : (ttlMs ?? null),
+  };
+}
+
+/** The fields of a hash that get a TTL of their own. Undefined: the command sets no such TTL. */
+export function fieldsWithTtl(change: KeyChange): readonly string[] | undefined {
+  if (change.kind === "expire") return change.fields;
+  const setsTtl = change.kind === "write" && change.type === "hash" && change.ttlMs !== undefined;
+  return setsTtl ? change.members.map(([field]) => field) : undefined;
 }
 
 function readZAdd(words: readonly string[]): KeyChange {

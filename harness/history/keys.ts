@@ -1,6 +1,6 @@
 import type { CommandDetail, TraceDetail } from "../contracts/history.ts";
 import type { Span } from "./fault-windows.ts";
-import { type KeyChange, keyChangeOf, type Write } from "./key-changes.ts";
+import { fieldsWithTtl, type KeyChange, keyChangeOf, type Write } from "./key-changes.ts";
 import { type CommandEvent, isCommand, isSameToken, type TraceEvent, wordsOf } from "./trace-events.ts";
 
 // The state of keys, from a command trace. A trace has the commands, but not their replies. So they are replayed:
@@ -169,7 +169,10 @@ export class ServerReplay {
     } else if (leftMs < 0) this.expire(key, Math.min(key.expiresNs, this.nowNs));
     if (key.unknown && !hasSureResult(change)) return;
     if (key.unknown) this.settle(key);
-    this.change(key, change, event);
+    // A key has one expiry here, which is right only if all fields of a hash share it.
+    const fields = fieldsWithTtl(change);
+    if (fields && [...key.entries.keys()].some((field) => !fields.includes(field))) this.forget(key, event);
+    else this.change(key, change, event);
   }
 
   private followGuards({ client, command, args, physicalKey }: CommandDetail, { kind }: KeyChange): void {

@@ -1,6 +1,5 @@
 import type { ArmRound, Check, CheckedRun, Finding } from "../contracts/check.ts";
 import { findHotKeys, type LockPlan, type PlannedArm } from "../contracts/lock-plan.ts";
-import { isBridged } from "../contracts/module-ref.ts";
 import type { Scenario } from "../contracts/scenario.ts";
 import { duration } from "../core/words.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
@@ -10,10 +9,11 @@ import type { ArmResult, FaultRecord, LockResult, TrialResult } from "../results
 import { sum } from "../statistics/sums.ts";
 import { mergeProperties } from "../verdict/verdict.ts";
 import { judgeBenchmarkCrashes } from "./benchmark/crashes.ts";
+import { withPlacesFrom } from "./checks/places.ts";
 import { checkRegistry, gravestFirst } from "./checks/registry.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
 import { judgeLock, type LockCheckResults, limitLines } from "./judge.ts";
-import { judgeTrials, roundsOfPlan } from "./judge-trials.ts";
+import { judgeTrials, listUnsearched, roundsOfPlan } from "./judge-trials.ts";
 import { adviceOf } from "./result/advice.ts";
 import { armResultOf } from "./result/arm-figures.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
@@ -69,9 +69,6 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOpti
   };
 }
 
-const NOT_BRIDGED =
-  "clock offsets, fencing tokens, lost-lock signals, multiple Redis servers, outages longer than 10 s and calls that hang after a connection fault, because the lock is not in JavaScript";
-
 /** Judges the comparison and each trial, each by its own plan. */
 export function judgeRun(
   { plan, armRounds }: CheckedRun,
@@ -81,11 +78,13 @@ export function judgeRun(
   const trials = judgeTrials(plan.trials ?? [], armRounds, { scenarios, checks });
   const all = [comparison, ...trials];
   const crashes = judgeBenchmarkCrashes(benchmarkCrashes);
-  const real = uniteFindings([...all, crashes].map(({ findings }) => findings));
+  // The first evidence of each finding is kept, and the replay of a defect has no fault that it does not need.
+  const simplestFirst = [...new Set([...trials.filter(({ trial }) => trial.defect), ...all])];
+  const real = uniteFindings([...simplestFirst, crashes].map(({ findings }) => findings));
   const searched = explored.flatMap(({ findings = [] }) => findings as Finding[]);
   const isNew = (one: Finding) =>
     !one.inherent && !real.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
-  const findings = gravestFirst([...real, ...searched.filter(isNew)]);
+  const findings = gravestFirst([...real.map((one) => withPlacesFrom(searched, one)), ...searched.filter(isNew)]);
   const properties = mergeProperties([...all, crashes, ...explored].flatMap((one) => one.properties ?? []));
   const isExplained = (one: Finding) => findings.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
   return {
@@ -131,9 +130,7 @@ export function assembleLockResult(
     startedAt,
     durationMs,
     ...conclude({ plan, arms, findings, power, bounds, properties, doubts: [...ofRun, ...doubts], interrupted }),
-    leftOut: plan.arms.some(({ lock }) => isBridged(lock))
-      ? [...(outcome.leftOut ?? []), NOT_BRIDGED]
-      : outcome.leftOut,
+    leftOut: outcome.leftOut && [...outcome.leftOut, ...listUnsearched(plan)],
     limits: limitLines(limits),
     seed: plan.seed,
     argv,

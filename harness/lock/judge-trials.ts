@@ -1,7 +1,7 @@
 import type { ArmRound, Check } from "../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../contracts/lock-plan.ts";
 import { isBridged } from "../contracts/module-ref.ts";
-import type { Scenario } from "../contracts/scenario.ts";
+import { LONGEST_OUTAGE_MS, type Scenario } from "../contracts/scenario.ts";
 import { loadStartNs } from "../history/fault-windows.ts";
 import type { FaultRecord, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
@@ -27,7 +27,11 @@ export function judgeTrials(
   const judged = trials.flatMap((trial) => {
     const scenario = trial.defect ? SCENARIO_OF_DEFECT : scenarios.find(({ name }) => name === trial.scenario);
     const [round] = roundsOfPlan(armRounds, trial.plan);
-    return scenario && round ? [{ ...judgeTrial(trial, round, { scenario, checks }), trial }] : [];
+    const [arm] = trial.plan.arms;
+    const isSearched =
+      !isBridged(arm!.lock) &&
+      !trials.some(({ replacesSearch, plan }) => replacesSearch && plan.arms[0]?.name === arm!.name);
+    return scenario && round ? [{ ...judgeTrial(trial, round, { scenario, checks, isSearched }), trial }] : [];
   });
   return judged.map((one) => {
     const attempts = judged.filter(({ trial }) => isSameTrial(trial, one.trial));
@@ -43,11 +47,14 @@ export const isSameTrial = (one: PlannedTrial, other: PlannedTrial): boolean =>
 function judgeTrial(
   { scenario: name, plan: planned, defect }: PlannedTrial,
   armRound: ArmRound,
-  options: { scenario: Pick<Scenario, "reach" | "premises" | "summary">; checks: readonly Check[] },
+  options: {
+    scenario: Pick<Scenario, "reach" | "premises" | "summary">;
+    checks: readonly Check[];
+    isSearched: boolean;
+  },
 ): LockCheckResults & { result: TrialResult } {
   const plan = { ...planned, excusesLimits: true };
-  const isSearched = !plan.arms.some(({ lock }) => isBridged(lock));
-  const reach = options.scenario.reach.filter(({ isCoveredBySearch }) => !(isCoveredBySearch && isSearched));
+  const reach = options.scenario.reach.filter(({ isCoveredBySearch }) => !(isCoveredBySearch && options.isSearched));
   const judgement = judgeLock(
     { plan, armRounds: [armRound] },
     { ...options, scenario: { ...options.scenario, reach }, defect: defect?.tag },
@@ -60,8 +67,8 @@ function judgeTrial(
       ? undefined
       : (doubts[0]?.message ?? (defect ? missingFault(faults) : unreached(options.scenario, [armRound], plan)));
   const seen = defect
-    ? "Found in virtual time, and then reproduced with real processes."
-    : `Found by the trial ${name} (round ${armRound.round}): ${options.scenario.summary}.`;
+    ? [...(defect.steps ?? []), "Found in virtual time, and then reproduced with real processes."].join(" ")
+    : `Found by the trial ${name}: ${options.scenario.summary}.`;
   const countLimits = (check: string) => sum(limits, (one) => (one.check === check ? one.count : 0));
   const { arm } = armRound;
   const ofTrial = ({ property = "mutual exclusion", message }: InconclusiveReason) => ({
@@ -76,7 +83,7 @@ function judgeTrial(
     doubts: defect ? [] : doubts.map(ofTrial),
     result: {
       scenario: name,
-      defect,
+      defect: defect && { tag: defect.tag, title: defect.title },
       arm,
       round: armRound.round,
       ttlMs: plan.ttlMs,
@@ -104,4 +111,20 @@ function missingFault(faults: readonly FaultRecord[]): string | undefined {
 /** The rounds that belong to this plan. Each trial has a plan of its own. */
 export function roundsOfPlan(armRounds: readonly ArmRound[], { rounds }: LockPlan): ArmRound[] {
   return armRounds.filter((each) => rounds.some(({ round }) => round === each.round));
+}
+
+const BEYOND_TRIALS = `outages longer than ${LONGEST_OUTAGE_MS / 1_000} s and calls that hang after a connection fault`;
+
+/** What only the search tests, for a run whose locks were not all searched. */
+export function listUnsearched({ arms, trials = [] }: LockPlan): string[] {
+  return [
+    ...(arms.some(({ lock }) => isBridged(lock))
+      ? [
+          `clock offsets, fencing tokens, lost-lock signals, multiple Redis servers, ${BEYOND_TRIALS}, because the lock is not in JavaScript`,
+        ]
+      : []),
+    ...(trials.some(({ replacesSearch }) => replacesSearch)
+      ? [`Redis restarts and failovers, ${BEYOND_TRIALS}, because the lock could not be simulated`]
+      : []),
+  ];
 }

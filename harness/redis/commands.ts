@@ -46,19 +46,24 @@ const UNIT_BY_COMMAND = new Map([
   ["PEXPIRE", "PX"],
   ["EXPIREAT", "EXAT"],
   ["PEXPIREAT", "PXAT"],
+  ["HEXPIRE", "EX"],
+  ["HPEXPIRE", "PX"],
+  ["HEXPIREAT", "EXAT"],
+  ["HPEXPIREAT", "PXAT"],
 ]);
 
 export const isExpiryOption = (option: string): boolean => UNITS.has(option);
 
 /** The expiry that a command asks for. Undefined: it asks for none, or for one that Redis refuses. */
 export function readExpiry(command: string, args: readonly string[]): Expiry | undefined {
-  if (command !== "SET" && command !== "GETEX") {
+  if (command !== "SET" && command !== "GETEX" && command !== "HSETEX") {
     const unit = UNIT_BY_COMMAND.get(command);
     return unit === undefined ? undefined : parseExpiry(command, unit, args[1]);
   }
   for (let at = command === "SET" ? 2 : 1; at < args.length; at++) {
     const option = args[at]!.toUpperCase();
     if (isExpiryOption(option)) return parseExpiry(command, option, args[at + 1]);
+    if (option === "FIELDS") break;
     // A value follows IFEQ and its kin.
     if (option.startsWith("IF")) at++;
   }

@@ -13,16 +13,16 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
   const worst = worstDefect(result);
   const others = defects.filter((defect) => defect !== worst);
   const loose = causesWithoutDefect(result);
+  const [first, ...further] = failuresOfSearch(result);
+  const where = result.realTrials ? "on real processes" : `in virtual time, lease ${formatDuration(ttlMs)}`;
   return {
     kind: "search for defects",
-    setting: `${visible(lock, 60)} in virtual time, lease ${formatDuration(ttlMs)}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
+    setting: `${visible(lock, 60)} ${where}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
     causes: [...causesOfDefects(result), ...loose],
     sources: defects.flatMap(({ sources = [] }) => sources),
     warnings: suspicions.map(warningOf),
-    evidence: worst ? [{ causes: [causeOfDefect(result, worst)] }] : [],
-    furtherCauses: [...others.map((defect) => causeOfDefect(result, defect)), ...loose].filter(
-      ({ inherent }) => !inherent,
-    ),
+    evidence: first ? [{ causes: [first] }] : [],
+    furtherCauses: further,
     sections: [
       {
         id: "defects",
@@ -85,7 +85,7 @@ function causesOfDefects(result: ExploreResult): ShownCause[] {
 
 export function exploreHeadline(result: ExploreResult): string {
   if (result.status === "interrupted") return interruptedHeadline;
-  if (result.status === "unknown") return result.statusReason;
+  if (result.status === "unknown" || result.realTrials) return result.statusReason;
   if (result.status === "passed")
     return `${visible(result.lock, 60)} violated no property in ${plural(result.tried.schedules, "schedule")}.`;
   const worst = worstDefect(result);
@@ -95,12 +95,19 @@ export function exploreHeadline(result: ExploreResult): string {
   return `${causeOfDefect(result, worst).title}.${others}`;
 }
 
+/** The causes that fail the run, the worst first. */
+export const failuresOfSearch = (result: ExploreResult): ShownCause[] =>
+  [...result.defects.map((defect) => causeOfDefect(result, defect)), ...causesWithoutDefect(result)].filter(
+    ({ inherent }) => !inherent,
+  );
+
 /** The first defect that counts against the lock. */
 export const worstDefect = ({ defects }: ExploreResult): ExploredDefect | undefined =>
   defects.find(({ inherent }) => !inherent);
 
 /** Says how much was tried. Without this, "nothing found" has no meaning. */
-function triedSentence({ tried }: ExploreResult): string {
+function triedSentence({ tried, realTrials }: ExploreResult): string {
+  if (realTrials) return `These trials ran on real processes: ${visible(realTrials.join(", "), 600)}.`;
   const { schedules, takeOverOrders, lastNewOrder } = tried;
   return (
     `${plural(schedules, "schedule")} ran, with ${plural(takeOverOrders, "different order")} of lock acquisition; ` +

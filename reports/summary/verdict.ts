@@ -6,7 +6,7 @@ import { describeKey } from "../../harness/verdict/finding-key.ts";
 import type { SpokenVerdict } from "../document.ts";
 import { appHeadline } from "../documents/app.ts";
 import { benchHeadline } from "../documents/bench.ts";
-import { causeOfDefect, exploreHeadline, worstDefect } from "../documents/explore.ts";
+import { exploreHeadline, failuresOfSearch } from "../documents/explore.ts";
 import { simulationVerdict } from "../documents/simulation.ts";
 import { enumerate, visible } from "../format.ts";
 import { compareHeadline, settleSentence, verdictWord, whatChanged } from "./compare.ts";
@@ -82,8 +82,7 @@ function speakByKind(result: Result): SpokenVerdict {
       };
     }
     case "explore": {
-      const worst = worstDefect(result);
-      const cause = worst && causeOfDefect(result, worst);
+      const [cause] = failuresOfSearch(result);
       return {
         word: undefined,
         headline: exploreHeadline(result),

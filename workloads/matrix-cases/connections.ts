@@ -1,5 +1,5 @@
 // Connection faults for locks that cannot be searched in virtual time. They hit an acquire, a held lock and a release.
-import type { ReachCondition, Scenario } from "../../harness/contracts/scenario.ts";
+import { LONGEST_OUTAGE_MS, type ReachCondition, type Scenario } from "../../harness/contracts/scenario.ts";
 import { callsOf, faultHitCall, holdWindowsOf, overlap, wasHit, windowsOf } from "./reach.ts";
 import { jobsOfOneKey, quick, takeoverWaitMs } from "./timing.ts";
 
@@ -130,11 +130,41 @@ const renewalAfterTakeover: Scenario = {
   ],
 };
 
+/**
+ * What a lock does with a connection error shows only after its client's last retry. The first job reveals the lock's key. The second
+ * asks during the outage, which ends once that job has been refused, has failed or has run.
+ */
+const untilClientGivesUp = (name: string, outage: string, fault: string, target: string): Scenario => ({
+  name,
+  summary: `${outage} until the client gives up, for at most ${LONGEST_OUTAGE_MS / 1_000} s`,
+  correctLock: "The job does not run without the lock",
+  plan: () => ({
+    workers: 1,
+    ttlMs: BRIEF.ttlMs,
+    visibilityMs: 1_000,
+    onSkip: "drop",
+    ownTimerMs: LONGEST_OUTAGE_MS + CLIENT_READ_TIMEOUT_MS,
+    load: {
+      jobs: [
+        { key: "before", atMs: 0, forMs: 50 },
+        { key: "during", atMs: 2_000, forMs: 300 },
+      ],
+    },
+    faults: `${fault}(${target}, on=release, after=500ms, for=1s)`,
+    takeoverWaitsMs: { [fault]: LONGEST_OUTAGE_MS },
+    endsAtAcquireError: true,
+    roundMs: 2_100,
+  }),
+  reach: [faultHitCall(fault, "acquire")],
+});
+
 /** Selects every command that has a key. A new connection's handshake passes, so that a retry reaches the fault too. */
 const LOCK_COMMANDS = "key='*'";
 
 /** The long trials come first, so that the others run while they wait. */
 export const connectionTrials: readonly Scenario[] = [
+  untilClientGivesUp("long-silence", "Redis does not answer", "partition", "a=client:1, b=node:1"),
+  untilClientGivesUp("long-outage", "Redis refuses connections", "refuse", "target=client:1"),
   connectionTrial("connection-refused", "Redis refuses connections for 11 s", LONG, "refuse", "target=node:1"),
   connectionTrial(
     "reply-timeout",

@@ -51,10 +51,14 @@ const MIN_WAIT_IN_OUTAGE_MS = 500;
  * connection that an outage refused, so an outage hit the call if the call ran, or waited, while nothing could reach Redis.
  */
 export function wasHit(call: Window, fault: FaultWindow): boolean {
-  if (fault.hits)
+  if (fault.hits) {
+    // A call may wait for an earlier command that the fault holds back, as a release waits for its renewal.
+    const hasWaited = Math.min(call.endNs, fault.endNs) - call.startNs >= MIN_WAIT_IN_OUTAGE_MS * 1e6;
+    const sinceNs = hasWaited ? fault.startNs : call.startNs;
     return fault.hits.some(
-      ({ source, atNs }) => source === `client:${call.worker}` && call.startNs <= atNs && atNs <= call.endNs,
+      ({ source, atNs }) => source === `client:${call.worker}` && sinceNs <= atNs && atNs <= call.endNs,
     );
+  }
   const waitedUntilNs = Math.min(call.endNs, call.startNs + MIN_WAIT_IN_OUTAGE_MS * 1e6);
   return fault.startNs <= call.startNs && waitedUntilNs <= fault.endNs;
 }

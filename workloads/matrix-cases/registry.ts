@@ -19,9 +19,11 @@ import {
   slowJob,
 } from "./leases.ts";
 import { article, contention, jobThrows, ownRedelivery, sameKey } from "./load.ts";
+import { needsRedis } from "./needs.ts";
 import { herd, holes, nodeAmnesia, nodeClockJump } from "./quorum.ts";
 import { lostRenewalScenarios, releaseRacesRenewal, slowNetwork } from "./renewals.ts";
 import { eviction, failoverLostWrite, flush, minorityPrimary, outage, redisStop } from "./servers.ts";
+import { isSearched } from "./timing.ts";
 import { bullmqScenarios, killBetween, killHolder, rollingDeploy } from "./workers.ts";
 
 /** Every scenario, in the order of the table. */
@@ -66,7 +68,9 @@ export const scenarioRegistry: readonly Scenario[] = [
 const unlessSearched = (scenario: Scenario): Scenario => ({
   ...scenario,
   notApplicable: (lock) =>
-    lock.isBridged ? scenario.notApplicable?.(lock) : "the virtual-time search already covers this test",
+    isSearched(lock)
+      ? "the virtual-time search already covers this test"
+      : (needsRedis(lock) ?? scenario.notApplicable?.(lock)),
 });
 
 /** The scenarios that `harness lock` runs as trials. */

@@ -60,6 +60,8 @@ export const DELETE = "DEL|UNLINK|EVAL";
 
 /**
  * How long a fault waits for another worker to take over a key. A lock may ignore the TTL that it is given. The search in virtual
- * time waits for such a lock's own TTL at no cost, but a lock in another language needs the real wait.
+ * time waits for such a lock's own TTL at no cost, but any other lock needs the real wait.
  */
-export const takeoverWaitMs = ({ isBridged }: ScenarioLock): number => (isBridged ? 65_000 : 3_000);
+export const takeoverWaitMs = (lock: ScenarioLock): number => (isSearched(lock) ? 3_000 : 65_000);
+
+export const isSearched = ({ isBridged, isUnsimulated }: ScenarioLock): boolean => !isBridged && !isUnsimulated;

@@ -2,7 +2,6 @@ import { randomInt } from "node:crypto";
 import { join, relative, sep } from "node:path";
 import { causeInSchedule } from "../../../reports/evidence/schedule-cause.ts";
 import { plural } from "../../../reports/format.ts";
-import { namesIn } from "../../../reports/summary/properties.ts";
 import type { Finding } from "../../contracts/check.ts";
 import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
@@ -10,7 +9,7 @@ import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts"
 import { impossible } from "../../core/errors.ts";
 import { gravestFirst } from "../../lock/checks/registry.ts";
 import type { Defect } from "../../lock/explore/defects.ts";
-import { type Explored, explore } from "../../lock/explore/explore.ts";
+import { type Explored, type ExploreOptions, explore } from "../../lock/explore/explore.ts";
 import { planOf, type Subject } from "../../lock/explore/play.ts";
 import {
   type KnownDefect,
@@ -28,7 +27,6 @@ import type { ExploredDefect, ExploreResult } from "../../results/explore-schema
 import { defectFile, serializePlan } from "../../results/store.ts";
 import type { Budget } from "../../search/pool.ts";
 import type { Limit } from "../../verdict/property.ts";
-import { verdictOf } from "../../verdict/verdict.ts";
 import { exploreOptions } from "../config/command-options.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder } from "../config/config-file.ts";
@@ -46,6 +44,7 @@ import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { searchLine } from "../search-progress.ts";
 import { addCall, addRenewal, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 import { explainDefect, withRelativePlaces } from "./defect-source.ts";
+import { statusOfSearch, storedFinding } from "./status.ts";
 
 export const exploreTable = { ...exploreOptions, ...knownOptions, ...commonOptions } as const;
 
@@ -125,6 +124,16 @@ export async function subjectOf(lock: MatrixLock, checks?: readonly string[]): P
   return { lock, queue: workloads.queue("streams").module, jobs, checks };
 }
 
+/** Built-in locks are known to work in virtual time, so only a user's lock may need a control run. */
+export function controlRunOf(
+  subject: Subject,
+  run: Run<"lock"> | Run<"explore">,
+  io: CommandIo,
+): ExploreOptions["failsOnRealProcesses"] {
+  if (subject.lock.family !== "own") return undefined;
+  return async () => (await import("../lock/unsearched.ts")).failsOnRealProcesses(subject, run, io);
+}
+
 /** The name of the lock in commands and tests. For a module of the user, this is its path from this folder. */
 export function lockTextIn({ family, text, module: { path } }: MatrixLock, cwd: string): string {
   const way = relative(cwd, path).replaceAll(sep, "/");
@@ -165,6 +174,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     skipFaults,
     cores,
     known: schedule && named && { schedule, defect: named },
+    failsOnRealProcesses: schedule ? undefined : controlRunOf(subject, run, io),
     signal: io.signal,
     supervisor: await run.supervisor(),
     onDefects(all) {
@@ -184,7 +194,11 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       }),
   });
   const { tried, properties, leftOut, limits, further, suspicions, margins, warnings } = explored;
-  const { status, statusReason } = statusOfSearch(explored);
+  const { status, statusReason } = statusOfSearch(properties, plural(tried.schedules, "schedule"));
+  if (explored.gap && status !== "failed" && !schedule) {
+    const judged = await (await import("./real-trials.ts")).judgeByRealTrials(request, explored.gap, run, io);
+    if (judged) return { ...unfinished(statusReason), ...judged };
+  }
   return {
     ...unfinished(statusReason),
     status,
@@ -212,17 +226,6 @@ const MARGIN_OF: Readonly<Record<string, string>> = { "outlived lease": "worker-
 function withMargin(finding: Finding, margins: Explored["margins"]): Limit[] {
   const margin = margins.find(({ fault, breaksMs }) => fault === MARGIN_OF[finding.limit ?? ""] && breaksMs !== null);
   return limitLines([finding]).map((line) => (margin ? { ...line, message: `${line.message} ${margin.told}` } : line));
-}
-
-function statusOfSearch({ properties, tried }: Explored): Pick<ExploreResult, "status" | "statusReason"> {
-  const status = verdictOf(properties);
-  const reasons = properties.flatMap((row) => (row.state === "not tested" ? [row.message] : []));
-  const statusReason = {
-    passed: `No property was violated in ${plural(tried.schedules, "schedule")}.`,
-    failed: `The lock violated ${namesIn("violated", properties)}.`,
-    unknown: [...new Set(reasons)].join(" ") || "No worker got the lock in any schedule.",
-  }[status];
-  return { status, statusReason };
 }
 
 /** A fault may only happen to be there when another mistake does harm. Then the advice that it suggests would not help. */
@@ -255,11 +258,6 @@ function storeDefects(
     findings: findings.map((finding) => storedFinding(withRelativePlaces(finding, cwd))),
   };
 }
-
-export const storedFinding = (finding: Finding) => ({
-  ...finding,
-  evidence: finding.evidence.map((event) => ({ ...event })),
-});
 
 /** Writes the plan of the smallest schedule into the run's folder, and a test that plays it. */
 function store(

@@ -173,8 +173,14 @@ async function recordSimulation(request: LockRequest, run: Run<"lock">, io: Comm
     const gaps = await storeSimulatedHistory(request, run, io);
     const search = gaps.length > 0 ? undefined : await startSearch(request, run, io);
     await search?.trials();
-    const { explored = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
+    const { explored = [], warnings = [], doubts = [], unsimulated = [] } = (await search?.end()) ?? {};
     const now = metaNow(run.interruption());
+    // The rounds ran in the same simulation, so their findings say nothing about such a lock.
+    if (unsimulated.length > 0)
+      return unfinished(request, {
+        ...now,
+        unknown: unsimulated.map((reason) => `${reason} Run it without --virtual.`),
+      });
     const all = { ...now, warnings: [...(now.warnings ?? []), ...warnings], unknown: [...gaps, ...doubts] };
     return await judge(plan, run.folder, all, { explored });
   })();

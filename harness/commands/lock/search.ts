@@ -8,18 +8,21 @@ import { isBuiltIn } from "../../core/folders.ts";
 import { type Explored, explore, letsRivalsIn } from "../../lock/explore/explore.ts";
 import { planOf } from "../../lock/explore/play.ts";
 import { stepsOf } from "../../lock/explore/schedule.ts";
+import { explainRealTrials } from "../../lock/explore/unsimulated.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { turnsOf } from "../../lock/run/turns.ts";
 import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
-import { gravestDefectsFirst, lockTextIn, subjectOf } from "../explore/explore.ts";
+import { withRelativePlaces } from "../explore/defect-source.ts";
+import { controlRunOf, gravestDefectsFirst, lockTextIn, subjectOf } from "../explore/explore.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
+import { planTrialsWithoutSearch } from "./unsearched.ts";
 
 export interface Search {
   ended: Promise<void>;
-  /** Waits for the end of the search, and returns the trials that replay its defects on real processes. */
+  /** Waits for the end of the search, and returns the trials that replay its defects on real processes, or that replace it. */
   trials(): Promise<readonly PlannedTrial[]>;
   /** Ends the search, and returns its findings and the trials that were asked for. */
   end(): Promise<Searched>;
@@ -31,6 +34,8 @@ interface Searched {
   warnings: string[];
   /** Why the run cannot pass, as sentences. */
   doubts: string[];
+  /** For each lock that could not be simulated, the reason. */
+  unsimulated: string[];
 }
 
 /** The length of the search is a count, so that a seed gives the same verdict on any machine. */
@@ -44,7 +49,7 @@ const LONGEST_REPLAY_MS = 15_000;
 export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: Run<"lock">, io: CommandIo): Search {
   const over = new AbortController();
   const signal = AbortSignal.any([io.signal, over.signal]);
-  const found: Searched = { explored: [], trials: [], warnings: [], doubts: [] };
+  const found: Searched = { explored: [], trials: [], warnings: [], doubts: [], unsimulated: [] };
   const { seed } = plan;
   const lastRound = turnsOf(plan).at(-1)?.round.round ?? 0;
   const schedules = Math.min(
@@ -55,7 +60,13 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
   async function searchLock(lock: MatrixLock): Promise<void> {
     const subject = await subjectOf(lock, plan.checks);
     // The workers need the other cores.
-    const options = { seed, budget: { schedules }, cores: 1, isBrief: true };
+    const options = {
+      seed,
+      budget: { schedules },
+      cores: 1,
+      isBrief: true,
+      failsOnRealProcesses: controlRunOf(subject, run, { ...io, signal }),
+    };
     const explored = await explore(subject, { ...options, signal, supervisor: await run.supervisor() });
     if (explored.gap && explored.defects.length === 0) throw new Error(explored.gap);
     const defects = gravestDefectsFirst(explored.defects);
@@ -68,7 +79,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
       schedules: explored.tried.schedules,
       mistakes: [...new Set(titles)],
       harmless,
-      ...tableOf({ ...explored, defects }),
+      ...tableOf({ ...explored, defects }, io.cwd),
       command: writeCommand(lock, seed, io),
     });
     found.warnings.push(...warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
@@ -76,7 +87,10 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
     // The replays need what the trials need.
     if (!plan.trials) return;
     const replays = defects
-      .map(({ tag, schedule }, index) => ({ plan: planOf(schedule, subject), defect: { tag, title: titles[index]! } }))
+      .map(({ tag, schedule }, index) => ({
+        plan: planOf(schedule, subject),
+        defect: { tag, title: titles[index]!, steps: stepsOf(schedule) },
+      }))
       .filter((replay) => replay.plan.roundMs <= LONGEST_REPLAY_MS && replay.plan.topology !== "replicated");
     for (const { plan, defect } of replays.slice(0, MAX_REPLAYS)) {
       const rounds = plan.rounds.map((each) => ({ ...each, round: lastRound + found.trials.length + 1 }));
@@ -84,12 +98,17 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
     }
   }
 
+  async function replaceSearch(lock: MatrixLock, reason: string): Promise<void> {
+    if (signal.aborted) return;
+    found.unsimulated.push(`${lock.name}: ${reason}`);
+    const told = plan.trials ? explainRealTrials(reason) : `${reason} Connection faults were not tested.`;
+    found.warnings.push(`${lock.name} was not tested in virtual time: ${told}`);
+    if (plan.trials) found.trials.push(...(await planTrialsWithoutSearch(lock, plan, lastRound + found.trials.length)));
+  }
+
   const searching = (async () => {
     for (const lock of locks) {
-      await searchLock(lock).catch((error: unknown) => {
-        // A lock that cannot be simulated is judged without the search.
-        if (!signal.aborted) found.warnings.push(`${lock.name} was not tested in virtual time: ${messageOf(error)}`);
-      });
+      await searchLock(lock).catch((error: unknown) => replaceSearch(lock, messageOf(error)));
     }
   })();
   let replayed: PlannedTrial[] = [];
@@ -146,11 +165,14 @@ export async function markLocksThatDoNotExclude(
 }
 
 /** What the search adds to the table of the run. Its counts stand apart from those of the rounds. */
-function tableOf({ properties, defects, further, limits }: Explored): Pick<ExploredLock, "properties" | "findings"> {
+function tableOf(
+  { properties, defects, further, limits }: Explored,
+  cwd: string,
+): Pick<ExploredLock, "properties" | "findings"> {
   const stored = (finding: Finding, steps: readonly string[] = []) => ({
     ...finding,
     message: [finding.message, "Found in virtual time.", ...steps].join(" "),
-    evidence: finding.evidence.map((event) => ({ ...event, round: 0 })),
+    evidence: withRelativePlaces(finding, cwd).evidence.map((event) => ({ ...event, round: 0 })),
   });
   const findings = [
     ...defects.flatMap(({ findings, schedule }) => findings.map((finding) => stored(finding, stepsOf(schedule)))),

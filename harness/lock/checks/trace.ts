@@ -1,6 +1,6 @@
 import { groupBy, oncePerObject } from "../../core/collections.ts";
 import { type Span, spansDuring } from "../../history/fault-windows.ts";
-import { keyChangeOf } from "../../history/key-changes.ts";
+import { fieldsWithTtl, keyChangeOf } from "../../history/key-changes.ts";
 import { type Execution, findIncarnation, type RoundIndex } from "../../history/round-index.ts";
 import {
   type CommandEvent,
@@ -14,7 +14,7 @@ import { amended, carriedOutNs, timeErrorNs } from "../../history/trace-times.ts
 
 /** The trace of a round. Each command has its sender, and each event of a lock's key has the name of that lock in `key`. */
 export const traceOf = oncePerObject((index: RoundIndex): readonly TraceEvent[] =>
-  withNames(index, withSenders(index, index.trace as readonly TraceEvent[])),
+  withNames(index, withFieldsAsKeys(index, withSenders(index, index.trace as readonly TraceEvent[]))),
 );
 
 /** A call of acquire, until it returned. */
@@ -79,6 +79,23 @@ function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly Tr
     const [first, second] = writtenFor.get(physicalKey) ?? [];
     const key = containing.size > 0 ? containing.get(physicalKey) : second === undefined ? first : askedFor.get(event);
     return key === undefined ? event : amended(event, { key });
+  });
+}
+
+/** One hash may have a field with its own TTL for each lock. Such a field behaves like a key, so it counts as one. */
+function withFieldsAsKeys(index: RoundIndex, trace: readonly TraceEvent[]): readonly TraceEvent[] {
+  const lockFields = new Set<string>();
+  for (const event of trace) {
+    if (!isCommand(event) || !event.detail.command.startsWith("H")) continue;
+    for (const field of fieldsWithTtl(keyChangeOf(event.detail)) ?? [])
+      if (mayHaveSent(index, event).some(({ name }) => containsWord(field, name))) lockFields.add(field);
+  }
+  if (lockFields.size === 0) return trace;
+  return trace.map((event) => {
+    if (!isCommand(event)) return event;
+    const { detail } = event;
+    const field = detail.args.find((word) => lockFields.has(word));
+    return field ? amended(event, { detail: { ...detail, physicalKey: `${detail.physicalKey} ${field}` } }) : event;
   });
 }
 

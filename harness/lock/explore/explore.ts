@@ -1,4 +1,5 @@
 import { availableParallelism } from "node:os";
+import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Budget } from "../../search/pool.ts";
 import {
   type ProcessOwner,
@@ -24,6 +25,8 @@ export interface ExploreOptions
   cores?: number | undefined;
   /** What an emitted test gives: a defect, and the schedule that once showed it. */
   known?: { schedule: Schedule; defect: KnownDefect } | undefined;
+  /** The control run for a lock that fails a plain acquire and release in virtual time. True: it fails on real processes, too. */
+  failsOnRealProcesses?: (() => Promise<boolean>) | undefined;
 }
 
 export interface Explored extends Searched {
@@ -31,7 +34,7 @@ export interface Explored extends Searched {
   margins: Margin[];
   /** What the search could not test, as sentences. */
   warnings: string[];
-  /** Set if the search ended at something that the Redis model lacks. */
+  /** Set if the search ended at something that cannot be simulated. It says what. */
   gap?: string;
 }
 
@@ -83,7 +86,7 @@ async function searchAndMeasure(
     });
     // An error of the start is reported once, by the first process.
     for (const runner of runners) runner.catch(() => {});
-    await runners[0];
+    await requirePlainUse(processes[0]!, runners[0]!, options);
     const observed = await processes[0]!.call("observe");
     const { renewal, holder, ownLeaseMs, ownTimes, warnings } = observed;
     const searchOptions: SearchOptions = {
@@ -128,6 +131,24 @@ async function searchAndMeasure(
   } finally {
     for (const each of [...processes, confirmer]) each?.end();
   }
+}
+
+/** @throws UnavailableError if the lock's plain acquire and release fail only in the simulation */
+async function requirePlainUse(
+  { call }: RunnerProcess,
+  loading: Promise<unknown>,
+  { failsOnRealProcesses, signal }: ExploreOptions,
+): Promise<void> {
+  if (!failsOnRealProcesses) return void (await loading);
+  const trying = loading.then(() => call("tryPlainUse"));
+  const failure = await trying.catch((error: unknown) => {
+    if (signal.aborted || isBeyondSimulation(error)) throw error;
+    return messageOf(error).replace(/\.$/, "");
+  });
+  if (failure === undefined || (await failsOnRealProcesses())) return void (await trying);
+  throw new UnavailableError(`The simulation cannot run a plain acquire and release of this lock: ${failure}.`, {
+    code: "NOT_SIMULATED",
+  });
 }
 
 /** A new process needs about a second, and some hundred schedules, until it is as fast as the others. */

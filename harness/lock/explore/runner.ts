@@ -3,6 +3,7 @@ import { LockCalls } from "./lock-calls.ts";
 import { type Observed, type Outcome, observe, outcomeOf } from "./observe.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";
 import { LONG_JOB, type Schedule } from "./schedule.ts";
+import { findPlainFailure, PLAIN_USE } from "./unsimulated.ts";
 
 export interface Ran {
   /** Undefined: there can be no such schedule, since its faults get in each other's way. */
@@ -19,6 +20,12 @@ export class ScheduleRunner {
   async load(subject: Subject, defect?: string): Promise<void> {
     this.loaded = { subject, play: createPlayer(subject, defect) };
     await this.loaded.play({ ...LONG_JOB, jobs: [] });
+  }
+
+  /** Plays a plain use twice, because state that outlives a schedule breaks only the next one. Returns what went wrong. */
+  async tryPlainUse(): Promise<string | undefined> {
+    const once = async () => findPlainFailure((await this.loaded!.play(PLAIN_USE))!.round);
+    return (await once()) ?? (await once());
   }
 
   observe(): Promise<Observed> {

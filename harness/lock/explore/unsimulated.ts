@@ -1,7 +1,40 @@
 // Tells a limit of the simulation from a defect of the lock.
 import type { HarnessError } from "../../core/errors.ts";
+import { isRequest } from "../../history/trace-events.ts";
 import { isStuck } from "../../simulation/process/simulation-process.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
+import type { LockRound } from "../checks/round.ts";
+import { jobAt, MAX_WORKERS, type Schedule } from "./schedule.ts";
 
 /** True if the lock used something that the Redis model lacks, or kept virtual time from advancing. */
 export const isBeyondSimulation = (error: unknown): error is HarnessError => isGap(error) || isStuck(error);
+
+/** Each worker takes a lock that nobody else wants, without any fault. */
+export const PLAIN_USE: Schedule = {
+  workers: MAX_WORKERS,
+  roundMs: 500,
+  // A job that is refused must not come again and again.
+  visibilityMs: 2_000,
+  jobs: Array.from({ length: MAX_WORKERS }, (_, index) => jobAt(10 * index, 100, `k${index + 1}`)),
+  faults: [],
+  seed: 0,
+};
+
+/** What went wrong in a round of `PLAIN_USE`, as a clause. Undefined: nothing. */
+export function findPlainFailure({ index, trace, holds, capabilities }: LockRound): string | undefined {
+  for (const { acquires, releases, worker } of index.executions.values()) {
+    const [acquired, released] = [acquires[0]?.end, releases[0]?.end];
+    if (!acquired) return "acquire did not return";
+    if (acquired.phase !== "ok")
+      return acquired.error ? `acquire threw "${acquired.error}"` : "a free lock was refused";
+    if (!released) return "release did not return";
+    if (released.error) return `release threw "${released.error}"`;
+    if (capabilities.usesRedis && !trace.some((event) => isRequest(event) && event.detail.worker === worker))
+      return "a worker got the lock without a command of its own";
+  }
+  return holds.length < PLAIN_USE.jobs.length ? "a job did not get its lock" : undefined;
+}
+
+/** @param reason the sentences of the error that ended the search. Their advice to use real processes has been followed */
+export const explainRealTrials = (reason: string): string =>
+  `${reason.replace(/ (Use a real Redis|Virtual time cannot advance).*$/, "")} The lock got trials on real processes instead.`;

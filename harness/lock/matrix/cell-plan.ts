@@ -32,7 +32,9 @@ export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWork
     (entry) => randomStream(seed, "faults", 1, entry),
   ).map((fault) => {
     const takeoverWaitMs = plan.takeoverWaitsMs?.[fault.name];
-    return takeoverWaitMs === undefined ? fault : { ...fault, takeoverWaitMs };
+    return takeoverWaitMs === undefined
+      ? fault
+      : { ...fault, takeoverWaitMs, ...(plan.endsAtAcquireError && { endsAtAcquireError: true }) };
   });
   const job = workloads.job(plan.job ?? (lock.capabilities.fencing === "none" ? "webhook" : "invoice"));
   const queue = workloads.queue(plan.queue?.name ?? lock.queue ?? "streams");

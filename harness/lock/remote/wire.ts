@@ -84,7 +84,7 @@ export const fromHostSchema = z.discriminatedUnion("type", [
     child,
     line: z.object({
       faultId: z.string(),
-      event: z.enum(WORKER_EVENTS),
+      event: z.enum([...WORKER_EVENTS, "acquire error"]),
       atNs: z.number(),
       stopsHere: z.boolean(),
     }),

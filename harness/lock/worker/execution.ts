@@ -143,6 +143,7 @@ async function acquire(delivery: Delivery, tools: ExecutionTools, record: Record
   const phase = outcome.outcome === "failed" ? "fail" : "info";
   record({ atNs, op: "acquire", phase, outcome: outcome.outcome, error: describeError(outcome), detail: { tookNs } });
   record({ op: "skip", phase: "info", outcome: "failed" });
+  void triggers.happened("acquire error", atNs, delivery.key);
   return undefined;
 }
 

@@ -95,7 +95,7 @@ describe("a trial", () => {
       ...execution(second),
     ]);
     expect(findings[0]).toMatchObject({ check: "exclusion", class: "broken promise", arm: "set-nx" });
-    expect(findings[0]?.message).toContain(`Found by the trial late (round 4): ${late.summary}.`);
+    expect(findings[0]?.message).toContain(`Found by the trial late: ${late.summary}.`);
     expect(judged).toMatchObject([{ verdict: "broke" }]);
   });
 

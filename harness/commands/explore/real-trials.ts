@@ -1,0 +1,40 @@
+import { plural } from "../../../reports/format.ts";
+import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
+import type { Subject } from "../../lock/explore/play.ts";
+import { explainRealTrials } from "../../lock/explore/unsimulated.ts";
+import { limitLines, markInconclusive } from "../../lock/judge.ts";
+import { judgeRun } from "../../lock/judge-run.ts";
+import { listUnsearched } from "../../lock/judge-trials.ts";
+import { loadChecks } from "../../lock/own-checks.ts";
+import type { ExploreResult } from "../../results/explore-schema.ts";
+import type { CommandIo } from "../io.ts";
+import { lacksRedis, planPlainUse, planTrialsWithoutSearch, playOnRealProcesses } from "../lock/unsearched.ts";
+import type { Run } from "../run.ts";
+import { statusOfSearch, storedFinding } from "./status.ts";
+
+/** The verdict of real trials, for a lock that cannot be simulated. Undefined: no Redis is available. */
+export async function judgeByRealTrials(
+  { subject, seed }: { subject: Subject; seed: number },
+  reason: string,
+  run: Run<"explore">,
+  io: CommandIo,
+): Promise<Partial<ExploreResult> | undefined> {
+  const plan = { ...planPlainUse(subject), trials: await planTrialsWithoutSearch(subject.lock, { seed }, 1) };
+  io.progress.announce("The lock cannot be simulated. Trials on real processes take up to two minutes.");
+  const played = await playOnRealProcesses(plan, run, io).catch((error: unknown) => {
+    if (!lacksRedis(error)) throw error;
+  });
+  if (!played) return undefined;
+  const judged = judgeRun(played, { scenarios: knownScenarios, checks: await loadChecks(plan) });
+  const properties = markInconclusive(judged.properties, judged.doubts);
+  return {
+    ...statusOfSearch(properties, `${plural(plan.trials.length, "trial")} on real processes`),
+    properties,
+    leftOut: [...judged.leftOut, ...listUnsearched(plan)],
+    limits: limitLines(judged.limits),
+    findings: judged.findings.map(storedFinding),
+    defects: [],
+    realTrials: plan.trials.map(({ scenario }) => scenario),
+    warnings: [explainRealTrials(reason), ...judged.warnings.map(({ message }) => message)],
+  };
+}

@@ -1,0 +1,86 @@
+// What a JavaScript lock gets instead of the search, if it cannot be simulated.
+import { mkdtempSync } from "node:fs";
+import { join } from "node:path";
+import { knownScenarios, trialScenarios } from "../../../workloads/matrix-cases/registry.ts";
+import type { CheckedRun } from "../../contracts/check.ts";
+import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
+import { HarnessError } from "../../core/errors.ts";
+import { journalsOf } from "../../history/journal.ts";
+import { readHistoryFiles } from "../../history/read.ts";
+import { lockRoundOf } from "../../lock/checks/round.ts";
+import { planOf, type Subject } from "../../lock/explore/play.ts";
+import { findPlainFailure, PLAIN_USE } from "../../lock/explore/unsimulated.ts";
+import { planTrials } from "../../lock/matrix/cell-plan.ts";
+import type { MatrixLock } from "../../lock/matrix/cells.ts";
+import { planRepeats } from "../../lock/run/repeat-trials.ts";
+import { openResources } from "../../lock/run/resources.ts";
+import { playTurns } from "../../lock/run/run.ts";
+import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
+import type { CommandIo } from "../io.ts";
+import type { Run } from "../run.ts";
+import { matrixWorkloads } from "../workloads.ts";
+import { nameOfTurn } from "./progress.ts";
+
+type AnyLockRun = Run<"lock"> | Run<"explore">;
+
+/** The trials of a lock without a search, except those that the plan has already. Their rounds follow `lastRound`. */
+export async function planTrialsWithoutSearch(
+  lock: MatrixLock,
+  { seed, trials = [] }: Pick<LockPlan, "seed" | "trials">,
+  lastRound: number,
+): Promise<PlannedTrial[]> {
+  const planned = trials.filter(({ plan }) => plan.arms[0]?.name === lock.name).map(({ scenario }) => scenario);
+  // A trial that relied on the search runs again, and now waits for its situation.
+  const scenarios = trialScenarios.filter(
+    ({ name, reach }) => !planned.includes(name) || reach.some(({ isCoveredBySearch }) => isCoveredBySearch),
+  );
+  const toPlan = { scenarios, locks: [{ ...lock, isUnsimulated: true }], seed, rounds: lastRound };
+  return planTrials(toPlan, await matrixWorkloads()).map((trial) => ({ ...trial, replacesSearch: true }));
+}
+
+export const planPlainUse = (subject: Subject): LockPlan => ({ ...planOf(PLAIN_USE, subject), proxied: true });
+
+export const lacksRedis = (error: unknown): boolean => error instanceof HarnessError && error.code === "NO_REDIS";
+
+/** Tries a plain acquire and release. Without a Redis, nothing shows that the lock is at fault. */
+export async function failsOnRealProcesses(subject: Subject, run: AnyLockRun, io: CommandIo): Promise<boolean> {
+  try {
+    const { plan, armRounds } = await playOnRealProcesses(planPlainUse(subject), run, io);
+    return findPlainFailure(lockRoundOf(armRounds[0]!, plan)) !== undefined;
+  } catch (error) {
+    io.signal.throwIfAborted();
+    return !lacksRedis(error);
+  }
+}
+
+/** Plays a plan on servers of its own, outside the run's history. The returned plan includes the trials that were repeated. */
+export async function playOnRealProcesses(
+  plan: LockPlan,
+  run: AnyLockRun,
+  { signal, progress }: CommandIo,
+): Promise<CheckedRun> {
+  const [redis, supervisor] = [await run.findRedis({}), await run.supervisor()];
+  const folder = mkdtempSync(join(await run.temporaryFolder(), "real-"));
+  const setup = { plan, runId: run.folder.id, folder, temporaryFolder: folder, supervisor, signal, hosts: undefined };
+  const environment = await prepareServerEnvironment(plan, redis, { supervisor });
+  const resources = await openResources({ ...setup, redis, environment, externalServers: [], isSweep: false });
+  const trials = [...(plan.trials ?? [])];
+  const startedMs = performance.now();
+  await playTurns({
+    ...setup,
+    ...resources,
+    startedAtMonotonicNs: String(process.hrtime.bigint()),
+    triesLocksFirst: false,
+    async repeatTrials(played) {
+      const repeats = await planRepeats(played, folder, knownScenarios);
+      trials.push(...repeats);
+      return repeats;
+    },
+    onProgress({ turn }) {
+      if (turn.trial) progress.update({ phase: nameOfTurn(plan, turn), elapsedMs: performance.now() - startedMs });
+    },
+  }).finally(resources.close);
+  signal.throwIfAborted();
+  const { armRounds } = await readHistoryFiles(journalsOf(folder), false);
+  return { plan: { ...plan, trials }, armRounds };
+}

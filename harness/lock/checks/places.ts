@@ -1,0 +1,23 @@
+import type { Evidence, Finding } from "../../contracts/check.ts";
+import type { CommandDetail } from "../../contracts/history.ts";
+import { groupBy } from "../../core/collections.ts";
+
+/** Tells a lock's commands apart without their keys and tokens. Undefined: the event is no command. */
+function shapeOf({ detail }: Evidence): string | undefined {
+  if (detail?.kind !== "command") return undefined;
+  const { command, args, client } = detail as CommandDetail;
+  return `${command} ${args.length} ${client === "lua"} ${command.startsWith("EVAL") ? args[0] : ""}`;
+}
+
+/** Real processes record no source lines. A command gets one if the search saw the same defect, and only one line sent such a command. */
+export function withPlacesFrom(searched: readonly Finding[], finding: Finding): Finding {
+  const own = searched.filter(({ arm }) => arm === finding.arm);
+  if (!own.some(({ check, class: kind }) => check === finding.check && kind === finding.class)) return finding;
+  const placed = own.flatMap(({ evidence }) => evidence).filter((event) => shapeOf(event) && event.detail?.place);
+  const byShape = groupBy(placed, (event) => shapeOf(event)!);
+  const evidence = finding.evidence.map((event) => {
+    const [place, another] = new Set(byShape.get(shapeOf(event) ?? "")?.map(({ detail }) => detail?.place));
+    return place && !another ? { ...event, detail: { ...event.detail, place } } : event;
+  });
+  return { ...finding, evidence };
+}
