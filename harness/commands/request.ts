@@ -1,6 +1,7 @@
 import { accessSync, constants, existsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
-import { flagName, type OptionTable, type OptionValues, type Resolved, shellQuote } from "../core/config/option.ts";
+import type { OptionTable, OptionValues, Resolved } from "../core/config/option.ts";
+import { replayCommand } from "../core/config/rerun-command.ts";
 import { UsageError } from "../core/errors.ts";
 import { blankSecretsIn } from "../core/secrets.ts";
 import type { commonOptions } from "./config/common-options.ts";
@@ -96,45 +97,4 @@ function whose(folder: string): string {
 
 function nearestExisting(path: string): string {
   return existsSync(path) || dirname(path) === path ? path : nearestExisting(dirname(path));
-}
-
-/** Options that change what is printed or where the work is done, but not the work. */
-export const aboutOutput = new Set([
-  "out",
-  "json",
-  "reporter",
-  "config",
-  "printConfig",
-  "dryRun",
-  "quiet",
-  "color",
-  "agents",
-  "shards",
-  "agentQueue",
-  "emitTest",
-  "remoteWorkers",
-  "joinHost",
-  "joinPort",
-  "joinToken",
-]);
-
-/** The command that repeats this run. It has every value that the user set, from any source. */
-export function replayCommand<Table extends OptionTable>(
-  command: string,
-  table: Table,
-  { texts, values, origins }: Resolved<Table>,
-  decided: Readonly<Record<string, string | number>> = {},
-): string {
-  const words = ["npx harness", command];
-  for (const [key, option] of Object.entries(table)) {
-    // --preset gives these values again.
-    const kind = origins[key]?.kind ?? "default";
-    if (aboutOutput.has(key) || key in decided || kind === "default" || kind === "preset") continue;
-    for (const text of texts[key] ?? []) {
-      if (option.boolean) words.push(values[key] === false ? `--no-${flagName(key)}` : `--${flagName(key)}`);
-      else words.push(`--${flagName(key)}`, shellQuote(text));
-    }
-  }
-  for (const [key, value] of Object.entries(decided)) words.push(`--${flagName(key)}`, shellQuote(String(value)));
-  return words.join(" ");
 }

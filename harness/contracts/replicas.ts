@@ -90,7 +90,11 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   network?: NetworkNeeds & {
     /** True: a request may reach the server twice, as when a proxy retries it. */
     readonly repeatsRequests?: boolean;
+    /** True: the transport delivers a message again after `receive` or `merge` has thrown, as a queue with acknowledgements does. */
+    readonly retriesRejected?: boolean;
   };
+  /** The longest time that a replica may stay offline. 0: long absences are not tested. Default: no limit. */
+  maxOfflineMs?: number;
   /** How far the wall clocks may differ or step back. 0: they are right. Default: no limit. */
   maxClockSkewMs?: number;
   /** True: a sync may take back what the only writer saw, as when the server refuses a change. */

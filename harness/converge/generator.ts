@@ -1,13 +1,22 @@
 import { UsageError } from "../core/errors.ts";
 
 /** The version of the generator, which turns a seed and an index into a schedule. Increase it whenever that mapping changes. */
-export const GENERATOR = 6;
+export const GENERATOR = 7;
 /** The first generator that checks applications against a sequential baseline. */
 const FIRST_BASELINE_GENERATOR = 5;
 export const hasSequentialBaseline = (generator = GENERATOR): boolean => generator >= FIRST_BASELINE_GENERATOR;
 /** The first generator whose schedules can leave an application's short timers pending from one step to the next. */
 const FIRST_PENDING_TIMERS_GENERATOR = 6;
 export const hasPendingTimers = (generator = GENERATOR): boolean => generator >= FIRST_PENDING_TIMERS_GENERATOR;
+/** The first generator whose schedules can keep an application's replica offline for months, and skip the repetitions of its timers. */
+const FIRST_ABSENCE_GENERATOR = 7;
+export const hasAbsences = (generator = GENERATOR): boolean => generator >= FIRST_ABSENCE_GENERATOR;
+/** The first generator that recognizes a drift guard by experiment. Earlier ones go by the error's text, and always redeliver the message. */
+const FIRST_DRIFT_EXPERIMENT_GENERATOR = 7;
+export const hasDriftExperiment = (generator = GENERATOR): boolean => generator >= FIRST_DRIFT_EXPERIMENT_GENERATOR;
+/** The first generator that asks the sequential baseline whether a pending timer can explain an action without effect. */
+const FIRST_DEFERRAL_CONTROL_GENERATOR = 7;
+export const hasDeferralControl = (generator = GENERATOR): boolean => generator >= FIRST_DEFERRAL_CONTROL_GENERATOR;
 export const OLDEST_GENERATOR = 2;
 
 /** @throws UsageError if this version of Holdfast cannot make the schedules of the seed */

@@ -21,6 +21,7 @@ import {
 } from "./threads/replica-thread.ts";
 import { MAX_REGIONS } from "./threads/replica-worker.ts";
 import { judgeOutcome } from "./verdict.ts";
+import { SITUATION } from "./world/coverage.ts";
 import { BrokenThread } from "./world/heartbeat.ts";
 import { listRegionIds } from "./world/region.ts";
 
@@ -117,6 +118,11 @@ function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): Crd
   const { coverage, counts, broken, elapsedMs, speeds } = report;
   const regions = plan.regions ?? MAX_REGIONS;
   const schedules = coverage.schedules + broken;
+  // A built-in data type has no transport about which anything could be assumed.
+  if (isOwnModule(ref) && report.facts.actions === undefined) {
+    const rejected = coverage.sometimes[SITUATION.driftRefusal]! + coverage.sometimes[SITUATION.otherRefusal]!;
+    coverage.count("rejected messages of an adapter", rejected);
+  }
   const { failed, failures, files } = describeFailures(ref, plan, report.failures, counts);
   return {
     crdt: {
@@ -142,11 +148,13 @@ function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): Crd
   };
 }
 
-function warningsOf({ name, path }: CrdtRef, { broken, interrupted, readsClock }: CampaignReport): string[] {
+const isOwnModule = ({ path }: CrdtRef): boolean => !path.startsWith(builtFile("workloads"));
+
+function warningsOf(ref: CrdtRef, { broken, interrupted, readsClock }: CampaignReport): string[] {
+  const { name } = ref;
   // Some libraries read the clock for purposes of their own.
-  const isOwn = !path.startsWith(builtFile("workloads"));
   const clock =
-    readsClock && isOwn
+    readsClock && isOwnModule(ref)
       ? [
           `${name} reads the system clock (Date.now), which is the same for all replicas. Clock skew was therefore not tested. Use context.clock.now().`,
         ]

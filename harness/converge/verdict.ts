@@ -1,8 +1,10 @@
 import type { Status } from "../results/common-schema.ts";
 import type { ConvergeResult } from "../results/converge-schema.ts";
+import { describeShallowSearch, MIN_SCHEDULES } from "../search/minimum-depth.ts";
 import { sum } from "../statistics/sums.ts";
-import type { Assumption, Limit } from "../verdict/property.ts";
+import type { Limit } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
+import { listAssumptions } from "./assumptions.ts";
 import type { ConvergeRun, CrdtRun } from "./crdt-run.ts";
 import { LOST_UPDATE_FIX } from "./oracles/diagnosis.ts";
 import type { DecidedPlan } from "./plan.ts";
@@ -23,7 +25,7 @@ export function judgeOutcome(
     (each) => index !== undefined && each.state === "not tested" && each.missing && each.name !== "convergence",
   );
   const properties = all.filter((each) => !beyond.includes(each));
-  const assumptions = runs.flatMap(listAssumptions);
+  const assumptions = runs.flatMap(({ crdt }) => listAssumptions(crdt));
   const table = {
     properties,
     leftOut: [
@@ -50,7 +52,8 @@ export function judgeOutcome(
     return { ...table, status, statusReason: `${[...new Set(reasons)].join(" ")} Nothing failed.` };
   }
   const part = shard === undefined || shard.count === 1 ? "" : ` This was part ${shard.index + 1} of ${shard.count}.`;
-  const statusReason = `All ${properties.length} checks passed.${part}${fewerThanAsked(runs)}${tooFew(runs)}`;
+  const shallow = index === undefined ? tooFew(runs, shard?.count) : "";
+  const statusReason = `All ${properties.length} checks passed.${part}${fewerThanAsked(runs)}${shallow}`;
   return { ...table, status, statusReason };
 }
 
@@ -82,21 +85,6 @@ const leftOutOf = ({ crdt, crdt: { name, untested = [], switchedOff = [], leftOu
   ...(untested.length === 0 ? [] : [`what ${name} rules out with ${untested.join(", ")}`]),
   ...switchedOff.map((option) => SWITCHED_OFF[option]),
 ];
-
-function listAssumptions({ crdt: { name, evidence = {} } }: CrdtRun): Assumption[] {
-  const assumptions: Assumption[] = [];
-  const refusals = evidence["exceptions taken for a drift guard"];
-  if (typeof refusals === "number") {
-    const message = `${name} threw an error about time while the clocks differed (${count(refusals)} times). Holdfast assumed that the error deliberately rejects excessive clock drift, and did not count it as a crash.`;
-    assumptions.push({ name: "drift guard", message, override: "maxClockSkewMs" });
-  }
-  const changes = evidence["changes taken for the work of a sync"];
-  if (typeof changes === "number") {
-    const message = `A sync of ${name} changed values in the only writer's view (in ${count(changes)} schedules). Holdfast assumed that these are ids, times or corrections from a server, and did not count them as violations of "own writes".`;
-    assumptions.push({ name: "values from a sync", message, override: "syncChangesView" });
-  }
-  return assumptions;
-}
 
 function limitsOf({ crdt: { name, writesLate, limits = [] } }: CrdtRun): Limit[] {
   const messages = limits.map(({ kind, action, example }) =>
@@ -134,17 +122,16 @@ function fewerThanAsked(runs: readonly Pick<CrdtRun, "crdt">[]): string {
     .join("");
 }
 
-/** With fewer schedules than this, mistakes that need some luck to show are often missed. */
-const ENOUGH_SCHEDULES = 1_000;
-
-/** A sentence for each type that was too slow for enough schedules. A single schedule is taken for a run with --index. */
-function tooFew(runs: readonly Pick<CrdtRun, "crdt">[]): string {
+/** A sentence for each type that was too slow for the minimum number of schedules. */
+function tooFew(runs: readonly Pick<CrdtRun, "crdt">[], shards = 1): string {
+  const minimum = Math.ceil(MIN_SCHEDULES.replicas / shards);
   return runs
-    .filter(({ crdt }) => crdt.schedulesAsked === undefined && crdt.exhaustive === undefined)
-    .filter(({ crdt }) => crdt.schedules > 1 && crdt.schedules < ENOUGH_SCHEDULES)
+    .filter(
+      ({ crdt }) => crdt.schedulesAsked === undefined && crdt.exhaustive === undefined && crdt.schedules < minimum,
+    )
     .map(
-      ({ crdt: { name, schedules } }) =>
-        ` There was only time for ${count(schedules)} schedules of ${name}, so bugs may be missed. Increase --time.`,
+      ({ crdt: { name, schedules, elapsedMs } }) =>
+        ` ${describeShallowSearch(name, { schedules, ms: elapsedMs }, minimum)}`,
     )
     .join("");
 }

@@ -18,9 +18,14 @@ export const describeTooFew = (schedules: number, covered: Kinds): string =>
  * @param left the schedules of the first pass that did not run
  */
 export function describeNeededTime(left: number, spent: { schedules: number; cpuMs: number }): string {
-  const neededMs = (spent.cpuMs / Math.max(1, spent.schedules)) * (spent.schedules + left);
-  const seconds = Math.max(1, Math.ceil((TIME_MARGIN * neededMs) / 1000));
-  return `Trying each fault once needs ${count(left, "more schedule")}: rerun with --time ${seconds}s.`;
+  const option = estimateTimeOption(spent.schedules + left, { schedules: spent.schedules, ms: spent.cpuMs });
+  return `Trying each fault once needs ${count(left, "more schedule")}: rerun with ${option}.`;
+}
+
+/** The `--time` that this many schedules need, at the speed of those that ran. */
+export function estimateTimeOption(schedules: number, spent: { schedules: number; ms: number }): string {
+  const neededMs = (spent.ms / Math.max(1, spent.schedules)) * schedules;
+  return `--time ${Math.max(1, Math.ceil((TIME_MARGIN * neededMs) / 1000))}s`;
 }
 
 /** The schedules that are left may be slower than those that ran. */

@@ -65,11 +65,12 @@ test.each([
 });
 
 test("a drift guard is assumed in the open, and is not met within the declared skew", async () => {
+  const guard = expect.objectContaining({ name: "drift guard" });
   expect(await search("apps/states", { guards: true })).toMatchObject({
     status: "passed",
-    assumptions: [{ name: "drift guard" }],
+    assumptions: expect.arrayContaining([guard]),
   });
-  expect((await search("apps/states", { guards: true, maxClockSkewMs: 50_000 })).assumptions).toBeUndefined();
+  expect((await search("apps/states", { guards: true, maxClockSkewMs: 50_000 })).assumptions).not.toContainEqual(guard);
 });
 
 test.each([

@@ -1,4 +1,5 @@
 import { randomInt } from "node:crypto";
+import { isAbsolute, relative } from "node:path";
 import { crdtRegistry } from "../../../workloads/crdts/registry.ts";
 import { DEFAULT_SHARDS } from "../../agents/options.ts";
 import { GENERATOR, refuseOtherGenerator } from "../../converge/generator.ts";
@@ -12,12 +13,13 @@ import {
   splitList,
   withoutOverridden,
 } from "../../core/config/option.ts";
+import { replayCommand } from "../../core/config/rerun-command.ts";
 import { impossible } from "../../core/errors.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
 import { findWorkload, refuseUnloadable } from "../workloads.ts";
-import { checkTestFile } from "./emit-test.ts";
+import { checkTestFile, ownModule } from "./emit-test.ts";
 import type { ConvergeRequest } from "./run.ts";
 
 export const convergeTable = { ...convergeOptions, ...knownOptions, ...commonOptions } as const;
@@ -68,6 +70,19 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
   return {
     ...request,
     plan,
+    rerunOf({ name, argument = name, path }, failedIndex) {
+      // A path in a configuration file starts at the file's folder, but a path in a flag starts at the working directory.
+      const needsRebasing =
+        crdtFolder !== context.cwd && !isAbsolute(argument) && ownModule({ name, path }) !== undefined;
+      const crdt = needsRebasing ? `./${relative(context.cwd, crdtFolder)}/${argument.replace(/^\.\//, "")}` : argument;
+      const schedule = failedIndex === undefined ? {} : { ...WITHOUT_CAMPAIGN_OPTIONS, index: failedIndex };
+      const ofCrdt = {
+        ...options,
+        texts: { ...options.texts, crdt: [crdt] },
+        origins: { ...origins, crdt: CRDT_FLAG },
+      };
+      return replayCommand("converge", convergeTable, ofCrdt, { seed, ...schedule, generator });
+    },
     config: { ...request.config, threads: String(plan.threads) },
     agents: address && { address, shards, queue },
     baseline: isDefaultRun ? named(findWorkload("crdt", "row-lww", crdtFolder).ref) : undefined,
@@ -75,9 +90,13 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
   };
 }
 
+const CRDT_FLAG: Origin = { kind: "flag", detail: "--crdt" };
+/** These options choose and distribute schedules, and so do not apply to a single one. */
+const WITHOUT_CAMPAIGN_OPTIONS = { schedules: undefined, time: undefined, shard: undefined, threads: undefined };
+
 /** For example, a limit on the command line replaces the other limits of the configuration file. */
 const OVERRIDES: Overrides<typeof convergeTable> = {
-  index: ["schedules", "time", "shard"],
+  index: ["schedules", "time", "shard", "agents"],
   schedules: ["time"],
   time: ["schedules"],
   exhaustive: ["zoo", "ops", "schedules", "index", "shard", "copies", "overlap"],

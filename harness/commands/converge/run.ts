@@ -5,12 +5,12 @@ import { compareWithBaseline } from "../../converge/baseline.ts";
 import type { ConvergeProgress, ConvergeRun, CrdtRun } from "../../converge/crdt-run.ts";
 import { GENERATOR } from "../../converge/generator.ts";
 import { mergeRuns } from "../../converge/merge-shards.ts";
-import { ORACLES } from "../../converge/oracles/registry.ts";
+import { NOT_REPEATABLE, ORACLES } from "../../converge/oracles/registry.ts";
 import { type ConvergePlan, type CrdtRef, decidePlan } from "../../converge/plan.ts";
 import { contentOf, counterexampleText, placeReplayFile } from "../../converge/replay-file.ts";
 import { runConverge } from "../../converge/run-converge.ts";
 import { findingsOf } from "../../converge/verdict.ts";
-import { shellQuote } from "../../core/config/option.ts";
+import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import type { ConvergeCrdt, ConvergeResult } from "../../results/converge-schema.ts";
@@ -27,6 +27,8 @@ import { emitTests, ownModule } from "./emit-test.ts";
 /** The checked options of `harness converge`. */
 export interface ConvergeRequest extends ResolvedRequest {
   plan: ConvergePlan;
+  /** The command that repeats one schedule of a data type, or all of them. Absent in the run of a stored plan. */
+  rerunOf?(ref: CrdtRef, index: number | undefined): string;
   /** The queue of the agents. Undefined: this machine runs everything. */
   agents?: Agents | undefined;
   /** The test file for the counterexamples. */
@@ -140,17 +142,26 @@ function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"conver
     mode,
     threads,
     oracles: ORACLES.map(({ name }) => name),
-    crdts: found.crdts.map((crdt) => withReplayPaths(crdt, run.folder, io)),
+    crdts: found.crdts.map((crdt) => withRerunCommands(crdt, request, run.folder, io)),
     warnings,
   };
 }
 
-/** Adds the path of the counterexample to the commands that run it again. The path is relative to the folder in which the command was called. */
-function withReplayPaths(crdt: ConvergeCrdt, folder: RunFolder, { cwd }: CommandIo): ConvergeCrdt {
+/** Completes the command of each failure with what the search does not know: the run's options, and the path of its folder. */
+function withRerunCommands(
+  crdt: ConvergeCrdt,
+  { plan, rerunOf }: ConvergeRequest,
+  folder: RunFolder,
+  { cwd }: CommandIo,
+): ConvergeCrdt {
+  const ref = plan.crdts.find(({ name }) => name === crdt.name);
+  // A failure that depends on earlier schedules recurs only in the whole search.
+  const needsWholeSearch = decidePlan(plan).mode !== "fuzz" || NOT_REPEATABLE in crdt.failed;
   const failures = crdt.failures.map((failure) => {
-    if (failure.file === undefined || failure.replay !== `npx harness replay ${failure.file}`) return failure;
-    const way = relative(cwd, join(folder.path, failure.file));
-    return { ...failure, replay: `npx harness replay ${shellQuote(way)}` };
+    const { file, index, replay } = failure;
+    if (file !== undefined && replay === formatReplayCommand(file))
+      return { ...failure, replay: formatReplayCommand(relative(cwd, join(folder.path, file))) };
+    return ref && rerunOf ? { ...failure, replay: rerunOf(ref, needsWholeSearch ? undefined : index) } : failure;
   });
   return { ...crdt, failures };
 }

@@ -5,7 +5,8 @@ import { plural } from "../../../reports/format.ts";
 import type { Finding } from "../../contracts/check.ts";
 import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
+import { isGiven, type Resolved } from "../../core/config/option.ts";
+import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { impossible } from "../../core/errors.ts";
 import { gravestFirst } from "../../lock/checks/registry.ts";
 import type { Defect } from "../../lock/explore/defects.ts";
@@ -304,7 +305,7 @@ function store(
 /** Returns the command that plays the plan again. */
 function storePlan(file: string, plan: LockPlan, run: Run<"explore">, cwd: string): string {
   run.storing(() => run.folder.writeFile(file, serializePlan(plan)));
-  return `npx harness replay ${shellQuote(relative(cwd, join(run.folder.path, file)))} --virtual`;
+  return formatReplayCommand(relative(cwd, join(run.folder.path, file)), { virtual: true });
 }
 
 interface TestedDefect {

@@ -6,7 +6,8 @@ import { lockRegistry } from "../../../workloads/locks/registry.ts";
 import { scenarioRegistry } from "../../../workloads/matrix-cases/registry.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { flagName, isGiven, type Resolved, shellQuote } from "../../core/config/option.ts";
+import { flagName, isGiven, type Resolved } from "../../core/config/option.ts";
+import { formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
@@ -144,16 +145,8 @@ export function failOnOf({ failOn }: MatrixResult["config"]): MatrixRequest["fai
 
 /** The command that runs a whole stored plan again. */
 function replayOfPlan({ selfTest, locks, scenarios, repeat, seed, virtual }: MatrixPlan): string {
-  const tested = selfTest
-    ? ["--self-test"]
-    : [...locks.map((text) => `--lock ${shellQuote(text)}`), ...scenarios.map((name) => `--scenario ${name}`)];
-  return [
-    "npx harness matrix",
-    ...tested,
-    `--repeat ${repeat}`,
-    `--seed ${seed}`,
-    ...(virtual ? ["--virtual"] : []),
-  ].join(" ");
+  const tested = selfTest ? { selfTest } : { lock: locks, scenario: scenarios };
+  return formatRerunCommand("matrix", { ...tested, repeat, seed, virtual });
 }
 
 function refuseBesideResume({ origins }: MatrixFlags): void {
@@ -201,9 +194,8 @@ export function readMatrixPlan(folder: string): MatrixPlan {
 
 /** The command that runs one cell of a matrix again. */
 export function replayOfCell({ repeat, seed, virtual }: MatrixPlan): MatrixRequest["replayOf"] {
-  const again = repeat > 1 ? ` --repeat ${repeat}` : "";
-  return (lock, { name }) =>
-    `npx harness matrix --lock ${shellQuote(lock.text)} --scenario ${name}${again} --seed ${seed}${virtual ? " --virtual" : ""}`;
+  const shared = { repeat: repeat > 1 ? repeat : undefined, seed, virtual };
+  return (lock, { name }) => formatRerunCommand("matrix", { lock: lock.text, scenario: name, ...shared });
 }
 
 export function findScenarios(names: readonly string[]): readonly Scenario[] {

@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { plural } from "../../../reports/format.ts";
+import { aboutOutput } from "../../core/config/rerun-command.ts";
 import { type AcceptedFinding, applyAccepted } from "../../results/known.ts";
 import { refuseDifferent, shardText } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
@@ -10,7 +11,6 @@ import { mergeSearches } from "../../simulation/explore/merge-shards.ts";
 import { describeKey } from "../../verdict/finding-key.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
-import { aboutOutput } from "../request.ts";
 import { type RecordedRun, type RunRequest, recordRun } from "../run.ts";
 import { COUNTEREXAMPLE_FILE, TIMELINE_FILE } from "../simulation/counterexample.ts";
 import { formatReplay, reasonOf } from "../simulation/run.ts";
@@ -71,7 +71,9 @@ export async function mergeSimulations(
 
 /** What must be the same in all shards. */
 function describeSearch({ simulation, simulations, seed, config }: SimulationResult): Record<string, unknown> {
-  const options = Object.entries(config).filter(([key]) => !aboutOutput.has(key) && key !== "shard" && key !== "cores");
+  const options = Object.entries(config).filter(
+    ([key]) => !aboutOutput.has(key) && !["config", "shard", "cores"].includes(key),
+  );
   return {
     "the simulation": simulations?.map((member) => member.simulation) ?? simulation,
     seed,

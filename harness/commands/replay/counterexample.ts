@@ -5,7 +5,7 @@ import { type AnyContent, generatorOf, parseReplayFile } from "../../converge/re
 import { runReplay } from "../../converge/run-converge.ts";
 import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { listRegionIds } from "../../converge/world/region.ts";
-import { shellQuote } from "../../core/config/option.ts";
+import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { beginConverge, type ConvergeRequest, convergeResult, superviseAdapters } from "../converge/run.ts";
 import type { CommandIo } from "../io.ts";
@@ -39,7 +39,7 @@ export function counterexampleReplay(
     threads: 1,
     oracles: all ? "all" : "tiers",
   };
-  const replay = `npx harness replay ${shellQuote(shown)}`;
+  const replay = formatReplayCommand(shown);
   const request = { ...output, plan, replay, config: { replay: shown, seed: String(seed) } };
   const record = (io: CommandIo) =>
     recordRun({ kind: "converge", request, io }, async (run) => {

@@ -1,7 +1,8 @@
 import { relative, resolve } from "node:path";
 import { appOptions } from "../../app/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
-import { flag, isGiven, option, type Resolved, shellQuote, whole } from "../../core/config/option.ts";
+import { flag, isGiven, option, type Resolved, whole } from "../../core/config/option.ts";
+import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { impossible } from "../../core/errors.ts";
 import { peekJson } from "../../core/text-file.ts";
 import { faultRegistry } from "../../faults/registry.ts";
@@ -146,8 +147,7 @@ function findStored(named: string | undefined, cwd: string) {
   return { kind: isConvergePlan(path) ? "converge plan" : "lock plan", path } as const;
 }
 
-const replayCommand = (path: string, cwd: string): string =>
-  `npx harness replay ${shellQuote(relative(cwd, path) || path)}`;
+const replayCommand = (path: string, cwd: string): string => formatReplayCommand(relative(cwd, path) || path);
 
 function convergePlanReplay(
   path: string,

@@ -2,7 +2,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { type CommandFault, NO_BUSY_LOOP, SEARCH_FAULTS } from "../../contracts/command-fault.ts";
-import { shellQuote } from "../../core/config/option.ts";
+import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { impossible } from "../../core/errors.ts";
 import type { FindRedisOptions } from "../../redis/find.ts";
 import { runOnRealStage } from "../../simulation/explore/real-process.ts";
@@ -32,7 +32,7 @@ function findInRun(folder: string, cwd: string): string {
     .map((name) => join(suite, name, COUNTEREXAMPLE_FILE))
     .filter((path) => existsSync(path));
   if (paths.length === 1) return paths[0]!;
-  const commands = paths.map((path) => `\n  npx harness replay ${shellQuote(relative(cwd, path))}`);
+  const commands = paths.map((path) => `\n  ${formatReplayCommand(relative(cwd, path))}`);
   throw impossible(
     paths.length === 0
       ? `No simulation in the run ${folder} has a counterexample. Search again with harness explore.`
@@ -69,7 +69,7 @@ export function simulationReplay(
     seed: known.seed,
     mode: real && !isWarm ? "real" : "replay",
     config: { replay: shown },
-    replay: `npx harness replay ${shellQuote(shown)}${real ? " --real" : ""}`,
+    replay: formatReplayCommand(shown, { real: real && true }),
   } as const;
   const recordWarm = (io: CommandIo) =>
     recordExplored(request, io, async (_owner, run) => {

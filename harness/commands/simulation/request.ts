@@ -4,6 +4,7 @@ import { isGiven, type Resolved, shellQuote } from "../../core/config/option.ts"
 import { impossible } from "../../core/errors.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { Shard } from "../../results/shards.ts";
+import { MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
 import type { WarmRequest } from "../app/warm.ts";
 import { exploreOptions } from "../config/command-options.ts";
@@ -21,7 +22,16 @@ export interface SimulationRequest extends ResolvedRequest {
   simulation: NamedSimulation;
   search: Pick<
     SimulationSearchOptions,
-    "seed" | "timeMs" | "isTimeGiven" | "schedules" | "faults" | "defaultFaults" | "cores" | "shard" | "goesOn"
+    | "seed"
+    | "timeMs"
+    | "isTimeGiven"
+    | "schedules"
+    | "minSchedules"
+    | "faults"
+    | "defaultFaults"
+    | "cores"
+    | "shard"
+    | "goesOn"
   >;
   /** Only `harness app --virtual` has one. */
   plan?: AppPlan | undefined;
@@ -76,6 +86,7 @@ export async function makeSimulationRequest(
       timeMs: values.time,
       isTimeGiven: isGiven(origins.time),
       schedules: values.schedules,
+      minSchedules: simulation.app ? undefined : MIN_SCHEDULES.simulation,
       faults: values.faults.length > 0 ? faults : undefined,
       defaultFaults: simulation.app && chooseFaults([], []),
       cores: values.cores,

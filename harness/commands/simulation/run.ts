@@ -2,7 +2,7 @@ import { rmSync } from "node:fs";
 import { join, relative } from "node:path";
 import { timelineText } from "../../../reports/documents/simulation.ts";
 import { plural } from "../../../reports/format.ts";
-import { shellQuote } from "../../core/config/option.ts";
+import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import { explainKnownOnly, selectAccepted } from "../../results/known.ts";
 import type { Shard } from "../../results/shards.ts";
@@ -266,7 +266,7 @@ export function reasonOf(
 
 /** The command that runs the counterexample in this folder again. */
 export const formatReplay = (folder: string, cwd: string): string =>
-  `npx harness replay ${shellQuote(relative(cwd, join(folder, COUNTEREXAMPLE_FILE)))}`;
+  formatReplayCommand(relative(cwd, join(folder, COUNTEREXAMPLE_FILE)));
 
 function store(
   confirmed: Confirmed,

@@ -241,9 +241,23 @@ function adviseOnMember(member: string): string {
 
 function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): LikelyCause | undefined {
   const { needs = [], syncsBy = [], oracle, steps, eventsAfter, shrinkingCutShort } = failure;
+  const absence = steps.find(({ kind }) => kind === "absence");
+  if (absence && needs.includes("absence") && !shrinkingCutShort) {
+    return {
+      cause: `The failure requires a long absence: ${absence.text}, which is about the shortest absence that fails.`,
+      fix: "Keep tombstones and log entries until every replica has seen them, or make a replica that returns too late reload everything and keep its unsent changes. If you support only shorter absences, declare the longest as `maxOfflineMs`.",
+    };
+  }
   if (oracle === "CONCURRENT-LOSS")
     return { cause: "Two actions were concurrent, and one of them was lost.", fix: LOST_UPDATE_FIX };
   if (shrinkingCutShort) return undefined;
+  if (needs.includes("refusal")) {
+    return {
+      cause:
+        "A replica rejected a message while the clocks differed. It accepts that message once they agree, but nothing sends it again.",
+      fix: "Keep a rejected message and apply it later, or fetch it again in sync(). If your transport redelivers a message whose handler threw, declare `network: { retriesRejected: true }`. If your clock skew is bounded, declare `maxClockSkewMs`.",
+    };
+  }
   if (oracle === "CALM-RUN" && needs.includes("clock") && !needs.some((name) => name !== "clock" && BY_FAULT[name])) {
     return {
       cause: "A newer write lost to an older write that it should have replaced, because the writers' clocks differ.",

@@ -38,6 +38,7 @@ export interface ObservedAppBehavior {
   /** True if an application call has returned a promise or started a timer, so that calls can overlap. */
   isAsync: boolean;
   hasTimers: boolean;
+  readsClock: boolean;
   /** The data that a new replica receives before any user action has run, such as a server's seed rows. Undefined if replicas start empty. */
   initialData: { view: unknown } | undefined;
   /** True if the application's data can change merely because time passes, for example when rows have a TTL. */

@@ -42,7 +42,10 @@ const definitionSchema = z.object({
   loadServer: optionalFunction,
   restoreServer: optionalFunction,
   close: optionalFunction,
-  network: networkSchema.extend({ repeatsRequests: z.boolean().optional() }).optional(),
+  network: networkSchema
+    .extend({ repeatsRequests: z.boolean().optional(), retriesRejected: z.boolean().optional() })
+    .optional(),
+  maxOfflineMs: z.number().nonnegative().optional(),
   maxClockSkewMs: z.number().nonnegative().optional(),
   syncChangesView: z.boolean().optional(),
 });

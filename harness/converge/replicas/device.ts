@@ -13,6 +13,8 @@ export interface ApplicationCall {
   /** The kind of call. `member` covers calls such as `view` and `save`, whose result Holdfast awaits before it continues. */
   role: "action" | "receive" | "sync" | "member";
   run(): unknown;
+  /** Makes the same call on `app`, which may have restarted since, without recording it in the history. */
+  repeat?: ((app: unknown) => unknown) | undefined;
   onResult?(value: unknown): void;
   onError?(error: unknown): void;
   isExpectedError?(error: unknown): boolean;
@@ -51,6 +53,10 @@ export class Device {
     this.process = process;
     this.host = host;
     process.onCrash = (error) => host.noteError(this, error, undefined, false);
+  }
+
+  get isOnline(): boolean {
+    return this.process.state !== "stopped";
   }
 
   hasPendingCall(role: ApplicationCall["role"]): boolean {

@@ -1,6 +1,7 @@
 // Starts and stops an application's replicas during one schedule, and routes the messages between them.
 import { randomBytes } from "node:crypto";
 import type { AppContext } from "../../contracts/replicas.ts";
+import { hasDriftExperiment } from "../generator.ts";
 import { show } from "../values.ts";
 import { SITUATION } from "../world/coverage.ts";
 import { failByException } from "../world/exception.ts";
@@ -46,6 +47,21 @@ export const isProgrammingError = (error: unknown): boolean =>
 /** The `defineReplicas` options that start a replica or server from saved state. */
 export type LoadFunctionName = "load" | "loadServer" | "restoreServer";
 
+/** A call that threw while the clocks differed. drift-guard.ts decides whether that was a crash. */
+export interface Refusal {
+  /** The index of the replica, and its wall clock when the call threw. */
+  index: number;
+  wallMs: number;
+  call: ApplicationCall;
+  error: unknown;
+}
+
+/** How generators up to 6 recognize a drift guard. Their stored seeds and counterexamples still replay by this rule. */
+function mentionsTime(error: unknown): boolean {
+  const { name, code, message = error } = Object(error);
+  return /drift|skew|clock|future|ahead|time|hlc/i.test(`${name} ${code} ${String(message)}`);
+}
+
 export class DeviceCluster implements DeviceObserver {
   readonly world: World;
   readonly application: Application;
@@ -59,6 +75,8 @@ export class DeviceCluster implements DeviceObserver {
   isAsync = false;
   /** How many times the application has rejected a message or action because a replica's clock was too far off. */
   driftRefusals = 0;
+  /** The refused calls that the final exchange will not repeat. */
+  readonly refusals: Refusal[] = [];
   /** The first unexpected exception from the application, and the call that threw it. */
   thrown: { error: unknown; call: ApplicationCall | undefined } | undefined;
   /** The name of a call that needed real time to finish, which means that it depends on real I/O. */
@@ -76,6 +94,18 @@ export class DeviceCluster implements DeviceObserver {
 
   get replicas(): readonly Device[] {
     return this.world.hasServer ? this.all.slice(1) : this.all;
+  }
+
+  get onlineReplicas(): readonly Device[] {
+    return this.time.suspended ? this.replicas.filter(({ isOnline }) => isOnline) : this.replicas;
+  }
+
+  /** Returns the oldest message in flight that does not have to wait for an offline replica. */
+  findDeliverable(): number | undefined {
+    const { mail } = this.world;
+    if (!this.time.suspended) return mail.inFlightCount > 0 ? mail.inFlight[0] : undefined;
+    const isOnline = (message: number) => this.all[mail.from[message]!]!.isOnline && this.receiverOf(message).isOnline;
+    return this.network.listInFlight().find((message) => isOnline(message) && this.network.canArrive(message));
   }
 
   async boot(index: number, from?: { saved: unknown; member: LoadFunctionName }): Promise<Device> {
@@ -178,11 +208,15 @@ export class DeviceCluster implements DeviceObserver {
     if (call && error instanceof NetworkError) return;
     // After a lost request, the application may throw its own error type instead of the NetworkError.
     if (call && hasLostRequest && call.role !== "member" && !isProgrammingError(error)) return;
-    if (call?.role !== "member" && this.isDriftGuard(error)) return;
+    if (!this.mayBeDriftGuard(error, call)) this.failByError(device.index, error, call);
+    else this.noteRefusal(device, error, call);
+  }
+
+  failByError(index: number, error: unknown, call: ApplicationCall | undefined): void {
     this.thrown ??= { error, call };
     failByException(
       this.world,
-      device.index,
+      index,
       error,
       call ? `${call.name}() ` : "a timer, a listener or a call that nobody awaits ",
       call?.role === "member" ? FAILURE_CODE_BY_CHECK.get(call.name) : undefined,
@@ -220,20 +254,23 @@ export class DeviceCluster implements DeviceObserver {
     network.noteArrival(message);
     if (kind === "request") return this.prepareRequest(sender, request!, body as unknown[]);
     if (request) return { name: "api", role: "receive", run: () => request.settle?.(kind === "error", body) };
-    const isExpectedError = (error: unknown) => {
-      if (!this.isDriftGuard(error)) return false;
-      if (logged) logged.refused = String(error);
-      if (place >= 0) world.mail.putBack(message);
-      return true;
-    };
-    if (kind === "state")
-      return { name: "merge", role: "receive", run: () => transfer!.merge(device.app, body), isExpectedError };
-    return {
-      name: "receive",
+    const receive = (app: unknown) =>
+      kind === "state" ? transfer!.merge(app, body) : definition.receive!(app, copyMessage(body), sender.id);
+    const isRetried = definition.network?.retriesRejected || !hasDriftExperiment(world.options.generator);
+    const call: ApplicationCall = {
+      name: kind === "state" ? "merge" : "receive",
       role: "receive",
-      run: () => definition.receive!(device.app, copyMessage(body), sender.id),
-      isExpectedError,
+      run: () => receive(device.app),
+      repeat: isRetried ? undefined : receive,
+      isExpectedError: (error) => {
+        if (!this.mayBeDriftGuard(error, call)) return false;
+        this.noteRefusal(device, error, call);
+        if (logged) logged.refused = String(error);
+        if (isRetried && place >= 0) world.mail.putBack(message);
+        return true;
+      },
     };
+    return call;
   }
 
   failRequest(device: Device, request: ApiRequest): void {
@@ -245,16 +282,25 @@ export class DeviceCluster implements DeviceObserver {
     });
   }
 
-  /** Guesses whether an error is a deliberate rejection of clock drift. The rejected message is redelivered in the final exchange, when clocks agree. */
-  private isDriftGuard(error: unknown): boolean {
-    const { regions, latestMs, coverage } = this.world;
-    if (regions.every(({ clock }) => clock.ms >= latestMs) || isProgrammingError(error)) return false;
-    const { name, code, message = error } = Object(error);
-    if (!/drift|skew|clock|future|ahead|time|hlc/i.test(`${name} ${code} ${String(message)}`)) return false;
+  /** Whether an error could be a deliberate rejection of clock drift. An error outside any call is not, because it would crash Node. */
+  private mayBeDriftGuard(error: unknown, call: ApplicationCall | undefined): boolean {
+    const { regions, latestMs, options } = this.world;
+    const doClocksAgree = regions.every(({ clock }) => clock.ms >= latestMs);
+    if (doClocksAgree || call?.role === "member" || isProgrammingError(error)) return false;
+    return hasDriftExperiment(options.generator) ? call !== undefined : mentionsTime(error);
+  }
+
+  /** Keeps a refused call for the experiment. A sync or a retried message needs none, because the final exchange repeats it with correct clocks. */
+  private noteRefusal({ index, process }: Device, error: unknown, call: ApplicationCall | undefined): void {
+    const { coverage, options } = this.world;
     this.driftRefusals++;
     coverage.met(SITUATION.driftRefusal);
-    coverage.count("exceptions taken for a drift guard");
-    return true;
+    if (!hasDriftExperiment(options.generator)) {
+      coverage.count("exceptions taken for a drift guard");
+      return;
+    }
+    coverage.count("exceptions under clock skew");
+    if (call?.repeat) this.refusals.push({ index, wallMs: process.wallMs(), call, error });
   }
 
   private prepareRequest(client: Device, request: ApiRequest, args: unknown[]): ApplicationCall {

@@ -36,6 +36,8 @@ export class ScheduleExecution {
   /** The step that is being executed, in the form that is stored for replay. */
   step: RecordedStep | undefined;
   actions = 0;
+  /** How long a replica has been offline in this test case. */
+  absenceMs = 0;
   /** The number of times that any replica's view has changed, to detect when syncing makes no more progress. */
   changes = 0;
   /** The wall clock time at which any replica's visible data last changed, used to measure how long convergence takes. */
@@ -92,7 +94,7 @@ export class ScheduleExecution {
   }
 
   /**
-   * Performs any step except a full sync (see `performFullSync`). Returns false if the step had nothing to do.
+   * Performs any step except a full sync and an absence (see `performStep`). Returns false if the step had nothing to do.
    * @throws StaleStep if the step uses an action or option that the application no longer has
    */
   perform(step: RecordedStep): boolean | Promise<boolean> {
@@ -155,7 +157,7 @@ export class ScheduleExecution {
     const { devices, world } = this;
     const { definition } = devices.application;
     await (this.timersLeft === undefined ? devices.settle() : devices.time.advanceTo(devices.time.nowNs));
-    for (const device of devices.replicas) {
+    for (const device of devices.onlineReplicas) {
       if (world.failure) throw ABORT_SCHEDULE_ERROR;
       // Do not call `view()` on a replica with an unfinished call. `view()` may wait for a lock held by that call, which would end the race under test early.
       if (!device.process.hasRun || device.isBusy) continue;
@@ -262,6 +264,14 @@ export class ScheduleExecution {
         name: step.name,
         role: "action",
         run: isOverlapped && singleWriter.isEnabled ? runAndRead : run,
+        async repeat(app) {
+          const { pick } = new ArgumentPicker({ ...step, picks: choices.made }, action, false);
+          try {
+            await action.call(definition.actions, app, pick);
+          } catch (error) {
+            if (error !== NOTHING_TO_PICK_ERROR) throw error;
+          }
+        },
         onResult(result) {
           end("returned", result);
           world.coverage.actions.add(step.name);
@@ -393,8 +403,8 @@ export class ScheduleExecution {
     const message = devices.network.find(step);
     if (message === undefined) return false;
     const place = placeInFlight(world, message);
-    if (step.event === "drop") return place >= 0 && this.lose(message, place);
-    if (place < 0) return step.event === "repeat" && this.repeat(message);
+    if (step.event === "drop") return this.lose(message);
+    if (place < 0) return step.event === "repeat" && !devices.network.hasExpired(message) && this.repeat(message);
     if (!devices.network.canArrive(message)) return false;
     if (overtakes(world, place)) {
       world.coverage.met(SITUATION.outOfOrder);
@@ -418,8 +428,11 @@ export class ScheduleExecution {
     return this.deliver(message);
   }
 
-  private lose(message: number, place: number): boolean | Promise<boolean> {
+  /** Drops a message. Returns false if it is not in flight, or the application's transport never loses such a message. */
+  lose(message: number): boolean | Promise<boolean> {
     const { devices, world } = this;
+    const place = placeInFlight(world, message);
+    if (place < 0) return false;
     const { kind, request } = devices.network.open(message);
     if (!(kind === "message" ? devices.application.losesMessages : world.survivesLoss)) return false;
     const [from, to] = [devices.all[world.mail.from[message]!]!, devices.receiverOf(message)];
@@ -478,6 +491,7 @@ export class ScheduleExecution {
     if (device.isBusy) return false;
     this.devices.stepLog?.addStep("restart", device.index, `${device.id} restarts from what it saved`);
     this.used.add(isServer ? "server restart" : "restart");
+    this.world.coverage.count("clean restarts");
     return await this.reboot(device, await this.save(device, saver), isServer ? "loadServer" : "load");
   }
 
@@ -522,7 +536,7 @@ export class ScheduleExecution {
     return await this.settle();
   }
 
-  private find(region: string): Device {
+  find(region: string): Device {
     return this.devices.all[REGION_IDS.indexOf(region)] ?? this.refuse(`there is no region ${region}`);
   }
 

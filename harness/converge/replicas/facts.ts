@@ -1,4 +1,5 @@
 // Describes an application for the report: its actions, its replicas, and the faults that were not tested.
+import { hasAbsences } from "../generator.ts";
 import type { SometimesKey } from "../world/coverage.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
@@ -21,6 +22,8 @@ export function summarizeAppForReport({ adapter, hasServer, fifo, causal, surviv
     hasServer && !network?.repeatsRequests && "duplicated requests (network.repeatsRequests)",
     receive && !losesMessages && network?.survivesLoss === undefined && "lost messages (add sync)",
     maxClockSkewMs !== undefined && `clocks that differ by more than ${maxClockSkewMs} ms (maxClockSkewMs)`,
+    definition.maxOfflineMs !== undefined &&
+      `a replica that is offline for more than ${definition.maxOfflineMs} ms (maxOfflineMs)`,
     syncChangesView && "whether a sync changes the only writer's view (syncChangesView)",
   ];
   return {
@@ -35,9 +38,10 @@ export function summarizeAppForReport({ adapter, hasServer, fifo, causal, surviv
 const COMMON_FAULT_NAMES = ["clock", "loss", "duplicate", "reordering", "overlap", "restart"];
 
 /** Lists the actions and faults that did not occur in a schedule, and so cannot have caused its failure. */
-export function listUnusedActionsAndFaults({ used, devices }: ScheduleExecution): string[] {
+export function listUnusedActionsAndFaults({ used, devices, world }: ScheduleExecution): string[] {
   const { actions, definition } = devices.application;
   const declared = [
+    hasAbsences(world.options.generator) && "absence",
     definition.saveServer && "server restart",
     definition.restoreServer && "restore",
     definition.network?.repeatsRequests && "repeated request",

@@ -1,10 +1,12 @@
 // A full sync: all replicas sync without faults until they are idle. After a schedule's final exchange, a new replica joins and must catch up.
 
+import { hasAbsences } from "../generator.ts";
 import { fingerprint, same, show, showBeside } from "../values.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import { copyView, listKeysAndPrimitives, maxCollectionSize } from "./copy.ts";
 import type { Device } from "./device.ts";
 import { ABORT_SCHEDULE_ERROR, getReplicaId } from "./devices.ts";
+import { confirmDriftGuards, ruleOutOtherCause } from "./drift-guard.ts";
 import type { ScheduleExecution } from "./execution.ts";
 
 /** Replicas seed their random numbers with the current step's id. The sync at the end of a test is not a step, so it uses this fixed id. */
@@ -19,6 +21,8 @@ const TIMER_LIMITS_WHEN_DIVERGED = { withinNs: 86_400e9, timers: 200_000 };
 const MESSAGE_SENDING_TIMER_WEIGHT = 16;
 /** After the pending timers have fired, up to this many timers that they started fire too, because a retry often chains several timers. */
 const MAX_CHAINED_TIMERS = 8;
+/** After this many timers, the wait for a distant timer skips the repetitions of the others. A timer of 1 s would otherwise fire 86,400 times before a nightly one. */
+const TIMERS_BEFORE_SKIPPING = 200;
 /** Replicas may always sync this many times before they are reported as never becoming idle. More actions and more data raise the limit. */
 const MIN_SYNC_ROUND_LIMIT = 40;
 /** The message budget for each pair of replicas in each round of syncing. Replicas that exceed the total are reported as never becoming idle. */
@@ -35,6 +39,8 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   devices.time.stepId = FINAL_SYNC_STEP_ID;
   world.cut.fill(0);
   world.cuts = 0;
+  if (execution.used.has("clock") && devices.time.hadClockReads) world.coverage.count("clock corrections");
+  if (application.transfer || application.definition.sync) world.coverage.count("final syncs");
   for (const { clock } of world.regions) clock.ms = world.latestMs;
   if (stepLog) stepLog.isFinal = true;
   stepLog?.beginExchange("the final exchange begins: all replicas sync without faults, until nothing changes");
@@ -48,6 +54,10 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
       if (!(await devices.complete(device, open))) devices.failByHang(device, open);
       await exchange.runUntilIdle();
     }
+  if (!viewsAgree(devices.replicas)) {
+    await ruleOutOtherCause(execution);
+    await confirmDriftGuards(execution);
+  }
   failIfViewsDiffer(execution, "DIVERGED");
   const { agreedAt = { rounds: 0, wallMs: healedAtMs } } = exchange;
   if (hadDiffered) world.coverage.noteAgreement(agreedAt.rounds, Math.max(0, agreedAt.wallMs - healedAtMs));
@@ -64,6 +74,7 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   world.coverage.reach("rows", maxCollectionSize(devices.replicas[0]!.view));
   // Restoring a backup can legitimately lose acknowledged actions, so the user's final check is skipped after a restore.
   if (application.definition.checkAtRest && !execution.used.has("restore")) await runUserFinalCheck(execution);
+  await confirmDriftGuards(execution);
 }
 
 async function runUserFinalCheck({ devices, world, history }: ScheduleExecution): Promise<void> {
@@ -94,6 +105,20 @@ export function syncUntilIdle(execution: ScheduleExecution): Promise<boolean> {
   execution.world.cut.fill(0);
   execution.world.cuts = 0;
   return new FullSync(execution, "midway").tryToAgree(() => false);
+}
+
+/** Syncs the replicas that are online. Waits only for timers that are due soon, and for none after `deadlineNs`. */
+export async function syncUntilDeadline(execution: ScheduleExecution, deadlineNs: number): Promise<void> {
+  await new FullSync(execution, "midway", deadlineNs).tryToAgree(() => false);
+}
+
+/** Delivers the messages between the replicas that are online, and the replies to them. */
+export async function deliverPendingMessages(execution: ScheduleExecution): Promise<void> {
+  try {
+    await new FullSync(execution, "midway").deliverAll();
+  } catch (error) {
+    if (error !== NEVER_IDLE_ERROR) throw error;
+  }
 }
 
 /**
@@ -159,8 +184,12 @@ class FullSync {
   /** The replicas' views before the sync. Larger data is allowed more sync rounds, because it may be paginated. */
   private readonly views: unknown[];
   private size: number | undefined;
+  private readonly deadlineNs: number | undefined;
+  /** The number of view changes at the start of each round so far. */
+  private readonly changesAtRoundStart: number[] = [];
 
-  constructor(execution: ScheduleExecution, when: "midway" | "at the end" = "at the end") {
+  constructor(execution: ScheduleExecution, when: "midway" | "at the end" = "at the end", deadlineNs?: number) {
+    this.deadlineNs = deadlineNs;
     this.execution = execution;
     this.when = when;
     this.views = [
@@ -172,7 +201,7 @@ class FullSync {
   /** Syncs, and returns whether the replicas agree. Unlike `runUntilIdle`, it never advances wall clocks or reports a failure to become idle. */
   async tryToAgree(isDone: () => boolean): Promise<boolean> {
     const { execution } = this;
-    const { replicas, application } = execution.devices;
+    const { onlineReplicas: replicas, application } = execution.devices;
     this.isDone = isDone;
     // A paginated sync can fetch a page that changes no view, so applications with their own sync protocol must show no change for two rounds.
     const quietRounds = application.transfer ? 1 : 2;
@@ -224,6 +253,7 @@ class FullSync {
     const index = devices.all.length;
     const missed = devices.application.losesMessages ? [] : devices.broadcasts;
     devices.stepLog?.addStep("join", index, `${getReplicaId(index, world)} joins as a new replica`);
+    world.coverage.count("broadcasts replayed to a late joiner", missed.length);
     for (const [from, payload] of missed) if (world.isLinked(from, index)) devices.post(from, index, payload);
     const joiner = await devices.boot(index);
     await execution.settle();
@@ -242,11 +272,12 @@ class FullSync {
   private async runRound(): Promise<void> {
     const { execution } = this;
     this.rounds++;
-    const { all, replicas, application, time } = execution.devices;
+    this.changesAtRoundStart.push(execution.changes);
+    const { all, onlineReplicas: replicas, application, time } = execution.devices;
     for (let turn = 0; turn < replicas.length; turn++) {
       const device = replicas[(turn + execution.world.finishBits) % replicas.length]!;
       for (const peer of all) {
-        if (peer === device || !execution.world.isLinked(device.index, peer.index)) continue;
+        if (peer === device || !peer.isOnline || !execution.world.isLinked(device.index, peer.index)) continue;
         await execution.sync(device, peer);
         if (!application.transfer) await this.deliverAll();
       }
@@ -258,24 +289,40 @@ class FullSync {
 
   /** Fires the replicas' pending timers one by one. Messages are delivered after each timer, so that no request hits its timeout. */
   private async firePendingTimers(): Promise<void> {
-    const { time, replicas } = this.execution.devices;
+    const { time, onlineReplicas: replicas, world } = this.execution.devices;
+    const { deadlineNs = Number.POSITIVE_INFINITY } = this;
+    const mayWaitLong = this.mayWaitLong();
     const startNs = time.nowNs;
     const pending = [...time.listTimers()];
     let isAgreed = viewsAgree(replicas);
     for (let fired = 0; ; fired++) {
-      const { withinNs, timers } = isAgreed ? TIMER_LIMITS_WHEN_CONVERGED : TIMER_LIMITS_WHEN_DIVERGED;
+      const { withinNs, timers } = isAgreed || !mayWaitLong ? TIMER_LIMITS_WHEN_CONVERGED : TIMER_LIMITS_WHEN_DIVERGED;
       const awaited = fired < MAX_CHAINED_TIMERS ? time.listTimers() : pending;
-      if (this.isDone() || fired >= timers || !awaited.some(({ run, atNs }) => run && atNs <= startNs + withinNs))
-        break;
+      const dueNs = awaited.reduce(
+        (first, { run, atNs }) => (run ? Math.min(first, atNs) : first),
+        Number.POSITIVE_INFINITY,
+      );
+      if (this.isDone() || fired >= timers || dueNs > Math.min(startNs + withinNs, deadlineNs)) break;
+      const isDistant = dueNs > time.nowNs + TIMER_LIMITS_WHEN_CONVERGED.withinNs;
+      const skips = isDistant && fired >= TIMERS_BEFORE_SKIPPING && hasAbsences(world.options.generator);
       // Fire the next timer without reading any view, because calling `view()` may start another timer.
-      await time.advanceTo(time.nextTimerNs());
-      if (this.execution.world.mail.inFlightCount === 0) continue;
+      await (skips ? time.skipTo(dueNs) : time.advanceTo(time.nextTimerNs()));
+      if (this.execution.devices.findDeliverable() === undefined) continue;
       await this.deliverAll();
       fired += MESSAGE_SENDING_TIMER_WEIGHT;
       isAgreed = viewsAgree(replicas);
     }
     await this.execution.settle();
     await this.deliverAll();
+  }
+
+  /** Whether to wait hours for a timer. Nobody calls `sync` meanwhile, which amounts to an absence, so two rounds of syncs must first have changed nothing. */
+  private mayWaitLong(): boolean {
+    const { world, devices, changes } = this.execution;
+    const { transfer, definition } = devices.application;
+    if (this.deadlineNs !== undefined) return false;
+    if (!hasAbsences(world.options.generator) || !(transfer || definition.sync)) return true;
+    return this.changesAtRoundStart.at(-2) === changes;
   }
 
   /** Lets time pass between rounds. If timers are pending, only wall clocks advance, because a short interval would fire millions of times. */
@@ -285,20 +332,17 @@ class FullSync {
     else for (const { clock } of world.regions) clock.ms += ms;
   }
 
-  private async deliverAll(): Promise<void> {
+  async deliverAll(): Promise<void> {
     const { execution, seen } = this;
     const { mail } = execution.world;
     const { network, all, application } = execution.devices;
     const waiting = mail.inFlightCount;
     const perRound = MAX_MESSAGES_PER_LINK_AND_ROUND * all.length ** 2;
-    for (
-      let count = 0, idle = 0;
-      mail.inFlightCount > 0 && idle < waiting + EMPTY_POLLS_UNTIL_IDLE * all.length;
-      count++
-    ) {
+    for (let count = 0, idle = 0; idle < waiting + EMPTY_POLLS_UNTIL_IDLE * all.length; count++) {
+      const message = execution.devices.findDeliverable();
+      if (message === undefined) return;
       if (this.exceedsRoundLimit(Math.max(count / perRound, mail.inFlightCount / all.length ** 2) - waiting))
         this.failAsNeverIdle(`${count} messages have arrived, and each triggers another`);
-      const message = mail.inFlight[0]!;
       const { body, request } = network.open(message);
       const before = seen.size + execution.changes;
       if (!application.transfer?.isOpaque)

@@ -28,6 +28,8 @@ export interface ActionRecord {
   isAnswered: boolean;
   /** True if a fault hit the action before it was confirmed. A correct application may then apply it later, or never. */
   isIndeterminate: boolean;
+  /** True if a full sync showed no effect of the action, but a timer was still pending, as after a debounced write. */
+  mayBeDeferred?: boolean;
 }
 
 export const hasChangedLocalView = ({ after, viewBefore }: ActionRecord): boolean =>
@@ -104,7 +106,7 @@ export class ActionHistory {
   recordFullSync(view: unknown, hasTimers: boolean): void {
     const [first, last] = [this.unsynced[0], this.unsynced.at(-1)];
     if (last && hasTimers && same(view, this.lastFullSync ? this.lastFullSync.view : first!.viewBefore))
-      last.isIndeterminate = true;
+      last.mayBeDeferred = true;
     this.unsynced = this.unsynced.filter(hasUnknownOutcome);
     this.lastFullSync = { view };
   }
@@ -121,5 +123,5 @@ export class ActionHistory {
   }
 }
 
-export const hasUnknownOutcome = ({ outcome, isIndeterminate }: ActionRecord): boolean =>
-  isIndeterminate || outcome !== "returned";
+export const hasUnknownOutcome = ({ outcome, isIndeterminate, mayBeDeferred }: ActionRecord): boolean =>
+  isIndeterminate || mayBeDeferred || outcome !== "returned";

@@ -1,8 +1,9 @@
 // Checks the replicas' final state against a run of the same actions one at a time, without faults.
+import { hasDeferralControl } from "../generator.ts";
 import { show, showBeside } from "../values.ts";
 import { differsFromAll } from "./compare-views.ts";
 import type { ScheduleExecution } from "./execution.ts";
-import { type ActionRecord, hasUnknownOutcome } from "./history.ts";
+import { type ActionRecord, hasChangedLocalView, hasUnknownOutcome } from "./history.ts";
 import { checkForLostUpdate, describeActions } from "./lost-update.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
 
@@ -37,7 +38,7 @@ async function checkSequentialHistory(execution: ScheduleExecution): Promise<voi
     const withoutLast = baseline.runs.map(({ turns }) => turns.at(-1)!.viewBefore);
     if (
       !differsFromAll(view, baseline.views) ||
-      (records.at(-1)!.isIndeterminate && !differsFromAll(view, withoutLast))
+      (mayLackLastAction(execution, baseline) && !differsFromAll(view, withoutLast))
     ) {
       world.coverage.count("calm runs");
       return;
@@ -52,6 +53,13 @@ async function checkSequentialHistory(execution: ScheduleExecution): Promise<voi
   }
   const sentence = `as in the sequential baseline of the same actions, ${showBeside(expected, view)}`;
   world.fail("CALM-RUN", index, sentence, showBeside(view, expected));
+}
+
+/** Whether a correct application may end without the last action's effect. A pending timer is no excuse if the baseline shows that effect immediately. */
+function mayLackLastAction({ history, world }: ScheduleExecution, { runs }: SequentialBaseline): boolean {
+  const { isIndeterminate, mayBeDeferred = false } = history.records.at(-1)!;
+  const isImmediate = runs.map(({ turns }) => turns.at(-1)!.act).every((act) => act && hasChangedLocalView(act));
+  return isIndeterminate || (mayBeDeferred && !(isImmediate && hasDeferralControl(world.options.generator)));
 }
 
 /**

@@ -48,6 +48,7 @@ export class Network {
   private readonly world: World;
   private readonly causes: number[][] = [];
   private lastPayload: MessagePayload | undefined;
+  private firstUnexpiredMessage = 0;
 
   constructor(world: World) {
     this.world = world;
@@ -89,6 +90,15 @@ export class Network {
   mayRepeat(kind: MessagePayload["kind"]): boolean {
     if (kind === "request") return this.world.adapter.application!.definition.network?.repeatsRequests === true;
     return (kind === "message" || kind === "state") && this.world.survivesDuplicates;
+  }
+
+  /** Rules out late copies of all messages sent so far, because no network holds a stray packet for days. */
+  expireSentMessages(): void {
+    this.firstUnexpiredMessage = this.world.mail.count;
+  }
+
+  hasExpired(message: number): boolean {
+    return message < this.firstUnexpiredMessage;
   }
 
   noteArrival(message: number): void {

@@ -72,6 +72,7 @@ export async function profileApplication(
   return {
     hasExpiringData,
     isAsync: devices.isAsync || devices.time.hadTimers || world.hasServer,
+    readsClock: devices.time.hadClockReads,
     hasTimers: devices.time.hadTimers,
     initialData: idle.changes > 0 ? { view: idle.devices.replicas[0]!.view } : undefined,
   };

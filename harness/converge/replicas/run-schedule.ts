@@ -2,6 +2,7 @@ import { HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import type { RecordedStep } from "../world/recorded-steps.ts";
 import type { World } from "../world/world.ts";
+import { performAbsence } from "./absence.ts";
 import { definitionError } from "./definition.ts";
 import { ABORT_SCHEDULE_ERROR } from "./devices.ts";
 import { ScheduleExecution } from "./execution.ts";
@@ -53,9 +54,7 @@ export function runAppSchedule(
       // Whether the step did anything, and so must be saved for replay. It starts as true, so that a step that throws is saved too.
       let did = true;
       try {
-        did =
-          step !== undefined &&
-          (await (step.event === "rest" ? performFullSync(execution, step) : execution.perform(step)));
+        did = step !== undefined && (await performStep(execution, step));
       } finally {
         if (did) hooks.recorded?.push(execution.step!);
       }
@@ -69,8 +68,15 @@ export function runAppSchedule(
   });
 }
 
+function performStep(execution: ScheduleExecution, step: RecordedStep): boolean | Promise<boolean> {
+  if (step.event === "rest") return performFullSync(execution, step);
+  return step.event === "absence" ? performAbsence(execution, step) : execution.perform(step);
+}
+
 /** Maps a step to its category in the coverage statistics. The randomly drawn category can be wrong, because the generator may substitute these steps. */
 const EVENT_KIND_BY_STEP: Readonly<Record<string, number>> = {
+  action: KIND.operation,
+  absence: KIND.cut,
   rest: KIND.send,
   sync: KIND.send,
   arrive: KIND.deliver,

@@ -1,6 +1,7 @@
 // The sequential baseline repeats a schedule's actions one at a time, with correct clocks, no faults, and a full sync after each action.
 import { Random } from "../../core/random-stream.ts";
 import { World } from "../world/world.ts";
+import { passTime } from "./absence.ts";
 import { ABORT_SCHEDULE_ERROR } from "./devices.ts";
 import { ScheduleExecution } from "./execution.ts";
 import { syncUntilIdle, syncUntilViewsAgree } from "./full-sync.ts";
@@ -22,6 +23,8 @@ interface SeedAndTiming {
   minimisesElapsedTime: boolean;
   /** How far the wall clocks advance after the action with this index. */
   gapMs(turn: number): number;
+  /** The length of the test case's absence. In a gap at least this long, timers fire too, so that a cleanup job expires the same data. */
+  absenceMs: number;
 }
 
 /** Shifting the start time by this offset changes every date field, from the year to the millisecond. */
@@ -87,15 +90,18 @@ export class SequentialBaseline {
     const { records, execution } = this;
     const longMs = LONG_ACTION_GAP_MS + 2 * execution.clockSpanMs;
     const random = new Random().seed(number, 0);
+    const { absenceMs } = execution;
+    const endMs = absenceMs > 0 ? execution.devices.all[0]!.process.wallMs() : 0;
     const gaps: SeedAndTiming["gapMs"][] = [
       () => SHORT_ACTION_GAP_MS,
       () => longMs,
-      (turn) => Math.max(SHORT_ACTION_GAP_MS, (records[turn + 1]?.wallMs ?? 0) - records[turn]!.wallMs),
+      (turn) => Math.max(SHORT_ACTION_GAP_MS, (records[turn + 1]?.wallMs ?? endMs) - records[turn]!.wallMs),
     ];
     return {
       // Give each rerun a different random seed. The offset starts at bit 26, because the lower bits already encode the replica's index and restart count.
       seedOffset: 2 ** 26 * number,
       startOffsetMs: number === 2 ? 0 : CLOCK_START_OFFSET_MS * (number % 7),
+      absenceMs,
       minimisesElapsedTime: number !== 1,
       gapMs: gaps[number] ?? (() => (random.below(2) === 0 ? SHORT_ACTION_GAP_MS : longMs)),
     };
@@ -113,7 +119,7 @@ function getBaselineWorld(world: World): World {
 async function runSequentially(
   execution: ScheduleExecution,
   records: readonly ActionRecord[],
-  { minimisesElapsedTime, gapMs }: SeedAndTiming,
+  { minimisesElapsedTime, gapMs, absenceMs }: SeedAndTiming,
 ): Promise<BaselineRun> {
   const { devices, history } = execution;
   const turns: BaselineRun["turns"] = [];
@@ -132,13 +138,27 @@ async function runSequentially(
         : await syncUntilIdle(execution),
     );
     const gap = gapMs(turn);
-    execution.moveClocks(gap);
+    const firesTimers = absenceMs > 0 && gap >= absenceMs;
+    if (firesTimers) await passTimeWithRunningClocks(execution, gap);
+    else execution.moveClocks(gap);
     // The clock jump may have expired data. Read the views and sync again, because applications remove expired data only then.
-    if (gap > SHORT_ACTION_GAP_MS && devices.time.hadClockReads) {
+    if (firesTimers || (gap > SHORT_ACTION_GAP_MS && devices.time.hadClockReads)) {
       await execution.readViews();
       assertIdle(await syncUntilViewsAgree(execution));
     }
     turns.push({ viewBefore, act: history.records.find((act) => act.step.id === step.id) });
   }
   return { view: readView(), turns };
+}
+
+/** Lets time pass on the wall clocks too, even in a run that otherwise stops them. */
+async function passTimeWithRunningClocks(execution: ScheduleExecution, ms: number): Promise<void> {
+  const { time } = execution.devices;
+  if (!time.stopsWallClocks) return await passTime(execution, ms);
+  // A running wall clock includes the virtual time so far, and a stopped one does not. Compensate for that at each switch.
+  execution.moveClocks(-time.nowMs);
+  time.stopsWallClocks = false;
+  await passTime(execution, ms);
+  time.stopsWallClocks = true;
+  execution.moveClocks(time.nowMs);
 }

@@ -1,6 +1,6 @@
 // Decodes a randomly generated test case, which is an array of integers, into steps such as actions, syncs and faults.
 import { Random } from "../../core/random-stream.ts";
-import { hasPendingTimers } from "../generator.ts";
+import { hasAbsences, hasPendingTimers } from "../generator.ts";
 import {
   EVENT_KINDS,
   type EventKind,
@@ -18,6 +18,7 @@ import type { Application } from "./application.ts";
 import type { DeviceCluster } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import type { ActionHistory } from "./history.ts";
+import { CLOCK_LAG_CHOICES_MS, planAbsence, planLaggingOverwrite } from "./planned-steps.ts";
 import { MessageRaceGenerator } from "./race.ts";
 import {
   type ActionStep,
@@ -60,7 +61,6 @@ const ASYNC_CONCURRENCY_PATTERNS: readonly ConcurrencyPattern[] = ["free", "free
 const ACTION_COUNT_CHOICES = { sequential: [1, 2, 2, 2, 3, 3, 4, 6], pair: [2, 2, 3, 3, 3, 4, 5, 7] };
 /** One test case in N deliberately races two message handlers (see race.ts). N depends on the kind of test case. */
 const MESSAGE_RACE_ONE_IN = { free: 6, sequential: 3, pair: 2 };
-const CLOCK_LAG_CHOICES_MS = [50, 1_000, 30_000, 3_600_000];
 /** In a test case with a fixed number of actions, at most this many syncs and faults follow the last action. */
 const MAX_STEPS_AFTER_LAST_ACTION = 24;
 
@@ -69,6 +69,14 @@ const LEAVE_TIMERS_PENDING_ONE_IN = 3;
 /** In test cases that leave timers pending, each step draws from these lists how many to fire. Syncs fire more, so that one sync can overtake another. */
 const TIMERS_TO_FIRE_CHOICES = { sync: [0, 0, 0, 1, 1, 1, 2, 4], other: [0, 0, 0, 0, 0, 0, 0, 1] };
 const SHORT_WAIT_CHOICES_MS = [1, 1, 2, 5];
+
+/** The percentage of test cases that begin with planned steps. An application that was not seen to use time gets few, in case it does so only rarely. */
+const PLANNED_PERCENT = {
+  usingTime: { absence: 12, laggingOverwrite: 4 },
+  other: { absence: 2, laggingOverwrite: 0 },
+};
+/** How many random steps follow the replica's return. Most test cases have none, so that they stay comparable with a sequential baseline. */
+const STEPS_AFTER_ABSENCE_CHOICES = [0, 0, 0, 8, 24];
 
 /** Generates the steps of one schedule. Each schedule uses a random subset of actions and faults, so that a frequent failure cannot mask the others. */
 export class StepGenerator {
@@ -94,6 +102,8 @@ export class StepGenerator {
   private isEnding = false;
   private last: ActionStep | undefined;
   private readonly race: MessageRaceGenerator | undefined;
+  /** The first steps of the test case, if they are not random (see planned-steps.ts). */
+  private plannedSteps: readonly RecordedStep[] = [];
 
   constructor({ devices, history, hasSequentialBaseline }: ScheduleExecution, schedule: Int32Array) {
     const events = eventCount(schedule);
@@ -116,6 +126,8 @@ export class StepGenerator {
       hasPendingTimers(devices.world.options.generator) &&
       !isLong &&
       schedule[HEAD.random]! % LEAVE_TIMERS_PENDING_ONE_IN === 0;
+    if (hasAbsences(devices.world.options.generator) && !isLong) this.planFirstSteps();
+    if (this.plannedSteps.length > 0) return;
     // Choose the kind of test case with a separate random generator. Drawing from the main one would change the test cases that users' older seeds produce.
     const shapes = this.hasOverlaps ? ASYNC_CONCURRENCY_PATTERNS : CONCURRENCY_PATTERNS;
     const ofShape = new Random().seed(schedule[HEAD.finish]!, schedule[HEAD.random]!);
@@ -128,12 +140,27 @@ export class StepGenerator {
     this.events = events;
   }
 
+  private planFirstSteps(): void {
+    const { devices, random } = this;
+    const { profile, definition } = devices.application;
+    const percent = PLANNED_PERCENT[profile?.readsClock || profile?.hasTimers ? "usingTime" : "other"];
+    const drawn = this.schedule[HEAD.random]! % 100;
+    if (drawn < percent.absence && definition.maxOfflineMs !== 0) {
+      this.plannedSteps = planAbsence(devices, random);
+      this.events = this.plannedSteps.length + this.draw(STEPS_AFTER_ABSENCE_CHOICES);
+    } else if (drawn >= 100 - percent.laggingOverwrite) {
+      this.plannedSteps = planLaggingOverwrite(devices, random);
+      this.events = this.plannedSteps.length;
+    }
+  }
+
   /** Generates the step at index `event` of the test case. Returns undefined if that step is skipped. */
   choose(event: number): RecordedStep | undefined {
+    if (event < this.plannedSteps.length) return this.plannedSteps[event];
     const step = this.chooseStep(event);
     const { application, time } = this.devices;
     if (!this.leavesTimersPending || !(application.profile?.hasTimers || time.hadTimers)) return step;
-    if (step === undefined || !("id" in step) || step.event === "rest") return step;
+    if (step === undefined || !("id" in step) || step.event === "rest" || step.event === "absence") return step;
     const maxTimers = this.draw(TIMERS_TO_FIRE_CHOICES[step.event === "sync" ? "sync" : "other"]);
     if (step.event === "sync")
       return { ...step, maxTimers, deliveries: this.draw([step.deliveries, DELIVER_ALL_MESSAGES]) };
@@ -166,6 +193,8 @@ export class StepGenerator {
       const peer = world.hasServer ? 0 : (index + 1 + (b % (replicas.length - 1))) % replicas.length;
       return { event: "sync", id, region, to: REGION_IDS[peer]!, deliveries: this.draw(MESSAGES_PER_SYNC_CHOICES) };
     }
+    // A wait or a clock jump could extend an absence beyond `maxOfflineMs`.
+    if (kind === "clock" && this.plannedSteps.length > 0) return undefined;
     if (kind === "clock" && (!this.hasClockFaults || random.below(3) === 0))
       return makeWaitStep(id, this.draw(WAIT_DURATIONS_MS));
     const isMessage = kind === "deliver" || kind === "again" || kind === "lose";

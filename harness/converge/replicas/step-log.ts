@@ -15,6 +15,8 @@ interface StepLogLine {
 /** A failure report shows at most this many steps of the final exchange, counted separately for steps that changed a view and steps that did not. */
 const MAX_NO_OP_STEPS_SHOWN = 12;
 const MAX_VIEW_CHANGES_SHOWN = 20;
+/** A refused message changes no view, but can be the cause of the failure. */
+const MAX_REFUSALS_SHOWN = 3;
 
 const FAILURES_WITHOUT_DIVERGENCE: ReadonlySet<unknown> = new Set(["CONCURRENT-LOSS", "REST-CHECK"]);
 
@@ -71,6 +73,7 @@ export class StepLog {
   conclude(failure: Failure | undefined, isIdle: boolean): { steps: ConvergeStep[]; failedAt: number } {
     const logged = new Set<string>();
     let effective = 0;
+    let refused = 0;
     // Find the start of the sync during which the test failed. Earlier syncs are abridged to the steps that changed a view.
     const failingFrom = this.isExchanging
       ? this.lines.findLastIndex(({ step }) => step.kind === "settle")
@@ -80,6 +83,7 @@ export class StepLog {
       step.text = line.write();
       if (!isInExchange || step.kind === "settle" || step.kind === "join" || (!isIdle && line === this.lines.at(-1)))
         return true;
+      if (step.refused !== undefined && refused++ < MAX_REFUSALS_SHOWN) return true;
       if (at < failingFrom) return hadEffect;
       if (hadEffect) return effective++ < MAX_VIEW_CHANGES_SHOWN;
       // If all replicas converged on the same wrong data, omit the messages that changed nothing, because they do not help to explain the failure.

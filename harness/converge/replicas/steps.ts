@@ -1,6 +1,7 @@
 // The replayable steps that are specific to `defineReplicas` applications. Clock, link and restart steps are in world/recorded-steps.ts.
 import { z } from "zod";
 import { REGION_IDS } from "../world/region.ts";
+import { listShorterAbsences } from "./absence-length.ts";
 
 const region = z.enum(REGION_IDS as [string, ...string[]]);
 const wholeNumber = z.int().nonnegative();
@@ -62,10 +63,13 @@ export const appStepSchemas = [
   z.strictObject({ event: z.literal("rest"), id, region }),
   // Lets time pass on all replicas. `region` (a replica id) is unused here, but code that reads stored steps requires either that or a message.
   z.strictObject({ event: z.literal("wait"), id, region, ms: wholeNumber, maxTimers }),
+  // One replica is offline for a long time, while the others sync.
+  z.strictObject({ event: z.literal("absence"), id, region, ms: wholeNumber }),
 ] as const;
 
 export type AppStep = z.infer<(typeof appStepSchemas)[number]>;
 export type ActionStep = Extract<AppStep, { event: "action" }>;
+export type AbsenceStep = Extract<AppStep, { event: "absence" }>;
 export type MessageId = Pick<Extract<AppStep, { event: "drop" }>, keyof typeof messageIdFields>;
 export type RecordedChoice = z.infer<typeof recordedChoiceSchema>;
 export type ConcurrentCall = z.infer<typeof concurrentCallSchema>;
@@ -89,11 +93,15 @@ export const makeFullSyncStep = (stepId: number): AppStep => ({ event: "rest", i
 /** Lists simpler variants of a step for the shrinker to try, simplest first. */
 export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppStep[] {
   if (step.event === "rest") return [];
+  if (step.event === "absence") return listShorterAbsences(step.ms).map((ms) => ({ ...step, ms }));
   const { maxTimers: limit, ...firingAllTimers } = step;
   return [...(limit === undefined ? [] : [firingAllTimers]), ...listSimplerStepVariants(step, actions)];
 }
 
-function listSimplerStepVariants(step: Exclude<AppStep, { event: "rest" }>, actions: readonly string[]): AppStep[] {
+function listSimplerStepVariants(
+  step: Exclude<AppStep, { event: "rest" | "absence" }>,
+  actions: readonly string[],
+): AppStep[] {
   if (step.event === "wait") return WAIT_DURATIONS_MS.filter((ms) => ms < step.ms).map((ms) => ({ ...step, ms }));
   if (step.event === "sync")
     return step.deliveries < DELIVER_ALL_MESSAGES ? [{ ...step, deliveries: DELIVER_ALL_MESSAGES }] : [];

@@ -26,6 +26,8 @@ export class ReplicaVirtualTime extends VirtualTime {
   stopsWallClocks = false;
   private readonly orchestrator = new TestDriverProcess(ORCHESTRATOR, this);
   private timers: VirtualEvent[] = [];
+  /** The process of a replica that is offline. */
+  suspended: VirtualProcess | undefined;
 
   override at(atNs: number, run: () => void, process?: VirtualProcess): VirtualEvent {
     const event = super.at(atNs, run, process);
@@ -36,11 +38,11 @@ export class ReplicaVirtualTime extends VirtualTime {
     return event;
   }
 
-  /** Lists the replicas' pending timers and immediates. */
+  /** Lists the pending timers and immediates of the replicas that are not suspended. */
   listTimers(): readonly VirtualEvent[] {
     if (this.timers.length > 0)
       this.timers = this.timers.filter(({ run, process }) => run && process.state !== "ended");
-    return this.timers;
+    return this.suspended ? this.timers.filter(({ process }) => process !== this.suspended) : this.timers;
   }
 
   nextTimerNs(): number {
@@ -50,6 +52,27 @@ export class ReplicaVirtualTime extends VirtualTime {
   /** Advances virtual time to `atNs`, running the events that are already scheduled up to then. */
   advanceTo(atNs: number): Promise<void> {
     return new Promise((resolve) => this.at(atNs, resolve, this.orchestrator));
+  }
+
+  /** Jumps to `atNs` as a suspended machine does: each overdue timer fires once, at the end of the jump. */
+  async skipTo(atNs: number): Promise<void> {
+    const processes = new Set(this.listTimers().map(({ process }) => process));
+    for (const process of processes) process.stop();
+    await this.advanceTo(atNs);
+    for (const process of processes) process.resume();
+    await this.advanceTo(atNs);
+  }
+
+  /** Runs no code of `process` until `work` has ended. */
+  async whileSuspended(process: VirtualProcess, work: () => Promise<void>): Promise<void> {
+    this.suspended = process;
+    process.stop();
+    try {
+      await work();
+    } finally {
+      this.suspended = undefined;
+      process.resume();
+    }
   }
 
   /** Runs the simulated event loop until `work` resolves. `work` may await only `advanceTo`, because the loop does not wait for real I/O. */

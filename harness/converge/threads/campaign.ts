@@ -1,4 +1,5 @@
 import { schedulerTimesMs } from "../../core/process-state.ts";
+import { MAX_TIME_FOR_MINIMUM_MS, MIN_SCHEDULES } from "../../search/minimum-depth.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { addFailures, countFailures, crashOf, type FoundFailure, MAX_BROKEN } from "../search/found-failures.ts";
@@ -50,7 +51,7 @@ const CHUNK_MS = 250;
 const FIRST_CHUNK = 16;
 const MAX_CHUNK = 20_000;
 const SLICE_MS = 1_000;
-/** On a busy machine, a campaign goes on in steps of this length, and ends after `LONGEST_MS` in any case. */
+/** On a busy or slow machine, a campaign goes on in steps of this length, and ends after `LONGEST_MS` in any case. */
 const EXTENSION_MS = 3_000;
 const LONGEST_MS = 300_000;
 
@@ -117,7 +118,7 @@ export class Campaign {
 
   /** Works until a limit is reached. Returns true if the machine was too busy for a verdict. */
   private async workLongEnough(threads: readonly PooledThread[]): Promise<boolean> {
-    const { waitsForProcessor, timeMs = 0 } = this.plan;
+    const { waitsForProcessor, timeMs = 0, shard } = this.plan;
     const before = schedulerTimesMs();
     for (;;) {
       await Promise.all(threads.map((thread) => this.work(thread)));
@@ -126,7 +127,10 @@ export class Campaign {
       const elapsedMs = performance.now() - this.startedMs;
       // A replica in another language uses little processor time of this process, also on a quiet machine.
       const isBusy = now.waitedMs - before.waitedMs > elapsedMs / 2;
-      if (!isBusy || now.ranMs - before.ranMs >= timeMs) return false;
+      const lacksProcessorTime = isBusy && now.ranMs - before.ranMs < timeMs;
+      const lacksSchedules =
+        this.coverage.schedules < MIN_SCHEDULES.replicas / shard.count && elapsedMs < MAX_TIME_FOR_MINIMUM_MS;
+      if (!lacksProcessorTime && !lacksSchedules) return false;
       if (elapsedMs >= LONGEST_MS) return true;
       this.untilMs = absoluteNowMs() + EXTENSION_MS;
     }

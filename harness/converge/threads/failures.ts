@@ -1,4 +1,4 @@
-import { shellQuote } from "../../core/config/option.ts";
+import { formatReplayCommand, formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { type ConvergeCrdt, type ConvergeFailure, causeOf } from "../../results/converge-schema.ts";
 import { GENERATOR } from "../generator.ts";
 import { convergeDefaults } from "../options.ts";
@@ -216,7 +216,7 @@ export function describeFailures(
     const { seed } = plan;
     const ran = { ...rest, seed, index };
     const file = `counterexamples/${fileName(ref.name)}-${fileName(rest.oracle)}-${index}.json`;
-    const replay = plan.mode === "exhaustive" ? `npx harness replay ${file}` : replayCommand(ref, plan, index);
+    const replay = plan.mode === "exhaustive" ? formatReplayCommand(file) : formatRerunOfPlan(ref, plan, index);
     // This schedule could not run again, so the report has only its number.
     if (recording === undefined) return { ...ran, replay } satisfies ConvergeFailure;
     files[file] = {
@@ -247,7 +247,7 @@ function describeUnrepeatable(
     ...rest,
     seed: plan.seed,
     index,
-    replay: replayCommand(ref, plan, undefined),
+    replay: formatRerunOfPlan(ref, plan, undefined),
   }));
   const failed: Record<string, number> = {};
   for (const [oracle, count] of Object.entries(counts)) {
@@ -268,23 +268,26 @@ export function cutShortWarnings({ name }: CrdtRef, failures: readonly ConvergeF
 }
 
 /**
- * A command line that finds the same failure again.
+ * A command line that finds the same failure again, for a run of a stored plan. A run that has options builds the command from those.
  * @param index the schedule that it runs. Undefined: all
  */
-function replayCommand(ref: CrdtRef, plan: DecidedPlan, index: number | undefined): string {
-  const { seed, regions, ops, oracles } = plan;
-  const words = ["npx harness converge", `--crdt ${shellQuote(ref.argument ?? ref.name)}`];
-  if (ref.options !== undefined && Object.keys(ref.options).length > 0) {
-    words.push(`--crdt-args ${shellQuote(JSON.stringify(ref.options))}`);
-  }
-  if (regions !== undefined) words.push(`--regions ${regions}`);
-  words.push(`--seed ${seed}`);
-  if (index !== undefined) words.push(`--index ${index}`);
-  if (ops !== convergeDefaults.ops) words.push(`--ops ${ops}`);
-  if (plan.copies) words.push("--copies");
-  if (plan.overlap) words.push("--overlap");
-  if (oracles === "all") words.push("--oracles all");
-  return [...words, `--generator ${plan.generator ?? GENERATOR}`].join(" ");
+export function formatRerunOfPlan(ref: CrdtRef, plan: DecidedPlan, index: number | undefined): string {
+  const { seed, regions, ops, oracles, stepDeadlineMs, copies, overlap, zoo, generator = GENERATOR } = plan;
+  return formatRerunCommand("converge", {
+    crdt: ref.argument ?? ref.name,
+    crdtArgs: Object.keys(ref.options ?? {}).length > 0 ? JSON.stringify(ref.options) : undefined,
+    regions: ref.regionNames?.join(",") ?? regions,
+    seed,
+    zoo,
+    index: zoo ? undefined : index,
+    schedules: index === undefined ? plan.schedules : undefined,
+    ops: ops === convergeDefaults.ops ? undefined : ops,
+    copies,
+    overlap,
+    oracles: oracles === "all" ? oracles : undefined,
+    stepDeadline: stepDeadlineMs === convergeDefaults.stepDeadlineMs ? undefined : `${stepDeadlineMs}ms`,
+    generator,
+  });
 }
 
 const fileName = (text: string): string => text.replaceAll(/[^\w.-]+/g, "-");

@@ -53,6 +53,14 @@ export type Unit =
   | "calm runs"
   | "concurrent pairs"
   | "checks at rest"
+  | "absences"
+  | "rejected messages of an adapter"
+  | "messages kept for an offline replica"
+  | "broadcasts replayed to a late joiner"
+  | "clock corrections"
+  | "final syncs"
+  | "clean restarts"
+  | "exceptions under clock skew"
   | "exceptions taken for a drift guard";
 
 /** Counts of events and situations over all schedules. They are plain numbers, so the counts of several threads can be added. */

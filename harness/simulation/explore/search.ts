@@ -11,6 +11,7 @@ import { deferred } from "../../core/deferred.ts";
 import type { Confirmed, Explored, SearchOptions } from "../../search/explored.ts";
 import { describeMissed, describeNeededTime, describeTooFew, FIRST_PASS } from "../../search/first-pass.ts";
 import { KnownFindings } from "../../search/known-findings.ts";
+import { describeShallowSearch, MAX_TIME_FOR_MINIMUM_MS } from "../../search/minimum-depth.ts";
 import type { Observed, RecordedTimeline, RunOrder } from "../../search/observed.ts";
 import { AHEAD, runInOrder } from "../../search/pool.ts";
 import { ENDS, type Violation } from "../../search/properties.ts";
@@ -38,6 +39,8 @@ import { asShard } from "./shard.ts";
 import { type SimulationProcess, startSimulationProcess } from "./virtual-process.ts";
 
 export interface SimulationSearchOptions extends SearchOptions, ProcessOwner {
+  /** A default time limit is extended to reach this many schedules, and a search that ends with fewer says so. */
+  minSchedules?: number | undefined;
   /** Takes over if the first run shows that the simulation plays scenarios. */
   searchScenarios?(
     begun: BegunSearch,
@@ -96,6 +99,7 @@ class Search {
   needsFreshPackages = false;
   private readonly tally = new Tally();
   private readonly leftOut: string[] = [];
+  private readonly warnings: string[] = [];
   private readonly limits: Limit[] = [];
   private readonly findings: Confirmed[] = [];
   private hasFound = false;
@@ -150,7 +154,7 @@ class Search {
       leftOut: confirmed && !hasGoneOn ? tally.nameUnfinished(confirmed.violation) : this.leftOut,
       limits: [...this.limits, ...tally.limits],
       ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
-      warnings: [...(await this.describeResidues()), ...tally.warnings(hasCrashed)],
+      warnings: [...this.warnings, ...(await this.describeResidues()), ...tally.warnings(hasCrashed)],
       schedules: tally.schedules,
       schedulesByFaults: tally.schedulesByFaults,
       covered: this.strategy?.covered,
@@ -201,10 +205,13 @@ class Search {
     this.strategy = names.length > 0 ? strategy : undefined;
     this.followUps = followUps;
     const isFirstPassOver = () => strategy.isFirstPassOver && followUps.left === 0;
+    const minimum = schedules === undefined ? Math.ceil((options.minSchedules ?? 0) / shard.count) : 0;
+    const findDefaultTimeMs = () => {
+      if (!isFirstPassOver()) return LONGEST_FIRST_PASS_MS;
+      return tally.schedules < minimum ? MAX_TIME_FOR_MINIMUM_MS : timeMs;
+    };
     const isTimeOver = (cpuMs: number) =>
-      isTimeGiven
-        ? cpuMs >= timeMs
-        : schedules === undefined && cpuMs >= (isFirstPassOver() ? timeMs : LONGEST_FIRST_PASS_MS);
+      isTimeGiven ? cpuMs >= timeMs : schedules === undefined && cpuMs >= findDefaultTimeMs();
     const { runners, addCores } = this.runners({ seed, faults: [] });
     const budget = schedules === undefined ? { timeMs } : { schedules };
     let [drawn, cpuMs] = [1, 0];
@@ -230,6 +237,8 @@ class Search {
         return isEnded || this.isOutOfTime || isTimeOver(cpuMs);
       },
     });
+    if (!this.hasFound && isFirstPassOver() && isTimeOver(cpuMs) && tally.schedules < minimum)
+      this.warnings.push(describeShallowSearch("this simulation", { schedules: tally.schedules, ms: cpuMs }, minimum));
     if (isEnded || isFirstPassOver()) return;
     const ofFollowUps = `${followUps.left} schedules with a restart, a burst or a repeated fault`;
     const left = strategy.leftOfFirstPass + followUps.left;

@@ -103,7 +103,8 @@ test("a step shows JSON text as data, and no pick that only guards", async () =>
 
 test("the time to agree has the period of a client that polls", async () => {
   const run = await search("apps/ledger", { pollMs: 30_000 }, { schedules: 30, regions: 3 });
-  expect(run).toMatchObject({ status: "passed", assumptions: [{ name: "values from a sync" }] });
+  expect(run).toMatchObject({ status: "passed" });
+  expect(run.assumptions[0].name).toBe("values from a sync");
   expect(run.crdt.agreement.longestMs).toBeGreaterThanOrEqual(30_000);
   expect(run.crdt.agreement.longestMs).toBeLessThan(91_000);
   expect(agreementSentences(run)[0]).toMatch(

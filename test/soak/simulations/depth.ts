@@ -3,11 +3,13 @@
 // schedules that the command would get. `--bin` names bin/harness.js of another built checkout; 0.2.0 starts new processes
 // for each seed. `--fixed` searches the fixed versions. `--schedules` replaces the time, and `--shards` splits them. The shards run one after
 // another until one finds the bug, and the figures are those of that shard.
+
 import { randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { startSupervisor } from "../../../harness/core/supervisor/parent.ts";
+import { MIN_SCHEDULES } from "../../../harness/search/minimum-depth.ts";
 import { medianOf } from "../../../harness/statistics/significance.ts";
 
 const DEFAULT_TIME_MS = 10_000;
@@ -107,6 +109,7 @@ async function searchSeeds(
         schedules,
         shard,
         timeMs: DEFAULT_TIME_MS,
+        minSchedules: MIN_SCHEDULES.simulation,
         isTimeGiven: false,
         cores: 1,
         onProgress,

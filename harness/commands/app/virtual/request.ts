@@ -1,6 +1,6 @@
 import { REAL_RUN_ONLY_FAULTS } from "../../../app/virtual/faults.ts";
+import { replayCommand } from "../../../core/config/rerun-command.ts";
 import { listUnseenWork } from "../../../program/plan.ts";
-import { replayCommand } from "../../request.ts";
 import type { SimulationRequest } from "../../simulation/request.ts";
 import { listIgnoredFlags } from "../describe-modes.ts";
 import { appTable, type CheckedApp, formatProgram } from "../request.ts";

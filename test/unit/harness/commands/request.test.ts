@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { lockTable } from "../../../../harness/commands/lock/request.ts";
-import { replayCommand } from "../../../../harness/commands/request.ts";
 import { fromEnvironment, fromFlags, resolveOptions, shellQuote } from "../../../../harness/core/config/option.ts";
+import { replayCommand } from "../../../../harness/core/config/rerun-command.ts";
 
 test("has what differs from the defaults, wherever it came from, and the seed", () => {
   const flags = fromFlags({

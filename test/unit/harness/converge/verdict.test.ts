@@ -28,7 +28,9 @@ test("a pass says so when a slow data type left time for little", () => {
       },
     ).statusReason;
   expect(reason({ schedules: 97 })).toMatch(/only time for 97 schedules of document, so bugs may be missed/);
-  for (const enough of [{ schedules: 5_000 }, { schedules: 97, schedulesAsked: 97 }, { schedules: 1 }]) {
+  expect(reason({ schedules: 100, elapsedMs: 60_000 })).toContain("The minimum of 1,000 needs --time 900s.");
+  expect(reason({ schedules: 999 })).toContain("only time for 999");
+  for (const enough of [{ schedules: 5_000 }, { schedules: 97, schedulesAsked: 97 }, { schedules: 1_000 }]) {
     expect(reason(enough)).toMatch(/^All \d+ checks passed\.$/);
   }
 });

@@ -86,6 +86,17 @@ describe("the first pass, here of six schedules", () => {
   });
 });
 
+test.each([
+  { cpuMs: 100, isTimeGiven: false, schedules: 101, needs: [] },
+  { cpuMs: 1_000, isTimeGiven: false, schedules: 50, needs: [] },
+  { cpuMs: 10_000, isTimeGiven: false, schedules: 7, needs: ["The minimum of 50 needs --time 643s"] },
+  { cpuMs: 1_000, isTimeGiven: true, schedules: 11, needs: ["The minimum of 50 needs --time 69s"] },
+])("a search reaches its minimum, or says what it needs: %o", async ({ cpuMs, isTimeGiven, schedules, needs }) => {
+  const options = { faults: ["reset"], timeMs: 10_000, isTimeGiven, minSchedules: 50 };
+  const warnings = needs.map((text) => expect.stringContaining(text));
+  expect(await searched(() => ({ cpuMs }), options)).toMatchObject({ verdict: "passed", schedules, warnings });
+});
+
 test("the options of the simulation count, unless the search overrides them", async () => {
   const own = () => ({ options: { schedules: 9, faults: ["reset"] } });
   expect(await searched(own)).toMatchObject({ schedules: 9, covered: { faults: ["reset"] } });

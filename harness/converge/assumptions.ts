@@ -1,0 +1,79 @@
+// What a verdict takes for granted: Holdfast's guesses about a design, and the help that it gave the design.
+import type { ConvergeCrdt } from "../results/converge-schema.ts";
+import type { Assumption } from "../verdict/property.ts";
+import type { Unit } from "./world/coverage.ts";
+
+interface AssumptionRule extends Omit<Assumption, "message"> {
+  /** The assumption is printed only if the run counted this. */
+  unit: Unit;
+  describe(subject: string, times: string): string;
+}
+
+const RULES: readonly AssumptionRule[] = [
+  {
+    unit: "exceptions under clock skew",
+    name: "drift guard",
+    override: "maxClockSkewMs",
+    describe: (subject, times) =>
+      `${subject} threw while the clocks differed (${times} times). A call that succeeded once they agreed was taken for a drift guard, and not for a crash.`,
+  },
+  {
+    unit: "exceptions taken for a drift guard",
+    name: "drift guard",
+    override: "maxClockSkewMs",
+    describe: (subject, times) =>
+      `${subject} threw an error about time while the clocks differed (${times} times). This older generator takes that for a drift guard, and redelivers the message.`,
+  },
+  {
+    unit: "changes taken for the work of a sync",
+    name: "values from a sync",
+    override: "syncChangesView",
+    describe: (subject, times) =>
+      `A sync of ${subject} changed values in the only writer's view (in ${times} schedules). Holdfast assumed that these are ids, times or corrections from a server, and did not count them as violations of "own writes".`,
+  },
+  {
+    unit: "rejected messages of an adapter",
+    name: "resent messages",
+    override: "test your transport with defineReplicas",
+    describe: (subject, times) =>
+      `${subject} rejected ${times} messages, and its transport sends their changes again. In this run, Holdfast did that.`,
+  },
+  {
+    unit: "final syncs",
+    name: "repeated syncs",
+    override: "sync from your own timers",
+    describe: (subject) => `${subject} keeps syncing, even after an error. In this run, Holdfast started those syncs.`,
+  },
+  {
+    unit: "clock corrections",
+    name: "corrected clocks",
+    override: "maxClockSkewMs",
+    describe: (subject) =>
+      `The clocks of ${subject} agree eventually. Holdfast aligned them before the final exchange.`,
+  },
+  {
+    unit: "messages kept for an offline replica",
+    name: "queued messages",
+    override: "network.survivesLoss",
+    describe: (subject) => `The transport of ${subject} queues messages for as long as a replica is offline.`,
+  },
+  {
+    unit: "broadcasts replayed to a late joiner",
+    name: "replayed broadcasts",
+    override: "sync",
+    describe: (subject) => `The transport of ${subject} replays all earlier broadcasts to a new replica.`,
+  },
+  {
+    unit: "clean restarts",
+    name: "clean restarts",
+    override: "save only what is already on disk",
+    describe: (subject) => `${subject} shuts down cleanly. Holdfast saved its state just before each restart.`,
+  },
+];
+
+export function listAssumptions({ name: subject, evidence = {} }: ConvergeCrdt): Assumption[] {
+  return RULES.flatMap(({ unit, name, override, describe }) => {
+    const times = evidence[unit];
+    return typeof times === "number" ? { name, message: describe(subject, times.toLocaleString("en")), override } : [];
+  });
+}

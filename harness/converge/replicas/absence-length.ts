@@ -1,0 +1,33 @@
+// How long a replica stays offline: the lengths that schedules draw, and the shorter ones that the shrinker tries.
+import { count } from "../../core/words.ts";
+
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+const DAY_MS = 24 * HOUR_MS;
+
+/** Ordinary schedules wait this long too. A failure that shrinks to this length does not depend on a long absence. */
+export const SHORTEST_ABSENCE_MS = MINUTE_MS;
+
+/** The longest absence outlasts every retention period below it, so it is drawn most often. Shorter ones end between two periods. */
+export const ABSENCE_CHOICES_MS: readonly number[] = [
+  3 * HOUR_MS,
+  ...[2, 10, 45, 120, 500, 1_830, 1_830, 1_830, 1_830].map((days) => days * DAY_MS),
+];
+
+function chooseUnit(ms: number): { name: string; unitMs: number } {
+  if (ms > 3 * DAY_MS) return { name: "day", unitMs: DAY_MS };
+  return ms > 3 * HOUR_MS ? { name: "hour", unitMs: HOUR_MS } : { name: "minute", unitMs: MINUTE_MS };
+}
+
+export const roundAbsenceDown = (ms: number): number => ms - (ms % chooseUnit(ms).unitMs);
+
+export function formatAbsence(ms: number): string {
+  const { name, unitMs } = chooseUnit(ms);
+  return count(Math.round(ms / unitMs), name);
+}
+
+/** Shortest first. Repeatedly taking the first length that still fails ends within one day, hour or minute of the shortest such length. */
+export function listShorterAbsences(ms: number): number[] {
+  const lengthsMs = [SHORTEST_ABSENCE_MS, ms / 16, ms / 2, ms * 0.85, ms * 0.97, ms - 1].map(roundAbsenceDown);
+  return lengthsMs.filter((lengthMs) => lengthMs >= SHORTEST_ABSENCE_MS && lengthMs < ms);
+}

@@ -1,0 +1,56 @@
+// Builds every command line that Holdfast prints for repeating a run or a finding.
+import { flagName, type OptionTable, type Resolved, shellQuote } from "./option.ts";
+
+/** Values by the key of their option. A list repeats its flag, and `undefined` omits it. */
+export type Flags = Readonly<Record<string, string | number | boolean | readonly string[] | undefined>>;
+
+/** Options that change what is printed or where the work is done, but not the work. */
+export const aboutOutput = new Set([
+  "out",
+  "json",
+  "reporter",
+  "printConfig",
+  "dryRun",
+  "quiet",
+  "color",
+  "agents",
+  "shards",
+  "agentQueue",
+  "emitTest",
+  "remoteWorkers",
+  "joinHost",
+  "joinPort",
+  "joinToken",
+]);
+
+/** @param command the command with its quoted arguments */
+export function formatRerunCommand(command: string, flags: Flags): string {
+  const words = Object.entries(flags).flatMap(([key, value = []]) =>
+    typeof value === "boolean"
+      ? `--${value ? "" : "no-"}${flagName(key)}`
+      : [value].flat().map((text) => `--${flagName(key)} ${shellQuote(String(text))}`),
+  );
+  return ["npx harness", command, ...words].join(" ");
+}
+
+/** The command that replays a stored counterexample or plan. */
+export const formatReplayCommand = (path: string, flags: Flags = {}): string =>
+  formatRerunCommand(`replay ${shellQuote(path)}`, flags);
+
+/**
+ * The command that repeats a run with these options. It reads the preset and the configuration file again, because a value from the file can mean something
+ * else as a flag: its paths start at the file's folder, and it is ignored where it does not apply.
+ * @param decided replaces options, for example with the seed that was drawn
+ */
+export function replayCommand<Table extends OptionTable>(
+  command: string,
+  table: Table,
+  { texts, values, origins }: Resolved<Table>,
+  decided: Flags = {},
+): string {
+  const isImplied = (key: string) => ["default", "preset", "file"].includes(origins[key]?.kind ?? "default");
+  const given = Object.entries(table)
+    .filter(([key]) => !aboutOutput.has(key) && !(key in decided) && !isImplied(key))
+    .map(([key, option]) => [key, option.boolean ? values[key] !== false : texts[key]]);
+  return formatRerunCommand(command, { ...Object.fromEntries(given), ...decided });
+}

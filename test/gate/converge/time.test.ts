@@ -1,0 +1,62 @@
+import { expect, test } from "vitest";
+import { diagnose } from "../../../harness/converge/oracles/diagnosis.ts";
+import { counterexampleText, parseReplayFile } from "../../../harness/converge/replay-file.ts";
+import { runReplay } from "../../../harness/converge/run-converge.ts";
+import { refOf, search } from "../../fixtures/converge/search-fixture.ts";
+
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+const PLAN = { schedules: 100, regions: 2 };
+
+test.each([{ retentionMs: HOUR_MS }, { retentionMs: 7 * DAY_MS, tickMs: 1_000 }, { retentionMs: 400 * DAY_MS }])(
+  "with %o, a removed row returns after about that absence, unless the design rules it out",
+  async (options) => {
+    const { causes, files } = await search("apps/retention", options, PLAN);
+    expect(diagnose(causes[0]).fix).toContain("maxOfflineMs");
+    const stored = parseReplayFile(counterexampleText(files[causes[0].file]), "file");
+    const { ms } = stored.steps.find(({ event }) => event === "absence");
+    expect(ms / options.retentionMs).toBeGreaterThan(0.9);
+    expect(ms / options.retentionMs).toBeLessThan(1.2);
+    expect((await runReplay(refOf("apps/retention", options), stored)).oracle).toBe(causes[0].oracle);
+    const limited = { ...options, maxOfflineMs: options.retentionMs };
+    expect((await runReplay(refOf("apps/retention", limited), stored)).oracle).toBe("");
+  },
+);
+
+test.each([{ lifeMs: 30 * DAY_MS }, { retentionMs: DAY_MS, maxOfflineMs: DAY_MS }])(
+  "a design with %o passes its absences",
+  async (options) => {
+    const run = await search("apps/retention", options, PLAN);
+    expect(run).toMatchObject({ causes: [], status: "passed" });
+    expect(run.crdt.evidence.absences).toBeGreaterThan(5);
+  },
+);
+
+test.each(["clock drift", "no"])("a message that is rejected with '%s' is not delivered again", async (text) => {
+  const { causes } = await search("apps/guarded", { text }, PLAN);
+  expect(causes.map(({ oracle }) => oracle)).toEqual(["DIVERGED"]);
+  expect(diagnose(causes[0]).fix).toContain("retriesRejected");
+});
+
+test("drift guards pass if the transport retries, and the run lists the help that it gave", async () => {
+  const run = await search("apps/guarded", { retriesRejected: true, guardsActions: true }, PLAN);
+  expect(run).toMatchObject({ causes: [], status: "passed" });
+  expect(run.assumptions.map(({ name }) => name)).toEqual([
+    "drift guard",
+    "corrected clocks",
+    "queued messages",
+    "replayed broadcasts",
+  ]);
+});
+
+test("an error that only mentions a clock is a crash", async () => {
+  const { crdt } = await search("apps/guarded", { text: "clock drift", needsOrder: true }, PLAN);
+  expect(Object.keys(crdt.failed)).toEqual(["CRASH"]);
+});
+
+test("generator 6 keeps its schedules and its rule for drift guards", async () => {
+  const { status, crdt } = await search("apps/guarded", { text: "clock drift" }, { ...PLAN, generator: 6 });
+  expect(status).toBe("passed");
+  expect(crdt.evidence).toHaveProperty("exceptions taken for a drift guard");
+  expect(crdt.evidence).not.toHaveProperty("absences");
+});
