@@ -3,6 +3,7 @@
 // npm run soak -- agree [own|npm|broken|LOCK ...] [--seed N] [--rounds N] [--real]
 // npm run soak -- bridged [LOCK ...]
 // npm run soak -- generated [--locks N] [--seed N] [--minutes N]
+// npm run soak -- generated-replicas [--designs N] [--seed N] [--schedules N]
 // npm run soak -- generated-services [--services N] [--seed N] [--bin PATH]
 // npm run soak -- model [--commands N] [--seed N]
 // npm run soak -- virtual [--lock NAME] [--schedules N] [--seed N] [--twice [--node PATH]]
@@ -22,6 +23,7 @@ import { soakBridged } from "./bridged.ts";
 import { soakCompare } from "./compare.ts";
 import { soakDefects } from "./defects.ts";
 import { soakGenerated } from "./generated.ts";
+import { soakGeneratedReplicas } from "./generated-replicas.ts";
 import { soakGeneratedServices } from "./generated-services.ts";
 import { soakKnownBugs } from "./known-bugs.ts";
 import { soakMatrix } from "./matrix.ts";
@@ -41,6 +43,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   bridged: soakBridged,
   compare: soakCompare,
   generated: soakGenerated,
+  "generated-replicas": soakGeneratedReplicas,
   "generated-services": soakGeneratedServices,
   model: soakModel,
   virtual: soakVirtual,
