@@ -17,7 +17,11 @@ const LANES = 2;
 /** The messages of the probe process: it begins to load the module, the module is loaded, and what it has learnt of a lock. */
 export type ProbeMessage = "begins" | "came back" | "still waits" | LockFacts;
 
-type LockFacts = MadeLock & { description?: LockDescription };
+type LockFacts = MadeLock &
+  Pick<ModuleProbe, "description" | "advice"> & {
+    /** True: the lock was made. If its acquire never returns, the run reports that. */
+    isAcquiring?: boolean;
+  };
 
 /** A signal came while a module of the user was being loaded. */
 class InterruptedLoad extends HarnessError {
@@ -38,6 +42,8 @@ export interface ModuleProbe {
   capabilities?: LockCapabilities | undefined;
   /** What the module of a lock declares, or why it cannot be used. */
   description?: LockDescription | undefined;
+  /** With `commandToAdvise`: how to call the module. */
+  advice?: string | undefined;
 }
 
 interface ProbeOptions {
@@ -46,6 +52,8 @@ interface ProbeOptions {
   lockOptions?: Readonly<Record<string, unknown>>;
   /** True: the module writes its files into memory. */
   isVirtual?: boolean;
+  /** With `lockOptions`: look for a `--call` that works, and print it with this command. All connections then lead to a stub. */
+  commandToAdvise?: string;
 }
 
 /**
@@ -73,13 +81,15 @@ const lanes: Promise<unknown>[] = Array.from({ length: LANES }, () => Promise.re
  */
 export function probeModule(
   path: string,
-  { limits = LIMITS, lockOptions, isVirtual = false }: ProbeOptions = {},
+  { limits = LIMITS, lockOptions, isVirtual = false, commandToAdvise }: ProbeOptions = {},
 ): Promise<ModuleProbe> {
-  const key = JSON.stringify([path, lockOptions, isVirtual]);
+  const key = JSON.stringify([path, lockOptions, isVirtual, commandToAdvise]);
   let probe = probes.get(key);
   if (!probe) {
     const lane = probes.size % LANES;
-    probe = (lanes[lane] as Promise<unknown>).then(() => startProbe(path, limits, lockOptions, isVirtual));
+    probe = (lanes[lane] as Promise<unknown>).then(() =>
+      startProbe(path, limits, lockOptions, isVirtual, commandToAdvise),
+    );
     lanes[lane] = probe;
     probes.set(key, probe);
   }
@@ -96,6 +106,7 @@ function startProbe(
   { processorS, waitMs }: typeof LIMITS,
   lockOptions: ProbeOptions["lockOptions"],
   isVirtual: boolean,
+  commandToAdvise = "",
 ): Promise<ModuleProbe> {
   return new Promise((resolve, reject) => {
     const mark = randomUUID();
@@ -106,7 +117,7 @@ function startProbe(
       String(waitMs),
       isVirtual ? "memory" : "disk",
     ];
-    if (lockOptions !== undefined) args.push(JSON.stringify(lockOptions));
+    if (lockOptions !== undefined) args.push(JSON.stringify(lockOptions), commandToAdvise);
     const child = spawn("/bin/sh", ["-c", LEADER, "sh", String(processorS), process.execPath, ...args], {
       stdio: ["pipe", "pipe", "ignore", "ipc"],
       // A separate process group, so that processes that the module starts are ended too.
@@ -153,11 +164,11 @@ function startProbe(
         const loop = `it has used ${processorS} s of CPU time and is still running. Look for an infinite loop`;
         if (begins && !cameBack) {
           resolve({ cannotLoad: `${path} ${howLoadingEnds(exitCode, loop, waitedS)}.` });
-        } else if (exitCode === TIME_USED_UP) {
+        } else if (exitCode === TIME_USED_UP && !made.isAcquiring) {
           resolve({ noLock: `createLock of ${path} does not return: ${loop}` });
         } else {
-          const { flaw: noLock, capabilities, description } = made;
-          resolve({ noLock, capabilities, description });
+          const { flaw: noLock, capabilities, description, advice } = made;
+          resolve({ noLock, capabilities, description, advice });
         }
       }),
     );

@@ -22,9 +22,11 @@ import { type Origin, shellLiteral, splitList } from "../core/config/option.ts";
 import { parseDurationMs, UnitError } from "../core/config/units.ts";
 import { impossible, messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
-import { exportedFunction, loadModule } from "../core/load-module.ts";
+import { exportedFunction } from "../core/load-module.ts";
 import { GUIDE } from "../lock/bridge/languages.ts";
-import { callIn, parseCall } from "../lock/call/call.ts";
+import { callIn } from "../lock/call/call.ts";
+import { parseCall } from "../lock/call/parse-call.ts";
+import { loadWorkload } from "../lock/call/project.ts";
 import { type MatrixLock, type MatrixWorkloads, plainCapabilities } from "../lock/matrix/cells.ts";
 import { armName } from "../lock/plan/make-lock-plan.ts";
 import { describeLock } from "./module-probe/describe-lock.ts";
@@ -200,10 +202,24 @@ export async function loadLock(
   const made = await probeOf("lock", found, isVirtual);
   const description = found.entry ? describeLock(await load("lock", found), found.ref.path) : made.description;
   const { refusal, capabilities, changedDefaults, packages = [] } = description ?? {};
+  if (description?.needsCall) await refuseWithAdvice(found, refusal, isVirtual);
   if (refusal !== undefined) throw new UsageError(refusal, { code: "BAD_MODULE" });
   refuseMissing("lock", found, packages);
   if (made.noLock !== undefined) throw new UsageError(`--lock: ${made.noLock}.`, { code: "BAD_MODULE" });
   return { capabilities: made.capabilities ?? capabilities, changedDefaults };
+}
+
+/** @throws UsageError with a command or a wrapper for the module, if anything in it looks like a lock */
+async function refuseWithAdvice(
+  { ref, options }: FoundWorkload,
+  refusal: string | undefined,
+  isVirtual: boolean,
+): Promise<void> {
+  const commandToAdvise = isVirtual ? "explore" : "lock";
+  const { advice } = await probeModule(ref.path, { lockOptions: {}, isVirtual: true, commandToAdvise });
+  if (advice === undefined) return;
+  const problem = callIn(options) ? refusal : `--lock: ${ref.path} is not an adapter, so say how to call it.`;
+  throw new UsageError(`${problem} ${advice}`, { code: "BAD_MODULE" });
 }
 
 /** Sources of languages that have no shipped bridge. */
@@ -294,7 +310,7 @@ async function load(kind: WorkloadKind, found: FoundWorkload): Promise<Record<st
   const { ref, entry } = found;
   await refuseUnloadable(kind, found);
   try {
-    return await loadModule(ref.path);
+    return await loadWorkload(ref.path);
   } catch (error) {
     if (entry?.needsPackage !== undefined && isMissingPackage(error)) {
       throw new UnavailableError(

@@ -160,7 +160,7 @@ export const lockOptions = {
     whenAbsent: "the module is an adapter",
     examples: ["'withLock(name, ttlMs, work)'", "'token = acquire(name, ttlSeconds); release(name, token)'"],
     summary:
-      "How to call your lock, as a call expression that can use the placeholders name, ttlMs, ttlSeconds, work and token",
+      "How to call your lock, as a call expression that can use the placeholders name, ttlMs, ttlSeconds, work, token and redis",
   }),
   renews: flag({
     group: lock,

@@ -1,34 +1,26 @@
-import type { LockModule } from "../../contracts/lock-adapter.ts";
+import type { LockContext, LockModule } from "../../contracts/lock-adapter.ts";
 import { shellLiteral } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
 import { exportedFunction } from "../../core/load-module.ts";
-import { adaptByCall } from "../../lock/call/call.ts";
-import { proposeCall } from "../../lock/call/propose-call.ts";
-import { flawOfCapabilities } from "../../lock/worker/verify-lock.ts";
+import { LATE, withinWait } from "../../core/waiting.ts";
+import { adaptByCall, callIn } from "../../lock/call/call.ts";
+import { capabilitiesOfLock, flawOfCapabilities, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
 
 export interface LockDescription extends Omit<LockModule, "createLock"> {
   /** The whole message, if the module cannot be used. */
   refusal?: string;
+  /** True: the module has loaded, and the right `--call` may make it usable. */
+  needsCall?: boolean;
 }
 
-const OR_AN_ADAPTER =
-  "or write a small adapter: a file that exports `defineLock({ using })` (docs/guides/your-lock.md).";
-
-export function describeLock(module: Record<string, unknown>, path: string, call?: string): LockDescription {
-  if (call !== undefined) return describeCall(module, path, call);
+export function describeLock(module: Record<string, unknown>, path: string): LockDescription {
   try {
     exportedFunction(module, "createLock", path);
   } catch (error) {
-    const proposal = proposeCall(module);
-    if (proposal === undefined) {
-      const advice = `Say how to call your lock, as in --call 'withLock(name, ttlMs, work)', ${OR_AN_ADAPTER}`;
-      return { refusal: `--lock: ${messageOf(error)}. ${advice}` };
-    }
-    return {
-      refusal:
-        `--lock: ${path} is not an adapter, so say how to call it. Its parameter names suggest: --call ${shellLiteral(proposal)}. ` +
-        `Check the unit of the TTL (ttlMs or ttlSeconds), ${OR_AN_ADAPTER}`,
-    };
+    const advice =
+      "Say how to call your lock, as in --call 'withLock(name, ttlMs, work)', " +
+      "or write a small adapter: a file that exports `defineLock({ using })` (docs/guides/your-lock.md).";
+    return { refusal: `--lock: ${messageOf(error)}. ${advice}`, needsCall: true };
   }
   const { capabilities, changedDefaults, packages = [] } = module as Partial<LockModule>;
   if (capabilities !== undefined && typeof capabilities?.nodes !== "number") {
@@ -41,12 +33,47 @@ export function describeLock(module: Record<string, unknown>, path: string, call
   return { capabilities, changedDefaults, packages };
 }
 
-function describeCall(module: Record<string, unknown>, path: string, call: string): LockDescription {
+/** How long the setup of a call may wait here, and then its first acquire, in ms. A slower one is left to the run. */
+const CALL_LIMIT_MS = 500;
+
+/**
+ * Sets a call up with the stub at this port, and acquires a key. A setup that throws, or a TypeError, shows that the call does not fit
+ * the module. A run would blame the lock for that.
+ * @param onSetUp gets the description before the acquire, which may end the process
+ */
+export async function describeCall(
+  module: Record<string, unknown>,
+  path: string,
+  options: LockContext["options"],
+  port: number,
+  onSetUp: (description: LockDescription) => Promise<unknown>,
+): Promise<LockDescription> {
+  const call = callIn(options)!;
   try {
-    return { capabilities: adaptByCall(module, call, path).capabilities };
+    const { createLock, capabilities } = adaptByCall(module, call, path);
+    const context = { nodes: [{ host: "127.0.0.1", port, db: 0 }], keyPrefix: "holdfast-probe:", clock: Date, options };
+    const lock = await withinWait(CALL_LIMIT_MS, Promise.resolve(createLock(context)));
+    if (lock === LATE)
+      return { capabilities: { ...capabilities!, renewal: options.renews === true ? "auto" : "none" } };
+    await onSetUp({ capabilities: capabilitiesOfLock(lock) });
+    const grant = await withinWait(
+      CALL_LIMIT_MS,
+      lock.acquire(PROBE_KEY, 60_000, { signal: new AbortController().signal }),
+    );
+    if (grant !== LATE && "error" in grant && isMisuse(grant.error)) throw grant.error;
+    return { capabilities: capabilitiesOfLock(lock) };
   } catch (error) {
-    const proposal = proposeCall(module);
-    const advice = proposal === undefined ? "" : ` Its exports suggest --call ${shellLiteral(proposal)}.`;
-    return { refusal: `--call ${shellLiteral(call)}: ${messageOf(error).replace(/(?<![.?])$/, ".")}${advice}` };
+    return { refusal: `--call ${shellLiteral(call)}: ${messageOf(error).replace(/(?<![.?])$/, ".")}`, needsCall: true };
   }
+}
+
+/** A wrong or missing argument, or a client that the application connects at its start. */
+const isMisuse = (error: unknown): boolean =>
+  error instanceof TypeError ||
+  /The client is closed|not (been )?initiali[sz]ed|value is not an integer/i.test(messageOf(error));
+
+/** Many applications check their settings on import, and leave it to their framework to read `.env`. */
+export function withLoadAdvice(message: string): string {
+  if (!/\benv(ironment)?\b|process\.exit/i.test(message) || message.includes("Cannot find module")) return message;
+  return `${message.replace(/\.$/, "")}. If it needs environment variables, export them first: set -a; . ./.env`;
 }

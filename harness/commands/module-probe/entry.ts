@@ -6,15 +6,16 @@ import { messageOf } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
-import { adaptByCall, callIn } from "../../lock/call/call.ts";
+import { callIn } from "../../lock/call/call.ts";
 import { watchOwnAddresses } from "../../lock/call/own-address.ts";
+import { loadWorkload } from "../../lock/call/project.ts";
 import { redirectLock } from "../../lock/call/redirect-real.ts";
 import type { ProbeMessage } from "../module-probe.ts";
-import { describeLock } from "./describe-lock.ts";
+import { describeCall, describeLock, type LockDescription, withLoadAdvice } from "./describe-lock.ts";
 import { tryMakingLock } from "./make-lock.ts";
 import { startStubRedis } from "./stub-redis.ts";
 
-const [path = "", mark = "", waitMs, files, lockOptions] = process.argv.slice(2);
+const [path = "", mark = "", waitMs, files, lockOptions, commandToAdvise] = process.argv.slice(2);
 const options: ConfiguredModule["options"] = lockOptions === undefined ? undefined : JSON.parse(lockOptions);
 const call = options && callIn(options);
 const say = (message: ProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
@@ -25,11 +26,12 @@ if (options && isBridged({ path, options })) {
   process.exit(0);
 }
 const given: { host: string; port: number }[] = [];
+const stubPort = options ? await startStubRedis() : 0;
 if (options) {
   redirectLock({
-    to: { host: "127.0.0.1", port: await startStubRedis() },
+    to: { host: "127.0.0.1", port: stubPort },
     given,
-    isAdapter: call === undefined,
+    isAdapter: call === undefined && !commandToAdvise,
     sharesProcess: false,
     onOwnAddress: watchOwnAddresses(path, (flaw) => void say({ flaw })),
   });
@@ -38,19 +40,25 @@ if (files === "memory") (await import("./files-in-memory.ts")).keepFilesInMemory
 await say("begins");
 const module = await withinWait(
   Number(waitMs),
-  loadModule(path).catch(async (error: unknown) => {
-    if (options) await say({ description: { refusal: `--lock: ${messageOf(error)}` } });
+  (options ? loadWorkload(path) : loadModule(path)).catch(async (error: unknown) => {
+    if (options) await say({ description: { refusal: `--lock: ${withLoadAdvice(messageOf(error))}` } });
   }),
 );
 await say(module === LATE ? "still waits" : "came back");
 if (module && module !== LATE && options) {
-  const description = describeLock(module, path, call);
-  await say({ description });
-  if (description.refusal === undefined) {
-    const adapter = call === undefined ? module : adaptByCall(module, call, path);
-    await say(await tryMakingLock(adapter, path, options, (address) => given.push(address)));
-    // Clients connect a moment after they are made.
-    await setImmediate();
+  if (commandToAdvise) {
+    const { adviseCall } = await import("./advise-call.ts");
+    await say({ advice: await adviseCall(module, path, stubPort, commandToAdvise) });
+  } else if (call !== undefined) {
+    const onSetUp = (description: LockDescription) => say({ description, isAcquiring: true });
+    await say({ description: await describeCall(module, path, options, stubPort, onSetUp) });
+  } else {
+    const description = describeLock(module, path);
+    await say({ description });
+    if (description.refusal === undefined)
+      await say(await tryMakingLock(module, path, options, (address) => given.push(address)));
   }
+  // Clients connect a moment after they are made.
+  await setImmediate();
 }
 process.exit(0);

@@ -1,24 +1,33 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
+import type { RedisModel } from "../../simulation/redis/model.ts";
 
 /** Starts a server for a module that connects while it loads, and may wait for an answer. Returns its port. */
 export async function startStubRedis(onConnection: () => void = () => {}): Promise<number> {
-  const server = createServer((socket) => void serve(socket.on("error", () => {}))).listen(0, "127.0.0.1");
+  let model: Promise<RedisModel> | undefined;
+  const server = createServer({ noDelay: true }, async (socket) => {
+    socket.on("error", () => {});
+    model ??= createModel();
+    serve(socket, await model);
+  }).listen(0, "127.0.0.1");
   server.on("connection", onConnection);
   await once(server.unref(), "listening");
   return (server.address() as AddressInfo).port;
 }
 
-async function serve(socket: Socket): Promise<void> {
+async function createModel(): Promise<RedisModel> {
   // Most modules never connect.
   const { RedisModel } = await import("../../simulation/redis/model.ts");
-  const model = new RedisModel({
+  return new RedisModel({
     nowMs: Date.now,
     schedule(atMs, run) {
       const timer = setTimeout(run, atMs - Date.now());
       return () => clearTimeout(timer);
     },
   });
+}
+
+function serve(socket: Socket, model: RedisModel): void {
   const connection = model.connect(
     (bytes) => void socket.write(bytes),
     () => void socket.end(),

@@ -1,6 +1,7 @@
 // The syntax of `--call`: its steps, and the names that they take from outside.
 import { createRequire } from "node:module";
 import type * as Acorn from "acorn";
+import { remembered } from "../../core/remembered.ts";
 
 /** `default` is a keyword, so the default export has this name in the code of a step. */
 export const DEFAULT = "$default";
@@ -21,7 +22,7 @@ export interface StepSyntax {
 
 const OPTIONS: Acorn.Options = { ecmaVersion: "latest", allowAwaitOutsideFunction: true };
 /** The parser is loaded only here, because most commands have no call. */
-const loadParser = (): typeof Acorn => createRequire(import.meta.url)("acorn");
+export const loadParser = (): typeof Acorn => createRequire(import.meta.url)("acorn");
 
 /** @throws SyntaxError */
 export function readSteps(text: string): StepSyntax[] {
@@ -33,6 +34,39 @@ export function readSteps(text: string): StepSyntax[] {
       const { result, value } = splitAssignment(statement);
       return { code: code.slice(value.start, value.end), result, references: findReferences(value) };
     });
+}
+
+/**
+ * Moves each instance whose method is called, as in `new Locks(redis).run(name, work)`, into a step of its own.
+ * @param isFixed whether a variable has the same value for all jobs. An instance that needs any other stays in place
+ */
+export function extractInstances(
+  steps: readonly StepSyntax[],
+  isFixed: (variable: string) => boolean,
+): { instances: StepSyntax[]; rest: StepSyntax[] } {
+  const instances = new Map<string, StepSyntax>();
+  const rest = steps.map((step) => {
+    const node = listReceivers(loadParser().parseExpressionAt(step.code, 0, OPTIONS)).find((receiver) => {
+      const variables = findReferences(receiver).map(({ path }) => path[0]!);
+      const isFactory = receiver.type === "CallExpression" && variables.includes("redis");
+      return (receiver.type === "NewExpression" || isFactory) && variables.every(isFixed);
+    });
+    if (!node) return step;
+    const code = step.code.slice(node.start, node.end);
+    const { result } = remembered(instances, code, () => readSteps(`$instance${instances.size} = ${code}`)[0]!);
+    const [shortened] = readSteps(step.code.slice(0, node.start) + result + step.code.slice(node.end));
+    return { ...shortened!, result: step.result };
+  });
+  return { instances: [...instances.values()], rest };
+}
+
+/** What a chain of calls and members is applied to, the longest part first: `a().b`, `a()` and `a` for `a().b()`. */
+function listReceivers(node: Acorn.AnyNode): Acorn.AnyNode[] {
+  if (node.type === "AwaitExpression") return listReceivers(node.argument);
+  if (node.type !== "CallExpression" && node.type !== "MemberExpression") return [];
+  const inner = node.type === "CallExpression" ? node.callee : node.object;
+  const receiver = inner.type === "AwaitExpression" ? inner.argument : inner;
+  return [receiver, ...listReceivers(receiver)];
 }
 
 function renameDefault(text: string): string {

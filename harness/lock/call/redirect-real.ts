@@ -41,7 +41,8 @@ export function redirectLock(redirection: Redirection): void {
   const stopIntercepting = interceptConnect(net.Socket.prototype, (socket, destination) => {
     if (!isOwnAddress([destination], redirection)) return undefined;
     const { host, port } = addressIn([destination]);
-    redirection.onOwnAddress(host, port);
+    // The module may also import a client of a database, which is no second Redis.
+    if (isRedisClient(port)) redirection.onOwnAddress(host, port);
     redirection.relay?.admit(socket);
     return { to: { family: undefined, lookup: undefined, ...redirection.to } };
   });
@@ -75,8 +76,10 @@ function isOwnAddress(args: readonly unknown[], { to, given, isAdapter, sharesPr
   const isSame = (other: Address) =>
     other.port === port && (other.host === host || (LOCAL.test(other.host) && LOCAL.test(host)));
   if (isSame(to) || given.some(isSame)) return false;
-  return !isAdapter || REDIS_PORTS.has(port) || REDIS_PACKAGE.test(callers());
+  return !isAdapter || isRedisClient(port);
 }
+
+const isRedisClient = (port: number): boolean => REDIS_PORTS.has(port) || REDIS_PACKAGE.test(callers());
 
 /** The usual ten frames may end within Node. */
 function callers(): string {

@@ -1,30 +1,34 @@
 import { realpathSync } from "node:fs";
 import { createRequire, syncBuiltinESMExports } from "node:module";
-import { sep } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { onDisk } from "../../core/disk.ts";
 import { UnavailableError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
-import { exportedFunction, loadModule, refuseStandardDecorators } from "../../core/load-module.ts";
+import { exportedFunction, loadModule } from "../../core/load-module.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { remembered } from "../../core/remembered.ts";
 import { VirtualNetwork } from "../../simulation/net/network.ts";
 import { Loader, type LoaderHost, prepareLoader, SLOW_TO_LOAD } from "../../simulation/scene/loader.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
+import { withTransports } from "../../simulation/scene/transports.ts";
 import { SimulatedServer } from "../../simulation/servers/servers.ts";
 import { currentSimulation, setSimulation } from "../../simulation/time/current-simulation.ts";
 import { type VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
+import { ownGlobals } from "../../simulation/virtual/own-globals.ts";
+import { openProject } from "../call/imports.ts";
 import { offerAddress } from "../call/own-address.ts";
+import { type Exports, isOfHoldfast } from "../call/project.ts";
 import { redirectInNetwork } from "../call/redirect-virtual.ts";
 import type { Workloads } from "../worker/connected-worker.ts";
 import { createLockOf, jobOf } from "../worker/lock-worker.ts";
-import { HostedProcess } from "./hosted-process.ts";
+import { endListenersWithProcess, HostedProcess } from "./hosted-process.ts";
+import { isInLargePackage } from "./large-packages.ts";
 
 // Real processes share no variables, so simulated ones get copies of their modules. Each copy takes time, so there are as few as possible:
 //
 //   built-in workloads, slow packages   one for all workers. They keep no state
-//   packages of the user                one for each worker
-//   modules of the user                 one for each process of a worker, because many keep their client in a variable
+//   large packages of the user          one for each worker, unless they concern Redis or locks
+//   other modules of the user           one for each process, because many keep their client in a variable or on `globalThis`
 //   libraries of built-in workloads     one for each process. For example, simple-redis-mutex keeps a connection in a variable
 
 /** The modules that a worker loads. Without `queue`, the worker uses `SimulatedQueue`. */
@@ -39,16 +43,11 @@ interface Paths {
 /** Loads the modules of a new process of a worker. Call it in this process, so that the timers that the modules start are its timers. */
 export type LoadWorkloads = () => Promise<Workloads>;
 
-type Exports = Record<string, unknown>;
-
-const BUILT = builtFile("") + sep;
-const isBuiltIn = (file: string): boolean => file.startsWith(BUILT);
-
 /** Another installation of Holdfast, and the slow packages of built-in workloads: node-redis 3, and the encoding of BullMQ. */
 const ALSO_SHARED = /[/\\]node_modules[/\\](holdfast|redis3|msgpackr)[/\\]/;
 
 const host: LoaderHost = {
-  isShared: (file) => isBuiltIn(file) || SLOW_TO_LOAD.test(file) || ALSO_SHARED.test(file),
+  isShared: (file) => isOfHoldfast(file) || SLOW_TO_LOAD.test(file) || ALSO_SHARED.test(file),
   // Node reads ES modules past `node:fs`, so it cannot use a descriptor of the files in memory.
   outside: onDisk,
   provided: {
@@ -59,6 +58,14 @@ const host: LoaderHost = {
   },
   global: globalThis,
 };
+
+/** The host for workloads of the user. */
+let ownHost: LoaderHost;
+
+function createOwnHost(): LoaderHost {
+  endListenersWithProcess();
+  return withTransports({ ...host, global: ownGlobals, isLasting: isInLargePackage });
+}
 
 const builtIns = new Map<string, Exports>();
 /** A file that is named through a link is the same module as for those that import it. */
@@ -75,14 +82,13 @@ export async function loadCopies(
   await copyLibrariesOfBuiltIns();
   const files = [paths.lock, paths.job, paths.queue].filter((file) => file !== undefined);
   // Node's own `import` takes real time, for which a simulated process cannot wait.
-  for (const file of files.filter(isBuiltIn)) builtIns.set(file, await loadModule(file));
-  const own = files.filter((file) => !isBuiltIn(file));
+  for (const file of files.filter(isOfHoldfast)) builtIns.set(file, await loadModule(file));
+  const own = files.filter((file) => !isOfHoldfast(file));
   if (own.length === 0) {
     const shared = await load(paths, new Loader(host));
     return Array.from({ length: workers }, () => async () => shared);
   }
-  // `loadModule` names the file in the error.
-  for (const file of own) await loadModule(file, async (path) => refuseStandardDecorators(path));
+  ownHost ??= createOwnHost();
   withoutEncryption();
   syncBuiltinESMExports();
   const loaded: LoadWorkloads[] = [];
@@ -110,10 +116,10 @@ interface Copy {
 
 /** Loads a copy of everything for one worker. The returned function loads the user's own modules again. */
 async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
-  const first = new Loader(host);
+  const first = new Loader(ownHost);
   const timers = await countTimers(paths.lock, copy, () => load(paths, first));
-  const packages = first.packages();
-  const loadOwnModules = () => load(paths, new Loader(host, packages));
+  const packages = first.lastingModules();
+  const loadOwnModules = () => load(paths, new Loader(ownHost, packages));
 
   // If fewer timers start without the packages, a package started the others. Each process needs these timers, so it must load the package, too.
   let keepsPackages = timers === 0 || (await countTimers(paths.lock, copy, loadOwnModules).catch(() => 0)) >= timers;
@@ -126,7 +132,7 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
         keepsPackages = false;
       }
     }
-    return await load(paths, new Loader(host));
+    return await load(paths, new Loader(ownHost));
   }
   return async () => {
     const workloads = await loadForProcess();
@@ -151,6 +157,7 @@ async function countTimers(path: string, copy: Copy, loadAll: LoadWorkloads): Pr
   redirectInNetwork(network, new SimulatedServer("node:1", time, network).port).set(loader, () => {});
   offerAddress();
   let isLoaded = false;
+  let pending = 0;
   const start = async () => {
     await loadAll();
     isLoaded = true;
@@ -159,10 +166,11 @@ async function countTimers(path: string, copy: Copy, loadAll: LoadWorkloads): Pr
   await time
     .run(() => isLoaded || time.nowNs > LONGEST_LOAD_NS)
     .finally(() => {
-      loader.leaveHost();
+      pending = time.pending;
+      loader.end();
       setSimulation(before);
     });
-  if (isLoaded) return time.pending;
+  if (isLoaded) return pending;
   throw new UnavailableError(
     `${path}, or a module that runs with it, never finishes loading in a simulation. A top-level await may wait for a server that is not simulated. Connect in createLock or using.`,
   );
@@ -173,7 +181,7 @@ async function load({ lock, call, job, queue }: Paths, loader: Loader): Promise<
     builtIns.get(path) ??
     loadModule(path, (file) => loader.load(remembered(realPaths, file, () => realpathSync(file))));
   return {
-    createLock: createLockOf(await loadCopy(lock), lock, call),
+    createLock: createLockOf(await loadCopy(lock), lock, call, openProject(lock, loader)),
     createConsumer: queue === undefined ? noQueue : exportedFunction(await loadCopy(queue), "createConsumer", queue),
     job: jobOf(await loadCopy(job), job),
   };

@@ -24,6 +24,7 @@ import { findBaseline } from "../bridge/languages.ts";
 import { adaptByCall, callIn } from "../call/call.ts";
 import { needsRelay, startLoginRelay } from "../call/login-relay.ts";
 import { watchOwnAddresses } from "../call/own-address.ts";
+import { loadWorkload, type Project } from "../call/project.ts";
 import { asLock, createAsLock, endRedirection, redirectLock } from "../call/redirect-real.ts";
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
 import { connectEffectLog } from "../run/effect-log.ts";
@@ -291,8 +292,13 @@ export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssign
 }
 
 /** The function that makes the lock. A lock that is for three servers gets three, also if the run has more. */
-export function createLockOf(module: Record<string, unknown>, path: string, call?: string): CreateLock {
-  if (call !== undefined) return adaptByCall(module, call, path).createLock;
+export function createLockOf(
+  module: Record<string, unknown>,
+  path: string,
+  call?: string,
+  project?: Project,
+): CreateLock {
+  if (call !== undefined) return adaptByCall(module, call, path, project).createLock;
   const create = exportedFunction<CreateLock>(module, "createLock", path);
   const { nodes = 1 } = (module as Partial<LockModule>).capabilities ?? {};
   return nodes === 1 ? create : (context) => create({ ...context, nodes: context.nodes.slice(0, nodes) });
@@ -310,7 +316,7 @@ async function createBaselineLock(assignment: WorkerAssignment, clock: WallClock
 
 async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<CreateLock> {
   if (!isBridged(lock))
-    return createAsLock(createLockOf(await asLock(() => loadModule(lock.path)), lock.path, callIn(lock.options)));
+    return createAsLock(createLockOf(await asLock(() => loadWorkload(lock.path)), lock.path, callIn(lock.options)));
   const { createBridgedLock } = await import("../bridge/bridged-lock.ts");
   // Another process does not mark its connections. So it gets the ports of this worker.
   const ownPorts = mark && "ownPorts" in mark ? mark.ownPorts : {};
@@ -325,7 +331,7 @@ async function loadWorkloads(assignment: WorkerAssignment): Promise<Workloads> {
   const { queue, job } = assignment.plan;
   // The lock comes first, because a job may import its client.
   const createLock = await loadLockOf(assignment);
-  const [queueModule, jobModule] = await Promise.all([queue, job].map(({ path }) => loadModule(path)));
+  const [queueModule, jobModule] = await Promise.all([queue, job].map(({ path }) => loadWorkload(path)));
   return {
     createLock,
     createConsumer: exportedFunction<QueueModule["createConsumer"]>(queueModule!, "createConsumer", queue.path),

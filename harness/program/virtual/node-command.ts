@@ -3,7 +3,7 @@ import { basename, join, resolve } from "node:path";
 import { parseEnv } from "node:util";
 import { parse } from "shell-quote";
 import { UnavailableError, UsageError } from "../../core/errors.ts";
-import { resolveFile } from "../../simulation/scene/loader.ts";
+import { resolveFile } from "../../simulation/scene/resolve.ts";
 import type { Environment } from "../shell.ts";
 import { findNodeProgram, type ManagerCall, type Refuse, readManagerCall, readScripts } from "./package-manager.ts";
 import { notVirtual } from "./refusal.ts";

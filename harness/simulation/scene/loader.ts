@@ -1,20 +1,21 @@
-import { existsSync, readFileSync, realpathSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import Module, { createRequire, isBuiltin } from "node:module";
-import { delimiter, dirname, join, resolve as resolvePath } from "node:path";
+import { dirname, resolve as resolvePath } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { compileFunction } from "node:vm";
-import { createJiti, type Jiti, type TransformOptions } from "jiti";
+import type { Jiti, TransformOptions } from "jiti";
 import { onDisk } from "../../core/disk.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { refuseStandardDecorators, typeScriptLoader } from "../../core/load-module.ts";
 import { remembered } from "../../core/remembered.ts";
-import { readTextFile } from "../../core/text-file.ts";
 import { classFieldsPlugin } from "./class-fields.ts";
 import { commonJsImportsPlugin } from "./commonjs-imports.ts";
 import { decoratorMetadataPlugin } from "./decorator-metadata.ts";
 import { lateImportsPlugin } from "./late-imports.ts";
 import { leadPackagesToLoader } from "./loaded-by-packages.ts";
+import { resolveFile, resolveInProcess, TYPESCRIPT } from "./resolve.ts";
 import { findEmit } from "./tsconfig.ts";
+import { IN_PACKAGE } from "./workspace-sources.ts";
 
 // Node evaluates a module once in a thread. A simulated process needs its own copy at each start, a thousand times a second. So each file is
 // translated and compiled once, and this loader calls the compiled function anew.
@@ -26,8 +27,10 @@ export interface LoaderHost {
   outside<Value>(work: () => Value): Value;
   /** The modules that are not files: `holdfast`, and those of Node that the stage replaces. */
   provided: Readonly<Record<string, unknown>>;
-  /** What the user's own files see as `globalThis`. */
+  /** What the user's own files see as `globalThis`. With `isLasting`, so do the packages that do not last. */
   global: object;
+  /** True: later processes may inherit this file, and what it imports. */
+  isLasting?(file: string): boolean;
   /** Called with each file that is asked for, even if it is not found. It throws to refuse the file. */
   willLoad?(file: string): void;
   /** Stands for the process that runs now, where a thread has several. */
@@ -46,6 +49,8 @@ interface LoadedModule {
   require: NodeJS.Require;
   /** True: it was written with `import` and `export`. */
   isEsm: boolean;
+  /** True: a later process may inherit it. */
+  isLasting: boolean;
   /** Settles when its top-level `await`s have. */
   evaluated?: unknown;
 }
@@ -53,13 +58,7 @@ interface LoadedModule {
 type Evaluate = (this: unknown, ...args: unknown[]) => unknown;
 
 const PARAMETERS = "exports require module __filename __dirname jitiImport jitiESMResolve jitiMeta globalThis global";
-const TYPESCRIPT = /\.[cm]?tsx?$/;
-const IN_PACKAGE = /[/\\]node_modules[/\\]/;
 const nodeRequire = createRequire(import.meta.url);
-/** What the names in the files of one folder lead to. */
-type Resolved = Map<string, string | Error>;
-const resolvedInFolder = new Map<string, Resolved>();
-const resolvedInFile = { import: new Map<string, Resolved>(), require: new Map<string, Resolved>() };
 type Compiled = { evaluate: Evaluate; isEsm: boolean };
 const compiled = { forImport: new Map<string, Compiled>(), forRequire: new Map<string, Compiled>() };
 const searchPaths = new Map<string, string[] | null>();
@@ -71,63 +70,6 @@ export async function prepareLoader(): Promise<void> {
   jiti = await typeScriptLoader();
   if (!areLed) leadPackagesToLoader(() => mainLoaders.get(findProcess()!));
   areLed = true;
-}
-
-/** A large service asks ten thousand times at each start. So this builds no key once it knows a file. */
-const findResolved = (from: string, way: "import" | "require"): Resolved =>
-  remembered(resolvedInFile[way], from, () => remembered(resolvedInFolder, `${way} ${dirname(from)}`, () => new Map()));
-
-/** The file that a module means by a name. Packages are also looked for in the working folder, because a shipped simulation lies elsewhere. */
-export function resolveFile(name: string, from: string, way: "import" | "require" = "import"): string {
-  const file = remembered(findResolved(from, way), name, () => {
-    const byRequire = (parent: string) => createRequire(parent).resolve(name);
-    const byImport = (parent: string, resolver = jiti) => {
-      const url = resolver.esmResolve(name, { parentURL: pathToFileURL(parent).href, conditions: ["node", way] });
-      return realpathSync(fileURLToPath(url));
-    };
-    const parents = /^[./]/.test(name) ? [from] : [from, join(process.cwd(), "package.json")];
-    const byAlias = (parent: string) => byImport(parent, createJiti(parent, { tsconfigPaths: true, fsCache: false }));
-    const ways = way === "import" ? [byImport, byRequire] : [byRequire, byImport];
-    for (const parent of parents) {
-      for (const find of TYPESCRIPT.test(from) ? [...ways, byAlias] : ways) {
-        try {
-          return onDisk(() => find(parent));
-        } catch {
-          // The next way may find it.
-        }
-      }
-    }
-    const builtin = name.startsWith("#") && onDisk(() => findImportedBuiltin(name, from, way));
-    if (builtin) return builtin;
-    const advice = onDisk(() => adviseOnMissing(name, from));
-    const error = new UsageError(`Cannot find module '${name}', which ${from} imports.${advice}`);
-    return Object.assign(error, { code: way === "import" ? "ERR_MODULE_NOT_FOUND" : "MODULE_NOT_FOUND" });
-  });
-  if (file instanceof Error) throw file;
-  return file;
-}
-
-/** The `imports` of a package.json may lead to a module of Node. The resolvers fail at that, because it is no file. */
-function findImportedBuiltin(name: string, from: string, way: "import" | "require"): string | undefined {
-  const folder = dirname(from);
-  const manifest = join(folder, "package.json");
-  if (!existsSync(manifest)) return folder === from ? undefined : findImportedBuiltin(name, folder, way);
-  let target: unknown = JSON.parse(readTextFile(manifest)).imports?.[name];
-  while (target instanceof Object)
-    target = Object.entries(target).find(([condition]) => ["node", way, "default"].includes(condition))?.[1];
-  return isBuiltin(String(target)) ? String(target) : undefined;
-}
-
-function adviseOnMissing(name: string, from: string): string {
-  const [packageName] = /^(@[^/]+\/)?[^/]+/.exec(name) ?? [""];
-  const folders = createRequire(from).resolve.paths(packageName) ?? [];
-  const isPackage = !/^[./]/.test(name);
-  if (isPackage && !folders.some((folder) => existsSync(join(folder, packageName, "package.json"))))
-    return TYPESCRIPT.test(from)
-      ? " Install it. If tsconfig.json maps this import to a file, check that the file exists."
-      : " Install it.";
-  if (isPackage) return ` ${packageName} is installed, but lacks that file. Check its version, or install it again.`;
-  return IN_PACKAGE.test(from) ? " Run the step that builds or generates this part of the package." : "";
 }
 
 /** @param isAsync true: the module may use `await` at its top level */
@@ -281,23 +223,6 @@ const viewAsObject = (map: Map<string, unknown>): object =>
     },
   );
 
-/** Node also looks for a package in the folders of the NODE_PATH of the present process. */
-function resolveInProcess(name: string, from: string, way: "import" | "require"): string {
-  try {
-    return resolveFile(name, from, way);
-  } catch (error) {
-    const folders = /^[./]/.test(name) ? [] : (process.env.NODE_PATH?.split(delimiter).filter(Boolean) ?? []);
-    for (const folder of folders) {
-      try {
-        return resolveFile(resolvePath(folder, name), from, "require");
-      } catch {
-        // The next folder may have it.
-      }
-    }
-    throw error;
-  }
-}
-
 /** The modules of one process. */
 export class Loader {
   private readonly modules: Map<string, LoadedModule>;
@@ -335,9 +260,13 @@ export class Loader {
     return this.import(file, [this.mainFile!]);
   }
 
-  /** The modules that it has evaluated from packages. */
-  packages(): ReadonlyMap<string, LoadedModule> {
-    return new Map([...this.modules].filter(([file]) => IN_PACKAGE.test(file)));
+  importFrom(name: string, from: string): Promise<unknown> {
+    return this.import(name, [from]);
+  }
+
+  /** The modules that a later process may inherit. */
+  lastingModules(): ReadonlyMap<string, LoadedModule> {
+    return new Map([...this.modules].filter(([, { isLasting }]) => isLasting));
   }
 
   require(name: string, from: string): unknown {
@@ -394,6 +323,8 @@ export class Loader {
     if (name[0] === ".") return undefined;
     const bare = name.replace(/^node:/, "");
     if (Object.hasOwn(this.host.provided, bare)) return this.host.provided[bare];
+    // Next.js replaces this package on a server. The installed one only throws.
+    if (name === "server-only") return {};
     if (bare !== "module") return isBuiltin(name) ? process.getBuiltinModule(name) : undefined;
     const ownRequire = (path: string | URL) => {
       // This throws Node's error for a wrong path.
@@ -421,6 +352,8 @@ export class Loader {
       return this.host.outside(() => onDisk(() => compile(file, isAsync)));
     });
     const path = dirname(file);
+    const importing = parent ?? this.modules.get(chain.at(-1)!);
+    const isLasting = IN_PACKAGE.test(file) && (importing?.isLasting || (this.host.isLasting?.(file) ?? true));
     // Programs reach the class of modules through `module.constructor`.
     const module = {
       constructor: Module,
@@ -433,12 +366,13 @@ export class Loader {
       children: [],
       paths: remembered(searchPaths, path, () => createRequire(file).resolve.paths("package")),
       isEsm,
+      isLasting,
     } as unknown as LoadedModule;
     if (file === this.mainFile) this.main = module;
     module.require = this.requireOf(file);
     this.modules.set(file, module);
     const inner = [...chain, file];
-    const global = IN_PACKAGE.test(file) ? globalThis : this.host.global;
+    const global = isLasting ? globalThis : this.host.global;
     const { exports, require } = module;
     const importer = (name: string) => this.import(String(name), inner);
     const resolve = (name: string) => pathToFileURL(resolveFile(name, file)).href;

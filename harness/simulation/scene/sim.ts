@@ -12,7 +12,7 @@ import { ENVIRONMENT, REDIS_ADDRESS } from "../../redis/default-address.ts";
 import { ENDS } from "../../search/properties.ts";
 import { answerWith } from "../../search/stub-listener.ts";
 import { Actor, type ActorOptions } from "./actor.ts";
-import { resolveFile } from "./loader.ts";
+import { resolveFile } from "./resolve.ts";
 import type { Scene } from "./scene.ts";
 import type { Launch, SimulationStage } from "./stage.ts";
 import { TEST } from "./traffic.ts";

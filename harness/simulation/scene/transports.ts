@@ -20,7 +20,9 @@ export const isTransportWriting = (): boolean => isWriting;
 export function withTransports(given: LoaderHost): LoaderHost {
   if (!host) replace(Module, "_load", ([name], real) => (name === PACKAGE ? TransportStream : real()));
   host = given;
-  return { ...given, provided: { ...given.provided, [PACKAGE]: TransportStream } };
+  // A provided module may be a getter that loads it on first use.
+  const modules = Object.getOwnPropertyDescriptors(given.provided);
+  return { ...given, provided: Object.defineProperties({ [PACKAGE]: TransportStream }, modules) };
 }
 
 interface TransportOptions {

@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
-import { dirname, join } from "node:path";
-import { findTsconfig, parseTsconfig } from "get-tsconfig";
+import { dirname, join, resolve } from "node:path";
+import { createPathsMatcher, findTsconfig, parseTsconfig } from "get-tsconfig";
 import { z } from "zod";
 import { messageOf } from "../../core/errors.ts";
 import { remembered } from "../../core/remembered.ts";
@@ -14,6 +14,8 @@ const optionsSchema = z.object({
   useDefineForClassFields: z.boolean().nullish(),
   esModuleInterop: z.boolean().nullish(),
   experimentalDecorators: z.boolean().nullish(),
+  baseUrl: z.string().nullish(),
+  paths: z.record(z.string(), z.array(z.string())).nullish(),
   strict: z.boolean().nullish(),
   strictNullChecks: z.boolean().nullish(),
 });
@@ -52,6 +54,26 @@ export function findEmit(file: string): Emit {
   };
 }
 
+const matchers = new Map<string, ReturnType<typeof createPathsMatcher>>();
+
+/** The paths that an import may mean, by `paths` and `baseUrl` of the configs nearest to a file. */
+export function listAliasTargets(name: string, from: string): string[] {
+  return ["tsconfig.json", "jsconfig.json", "tsconfig.base.json"]
+    .flatMap((configName) => findTsconfig(dirname(from), configName) ?? [])
+    .flatMap((path) => remembered(matchers, path, () => tryOr(() => createMatcher(path), null))?.(name) ?? []);
+}
+
+function createMatcher(path: string): ReturnType<typeof createPathsMatcher> {
+  try {
+    return createPathsMatcher({ path, config: parseTsconfig(path) });
+  } catch {
+    // As in `readOptions`, a base may be missing.
+    const { baseUrl, paths, folderOfPaths } = mergeExistingConfigs(path, []);
+    const compilerOptions = { baseUrl: baseUrl ?? folderOfPaths ?? ".", paths: paths ?? {} };
+    return createPathsMatcher({ path, config: { compilerOptions } });
+  }
+}
+
 function isInEsmPackage(folder: string): boolean {
   return remembered(esmByFolder, folder, () => {
     const path = join(folder, "package.json");
@@ -72,7 +94,7 @@ function readOptions(folder: string): CompilerOptions {
 }
 
 /** Merges a config's options with those of its bases, skipping missing and circular ones. `chain` lists the files that extend it. */
-function mergeExistingConfigs(path: string, chain: readonly string[]): CompilerOptions {
+function mergeExistingConfigs(path: string, chain: readonly string[]): CompilerOptions & { folderOfPaths?: string } {
   if (chain.includes(path)) return {};
   let config: z.infer<typeof configSchema>;
   try {
@@ -82,7 +104,10 @@ function mergeExistingConfigs(path: string, chain: readonly string[]): CompilerO
   }
   const bases = [config.extends].flat().flatMap((name) => findBaseConfig(name, path) ?? []);
   const inherited = bases.map((base) => mergeExistingConfigs(base, [...chain, path]));
-  return Object.assign({}, ...inherited, config.compilerOptions);
+  // Both options are relative to the file that sets them.
+  const { baseUrl, paths } = config.compilerOptions;
+  const folders = [baseUrl && { baseUrl: resolve(dirname(path), baseUrl) }, paths && { folderOfPaths: dirname(path) }];
+  return Object.assign({}, ...inherited, config.compilerOptions, ...folders);
 }
 
 const findBaseConfig = (name: string, from: string): string | undefined =>

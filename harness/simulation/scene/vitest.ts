@@ -4,7 +4,8 @@ import { UsageError } from "../../core/errors.ts";
 import { remembered } from "../../core/remembered.ts";
 import { placeIn } from "../../search/properties.ts";
 import { callerOf } from "../../traffic/places/caller.ts";
-import { type LoaderHost, resolveFile } from "./loader.ts";
+import type { LoaderHost } from "./loader.ts";
+import { resolveFile } from "./resolve.ts";
 
 type Expect = (...args: unknown[]) => unknown;
 

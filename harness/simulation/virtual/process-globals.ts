@@ -4,6 +4,7 @@ import { parseEnv } from "node:util";
 import { replace } from "../node/escapes.ts";
 import { isTransportWriting } from "../scene/transports.ts";
 import { currentSimulation } from "../time/current-simulation.ts";
+import { separateGlobal } from "./own-globals.ts";
 import { asMessage, Program } from "./program.ts";
 
 /** The program whose code runs now. */
@@ -107,24 +108,3 @@ function calledBack(args: readonly unknown[]): true {
   if (typeof done === "function") process.nextTick(done);
   return true;
 }
-
-const separated = new Set<PropertyKey>();
-
-function separateGlobal(name: PropertyKey): void {
-  separated.add(name);
-  Object.defineProperty(globalThis, name, {
-    get: () => currentProgram()?.globals.get(name),
-    set: (next) => currentProgram()?.globals.set(name, next),
-    configurable: true,
-  });
-}
-
-/** `globalThis` for the user's files. A new property, such as a client that is kept there, belongs to the program that sets it. */
-export const ownGlobals: object = new Proxy(globalThis, {
-  get: (target, name) => (name === "globalThis" || name === "global" ? target : Reflect.get(target, name)),
-  has: (target, name) => (separated.has(name) ? (currentProgram()?.globals.has(name) ?? false) : name in target),
-  set(target, name, value) {
-    if (!(name in target)) separateGlobal(name);
-    return Reflect.set(target, name, value);
-  },
-});

@@ -36,7 +36,8 @@ import { describeBusiest, EventCounter } from "./busy-loop.ts";
 import { refuseChangedModule, resetFiles } from "./files.ts";
 import { resetHttpClients } from "./http-client.ts";
 import { resetInstrumentation } from "./instrumentation.ts";
-import { currentProgram, ownGlobals } from "./process-globals.ts";
+import { ownGlobals } from "./own-globals.ts";
+import { currentProgram } from "./process-globals.ts";
 import { Program } from "./program.ts";
 
 const { cache } = createRequire(import.meta.url);

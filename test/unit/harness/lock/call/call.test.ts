@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 import { addCall } from "../../../../../harness/commands/workloads.ts";
 import { adaptByCall } from "../../../../../harness/lock/call/call.ts";
-import { proposeCall } from "../../../../../harness/lock/call/propose-call.ts";
 
 const context = { nodes: [], keyPrefix: "run:", clock: Date, options: {} };
 const { signal } = new AbortController();
@@ -59,21 +58,30 @@ test.each([
   ["withLock(name); withLock(name, token)", "neither passes nor assigns `token`"],
   ["withLock(name, ttl, work)", "`ttl` is neither an export of my.js (withLock)"],
   ["withLock.run(name, work)", "`withLock.run` in my.js is not a function"],
-])("%s is refused", (call, message) => {
-  expect(() => adaptByCall({ withLock() {} }, call, "my.js")).toThrow(message);
+])("%s is refused", async (call, message) => {
+  await expect(make({ withLock() {} }, call)).rejects.toThrow(message);
 });
 
 test.each([
-  ["{ withLock(key, ttl, fn) {} }", "withLock(name, ttlMs, work)"],
-  ["{ locks: new (class { run(resource, task, ttlSeconds = 30) {} })() }", "locks.run(name, work, ttlSeconds)"],
-  ["{ withLock(key, fn, { ttl = 5, retries } = {}) {} }", "withLock(name, work, { ttl: ttlMs })"],
-  [
-    "{ acquireLock(key, ttlMs) {}, releaseLock(key, token) {} }",
-    "token = acquireLock(name, ttlMs); releaseLock(name, token)",
-  ],
-  ["{ add(a, b) {} }", undefined],
-])("the exports %s suggest a call", (source, call) => {
-  expect(proposeCall(new Function(`return ${source}`)())).toBe(call);
+  ["new Locks().take(name); new Locks().free(name)", 1],
+  ["locks = new Locks(); locks.take(name); locks.free(name)", 1],
+  ["mutex = new Locks(name); mutex.take(); mutex.free()", 2],
+  ["new Locks(name).take(work)", 2],
+])("two jobs with %s make %d instances", async (call, expected) => {
+  let instances = 0;
+  class Locks {
+    number = ++instances;
+    take = (work: unknown) => (typeof work === "function" ? work() : true);
+    free() {}
+  }
+  const lock = await make({ Locks }, call);
+  for (const name of ["a", "b"]) expect((await lock.acquire(name, 1_200, { signal })).outcome).toBe("granted");
+  expect(instances).toBe(expected);
+});
+
+test("an export named redis keeps its meaning", async () => {
+  const withLock = (client: unknown, _: string, work: () => unknown) => client === "mine" && work();
+  expect(await cycle({ withLock, redis: "mine" }, "withLock(redis, name, work)")).toBe("released");
 });
 
 test("the call goes to the files among the locks", () => {

@@ -1,0 +1,43 @@
+import { dirname, join, relative } from "node:path";
+import { shellLiteral } from "../../core/config/option.ts";
+import type { Exports } from "../../lock/call/project.ts";
+import { suggestCall } from "../../lock/call/suggest/suggest-call.ts";
+import { WRAPPER_CALL, writeWrapper } from "../../lock/call/suggest/wrapper.ts";
+import { createCallTester } from "./try-call.ts";
+
+/**
+ * Says how to test a module: with a command whose call has worked, or else with a wrapper to complete.
+ * Undefined: nothing in it looks like a lock.
+ */
+export async function adviseCall(
+  module: Exports,
+  path: string,
+  stubPort: number,
+  command: string,
+): Promise<string | undefined> {
+  // A wrong guess may throw in a callback.
+  process
+    .removeAllListeners("uncaughtException")
+    .removeAllListeners("unhandledRejection")
+    .on("uncaughtException", () => {});
+  const suggestion = await suggestCall(module, path, createCallTester(module, path, stubPort));
+  if (!suggestion) return undefined;
+  const { call, problem } = suggestion;
+  const near = (file: string) => relative(process.cwd(), file).replace(/^(?!\.\.)/, "./");
+  const commandFor = (file: string, text: string) =>
+    `  npx harness ${command} --lock ${shellLiteral(near(file))} --call ${shellLiteral(text)}`;
+  if (problem === undefined)
+    return `This call acquired and released a key in a trial run:\n\n${commandFor(path, shorten(call))}`;
+  const wrapper = join(dirname(path), "holdfast-lock.mts");
+  return [
+    `Holdfast tried ${shellLiteral(call)}, but ${problem}. Save this wrapper as ${near(wrapper)}, and correct its arguments:`,
+    writeWrapper(call, module, path)
+      .map((line) => `  ${line}`)
+      .join("\n"),
+    "Then run:",
+    commandFor(wrapper, WRAPPER_CALL),
+  ].join("\n\n");
+}
+
+/** An instance with one use needs no variable. */
+const shorten = (call: string): string => call.replace(/^(locks|mutex) = (new [^;]*); \1(\.[^;]*)$/, "$2$3");

@@ -1,0 +1,77 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { Redis } from "ioredis";
+import { messageOf } from "../../core/errors.ts";
+import { LATE, withinWait } from "../../core/waiting.ts";
+import { adaptByCall } from "../../lock/call/call.ts";
+import type { Exports } from "../../lock/call/project.ts";
+import type { CallTrial, TryCall } from "../../lock/call/suggest/suggest-call.ts";
+
+/** No lock has this TTL by itself, so a key with it shows that the call passes the TTL in the right unit. */
+const TTL_MS = 47_000;
+/** A lock may add a margin to its TTL, and a busy machine reads the TTL late. */
+const TTL_TOLERANCE_MS = 11_000;
+const WAIT_MS = 1_000;
+/** After this many calls that never return, or this many in all, no more are tried. */
+const LIMITS = { hanging: 12, calls: 400 };
+/** The time for a client to connect, or for a release that the lock does not await. */
+const SETTLE_MS = 15;
+const DATABASES = 16;
+
+/** Returns the function that runs a call once against the stub at this port, and looks at the keys that it writes. */
+export function createCallTester(module: Exports, path: string, port: number): TryCall {
+  const node = { host: "127.0.0.1", port, db: 0 };
+  const observer = new Redis(node);
+  const counts = { hanging: 0, calls: 0 };
+
+  async function readTtls(): Promise<Map<string, number>> {
+    const ttlsMs = new Map<string, number>();
+    for (let db = 0; db < DATABASES; db += 1) {
+      const [, keys] = await Promise.all([observer.select(db), observer.keys("*")]);
+      for (const key of keys) ttlsMs.set(key, await observer.pttl(key));
+    }
+    return ttlsMs;
+  }
+
+  async function cycle(call: string, trial: CallTrial): Promise<string | undefined> {
+    const name = `holdfast${++counts.calls}probe`;
+    const $inspect = (value: unknown, _: string, work: () => unknown) => {
+      trial.inspected = value;
+      return work();
+    };
+    const adapter = adaptByCall({ ...module, $inspect }, call, path);
+    const lock = await adapter.createLock({ nodes: [node], keyPrefix: "", clock: Date, options: {} });
+    await observer.flushall();
+    await sleep(SETTLE_MS);
+    const grant = await lock.acquire(name, TTL_MS, { signal: new AbortController().signal });
+    if ("error" in grant) throw grant.error;
+    if (grant.outcome !== "granted") return "it did not acquire a free key";
+    // A key has the name, or a hash of it.
+    const held = [...(await readTtls())].filter(([key]) => key.includes(name) || /[\da-f]{8}/.test(key));
+    const release = await lock.release(name, grant.token);
+    if ("error" in release) throw release.error;
+    if (held.length === 0) return "it wrote no key for the lock's name";
+    if (lock.capabilities.keepsTtl && !held.some(([, ttlMs]) => Math.abs(ttlMs - TTL_MS) < TTL_TOLERANCE_MS))
+      return "its key did not get the TTL";
+    await sleep(SETTLE_MS);
+    const left = await readTtls();
+    trial.isReleased = held.some(([key]) => !left.has(key));
+    return undefined;
+  }
+
+  async function tryOnce(call: string): Promise<CallTrial> {
+    if (counts.hanging >= LIMITS.hanging || counts.calls >= LIMITS.calls) return { problem: "it was not tried" };
+    const trial: CallTrial = {};
+    const problem = await withinWait(
+      WAIT_MS,
+      cycle(call, trial).catch((error: unknown) => `it threw "${messageOf(error)}"`),
+    );
+    if (problem === LATE) counts.hanging += 1;
+    return { ...trial, problem: problem === LATE ? "it did not return" : problem };
+  }
+
+  // A lock that connects on its first use may fail that use.
+  return async (call) => {
+    const first = await tryOnce(call);
+    return first.problem === undefined || counts.calls > 4 ? first : await tryOnce(call);
+  };
+}

@@ -1,0 +1,128 @@
+// Reads what a lock's file imports. It reads the source text, because the types that a constructor needs are gone after translation.
+import { realpathSync } from "node:fs";
+import { dirname, isAbsolute, join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { onDisk } from "../../core/disk.ts";
+import { remembered } from "../../core/remembered.ts";
+import { peekJson, readTextFile } from "../../core/text-file.ts";
+import { tryOr } from "../../core/try-or.ts";
+import type { Loader } from "../../simulation/scene/loader.ts";
+import { resolveFile } from "../../simulation/scene/resolve.ts";
+import { findPackageFolder, IN_PACKAGE, packageNameOf } from "../../simulation/scene/workspace-sources.ts";
+
+export type Exports = Record<string, unknown>;
+
+/** The project around a lock's file, as one process sees it. */
+export interface Project {
+  /** The value of a name in `listImports`. Undefined: there is no such name. */
+  importName(name: string): Promise<unknown>;
+  /** The exports of the project's Redis library. */
+  importClientLibrary(): Promise<Exports>;
+}
+
+/** Where a name comes from: the file `from` gets it with `import { exported } from "specifier"`. */
+export interface Binding {
+  specifier: string;
+  from: string;
+  /** `*` is the whole module. */
+  exported: string;
+}
+
+const IMPORT =
+  /\b(?:import|export|const|let|var)\s+(?:type\s+)?((?:[\w$]+\s*,\s*)?(?:\{[^{}]*\}|\*(?:\s*as\s+[\w$]+)?|[\w$]+))\s*(?:from\s*|=\s*require\()["']([^"'\n]+)["']/g;
+const EXPORT = /^export\s+(?:async\s+)?(?:function|class|const|let)\s+([\w$]+)|^(?:module\.)?exports\.([\w$]+)/gm;
+/** The lock's file, the service that it needs, and an index file between them. */
+const DEPTH = 3;
+
+export const readSource = (file: string): string => onDisk(() => tryOr(() => readTextFile(file), ""));
+
+/** The file that a binding leads to, unless it belongs to Node or to a package. */
+export function findOwnFile({ specifier, from }: Omit<Binding, "exported">): string | undefined {
+  const file = tryOr(() => resolveFile(specifier, from), "");
+  return isAbsolute(file) && !IN_PACKAGE.test(file) ? file : undefined;
+}
+
+/** The pairs of a local and an exported name in a clause such as `Redis, { type A, b as c }`. */
+function readClause(clause: string): [local: string, exported: string][] {
+  const [whole = "", named = ""] = clause.replace(/\/\/.*|\btype\s+/g, "").split(/[{}]/);
+  const split = (list: string) =>
+    list.split(",").flatMap((item) => (item.trim() ? [item.trim().split(/\s+as\s+|\s*:\s*/)] : []));
+  return [
+    ...split(whole).map(([first, alias]): [string, string] => (alias ? [alias, "*"] : [first!, "default"])),
+    ...split(named).map(([first, alias]): [string, string] => [alias ?? first!, first!]),
+  ];
+}
+
+function listExports(source: string): string[] {
+  const listed = /^(?:module\.exports\s*=|export)\s*\{([^{}]*)\}/m.exec(source)?.[1]?.match(/[\w$]+/g) ?? [];
+  return [...listed, ...[...source.matchAll(EXPORT)].map(([, declared, assigned]) => (declared ?? assigned)!)];
+}
+
+const importsByFile = new Map<string, Map<string, Binding>>();
+
+/** The names that a file imports, and those that the imported files of the project export or import. The nearest one counts. */
+export function listImports(file: string): ReadonlyMap<string, Binding> {
+  return remembered(importsByFile, file, () => {
+    const bindings = new Map<string, Binding>();
+    const depths = new Map([[toRealPath(file), 1]]);
+    for (const [from, depth] of depths) {
+      const imports = [...readSource(from).matchAll(IMPORT)];
+      for (const [, clause = "", specifier = ""] of imports)
+        for (const [local, exported] of readClause(clause))
+          remembered(bindings, local, () => ({ specifier, from, exported }));
+      for (const [, , specifier = ""] of depth < DEPTH ? imports : []) {
+        const own = findOwnFile({ specifier, from });
+        if (own === undefined || depths.has(own)) continue;
+        depths.set(own, depth + 1);
+        for (const exported of listExports(readSource(own)))
+          remembered(bindings, exported, () => ({ specifier, from, exported }));
+      }
+    }
+    return bindings;
+  });
+}
+
+const toRealPath = (file: string): string => onDisk(() => tryOr(() => realpathSync(file), file));
+
+const LIBRARIES = ["ioredis", "redis", "@redis/client", "iovalkey"];
+/** Only node-redis takes the options of SET as an object. */
+const OF_NODE_REDIS = /\bNX: true|\bcondition: ["']NX/;
+const librariesByFile = new Map<string, Omit<Binding, "exported">>();
+
+function listDependencies(folder: string): string[] {
+  const path = join(folder, "package.json");
+  const { dependencies, peerDependencies, devDependencies } = Object(peekJson(path));
+  const names = Object.keys({ ...dependencies, ...peerDependencies, ...devDependencies });
+  return dirname(folder) === folder ? names : [...names, ...listDependencies(dirname(folder))];
+}
+
+/** The installed Redis library that the file imports, or else that its project depends on. Without any, Holdfast's own ioredis. */
+function findClientLibrary(from: string): Omit<Binding, "exported"> {
+  const imported = [...listImports(from).values()].map((one) => ({ ...one, specifier: packageNameOf(one.specifier) }));
+  const names = [
+    ...(OF_NODE_REDIS.test(readSource(from)) ? ["redis"] : []),
+    ...listDependencies(dirname(from)),
+    ...LIBRARIES,
+  ];
+  const library = [...imported, ...names.map((specifier) => ({ specifier, from }))].find(
+    (one) => LIBRARIES.includes(one.specifier) && findPackageFolder(one.specifier, one.from),
+  );
+  return library ?? { specifier: "ioredis", from: fileURLToPath(import.meta.url) };
+}
+
+export function openProject(file: string, loader: Loader): Project {
+  return {
+    async importName(name) {
+      const binding = listImports(file).get(name);
+      if (!binding) return undefined;
+      const module = (await loader.importFrom(binding.specifier, binding.from)) as Exports;
+      return binding.exported === "*" ? module : module[binding.exported];
+    },
+    async importClientLibrary() {
+      const { specifier, from } = remembered(librariesByFile, file, () =>
+        onDisk(() => findClientLibrary(toRealPath(file))),
+      );
+      return loader.require(specifier, from) as Exports;
+    },
+  };
+}

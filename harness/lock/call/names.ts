@@ -1,0 +1,73 @@
+// A name in `--call` means the first of these: an export of the module, a global, a supplied value, something that the module imports.
+import type { LockContext } from "../../contracts/lock-adapter.ts";
+import { didYouMean } from "../../core/config/nearest.ts";
+import type { Reference } from "./call-syntax.ts";
+import { PLACEHOLDERS } from "./parse-call.ts";
+import type { Exports, Project } from "./project.ts";
+import { config, connectClient, stub } from "./supplied.ts";
+
+const GLOBALS: Exports = {
+  Math,
+  Date,
+  JSON,
+  Number,
+  String,
+  Boolean,
+  Object,
+  Array,
+  Promise,
+  Error,
+  AbortSignal,
+  Symbol,
+  console,
+  process,
+};
+const SUPPLIED: Exports = { config, stub };
+
+/**
+ * Returns the function that gives one worker the values of a call's names. A method of the default export keeps its `this`.
+ * @throws Error if an export is not a function. The returned function throws it for an unknown name
+ */
+export function findNames(
+  references: readonly Reference[],
+  module: Exports,
+  file: string,
+  project: Project,
+): (context: LockContext) => Promise<Exports> {
+  const inner = Object(module.default) as Exports;
+  const found: Exports = {};
+  const others = new Set<string>();
+  for (const { path, isCalled } of references) {
+    const [name = "", ...members] = path;
+    const defaultByName = typeof module.default === "function" && module.default.name === name ? inner : undefined;
+    const value = module[name] ?? inner[name] ?? defaultByName ?? GLOBALS[name] ?? SUPPLIED[name];
+    if (value === undefined) {
+      others.add(name);
+      continue;
+    }
+    const target = members.reduce<unknown>((owner, member) => (owner as Exports | undefined)?.[member], value);
+    if (isCalled && typeof target !== "function")
+      throw new Error(
+        `\`${path.join(".")}\` in ${file} is not a function. Call a function or a method that the file exports`,
+      );
+    const isMethod = members.length === 0 && typeof value === "function" && value === inner[name];
+    found[name] = isMethod ? value.bind(inner) : value;
+  }
+
+  async function importName(name: string): Promise<unknown> {
+    const imported = await project.importName(name);
+    if (imported !== undefined) return imported;
+    const exported = Object.keys(module);
+    const given = [...PLACEHOLDERS, "redis", ...Object.keys(SUPPLIED)];
+    throw new Error(
+      `\`${name}\` is neither an export of ${file} (${exported.join(", ") || "it has none"}), nor imported there, ` +
+        `nor one of ${given.join(", ")}.${didYouMean(name, [...exported, ...given])}`.replace(/\.$/, ""),
+    );
+  }
+  return async (context) => {
+    const values = { ...found };
+    for (const name of others)
+      values[name] = await (name === "redis" ? connectClient(context, project) : importName(name));
+    return values;
+  };
+}

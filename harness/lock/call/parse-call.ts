@@ -1,0 +1,98 @@
+// `--call` is JavaScript. Its first statements may set up a worker, and the others run for each job.
+import { messageOf } from "../../core/errors.ts";
+import { remembered } from "../../core/remembered.ts";
+import { DEFAULT, extractInstances, type Reference, readSteps, type StepSyntax } from "./call-syntax.ts";
+import type { Exports } from "./project.ts";
+
+/** The names for which each job has a value. */
+export const PLACEHOLDERS: readonly string[] = ["name", "ttlMs", "ttlSeconds", "work", "token"];
+const CONSTANTS = ["undefined", "Infinity", "NaN"];
+const EXAMPLES = "'withLock(name, ttlMs, work)', or 'token = acquire(name, ttlMs); release(name, token)'";
+
+interface Step {
+  /** The two sources of names stay apart, because merging them for each job would take a tenth of a cycle of `--rate max`. */
+  run(ofWorker: Exports, ofJob: Exports): unknown;
+  /** The variable that gets its value. Empty if there is none. */
+  result: string;
+}
+
+export interface Call {
+  /** Runs once in each worker. */
+  setup: Step[];
+  /** Runs before each acquire, as `lock = new Lock(name)` does. */
+  preparation: Step[];
+  acquire: Step;
+  /** Absent: `acquire` takes the work, and releases the lock itself. */
+  release: Step | undefined;
+  takesTtl: boolean;
+  /** What it needs from outside: `locks.withLock`, `redis`. */
+  references: Reference[];
+}
+
+const calls = new Map<string, Call>();
+
+/** @throws Error that says what is wrong, and what to write */
+export const parseCall = (text: string): Call => remembered(calls, text, () => compileCall(text));
+
+function refuse(problem: string): never {
+  throw new Error(`${problem}. Write it like ${EXAMPLES}`);
+}
+
+const uses = (steps: readonly StepSyntax[], ...variables: string[]): boolean =>
+  steps.some(({ references }) => references.some(({ path }) => variables.includes(path[0]!)));
+
+/** @throws Error */
+function readValidSteps(text: string): StepSyntax[] {
+  let steps: StepSyntax[];
+  try {
+    steps = readSteps(text);
+  } catch (error) {
+    refuse(`it is not valid JavaScript (${messageOf(error)})`);
+  }
+  if (!steps.at(-1)?.code.includes("(")) refuse("it lacks the arguments");
+  if (!uses(steps, "name")) refuse("it does not pass `name`, the placeholder for the lock's name");
+  const earlier = steps.slice(0, -1);
+  if (uses(earlier, "work"))
+    refuse("it must have either the `work` callback or a second statement that releases the lock, not both");
+  if (uses(steps, "work")) return steps;
+  if (!uses(earlier, "name"))
+    refuse("it needs either the `work` callback or a second statement that releases the lock");
+  if (uses(steps, "token") && !uses(earlier, "token") && !earlier.some(({ result }) => result === "token"))
+    refuse("it uses `token`, but the first statement neither passes nor assigns `token`");
+  return steps;
+}
+
+function compileCall(text: string): Call {
+  const steps = readValidSteps(text);
+  const firstOfJob = steps.findIndex((step) => uses([step], ...PLACEHOLDERS) || PLACEHOLDERS.includes(step.result!));
+  const jobSteps = steps.slice(firstOfJob);
+  const varying = [...PLACEHOLDERS, ...jobSteps.map(({ result }) => result)];
+  const { instances, rest } = extractInstances(jobSteps, (variable) => !varying.includes(variable));
+
+  const ofWorker = new Set<string>();
+  const ofJob = new Set(PLACEHOLDERS);
+  const references: Reference[] = [];
+  function compile({ code, result = "", references: all }: StepSyntax, scope: Set<string>): Step {
+    const used = all.filter(({ path }) => !CONSTANTS.includes(path[0]!));
+    references.push(...used.filter(({ path }) => !ofJob.has(path[0]!) && !ofWorker.has(path[0]!)));
+    const run = toFunction(code, [...new Set(used.map(({ path }) => path[0]!))], ofJob);
+    scope.add(result);
+    return { run, result };
+  }
+  const setup = [...steps.slice(0, firstOfJob), ...instances].map((step) => compile(step, ofWorker));
+  const preparation = rest.map((step) => compile(step, ofJob));
+  const release = uses(steps, "work") ? undefined : preparation.pop();
+  const acquire = preparation.pop()!;
+  const takesTtl = uses(release ? steps.slice(0, -1) : steps, "ttlMs", "ttlSeconds");
+  return { setup, preparation, acquire, release, takesTtl, references };
+}
+
+/** @param ofJob the variables of a job, which hide those of the worker */
+function toFunction(code: string, variables: readonly string[], ofJob: ReadonlySet<string>): Step["run"] {
+  const fromWorker = variables
+    .filter((name) => !ofJob.has(name))
+    .map((name) => (name === "default" ? `default: ${DEFAULT}` : name));
+  const parameters = `{ ${fromWorker.join(", ")} }, { ${variables.filter((name) => ofJob.has(name)).join(", ")} }`;
+  // An async function adds a promise and two turns to each call.
+  return new Function(`return ${/\bawait\b/.test(code) ? "async " : ""}(${parameters}) => (${code})`)() as Step["run"];
+}

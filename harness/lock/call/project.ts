@@ -1,0 +1,69 @@
+import { realpathSync } from "node:fs";
+import { createRequire } from "node:module";
+import { sep } from "node:path";
+import { pathToFileURL } from "node:url";
+import { builtFile } from "../../core/folders.ts";
+import { loadModule } from "../../core/load-module.ts";
+import type { Loader } from "../../simulation/scene/loader.ts";
+import type { Exports, Project } from "./imports.ts";
+
+export type { Exports, Project };
+
+const BUILT = builtFile("") + sep;
+export const isOfHoldfast = (file: string): boolean => file.startsWith(BUILT);
+
+/** Node cannot link the module: it uses an alias, an import without an extension, TypeScript, or another module format. */
+const NEEDS_LOADER =
+  /^(ERR_)?MODULE_NOT_FOUND|^ERR_(UNKNOWN_FILE_EXTENSION|UNSUPPORTED_|REQUIRE_|IMPORT_A|INVALID_MODULE_SPECIFIER)|Named export|provide an export|in ES module scope|outside a module|Client Component/;
+
+/** The files that Node has loaded itself, together with everything that they import. */
+const loadedByNode = new Set<string>();
+const loaders: { own?: Promise<Loader>; ofNode?: Promise<Loader> } = {};
+
+async function createLoader(sharesAll: boolean): Promise<Loader> {
+  // Built-in workloads need no loader, and their workers start faster without it.
+  const { Loader, prepareLoader } = await import("../../simulation/scene/loader.ts");
+  await prepareLoader();
+  return new Loader({
+    isShared: (file) => sharesAll || isOfHoldfast(file) || file.includes(`${sep}node_modules${sep}`),
+    outside: (work) => work(),
+    provided: {
+      get holdfast(): unknown {
+        return createRequire(import.meta.url)(builtFile("harness/api/library.js"));
+      },
+    },
+    global: globalThis,
+  });
+}
+
+function findLoader(file: string): Promise<Loader> {
+  const kind = loadedByNode.has(file) ? "ofNode" : "own";
+  loaders[kind] ??= createLoader(kind === "ofNode");
+  return loaders[kind];
+}
+
+async function importFile(file: string): Promise<unknown> {
+  if (/\.m?js$/.test(file)) {
+    try {
+      const module: unknown = await import(pathToFileURL(file).href);
+      loadedByNode.add(file);
+      return module;
+    } catch (error) {
+      const { code, message } = Object(error);
+      if (isOfHoldfast(file) || !NEEDS_LOADER.test(`${code} ${message}`)) throw error;
+    }
+  }
+  return await (await findLoader(file)).load(realpathSync(file));
+}
+
+/** Loads a lock, a job or a queue in a real process. What Node cannot load by itself goes through the loader of simulated processes. */
+export const loadWorkload = (path: string): Promise<Exports> => loadModule(path, importFile);
+
+/** The project of a file that `loadWorkload` has loaded. */
+export function projectOf(file: string): Project {
+  const open = async () => (await import("./imports.ts")).openProject(file, await findLoader(file));
+  return {
+    importName: async (name) => await (await open()).importName(name),
+    importClientLibrary: async () => await (await open()).importClientLibrary(),
+  };
+}

@@ -1,0 +1,187 @@
+// Guesses what to pass for each parameter. The guesses only decide what is tried first: a call is suggested after it has worked.
+import { type Parameter, plain } from "./parameters.ts";
+
+export interface Situation {
+  /** The file's text, which still has the types. */
+  source: string;
+  /** The placeholders that the function may get. `name` and `work` go to one parameter each. */
+  offers: readonly ("name" | "work" | "ttl")[];
+  /** What identifies the holder, the likeliest first. */
+  tokens: readonly string[];
+  /** Expressions that build a parameter's value from the project's own classes, by the parameter's name. */
+  dependencies?: ReadonlyMap<string, string[]>;
+}
+
+/** What a parameter means, by its name in snake case. The first match counts. */
+const MEANINGS = [
+  ["listener", /^on_|error|signal$/],
+  ["keyBuilder", /^(get|make|build|to)_\w*key$|key_(fn|builder)$/],
+  ["url", /(^|_)(redis|connection)_(url|uri|string)$/],
+  [
+    "work",
+    /^(f|cb|run|runner|until|op|exec\w*)$|callback|work$|job$|task$|handler|action$|routine|operation$|critical|body|fn$|func(tion)?$|while_/,
+  ],
+  ["stub", /^log$|logg(er|ing)(_\w+)?$|(metrics|tracer|telemetry|emitter)(_service)?$/],
+  ["config", /(config|env|environment)_service$/],
+  ["options", /(opts|options?|settings|config|cfg|params|args|input|deps)$/],
+  ["delay", /delay|interval|jitter|backoff|poll|sleep|(retry|renew|heartbeat|extend)\w*_(ms|time)$/],
+  ["count", /retr|attempt|tries/],
+  ["time", /ttl|expir|(^|_)lease|duration|time|wait|(^|_)(ms|ex|px|sec|secs|seconds|millis\w*)$/],
+  [
+    "token",
+    /token|owner|holder|val(ue)?$|identi|nonce|uuid|secret|(lock|instance|request|worker|client)_id$|^(lock_)?handle$|^lock$/,
+  ],
+  ["prefix", /prefix|namespace|^type$|scope/],
+  ["name", /key|name|resource|(^|_)id$/],
+  ["redlock", /redlock/],
+  ["client", /redis|valkey|client|conn|cache|store|^(r|db|kv)$/],
+] as const;
+
+type Meaning = (typeof MEANINGS)[number][0];
+
+export function meaningOf({ name, isCalled }: Parameter): Meaning | undefined {
+  const words = name
+    .replace(/(?<=[a-z])(?=[A-Z])/g, "_")
+    .replace(/^_+/, "")
+    .toLowerCase();
+  if (name === "") return "options";
+  return MEANINGS.find(([, pattern]) => pattern.test(words))?.[0] ?? (isCalled ? "work" : undefined);
+}
+
+const NOTHING = "undefined";
+const SOME_TEXT = '"test"';
+const MAX_GUESSES = 24;
+
+/** Picks one item of each list. The combinations with the earliest items come first. */
+function combine(lists: readonly string[][]): string[][] {
+  let combinations = [{ items: [] as string[], cost: 0 }];
+  for (const list of lists) {
+    combinations = combinations
+      .flatMap(({ items, cost }) =>
+        [...new Set(list)].map((item, index) => ({ items: [...items, item], cost: cost + index })),
+      )
+      .filter(({ items }) => items.filter((item) => /\bttl(Ms|Seconds)\b(?!:)/.test(item)).length <= 1)
+      .sort((a, b) => a.cost - b.cost)
+      .slice(0, MAX_GUESSES);
+  }
+  return combinations.map(({ items }) => items);
+}
+
+/** The parameters, with the members of each options object in its place. */
+export const flatten = (parameters: readonly Parameter[]): Parameter[] =>
+  parameters.flatMap((parameter) => (meaningOf(parameter) === "options" ? flatten(parameter.members) : [parameter]));
+
+/** Lists of arguments, such as `redis, name, ttlMs, work`, the likeliest first. */
+export function guessArguments(given: readonly Parameter[], situation: Situation): string[] {
+  const { source, offers, tokens, dependencies } = situation;
+  const parameters = given.map((parameter) => withDeclaredMembers(parameter, source));
+  const all = flatten(parameters);
+  const isOptional = ({ name, hasDefault }: Parameter) =>
+    hasDefault || new RegExp(String.raw`\b${name}\?:`).test(source);
+  const find = (meaning: Meaning | undefined) => all.find((one) => meaningOf(one) === meaning);
+  const work =
+    offers.includes("work") && (all.find((one) => one.isCalled && meaningOf(one) === "work") ?? find("work"));
+  const name = offers.includes("name") && (find("name") ?? find(undefined) ?? find("prefix") ?? find("token"));
+
+  function guess(parameter: Parameter): string[] {
+    if (parameter === work) return ["work"];
+    const meaning = meaningOf(parameter);
+    if (parameter === name) {
+      const fields = [...parameter.members.map((member) => member.name), "id", "path"].map(
+        (field) => `{ ${field}: name }`,
+      );
+      const shapes = /s$/.test(parameter.name) ? ["[name]", "name"] : ["name", "[name]"];
+      const isHandle = meaning !== "name" && !offers.includes("ttl");
+      return [...(isHandle ? tokens : []), ...shapes, ...fields];
+    }
+    const required = (value: string) => (isOptional(parameter) ? [NOTHING, value] : [value]);
+    const built = dependencies?.get(parameter.name) ?? [];
+    switch (meaning) {
+      case "time":
+        return guessTime(parameter.name, offers.includes("ttl"), isOptional(parameter));
+      case "token":
+        // A lock that makes its own token must be tested with it.
+        return isOptional(parameter) && tokens[0] === "token" && offers.includes("ttl")
+          ? [NOTHING, ...tokens]
+          : [...tokens];
+      case "client":
+        return [...(isOptional(parameter) ? [NOTHING] : []), ...built, ...guessClient(parameter)];
+      case "redlock":
+        return [...built, "new Redlock([redis])"];
+      case "config":
+        return [...built, "config"];
+      case "options":
+        return parameter.members.some((member) => /^get(OrThrow)?$/.test(member.name))
+          ? ["config"]
+          : [...built, ...guessObject(parameter)];
+      case "url":
+        return required("process.env.REDIS_URL");
+      case "keyBuilder":
+        return required('(...parts) => parts.join(":")');
+      case "delay":
+        return required("100");
+      case "count":
+        return required("3");
+      case "listener":
+        return required("(error) => error").slice(0, 1);
+      case "work":
+        return [NOTHING, SOME_TEXT];
+      case "stub":
+        return required("stub");
+      default:
+        return [...built, ...required(dependencies && meaning === undefined ? "stub" : SOME_TEXT).slice(0, 1)];
+    }
+  }
+
+  function guessObject(parameter: Parameter): string[] {
+    // Where the whole object may be missing, so may each member.
+    const members = parameter.members.map((member) =>
+      Object.assign(member, { hasDefault: member.hasDefault || parameter.hasDefault }),
+    );
+    return combine(members.map(guess)).map((values) => {
+      const fields = members.flatMap(({ name: key }, index) => {
+        const value = values[index];
+        return value === NOTHING ? [] : [value === key ? key : `${key}: ${value}`];
+      });
+      if (fields.length > 0) return `{ ${fields.join(", ")} }`;
+      return isOptional(parameter) ? NOTHING : "{}";
+    });
+  }
+
+  return combine(parameters.map(guess)).map((values) =>
+    values.slice(0, values.findLastIndex((value) => value !== NOTHING) + 1).join(", "),
+  );
+}
+
+/** A function may only pass its options on. Their type then tells what they are. */
+function withDeclaredMembers(parameter: Parameter, source: string): Parameter {
+  if (meaningOf(parameter) !== "options" || parameter.name === "") return parameter;
+  const type = findTypeName(parameter.name, source);
+  const body = new RegExp(String.raw`(?:interface|type) ${type}\b[^{;]*\{([^}]*)`).exec(source)?.[1] ?? "";
+  const declared = [...body.matchAll(/(?:^|;)\s*(?:readonly )?(\w+)\??:/gm)]
+    .map(([, name]) => plain(name!))
+    .filter(({ name }) => !parameter.members.some((member) => member.name === name));
+  return { ...parameter, members: [...parameter.members, ...declared] };
+}
+
+export const findTypeName = (variable: string, source: string): string | undefined =>
+  new RegExp(String.raw`\b${variable}[?!]?: *(?:Partial<|Readonly<)?([A-Z]\w*)`).exec(source)?.[1];
+
+/** A time may be the TTL in either unit, or the longest wait. */
+function guessTime(name: string, mayBeTtl: boolean, isOptional: boolean): string[] {
+  const isInSeconds = /sec(ond)?s?$/i.test(name);
+  const ttls = isInSeconds ? ["ttlSeconds", "ttlMs"] : ["ttlMs", "ttlSeconds"];
+  const fixed = isInSeconds ? "30" : "30000";
+  return [...(mayBeTtl && !/wait|acqui/i.test(name) ? ttls : []), ...(isOptional ? [NOTHING] : []), fixed];
+}
+
+/** A client, or a service that hands one out. */
+function guessClient({ name, isCalled, members }: Parameter): string[] {
+  const accessors = members
+    .filter((member) => meaningOf(member) === "client" || /^get(OrThrow|OrNil|Instance)$/.test(member.name))
+    .filter((member) => !/^(is|(dis)?connect$)/.test(member.name))
+    .map((member) => `${member.name}: ${member.isCalled ? "() => " : ""}redis`);
+  if (isCalled || /^(get|create)/.test(name)) return ["() => redis", "redis"];
+  const shapes = /(clients|array|nodes)$/i.test(name) ? ["[redis]", "redis"] : ["redis", "[redis]"];
+  return [...(accessors.length > 0 ? [`{ ${accessors.join(", ")} }`] : []), ...shapes];
+}

@@ -1,0 +1,79 @@
+// Guesses how to build an instance of a class, with the services that its constructor needs.
+import { findOwnFile, listImports, type Project, readSource } from "../imports.ts";
+import { findTypeName, guessArguments, meaningOf, type Situation } from "./arguments.ts";
+import { isClass, readParameters, readUses } from "./parameters.ts";
+
+export interface Construction {
+  /** The statements that build what the constructor needs. */
+  before: string[];
+  /** `new Locks(redis)` */
+  code: string;
+  /** What to do with the instance before its first use: `redis = redis`, `onModuleInit()`. */
+  after: string[];
+}
+
+/** NestJS calls these on each provider. */
+const HOOKS = ["onModuleInit", "onApplicationBootstrap"];
+const MAX_DEPTH = 2;
+const MAX_CONSTRUCTIONS = 4;
+
+export const toStatements = ({ before, code, after }: Construction, variable: string): string[] => [
+  ...before,
+  `${variable} = ${code}`,
+  ...after.map((use) => `${variable}.${use}`),
+];
+
+export async function guessConstructions(
+  { name, value }: { name: string; value: unknown },
+  situation: Situation,
+  lock: { file: string; project: Project },
+  depth = 0,
+): Promise<Construction[]> {
+  const { prototype } = value as { prototype: object };
+  const parameters = readParameters(value) ?? [];
+  const injected = listInjectedFields(String(value)).filter((field) => !(field.name in prototype) && meaningOf(field));
+  const dependencies = new Map<string, string[]>();
+  const statementsByVariable = new Map<string, string[]>();
+  for (const parameter of depth < MAX_DEPTH ? [...parameters, ...injected] : []) {
+    const type = findTypeName(parameter.name, situation.source) ?? "";
+    const binding = listImports(lock.file).get(type);
+    const file = binding && findOwnFile(binding);
+    if (!file || !/redis|valkey|cache|store|lock|config|env/i.test(type)) continue;
+    const service = { name: type, value: await lock.project.importName(type).catch(() => undefined) };
+    if (!isClass(service.value)) continue;
+    const inner = { ...situation, offers: [], source: readSource(file) };
+    const codes = (await guessConstructions(service, inner, lock, depth + 1)).slice(0, 2).map((construction, index) => {
+      if (construction.before.length + construction.after.length === 0) return construction.code;
+      const variable = `the${type}${index || ""}`;
+      statementsByVariable.set(variable, toStatements(construction, variable));
+      return variable;
+    });
+    dependencies.set(parameter.name, codes);
+  }
+  const withServices = { ...situation, dependencies };
+  const after = [
+    ...injected.map(
+      (field) => `${field.name} = ${guessArguments([field], { ...withServices, offers: [] })[0] || "undefined"}`,
+    ),
+    ...HOOKS.filter((hook) => hook in prototype).map((hook) => `${hook}()`),
+  ];
+  return guessArguments(parameters, withServices)
+    .slice(0, situation.offers.length > 0 ? undefined : MAX_CONSTRUCTIONS)
+    .map((args) => {
+      const words = `${args} ${after}`.match(/\w+/g) ?? [];
+      return {
+        before: words.flatMap((word) => statementsByVariable.get(word) ?? []),
+        code: `new ${name}(${args})`,
+        after,
+      };
+    });
+}
+
+/** The fields that a class uses but never sets, because a framework injects them. A base class may set any field. */
+function listInjectedFields(source: string): ReturnType<typeof readUses>[] {
+  if (/^[^{]*\bextends\b/.test(source)) return [];
+  const used = new Set([...source.matchAll(/\bthis\.(\w+)\./g)].map(([, field]) => field!));
+  return [...used]
+    .filter((field) => !new RegExp(String.raw`\b${field} *(\?\?|\|\|)?=[^=]`).test(source))
+    .map((field) => readUses(field, source));
+}

@@ -1,0 +1,108 @@
+// Lists the objects that may have a lock's functions: the module, its exports, their instances, and what its factories return.
+import { type Exports, listImports, type Project, readSource } from "../imports.ts";
+import { flatten, guessArguments, meaningOf, type Situation } from "./arguments.ts";
+import { guessConstructions, toStatements } from "./instances.ts";
+import { isClass, readParameters } from "./parameters.ts";
+
+export interface Owner {
+  /** The statements that make it. */
+  setup: string[];
+  /** What precedes the name of a method: `locks.`. Empty for the module. */
+  prefix: string;
+  /** The object, or its prototype. */
+  value: unknown;
+  /** True: it is made for one name, so its methods take none. */
+  hasName?: boolean;
+}
+
+export interface LockFile {
+  file: string;
+  module: Exports;
+  project: Project;
+  /** Runs statements of `--call`, and returns the value of a variable after them. Undefined: they fail. */
+  evaluate(statements: readonly string[], variable: string): Promise<unknown>;
+}
+
+const FACTORY = /^(create|make|build|get|use|init)\w*(lock|mutex|lease)|factory$|^(getInstance|create|default)$/i;
+const STARTER =
+  /^(init|initiali[sz]e|connect)$|^(init|connect|set|configure|create|ensure|start)\w*(redis|client|lock(er|s|Manager|Service)|redlock)/i;
+/** A holder's id that is made once for a worker. */
+const WORKER_ID = "String(Math.random())";
+
+/** The members of an object and of its prototypes. Getters are not run. */
+export function listMembers(value: unknown): [string, unknown][] {
+  if (Object(value) !== value || value === Object.prototype || value === Function.prototype) return [];
+  // A Redis client has hundreds of methods that take a key.
+  if (Object.hasOwn(value as object, "sendCommand")) return [];
+  const own = Object.entries(Object.getOwnPropertyDescriptors(value))
+    .filter(([name]) => /^[a-z][\w$]*$/i.test(name) && !["constructor", "prototype"].includes(name))
+    .map(([name, descriptor]): [string, unknown] => [name, descriptor.value]);
+  return [...own, ...listMembers(Object.getPrototypeOf(value))];
+}
+
+export async function* listOwners(lock: LockFile): AsyncGenerator<Owner> {
+  const situation: Situation = { source: readSource(lock.file), offers: [], tokens: [WORKER_ID] };
+  const owners: Owner[] = [];
+  for await (const owner of expand({ setup: [], prefix: "", value: lock.module }, situation, lock, 0)) {
+    owners.push(owner);
+    yield owner;
+  }
+  // Many applications connect their client at startup. That changes the module for good, so it is tried last.
+  for (const owner of owners)
+    for (const start of listStarters(listMembers(owner.value), owner.prefix, situation))
+      yield { ...owner, setup: [...owner.setup, start] };
+  for (const name of listImports(lock.file).keys()) {
+    if (name === "redis" || name === "createClient" || !(STARTER.test(name) || /redis|client/i.test(name))) continue;
+    const value = await lock.project.importName(name).catch(() => undefined);
+    const connects = typeof Object(value).connect === "function";
+    for (const start of connects ? [`${name}.connect()`] : listStarters([[name, value]], "", situation))
+      yield* owners.map((owner) => ({ ...owner, setup: [start, ...owner.setup] }));
+  }
+}
+
+const listStarters = (members: readonly [string, unknown][], prefix: string, situation: Situation): string[] =>
+  members
+    .filter(([name, value]) => STARTER.test(name) && typeof value === "function")
+    .map(([name, value]) => `${prefix}${name}(${guessArguments(readParameters(value) ?? [], situation)[0]})`);
+
+async function* expand(owner: Owner, situation: Situation, lock: LockFile, depth: number): AsyncGenerator<Owner> {
+  yield owner;
+  if (depth === 2) return;
+  const isAboutLocks = ([name]: [string, unknown]) => Number(/lock|mutex|lease|promises/i.test(name));
+  // Within an export, a member such as `redlock` is a detail, and testing it would bypass the application's code.
+  const members = listMembers(owner.value).filter(([name]) => depth === 0 || name === "promises" || FACTORY.test(name));
+  for (const [member, value] of members.sort((a, b) => isAboutLocks(b) - isAboutLocks(a))) {
+    const name = (depth === 0 && member === "default" && isClass(value) && Object(value).name) || owner.prefix + member;
+    if (Object(value) !== value || Object(value).prototype instanceof Error) continue;
+    if (typeof value === "object" || isClass(value))
+      yield* expand({ ...owner, prefix: `${name}.`, value }, situation, lock, depth + 1);
+    if (typeof value !== "function" || !(isClass(value) || FACTORY.test(member))) continue;
+    const parameters = readParameters(value) ?? [];
+    const hasName = flatten(parameters).some((parameter) => meaningOf(parameter) === "name" && !parameter.hasDefault);
+    const given: Situation = hasName ? { ...situation, offers: ["name", "ttl"], tokens: ["token"] } : situation;
+    const variable = hasName ? "mutex" : "locks";
+    const ways = isClass(value)
+      ? (await guessConstructions({ name, value }, given, lock)).map((construction) =>
+          toStatements(construction, variable),
+        )
+      : guessArguments(parameters, given)
+          .slice(0, 3)
+          .map((args) => [`${variable} = ${name}(${args})`]);
+    for (const statements of ways) {
+      const setup = [...owner.setup, ...statements];
+      let made = await lock.evaluate(setup, variable);
+      if (typeof made === "function") {
+        // A factory returns either the lock's function, or another factory.
+        yield { setup: [...setup, `withLock = ${variable}`], prefix: "", value: { withLock: made }, hasName };
+        setup.push(`${variable} = ${variable}(${guessArguments(readParameters(made) ?? [], situation)[0]})`);
+        made = await lock.evaluate(setup, variable);
+      }
+      yield* expand(
+        { setup, prefix: `${variable}.`, value: made ?? value.prototype, hasName },
+        situation,
+        lock,
+        depth + 1,
+      );
+    }
+  }
+}

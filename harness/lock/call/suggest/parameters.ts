@@ -1,0 +1,78 @@
+// Reads the parameters of a function or a class from its text, and what its code does with each.
+import type * as Acorn from "acorn";
+import { tryOr } from "../../../core/try-or.ts";
+import { loadParser } from "../call-syntax.ts";
+
+export interface Parameter {
+  /** Empty for a pattern such as `{ ttl }`. */
+  name: string;
+  hasDefault: boolean;
+  isCalled: boolean;
+  /** The members that the code takes from it. */
+  members: Parameter[];
+}
+
+const OPTIONS: Acorn.Options = { ecmaVersion: "latest", checkPrivateFields: false, allowImportExportEverywhere: true };
+
+const parse = (code: string): Acorn.Expression | undefined =>
+  tryOr(() => loadParser().parseExpressionAt(code, 0, OPTIONS), undefined);
+
+export const isClass = (value: unknown): boolean =>
+  typeof value === "function" &&
+  (/^class\b/.test(Function.prototype.toString.call(value)) || Object.keys(value.prototype ?? {}).length > 0);
+
+/** Undefined: the text does not show them, as with a function that is bound, promisified or decorated. */
+export function readParameters(callable: unknown): Parameter[] | undefined {
+  const source = Function.prototype.toString.call(callable);
+  const method = parse(`({${source}})`) as Acorn.ObjectExpression | undefined;
+  let node: Acorn.AnyNode | undefined = method ? (method.properties[0] as Acorn.Property).value : parse(`(${source})`);
+  if (node?.type === "ClassExpression") {
+    const own = node.body.body.find((member) => "kind" in member && member.kind === "constructor");
+    const inherited = node.superClass ? readParameters(Object.getPrototypeOf(callable)) : [];
+    node = (own as Acorn.MethodDefinition | undefined)?.value;
+    if (!node || node.params[0]?.type === "RestElement") return inherited;
+  }
+  if (!node || !("params" in node) || node.params[0]?.type === "RestElement") return undefined;
+  return node.params.flatMap((pattern) => readPattern(pattern, source));
+}
+
+function readPattern(pattern: Acorn.Pattern, source: string): Parameter[] {
+  if (pattern.type === "Identifier") return [readUses(pattern.name, source)];
+  if (pattern.type === "AssignmentPattern")
+    return readPattern(pattern.left, source).map((parameter) => ({ ...parameter, hasDefault: true }));
+  if (pattern.type !== "ObjectPattern") return [];
+  const members = pattern.properties.flatMap((property) => {
+    if (property.type !== "Property" || property.key.type !== "Identifier") return [];
+    const { name } = property.key;
+    return readPattern(property.value, source).map((member) => ({ ...member, name }));
+  });
+  return [{ name: "", hasDefault: false, isCalled: false, members }];
+}
+
+/** What `source` does with a variable, or with a field of the same name. */
+export function readUses(name: string, source: string): Parameter {
+  const variable = String.raw`(?<![\w$])${name.replaceAll("$", "\\$")}\b`;
+  const findAll = (pattern: string) => [...source.matchAll(new RegExp(pattern, "g"))];
+  const read = findAll(String.raw`${variable}(\?)?\.(\w+)(\()?( *(?:\?\?|\|\|))?`).map(
+    ([, optional, member = "", call, fallback]) => ({
+      ...plain(member),
+      hasDefault: !!(optional ?? fallback),
+      isCalled: !!call,
+    }),
+  );
+  const destructured = findAll(String.raw`(\{[^{};]*\})\s*=\s*(\{[^{};]*\.\.\.)?${variable}(?!\.)`).flatMap(
+    ([, pattern, defaults]) => {
+      const [first] = (parse(`(${pattern}) => 0`) as Acorn.ArrowFunctionExpression | undefined)?.params ?? [];
+      // A pattern may bind the variable's own name again.
+      const members = first ? readPattern(first, source.replaceAll(pattern!, ""))[0]!.members : [];
+      return members.map((member) => ({ ...member, hasDefault: member.hasDefault || !!defaults }));
+    },
+  );
+  const members = [...destructured, ...read].filter(
+    (member, index, all) => all.findIndex((other) => other.name === member.name) === index,
+  );
+  return { name, hasDefault: false, isCalled: findAll(String.raw`${variable}(\?\.)?\(`).length > 0, members };
+}
+
+/** A parameter of which only the name is known. */
+export const plain = (name: string): Parameter => ({ name, hasDefault: false, isCalled: false, members: [] });

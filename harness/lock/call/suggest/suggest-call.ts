@@ -1,0 +1,129 @@
+// Finds a value for `--call` by trying guesses until one acquires and releases a key.
+import { GRANT_FLAGS } from "../call.ts";
+import { readSource } from "../imports.ts";
+import { type Exports, projectOf } from "../project.ts";
+import { flatten, guessArguments, meaningOf, type Situation } from "./arguments.ts";
+import { listMembers, listOwners, type Owner } from "./owners.ts";
+import { isClass, type Parameter, plain, readParameters } from "./parameters.ts";
+
+/** What happened when a call ran once, without a rival and without faults. */
+export interface CallTrial {
+  /** Why it held no key with the right name and TTL during the work. Undefined: it held one. */
+  problem?: string | undefined;
+  isReleased?: boolean;
+  /** What it passed to `$inspect`. */
+  inspected?: unknown;
+}
+
+export type TryCall = (call: string) => Promise<CallTrial>;
+
+export interface Suggestion {
+  call: string;
+  /** Present: no guess worked, and this is what the likeliest one did. */
+  problem?: string;
+}
+
+const ROUTINE = /(?<!b)lock|mutex|lease|exclusiv|synchroni[sz]|critical|guard|^(using|use|run|execute|default)$/i;
+const ACQUIRE =
+  /acquire|obtain|^(try|get|take|set|add|create|claim|wait)\w*(lock|lease|mutex)(?!ing|er)|^lock|^default$/i;
+const RELEASE = /release|unlock|dispose|^(free|remove|del|clear)\w*lock/i;
+const OTHER_JOB = /(^r|R)ead(?!y)|[sS]hared|[fF]orce|All|Many|Multi|[eE]xtend|[rR]enew|[kK]eepAlive|[hH]eartbeat|_$/;
+
+interface Method {
+  name: string;
+  /** With its owner: `locks.acquire`. */
+  path: string;
+  parameters: Parameter[] | undefined;
+}
+
+/** Undefined: nothing in the module looks like a lock. */
+export async function suggestCall(module: Exports, file: string, tryCall: TryCall): Promise<Suggestion | undefined> {
+  const evaluate = async (statements: readonly string[], variable: string) =>
+    (await tryCall([...statements, `$inspect(${variable}, name, work)`].join("; "))).inspected;
+  let likeliest: Suggestion | undefined;
+  for await (const owner of listOwners({ file, module, project: projectOf(file), evaluate })) {
+    for await (const statements of guessStatements(owner, readSource(file), tryCall)) {
+      const call = [...owner.setup, ...statements].join("; ");
+      const { problem, isReleased } = await tryCall(call);
+      if (problem === undefined && isReleased) return { call };
+      likeliest ??= { call, problem: problem ?? "it did not release its key" };
+    }
+  }
+  return likeliest;
+}
+
+async function* guessStatements(owner: Owner, source: string, tryCall: TryCall): AsyncGenerator<string[]> {
+  const methods = listMembers(owner.value)
+    .filter(([name, value]) => typeof value === "function" && !isClass(value) && !OTHER_JOB.test(name))
+    .filter(([name]) => !new RegExp(String.raw`\b(private|protected) (static )?(async )?${name}\b`).test(source))
+    .map(([name, value]): Method => ({ name, path: owner.prefix + name, parameters: readParameters(value) }))
+    // The general function has a shorter name than those that apply it to one resource.
+    .sort((a, b) => Number(takes(b, "time")) - Number(takes(a, "time")) || a.name.length - b.name.length);
+  const callsOf = ({ path, parameters }: Method, usual: string[], { offers, tokens }: Omit<Situation, "source">) =>
+    (parameters ? [parameters] : usual.map((names) => names.split(" ").map(plain)))
+      .flatMap((list) => guessArguments(list, { source, offers: owner.hasName ? offers : ["name", ...offers], tokens }))
+      .map((args) => `${path}(${args})`);
+
+  const releases = methods.filter(({ name }) => RELEASE.test(name) && !/run_?lock/i.test(name));
+  const others = methods.filter((method) => !releases.includes(method));
+  const isRoutine = (method: Method) =>
+    method.parameters ? takes(method, "work") : /with|run|using|exec/i.test(method.name);
+  for (const method of others.filter(
+    (one) => ROUTINE.test(one.name) && isRoutine(one) && !hasNodeCallback(one, source),
+  )) {
+    const usual = ["key fn", "key ttl fn", "fn key"];
+    yield* callsOf(method, usual, { offers: ["work", "ttl"], tokens: ["token"] }).map((call) => [call]);
+  }
+  for (const method of others.filter((one) => ACQUIRE.test(one.name) && !takes(one, "work"))) {
+    for (const call of callsOf(method, ["key", "key ttl"], { offers: ["ttl"], tokens: ["token"] })) {
+      const { problem, inspected } = await tryCall(
+        [...owner.setup, `lock = ${call}`, "$inspect(lock, name, work)"].join("; "),
+      );
+      const acquire = problem === undefined ? call + toGrant(inspected) : call;
+      const tokens = [...(/\btoken\b/.test(call) ? ["token"] : []), ...listTokens(inspected)];
+      const ways = [
+        ...(typeof inspected === "function" ? ["lock()"] : []),
+        ...releases.flatMap((release) => callsOf(release, ["key token", "key"], { offers: [], tokens })),
+        ...listMembers(inspected).flatMap(([name]) =>
+          RELEASE.test(name) && !OTHER_JOB.test(name) ? [`lock.${name}()`] : [],
+        ),
+        ...(Symbol.asyncDispose in Object(inspected) ? ["lock[Symbol.asyncDispose]()"] : []),
+        "lock.release()",
+      ];
+      for (const release of problem === undefined ? ways : ways.slice(0, 1))
+        yield [/(?<!\.)\block\b/.test(release) ? `lock = ${acquire}` : acquire, release];
+    }
+  }
+}
+
+const takes = ({ parameters = [] }: Method, meaning: ReturnType<typeof meaningOf>): boolean =>
+  flatten(parameters).some((parameter) => meaningOf(parameter) === meaning);
+
+/** True: the last parameter gets an error or a result, and is not the work. */
+const hasNodeCallback = ({ parameters }: Method, source: string): boolean =>
+  new RegExp(String.raw`\b${parameters?.at(-1)?.name || "callback"}\((err|null,)`).test(source) &&
+  parameters !== undefined;
+
+const accessorOf = (field: string): string => (/^\d/.test(field) ? `[${field}]` : `.${field}`);
+
+/** What may identify the holder in the result of an acquire. */
+function listTokens(result: unknown): string[] {
+  const fields = typeof result === "object" ? Object.entries(result ?? {}) : [];
+  return [
+    "lock",
+    ...fields.filter(([, value]) => value && value !== true).map(([field]) => `lock${accessorOf(field)}`),
+  ];
+}
+
+/** Code that makes the result of an acquire falsy when it is refused, judged by the result of a successful one. */
+function toGrant(result: unknown): string {
+  const isYes = (value: unknown) =>
+    typeof value === "string" && value !== "OK" && GRANT_FLAGS.includes(value.toLowerCase());
+  if (result === undefined) return ".then(() => true)";
+  if (isYes(result)) return `.then((result) => result === "${result}")`;
+  if (typeof result !== "object" || GRANT_FLAGS.some((flag) => Object(result)[flag] === true)) return "";
+  const [field, value] = Object.entries(result ?? {}).find(([, one]) => one === true || isYes(one)) ?? [];
+  return field === undefined
+    ? ""
+    : `.then((result) => result?.${accessorOf(field).replace(".", "")} === ${JSON.stringify(value)} && result)`;
+}

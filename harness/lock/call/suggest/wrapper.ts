@@ -1,0 +1,47 @@
+import { dirname, relative, resolve } from "node:path";
+import { DEFAULT, readSteps } from "../call-syntax.ts";
+import { type Exports, listImports } from "../imports.ts";
+import { PLACEHOLDERS } from "../parse-call.ts";
+
+export const WRAPPER_CALL = "withLock = setUp(redis, config, stub); withLock(name, ttlMs, work)";
+
+/** Writes a call as a module for the lock's folder, in which the user can complete it. `WRAPPER_CALL` runs that module. */
+export function writeWrapper(call: string, module: Exports, file: string): string[] {
+  const steps = readSteps(call);
+  const namesOf = ({ references }: (typeof steps)[number]) => references.map(({ path }) => path[0]!);
+  const names = new Set(steps.flatMap(namesOf));
+  const near = (path: string) => relative(dirname(file), path).replace(/^(?!\.\.)/, "./");
+  const imports = [...names].flatMap((name) => {
+    if (name === "default") return [`import ${DEFAULT} from "${near(file)}";`];
+    if (name in module) return [`import { ${name} } from "${near(file)}";`];
+    if (name === Object(module.default).name) return [`import ${name} from "${near(file)}";`];
+    const binding = ["redis", "config"].includes(name) ? undefined : listImports(file).get(name);
+    if (!binding) return [];
+    const { specifier, from, exported } = binding;
+    const source = specifier.startsWith(".") ? near(resolve(dirname(from), specifier)) : specifier;
+    return [`import { ${exported === name ? name : `${exported} as ${name}`} } from "${source}";`];
+  });
+  const lines = steps.map(
+    ({ code, result }) =>
+      `${result ? `const ${result} = ` : ""}${/^new |^[\w.]+ = /.test(code) ? "" : "await "}${code};`,
+  );
+  const job = lines.splice(steps.findIndex((step) => namesOf(step).some((name) => PLACEHOLDERS.includes(name))));
+  if (!names.has("work"))
+    job.splice(
+      -2,
+      2,
+      `const lock = await ${steps.at(-2)!.code};`,
+      `if (lock) await work().finally(() => ${steps.at(-1)!.code});`,
+    );
+  if (names.has("token")) job.unshift("const token = crypto.randomUUID();");
+  if (names.has("ttlSeconds")) job.unshift("const ttlSeconds = Math.ceil(ttlMs / 1000);");
+  return [
+    ...imports,
+    "export async function setUp(redis, config, stub) {",
+    ...lines.map((line) => `  ${line}`),
+    "  return async (name, ttlMs, work) => {",
+    ...job.map((line) => `    ${line}`),
+    "  };",
+    "}",
+  ];
+}

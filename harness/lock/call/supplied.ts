@@ -1,0 +1,57 @@
+// What `--call` can pass to a lock in place of the application's own objects.
+import type { EventEmitter } from "node:events";
+import { ioredisOptions, type LockContext } from "../../contracts/lock-adapter.ts";
+import { withinTime } from "../../core/waiting.ts";
+import type { Project } from "./project.ts";
+
+type Client = EventEmitter & { connect?(): Promise<unknown> };
+
+/** A worker that restarts during an outage begins without a connection after this time. */
+const CONNECT_LIMIT_MS = 1_000;
+const ignore = (): void => {};
+
+/** `redis`: a client of the project's own library, with that library's defaults. */
+export async function connectClient(context: LockContext, project: Project): Promise<Client> {
+  const library = await project.importClientLibrary();
+  const options = ioredisOptions(context.nodes[0]!, context);
+  let client: Client;
+  if ("Cluster" in library) {
+    client = new (library.default as new (options: object) => Client)(options);
+  } else {
+    const { host, port, localAddress, tls, db } = options;
+    // node-redis 3 takes the options of ioredis, and connects by itself.
+    const socket = { host, port, localAddress, tls: tls !== undefined, ...tls };
+    client = (library.createClient as (options: object) => Client)({ ...options, socket, database: db });
+    client.connect?.().catch(ignore);
+  }
+  const ready = new Promise<void>((resolve) => client.on("error", ignore).once("ready", resolve));
+  await withinTime(CONNECT_LIMIT_MS, ready, ignore);
+  return client;
+}
+
+/** `stub`: has every method, and does nothing. It replaces a logger or a metrics client. */
+export const stub: unknown = new Proxy(ignore, {
+  get(_, name) {
+    if (name === Symbol.toPrimitive) return () => "stub";
+    return name === "then" || typeof name === "symbol" ? undefined : stub;
+  },
+  apply: () => stub,
+});
+
+/** `redis.url`, `redisUrl` and `REDIS_URL` all mean the variable REDIS_URL. */
+const variableOf = (key: string): string => key.replace(/\W|(?<=[a-z])(?=[A-Z])/g, "_").toUpperCase();
+
+/** `config`: reads environment variables through the methods of NestJS's ConfigService. */
+export const config = {
+  get(key: string, fallback?: unknown): unknown {
+    const { REDIS_URL: url, REDIS_HOST: host, REDIS_PORT: port } = process.env;
+    if (key === "redis") return { url, host, port: Number(port) };
+    // `{ infer: true }` is an option for the type checker, and not a default.
+    return process.env[variableOf(key)] ?? (Object(fallback).infer ? undefined : fallback);
+  },
+  getOrThrow(key: string, fallback?: unknown): unknown {
+    const value = config.get(key, fallback);
+    if (value === undefined) throw new TypeError(`the setting ${key} is missing. Set the variable ${variableOf(key)}`);
+    return value;
+  },
+};

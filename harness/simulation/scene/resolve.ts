@@ -1,0 +1,105 @@
+// Finds the file that an import means, for simulated and real processes alike.
+import { existsSync, realpathSync } from "node:fs";
+import { createRequire, isBuiltin } from "node:module";
+import { delimiter, dirname, join, resolve as resolvePath } from "node:path";
+import { fileURLToPath, pathToFileURL } from "node:url";
+import { createJiti } from "jiti";
+import { onDisk } from "../../core/disk.ts";
+import { UsageError } from "../../core/errors.ts";
+import { builtFile } from "../../core/folders.ts";
+import { remembered } from "../../core/remembered.ts";
+import { readTextFile } from "../../core/text-file.ts";
+import { tryOr } from "../../core/try-or.ts";
+import { listAliasTargets } from "./tsconfig.ts";
+import { findPackageFolder, IN_PACKAGE, listWorkspaceSources, packageNameOf } from "./workspace-sources.ts";
+
+export const TYPESCRIPT = /\.[cm]?tsx?$/;
+const jiti = createJiti(import.meta.url, { alias: { holdfast: builtFile("harness/api/library.js") }, fsCache: false });
+/** What the names in the files of one folder lead to. */
+type Resolved = Map<string, string | Error>;
+const resolvedInFolder = new Map<string, Resolved>();
+const resolvedInFile = { import: new Map<string, Resolved>(), require: new Map<string, Resolved>() };
+
+/** A large service asks ten thousand times at each start. So this builds no key once it knows a file. */
+const findResolved = (from: string, way: "import" | "require"): Resolved =>
+  remembered(resolvedInFile[way], from, () => remembered(resolvedInFolder, `${way} ${dirname(from)}`, () => new Map()));
+
+/** The file that a module means by a name. Packages are also looked for in the working folder, because a shipped simulation lies elsewhere. */
+export function resolveFile(name: string, from: string, way: "import" | "require" = "import"): string {
+  const file = remembered(findResolved(from, way), name, () => {
+    for (const parent of /^[./]/.test(name) ? [from] : [from, join(process.cwd(), "package.json")]) {
+      const found = onDisk(() => findFile(name, parent, way, from));
+      if (found) return found;
+    }
+    const builtin = name.startsWith("#") && onDisk(() => findImportedBuiltin(name, from, way));
+    if (builtin) return builtin;
+    const advice = onDisk(() => adviseOnMissing(name, from));
+    const error = new UsageError(`Cannot find module '${name}', which ${from} imports.${advice}`);
+    return Object.assign(error, { code: way === "import" ? "ERR_MODULE_NOT_FOUND" : "MODULE_NOT_FOUND" });
+  });
+  if (file instanceof Error) throw file;
+  return file;
+}
+
+/** @param importer the file with the import, which decides whether aliases apply */
+function findFile(name: string, parent: string, way: "import" | "require", importer: string): string | undefined {
+  const byRequire = (target: string) => createRequire(parent).resolve(target);
+  const byImport = (target: string) => {
+    const url = jiti.esmResolve(target, { parentURL: pathToFileURL(parent).href, conditions: ["node", way] });
+    return realpathSync(fileURLToPath(url));
+  };
+  function findFirst(targets: readonly string[]): string | undefined {
+    for (const target of targets) {
+      for (const find of way === "import" ? [byImport, byRequire] : [byRequire, byImport]) {
+        const file = tryOr(() => find(target), undefined);
+        if (file && !/\.d\.[cm]?ts$/.test(file)) return file;
+      }
+    }
+    return undefined;
+  }
+  const isTypeScript = TYPESCRIPT.test(importer);
+  if (/^[./]/.test(name) || (IN_PACKAGE.test(importer) && !isTypeScript)) return findFirst([name]);
+  // An installed package comes first, because compiled code gets it whatever tsconfig.json says.
+  return (
+    findFirst([name]) ?? findFirst(listAliasTargets(name, parent)) ?? findFirst(listWorkspaceSources(name, parent))
+  );
+}
+
+/** The `imports` of a package.json may lead to a module of Node. The resolvers fail at that, because it is no file. */
+function findImportedBuiltin(name: string, from: string, way: "import" | "require"): string | undefined {
+  const folder = dirname(from);
+  const manifest = join(folder, "package.json");
+  if (!existsSync(manifest)) return folder === from ? undefined : findImportedBuiltin(name, folder, way);
+  let target: unknown = JSON.parse(readTextFile(manifest)).imports?.[name];
+  while (target instanceof Object)
+    target = Object.entries(target).find(([condition]) => ["node", way, "default"].includes(condition))?.[1];
+  return isBuiltin(String(target)) ? String(target) : undefined;
+}
+
+function adviseOnMissing(name: string, from: string): string {
+  const packageName = packageNameOf(name);
+  const isPackage = !/^[./]/.test(name);
+  if (isPackage && !findPackageFolder(name, from))
+    return TYPESCRIPT.test(from)
+      ? " Install it. If tsconfig.json maps this import to a file, check that the file exists."
+      : " Install it.";
+  if (isPackage) return ` ${packageName} is installed, but lacks that file. Check its version, or install it again.`;
+  return IN_PACKAGE.test(from) ? " Run the step that builds or generates this part of the package." : "";
+}
+
+/** Node also looks for a package in the folders of the NODE_PATH of the present process. */
+export function resolveInProcess(name: string, from: string, way: "import" | "require"): string {
+  try {
+    return resolveFile(name, from, way);
+  } catch (error) {
+    const folders = /^[./]/.test(name) ? [] : (process.env.NODE_PATH?.split(delimiter).filter(Boolean) ?? []);
+    for (const folder of folders) {
+      try {
+        return resolveFile(resolvePath(folder, name), from, "require");
+      } catch {
+        // The next folder may have it.
+      }
+    }
+    throw error;
+  }
+}

@@ -1,0 +1,32 @@
+import { currentSimulation } from "../time/current-simulation.ts";
+
+type Globals = Map<PropertyKey, unknown>;
+
+/** What the running process has added to `globalThis`. Holdfast's own processes add nothing. */
+const currentGlobals = (): Globals | undefined => (currentSimulation().time.current as { globals?: Globals }).globals;
+
+const separated = new Set<PropertyKey>();
+
+/** Gives each simulated process its own value of a global variable. */
+export function separateGlobal(name: PropertyKey): void {
+  separated.add(name);
+  Object.defineProperty(globalThis, name, {
+    get: () => currentGlobals()?.get(name),
+    set: (next) => currentGlobals()?.set(name, next),
+    configurable: true,
+  });
+}
+
+/** `globalThis` for the user's files. A new property, such as a client that is kept there, belongs to the process that sets it. */
+export const ownGlobals: object = new Proxy(globalThis, {
+  get: (target, name) => (name === "globalThis" || name === "global" ? target : Reflect.get(target, name)),
+  has: (target, name) => (separated.has(name) ? (currentGlobals()?.has(name) ?? false) : name in target),
+  set(target, name, value) {
+    if (!(name in target)) separateGlobal(name);
+    return Reflect.set(target, name, value);
+  },
+  deleteProperty(target, name) {
+    currentGlobals()?.delete(name);
+    return separated.has(name) || Reflect.deleteProperty(target, name);
+  },
+});

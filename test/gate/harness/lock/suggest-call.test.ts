@@ -1,0 +1,91 @@
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { startStubRedis } from "../../../../harness/commands/module-probe/stub-redis.ts";
+import { createCallTester } from "../../../../harness/commands/module-probe/try-call.ts";
+import { loadWorkload } from "../../../../harness/lock/call/project.ts";
+import { suggestCall } from "../../../../harness/lock/call/suggest/suggest-call.ts";
+import { isInLargePackage } from "../../../../harness/lock/virtual/large-packages.ts";
+import { CORE, writeProject } from "../../../fixtures/locks/application/project.ts";
+
+const STORE = "export class RedisStore { constructor(private redis) {} onModuleInit() { this.ready = this.redis; } }";
+
+async function suggest(source: string) {
+  const file = join(writeProject({ "lock.ts": source + CORE, "store.ts": STORE }), "lock.ts");
+  const module = await loadWorkload(file);
+  return await suggestCall(module, file, createCallTester(module, file, await startStubRedis()));
+}
+
+test.each([
+  ["withLock(redis, name, ttlMs, work)", "export const withLock = (redis, key, ttl, fn) => hold(redis, key, ttl, fn);"],
+  [
+    "withLock(redis, name, ttlSeconds, work)",
+    "export const withLock = (redis, key, ttl, fn) => hold(redis, key, ttl * 1000, fn);",
+  ],
+  [
+    "withLock(redis, name, work)",
+    "export const withLock = (redis, key, fn, timeout = 5) => hold(redis, key, 9000, fn);",
+  ],
+  [
+    "withLock(redis, name, work, { ttl: ttlMs })",
+    "export function withLock(redis, key, fn, options = {}) { const { ttl = 5, retries } = options; return hold(redis, key, ttl, fn); }",
+  ],
+  [
+    "locks = new Locks({ getClient: () => redis }, stub); locks.run(name, work)",
+    `export class Locks {
+      constructor(private redisService, private logger) {}
+      run(key, task) { this.logger.child({}).info(key); return hold(this.redisService.getClient(), key, 9000, task); }
+    }`,
+  ],
+  [
+    "theRedisStore = new RedisStore(redis); theRedisStore.onModuleInit(); locks = new Locks(theRedisStore, config); locks.run(name, work)",
+    `import type { RedisStore } from "./store";
+    export class Locks {
+      constructor(private store: RedisStore, private configService) {}
+      run(key, task) { return hold(this.store.ready, key, this.configService.get("lock.ttl", 9000), task); }
+    }`,
+  ],
+  [
+    "mutex = new Mutex(redis, name, ttlMs); mutex.acquire().then(() => true); mutex.release()",
+    `export class Mutex {
+      constructor(private redis, private key, private ttl) {}
+      async acquire() { if (!(await take(this.redis, this.key, "me", this.ttl))) throw new Error("busy"); }
+      release() { return free(this.redis, this.key, "me"); }
+    }`,
+  ],
+  [
+    "lock = acquire(redis, name).then((result) => result?.won === true && result); release(redis, name, lock.secret)",
+    `export const acquire = async (redis, key) => ({ won: await take(redis, key, "me", 9000), secret: "me" });
+    export const release = (redis, key, token) => free(redis, key, token);`,
+  ],
+  [
+    "init(redis); withLock(name, work)",
+    "let mine; export function init(client) { mine = client; } export const withLock = (key, fn) => hold(mine, key, 9000, fn);",
+  ],
+  [
+    "locks = createLocker(() => redis); locks.runExclusive({ key: name, fn: work })",
+    "export const createLocker = (getRedis) => ({ runExclusive: ({ key, fn }) => hold(getRedis(), key, 9000, fn) });",
+  ],
+  [
+    "lock = tryLock(redis, name, ttlMs); lock()",
+    `import type { RedisClientType } from "redis";
+    export const tryLock = async (client, key, ms) => (await client.set(key, "1", { NX: true, PX: ms })) && (() => client.del(key));`,
+  ],
+])("suggests %s", async (call, source) => {
+  expect(await suggest(source)).toEqual({ call });
+});
+
+test("a module without a lock gets no suggestion", async () => {
+  expect(await suggest("export const add = (a, b) => a + b;")).toBeUndefined();
+});
+
+test.each([
+  [10_000, {}, false],
+  [1_000_000, {}, true],
+  [1_000_000, { ioredis: "5" }, false],
+])("a package of %d bytes that needs %j outlasts its process: %s", (bytes, peerDependencies, lasts) => {
+  const folder = writeProject({
+    "node_modules/some/package.json": JSON.stringify({ peerDependencies }),
+    "node_modules/some/lib/index.js": " ".repeat(bytes),
+  });
+  expect(isInLargePackage(join(folder, "node_modules/some/lib/index.js"))).toBe(lasts);
+});

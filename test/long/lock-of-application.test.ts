@@ -1,0 +1,75 @@
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import { expect, test } from "vitest";
+import { CORE, writeProject } from "../fixtures/locks/application/project.ts";
+import { bin } from "../support/run-harness.ts";
+
+const SEARCH = "--schedules 5 --seed 1";
+const run = (command: string, cwd: string) =>
+  execa(command.replace("npx harness", `"${process.execPath}" "${bin}"`), {
+    cwd,
+    shell: true,
+    all: true,
+    reject: false,
+  });
+const commandIn = (output: string) => /npx harness .*/.exec(output)?.[0] ?? expect.fail(output);
+
+const CLIENT = 'new (require("ioredis"))().on("error", () => {})';
+/** Each of its three clients would be stale in the next process, if processes shared globals or packages. */
+const MONOREPO = {
+  "tsconfig.json": '{ "extends": ["not-installed", "./config/base.json"] }',
+  "config/base.json": '{ "compilerOptions": { "experimentalDecorators": true, "paths": { "@/*": ["../src/*"] } } }',
+  "src/client.cjs": `exports.onGlobal = globalThis.appRedis ??= ${CLIENT};`,
+  "node_modules/pool/package.json": "{}",
+  "node_modules/pool/index.js": `let one; exports.inVariable = () => (one ??= ${CLIENT}); exports.inGlobal = () => (global.pooled ??= ${CLIENT});`,
+  "packages/core/package.json": '{ "main": "dist/index.js" }',
+  "packages/core/src/index.ts": `${CORE} export { hold };`,
+  "src/lock.ts": `
+    import "server-only";
+    import { Inject, Injectable } from "@nestjs/common";
+    import { hold } from "core";
+    import pino from "pino";
+    import { inGlobal, inVariable } from "pool";
+    import { onGlobal } from "@/client.cjs";
+    const logger = pino({ transport: { target: "pino/file" } });
+    @Injectable()
+    export class Locks {
+      constructor(@Inject("REDIS") private readonly redis) {}
+      async onModuleInit() { await Promise.all([onGlobal, inVariable(), inGlobal()].map((client) => client.ping())); }
+      run(key: string, ttl: number, task) { logger.info("LOGGED"); return hold(this.redis, key, ttl, task); }
+    }`,
+};
+
+test("the suggested command passes a provider in a monorepo, in virtual time and on real processes", async () => {
+  const cwd = writeProject(MONOREPO);
+  const first = await run("npx harness explore --lock ./src/lock.ts", cwd);
+  expect(first.exitCode).toBe(64);
+  const searched = await run(`${commandIn(first.all)} ${SEARCH}`, cwd);
+  expect(searched.all).toMatch(/PASSED .* schedules/);
+  expect(searched.all.split("LOGGED").length).toBeLessThan(20);
+  const real = await run(commandIn(first.all).replace("explore", "matrix --scenario same-key --seed 1"), cwd);
+  expect(real.exitCode, real.all).toBe(0);
+});
+
+test("a call that does not fit is refused with one that does", async () => {
+  const cwd = writeProject({ "lock.mjs": `${CORE} export const withLock = hold;` });
+  const { all, exitCode } = await run(
+    "npx harness explore --lock ./lock.mjs --call 'withLock(name, ttlMs, work)'",
+    cwd,
+  );
+  expect([exitCode, commandIn(all)]).toEqual([64, expect.stringContaining("'withLock(redis, name, ttlMs, work)'")]);
+});
+
+test("a printed wrapper passes once its argument is corrected", async () => {
+  const cwd = writeProject({
+    "lock.mjs": `${CORE} export function withLock(redis, key, region, fn) {
+      if (region !== "eu") throw new Error("unknown region");
+      return hold(redis, key, 9000, fn);
+    }`,
+  });
+  const { all } = await run("npx harness explore --lock ./lock.mjs", cwd);
+  expect(all).toContain('it threw "unknown region"');
+  writeFileSync(join(cwd, "holdfast-lock.mts"), all.split("\n\n")[1]!.replace('"test"', '"eu"'));
+  expect((await run(`${commandIn(all)} ${SEARCH}`, cwd)).all).toMatch(/PASSED .* schedules/);
+});
