@@ -188,5 +188,5 @@ function howLoadingEnds(exitCode: string, loop: string, waitedS: number | undefi
   }
   if (exitCode === UNSETTLED_AWAIT) return `${hangs} it has a top-level await that never resolves`;
   const how = exitCode === "" ? "a signal to its process group" : `exit code ${exitCode}`;
-  return `exits its process while loading (${how}). Look for a call to process.exit that runs on import`;
+  return `exits its process while loading (${how}). Look for a call to process.exit that runs on import, such as a check of environment variables`;
 }

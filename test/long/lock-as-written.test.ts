@@ -123,8 +123,10 @@ test("the API takes the call, and the test that it writes fails until the lock i
   expect(mended.exitCode, mended.all).toBe(0);
 });
 
-test("a module with several addresses is refused", async () => {
-  const { all, exitCode } = await harness([...search, ...withLock], { servers: 2 });
+test("a module with several addresses is refused only if it uses them", async () => {
+  expect((await harness([...search, ...withLock], { servers: 2 })).exitCode).toBe(0);
+  const usesBoth = withLock.with(-1, "other.get(name); withLock(name, ttlMs, work)");
+  const { all, exitCode } = await harness([...search, ...usesBoth], { servers: 2 });
   expect(all).toMatch(/several addresses.*Write an adapter/s);
   expect(exitCode).toBe(64);
 });

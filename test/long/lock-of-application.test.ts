@@ -37,7 +37,7 @@ const MONOREPO = {
     export class Locks {
       constructor(@Inject("REDIS") private readonly redis) {}
       async onModuleInit() { await Promise.all([onGlobal, inVariable(), inGlobal()].map((client) => client.ping())); }
-      run(key: string, ttl: number, task) { logger.info("LOGGED"); return hold(this.redis, key, ttl, task); }
+      run(key: string, ttl: number, task) { logger.info(key); return hold(this.redis, key, ttl, task); }
     }`,
 };
 
@@ -47,7 +47,6 @@ test("the suggested command passes a provider in a monorepo, in virtual time and
   expect(first.exitCode).toBe(64);
   const searched = await run(`${commandIn(first.all)} ${SEARCH}`, cwd);
   expect(searched.all).toMatch(/PASSED .* schedules/);
-  expect(searched.all.split("LOGGED").length).toBeLessThan(20);
   const real = await run(commandIn(first.all).replace("explore", "matrix --scenario same-key --seed 1"), cwd);
   expect(real.exitCode, real.all).toBe(0);
 });

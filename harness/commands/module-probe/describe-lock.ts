@@ -74,6 +74,6 @@ const isMisuse = (error: unknown): boolean =>
 
 /** Many applications check their settings on import, and leave it to their framework to read `.env`. */
 export function withLoadAdvice(message: string): string {
-  if (!/\benv(ironment)?\b|process\.exit/i.test(message) || message.includes("Cannot find module")) return message;
+  if (!/\benv(ironment)?\b/i.test(message) || message.includes("Cannot find module")) return message;
   return `${message.replace(/\.$/, "")}. If it needs environment variables, export them first: set -a; . ./.env`;
 }

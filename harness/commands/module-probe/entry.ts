@@ -33,7 +33,7 @@ if (options) {
     given,
     isAdapter: call === undefined && !commandToAdvise,
     sharesProcess: false,
-    onOwnAddress: watchOwnAddresses(path, (flaw) => void say({ flaw })),
+    onUse: watchOwnAddresses(path, (flaw) => void say({ flaw })),
   });
 }
 if (files === "memory") (await import("./files-in-memory.ts")).keepFilesInMemory();
@@ -44,6 +44,8 @@ const module = await withinWait(
     if (options) await say({ description: { refusal: `--lock: ${withLoadAdvice(messageOf(error))}` } });
   }),
 );
+// An application may check its settings a moment after it has loaded, and exit.
+if (options && module) await setImmediate();
 await say(module === LATE ? "still waits" : "came back");
 if (module && module !== LATE && options) {
   if (commandToAdvise) {

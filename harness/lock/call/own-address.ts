@@ -10,8 +10,13 @@ export function offerAddress(): () => void {
   };
 }
 
+const BEYOND_HANDSHAKE = /\*\d+\r\n\$\d+\r\n(?!(hello|auth|select|client|info|ping|script|p?subscribe|quit)\r)/i;
+
+/** False: a client only sets its connection up. A lock's module often imports idle clients of a cache or a database. */
+export const usesKeys = (written: string): boolean => BEYOND_HANDSHAKE.test(written);
+
 /**
- * Returns the function that notes each address of Redis that a module has chosen itself. All lead to one server, and a lock that
+ * Returns the function that notes each address of its own at which a module uses keys. All lead to one server, and a lock that
  * counts on several would be judged wrongly.
  * @param refuse gets a sentence without a full stop, at the second address
  */

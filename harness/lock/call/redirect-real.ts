@@ -9,7 +9,7 @@ import { REDIS_PORTS } from "../../redis/default-address.ts";
 import { addressIn } from "../../simulation/real/redirect.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
 import type { LoginRelay } from "./login-relay.ts";
-import { offerAddress } from "./own-address.ts";
+import { offerAddress, usesKeys } from "./own-address.ts";
 
 type Address = Pick<LockNode, "host" | "port">;
 
@@ -23,7 +23,9 @@ interface Redirection {
   isAdapter: boolean;
   /** True: a job or a queue of the user runs here too, and keeps its servers. Only what `asLock` starts is redirected. */
   sharesProcess: boolean;
-  onOwnAddress(host: string, port: number): void;
+  onOwnAddress?(): void;
+  /** A redirected connection has sent its first command for a key. */
+  onUse(host: string, port: number): void;
 }
 
 const REDIS_PACKAGE = /node_modules[/\\](@redis|ioredis|iovalkey|redis\d*)[/\\]/;
@@ -41,8 +43,9 @@ export function redirectLock(redirection: Redirection): void {
   const stopIntercepting = interceptConnect(net.Socket.prototype, (socket, destination) => {
     if (!isOwnAddress([destination], redirection)) return undefined;
     const { host, port } = addressIn([destination]);
-    // The module may also import a client of a database, which is no second Redis.
-    if (isRedisClient(port)) redirection.onOwnAddress(host, port);
+    redirection.onOwnAddress?.();
+    // `connect` resets the socket's `write`.
+    process.nextTick(watchFirstUse, socket, () => redirection.onUse(host, port));
     redirection.relay?.admit(socket);
     return { to: { family: undefined, lookup: undefined, ...redirection.to } };
   });
@@ -76,10 +79,18 @@ function isOwnAddress(args: readonly unknown[], { to, given, isAdapter, sharesPr
   const isSame = (other: Address) =>
     other.port === port && (other.host === host || (LOCAL.test(other.host) && LOCAL.test(host)));
   if (isSame(to) || given.some(isSame)) return false;
-  return !isAdapter || isRedisClient(port);
+  return !isAdapter || REDIS_PORTS.has(port) || REDIS_PACKAGE.test(callers());
 }
 
-const isRedisClient = (port: number): boolean => REDIS_PORTS.has(port) || REDIS_PACKAGE.test(callers());
+function watchFirstUse(socket: net.Socket, onUse: () => void): void {
+  socket.write = (...args: unknown[]) => {
+    if (usesKeys(String(args[0]))) {
+      Reflect.deleteProperty(socket, "write");
+      onUse();
+    }
+    return Reflect.apply(net.Socket.prototype.write, socket, args);
+  };
+}
 
 /** The usual ten frames may end within Node. */
 function callers(): string {

@@ -1,6 +1,7 @@
 import type { Listener, VirtualNetwork } from "../../simulation/net/network.ts";
 import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
 import { isResp } from "../../traffic/link.ts";
+import { usesKeys } from "./own-address.ts";
 
 /** The processes whose connections are redirected, each with the function that is told of its addresses. */
 export type RedirectedProcesses = Map<VirtualProcess, (host: string, port: number) => void>;
@@ -20,19 +21,23 @@ export function redirectInNetwork(network: VirtualNetwork, redisPort: number): R
 }
 
 /** Only the first bytes show that a client means Redis. Any other connection is reset. */
-function onlyForRedisClients(redis: Listener, network: VirtualNetwork, onRedisClient: () => void): Listener {
+function onlyForRedisClients(redis: Listener, network: VirtualNetwork, onUse: () => void): Listener {
   return {
     process: redis.process,
     accept(client) {
       const server = redis.accept(client);
       let speaksResp: boolean | undefined;
+      let isUsed = false;
       return {
         process: server.process,
         receive(bytes) {
           if (speaksResp === undefined) {
             speaksResp = isResp(bytes);
-            if (speaksResp) onRedisClient();
-            else network.send({ lastNs: 0 }, client.process, () => client.lost());
+            if (!speaksResp) network.send({ lastNs: 0 }, client.process, () => client.lost());
+          }
+          if (!isUsed && usesKeys(String(bytes))) {
+            isUsed = true;
+            onUse();
           }
           if (speaksResp) server.receive(bytes);
         },

@@ -10,7 +10,7 @@ import type { QueueModule } from "../../contracts/queue.ts";
 import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltIn } from "../../core/folders.ts";
-import { exportedFunction, loadModule } from "../../core/load-module.ts";
+import { exportedFunction } from "../../core/load-module.ts";
 import { type Destination, type Diversion, interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 import { keepSecret } from "../../core/secrets.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
@@ -86,9 +86,9 @@ export class LockWorker {
       given: [...lockNodes, queueNode, witnessNode, ...others],
       isAdapter: callIn(arm.lock.options) === undefined,
       sharesProcess: !isBuiltIn(plan.job) || !isBuiltIn(plan.queue),
-      onOwnAddress: (...address) => {
+      onUse: noteAddress,
+      onOwnAddress: () => {
         this.hasOwnClient = true;
-        noteAddress(...address);
       },
     });
     const workloads = await loadWorkloads(assignment);

@@ -105,7 +105,7 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
           ? [NOTHING, ...tokens]
           : [...tokens];
       case "client":
-        return [...(isOptional(parameter) ? [NOTHING] : []), ...built, ...guessClient(parameter)];
+        return [...(isOptional(parameter) ? [NOTHING] : []), ...built, ...guessClient(parameter, built.length > 0)];
       case "redlock":
         return [...built, "new Redlock([redis])"];
       case "config":
@@ -175,13 +175,13 @@ function guessTime(name: string, mayBeTtl: boolean, isOptional: boolean): string
   return [...(mayBeTtl && !/wait|acqui/i.test(name) ? ttls : []), ...(isOptional ? [NOTHING] : []), fixed];
 }
 
-/** A client, or a service that hands one out. */
-function guessClient({ name, isCalled, members }: Parameter): string[] {
+/** A client, or a service that hands one out. @param isOwnClass true: a client would only seem to fit, since its `set` takes other options */
+function guessClient({ name, isCalled, members }: Parameter, isOwnClass: boolean): string[] {
   const accessors = members
     .filter((member) => meaningOf(member) === "client" || /^get(OrThrow|OrNil|Instance)$/.test(member.name))
     .filter((member) => !/^(is|(dis)?connect$)/.test(member.name))
     .map((member) => `${member.name}: ${member.isCalled ? "() => " : ""}redis`);
   if (isCalled || /^(get|create)/.test(name)) return ["() => redis", "redis"];
   const shapes = /(clients|array|nodes)$/i.test(name) ? ["[redis]", "redis"] : ["redis", "[redis]"];
-  return [...(accessors.length > 0 ? [`{ ${accessors.join(", ")} }`] : []), ...shapes];
+  return [...(accessors.length > 0 ? [`{ ${accessors.join(", ")} }`] : []), ...(isOwnClass ? [] : shapes)];
 }

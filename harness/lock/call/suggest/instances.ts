@@ -48,7 +48,8 @@ export async function guessConstructions(
       statementsByVariable.set(variable, toStatements(construction, variable));
       return variable;
     });
-    dependencies.set(parameter.name, codes);
+    const extendsClient = "sendCommand" in Object(service.value).prototype;
+    dependencies.set(parameter.name, extendsClient ? [...codes, "redis"] : codes);
   }
   const withServices = { ...situation, dependencies };
   const after = [

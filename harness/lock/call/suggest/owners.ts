@@ -68,10 +68,12 @@ const listStarters = (members: readonly [string, unknown][], prefix: string, sit
 async function* expand(owner: Owner, situation: Situation, lock: LockFile, depth: number): AsyncGenerator<Owner> {
   yield owner;
   if (depth === 2) return;
-  const isAboutLocks = ([name]: [string, unknown]) => Number(/lock|mutex|lease|promises/i.test(name));
+  // What the application builds itself comes before a class whose arguments must be guessed.
+  const rank = ([name, value]: [string, unknown]) =>
+    2 * Number(/lock|mutex|lease|promises/i.test(name)) - Number(isClass(value));
   // Within an export, a member such as `redlock` is a detail, and testing it would bypass the application's code.
   const members = listMembers(owner.value).filter(([name]) => depth === 0 || name === "promises" || FACTORY.test(name));
-  for (const [member, value] of members.sort((a, b) => isAboutLocks(b) - isAboutLocks(a))) {
+  for (const [member, value] of members.sort((a, b) => rank(b) - rank(a))) {
     const name = (depth === 0 && member === "default" && isClass(value) && Object(value).name) || owner.prefix + member;
     if (Object(value) !== value || Object(value).prototype instanceof Error) continue;
     if (typeof value === "object" || isClass(value))
