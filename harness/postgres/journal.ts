@@ -56,9 +56,12 @@ create function ${own}apply_changes(t regclass, texts text[], jsons text[], coun
 declare columns text; same_row text; changes text;
   listing constant text := 'select %s, sum(n) n from unnest($1, $2, $3) c (x, j, n) group by 1';
 begin
-  select string_agg(quote_ident(attname), ',' order by attnum) into columns
+  -- Without a primary key, rows are matched by their written columns, because a trigger sees a virtual generated column as null.
+  select string_agg(quote_ident(attname), ',' order by attnum),
+      format('row(%s)::text = row(%s)::text', string_agg(format('o.%I', attname), ','), string_agg(format('(c.r).%I', attname), ','))
+    into columns, same_row
     from pg_attribute where attrelid = t and attnum > 0 and not attisdropped and attgenerated = '';
-  select coalesce(string_agg(format('o.%I = (c.r).%1$I', attname), ' and '), '(o.*)::text = c.r::text') into same_row
+  select coalesce(string_agg(format('o.%I = (c.r).%1$I', attname), ' and '), same_row) into same_row
     from pg_constraint join pg_attribute on attrelid = conrelid and attnum = any(conkey) where conrelid = t and contype = 'p';
   begin
     execute format('select count(x::%s) from unnest($1) x', (select reltype::regtype from pg_class where oid = t)) using texts;
