@@ -1,4 +1,4 @@
-import { exists, getKeyIndexes } from "@ioredis/commands";
+import { exists, getKeyIndexes, hasFlag } from "@ioredis/commands";
 import { tryOr } from "../core/try-or.ts";
 
 // The syntax of commands: where their keys and their TTL are. `history/key-changes.ts` says what they do to a key.
@@ -7,6 +7,18 @@ import { tryOr } from "../core/try-or.ts";
 const SCRIPTS = new Set(["EVAL", "EVALSHA", "EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO"]);
 
 export const isScript = (command: string): boolean => SCRIPTS.has(command);
+
+const isFlagged = (command: string, flag: string): boolean =>
+  exists(command.toLowerCase()) && hasFlag(command.toLowerCase(), flag);
+
+export const isReadOnly = (command: string): boolean => isFlagged(command, "readonly");
+
+/** The command table has no flags for subcommands. */
+const WRITING_SUBCOMMAND = /^(XGROUP (?!HELP)|FUNCTION (LOAD|DELETE|FLUSH|RESTORE)$)/i;
+
+/** Whether a replica refuses the command. False for scripts, whose writes are known only when they run. */
+export const isWrite = (command: string, subcommand = ""): boolean =>
+  isFlagged(command, "write") || WRITING_SUBCOMMAND.test(`${command} ${subcommand}`);
 
 /** A PING with this word is a reference round trip of Holdfast, and no command of the user. */
 export const REFERENCE_WORD = "holdfast-reference";

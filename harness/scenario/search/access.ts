@@ -1,8 +1,8 @@
 // Determines which tables, Redis keys and external hosts a command reads and writes. Two requests that share none cannot race.
-import { exists, hasFlag } from "@ioredis/commands";
+import { exists } from "@ioredis/commands";
 import { withoutIds } from "../../core/words.ts";
 import { parseSql } from "../../postgres/parser.ts";
-import { findKeys } from "../../redis/commands.ts";
+import { findKeys, isWrite as isRedisWrite } from "../../redis/commands.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import type { Catalog } from "../outcome.ts";
 
@@ -48,7 +48,7 @@ function analyzeRedisAccess([word = "", ...args]: readonly string[]): DataAccess
   if (!exists(name) || /^(eval|fcall|s?publish|flush)/.test(name)) return makeAccess([ANY_KEY], true);
   if (name === "scan" || name === "keys") return makeAccess([ANY_KEY], false);
   const keys = findKeys(name.toUpperCase(), args).map(toKeyId);
-  return makeAccess(keys, hasFlag(name, "write"));
+  return makeAccess(keys, isRedisWrite(name, args[0]));
 }
 
 export const toKeyId = (key: string): string => ANY_KEY + withoutIds(key);

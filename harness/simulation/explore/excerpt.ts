@@ -1,6 +1,6 @@
-import { exists, hasFlag } from "@ioredis/commands";
 import { groupBy } from "../../core/collections.ts";
 import { withoutIds } from "../../core/words.ts";
+import { isWrite as isRedisWrite } from "../../redis/commands.ts";
 import type { Violation } from "../../search/properties.ts";
 import { BLOCKING, HTTP_REQUEST } from "../../traffic/join-entries.ts";
 import { findPackage, parseFrames } from "../../traffic/places/places.ts";
@@ -25,8 +25,8 @@ const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|insert|u
 const NOTHING = /^(nil|0|\[[0 ]*\]|\[0 0( \d+)+…?\]|no rows|\w+ 0|PONG)?$/;
 
 export function isWrite({ kind, text }: Pick<RecordedEntry, "kind" | "text">): boolean {
-  const name = text.split(" ", 1)[0]!.toLowerCase();
-  return kind === "command" && (OTHER_WRITES.test(name) || (exists(name) && hasFlag(name, "write")));
+  const [name = "", subcommand] = text.toLowerCase().split(" ", 2);
+  return kind === "command" && (OTHER_WRITES.test(name) || isRedisWrite(name, subcommand));
 }
 
 const isFault = ({ kind, fault }: RecordedEntry): boolean => kind === "fault" || fault !== undefined;

@@ -10,7 +10,7 @@ import { blankSecretShapes } from "../../core/secrets.ts";
 import { withoutIds } from "../../core/words.ts";
 import type { Batch } from "../../postgres/batches.ts";
 import { canFail } from "../../postgres/faults.ts";
-import { readTtlMs } from "../../redis/commands.ts";
+import { isWrite, readTtlMs } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { TimedCommand } from "../../search/observed.ts";
 import { canStrike, type SeenCommand } from "../../search/strategy.ts";
@@ -231,7 +231,7 @@ export class Traffic implements LinkWatcher<Actor> {
       const traits =
         name === undefined
           ? findTraitsOfLink(link, batch !== undefined && canFail(at.command, batch))
-          : findTraits(name, inner, this.options.hasReplicas(link.redisServer));
+          : findTraits(name, words?.[1], inner, this.options.hasReplicas(link.redisServer));
       seen.push({
         at,
         kind,
@@ -258,19 +258,21 @@ function findTraitsOfLink({ isToPostgres, isToReceiver }: Link<Actor>, isOnTable
 const knownTraits = new Map<string, CommandTrait[]>();
 
 /** A script has the traits of the commands that it sent. */
-function findTraits(name: string, inner: string, hasReplicas: boolean): CommandTrait[] {
-  return remembered(knownTraits, `${name}${inner}${hasReplicas}`, () => {
+function findTraits(name: string, subcommand: string | undefined, inner: string, hasReplicas: boolean): CommandTrait[] {
+  const writes = isWrite(name, subcommand);
+  return remembered(knownTraits, `${name}${writes}${inner}${hasReplicas}`, () => {
     const names = `${name}${inner}`.toLowerCase().split(/[ ,]+/);
     const has = (flag: "write" | "denyoom") => names.some((one) => commandHasFlag(one, flag));
+    const hasWrite = writes || has("write") || names.slice(1).some((one) => isWrite(one));
     const traits: Record<CommandTrait, boolean> = {
       redis: true,
       postgres: false,
       table: false,
       effect: false,
-      write: has("write"),
+      write: hasWrite,
       memory: has("denyoom"),
       hash: names[0]!.startsWith("evalsha"),
-      replicated: hasReplicas && (has("write") || names.includes("publish")),
+      replicated: hasReplicas && (hasWrite || names.includes("publish")),
     };
     return (Object.keys(traits) as CommandTrait[]).filter((trait) => traits[trait]);
   });

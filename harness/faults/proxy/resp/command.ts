@@ -1,6 +1,5 @@
 import { createHash } from "node:crypto";
-import { exists, hasFlag } from "@ioredis/commands";
-import { findKeys } from "../../../redis/commands.ts";
+import { findKeys, isWrite } from "../../../redis/commands.ts";
 import type { Frame } from "./framers.ts";
 
 /** A request as faults look at it. Only what a fault asks for is computed. */
@@ -24,11 +23,7 @@ export class Command {
 
   /** Whether a replica refuses it. Not for scripts: what they do is known only when they run. */
   get writes(): boolean {
-    const name = this.name.toLowerCase();
-    // The list of commands has no flags of subcommands.
-    if (name === "xgroup") return true;
-    if (name === "function") return /^(load|delete|flush|restore)$/i.test(this.words[1]?.toString("latin1") ?? "");
-    return exists(name) && hasFlag(name, "write");
+    return isWrite(this.name, this.words[1]?.toString("latin1", 0, 32));
   }
 
   /** True if one of the arguments is this word, in any case: the NX of a SET. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { findKeys, readExpiry, readTtlMs } from "../../../../harness/redis/commands.ts";
+import { findKeys, isWrite, readExpiry, readTtlMs } from "../../../../harness/redis/commands.ts";
 
 test.each([
   ["SET k v NX", ["k"]],
@@ -58,4 +58,15 @@ test.each([
 test("a time of day is told from a TTL by the option, not by a value that looks like it", () => {
   expect(readExpiry("SET", ["k", "v", "pxat", "5"])).toEqual({ ms: 5, isAbsolute: true });
   expect(readExpiry("SET", ["k", "pxat", "PX", "5"])).toEqual({ ms: 5, isAbsolute: false });
+});
+
+test.each([
+  ["XGROUP DELCONSUMER", true],
+  ["xgroup help", false],
+  ["FUNCTION LOAD", true],
+  ["FUNCTION LIST", false],
+  ["SET key", true],
+  ["GET key", false],
+])("whether %s is a write", (text, expected) => {
+  expect(isWrite(...text.split(" "))).toBe(expected);
 });
