@@ -162,7 +162,12 @@ async function runFaultTests(
     bail,
     tell,
     signal,
-    isOverdue: () => isFailedRunOverdue(performance.now() - startedMs, longRun !== undefined),
+    isOverdue: () =>
+      isFailedRunOverdue(
+        performance.now() - startedMs,
+        longRun !== undefined,
+        profile.ticks !== undefined && options.only.length === 0,
+      ),
     discard: (round) => rmSync(journalPath(folder, round, 0, "app"), { force: true }),
     async play({ round, step }, signal, onStarted) {
       const beganMs = performance.now();

@@ -49,7 +49,9 @@ export async function monitorResourceUsage(watched: ResourceMonitorOptions): Pro
     const changed = files.find(
       (file) => file.name.startsWith("/") && !IGNORED_FILE_PATTERN.test(file.name) && isWritableOrLocked(file),
     );
-    if (changed) return `writes or locks ${changed.name}`;
+    // The process may have closed the file, and reused its descriptor for a socket, before the flags were read.
+    if (changed && listOpenFiles(changed.pid).some(({ name }) => name === changed.name))
+      return `writes or locks ${changed.name}`;
     const sockets = files
       .map(({ name }) => name)
       .filter((name) => name.startsWith("socket:") && !seenSockets.has(name));

@@ -13,8 +13,13 @@ const FAILED_RUN_TIME_LIMIT_MS = 210_000;
 /** When a failed run that was expected to be short stops starting trials. Rerunning each trial with a stuck job could otherwise take an hour. */
 const FAILED_SHORT_RUN_TIME_LIMIT_MS = 1_200_000;
 
-export const isFailedRunOverdue = (elapsedMs: number, wasExpectedLong: boolean): boolean =>
-  elapsedMs > (wasExpectedLong ? FAILED_RUN_TIME_LIMIT_MS : FAILED_SHORT_RUN_TIME_LIMIT_MS);
+/** The limit for a cron job on a fake clock. A lock that is never released fails most trials in the same way, and each waits for five ticks. */
+const FAILED_CRON_RUN_TIME_LIMIT_MS = 90_000;
+
+export function isFailedRunOverdue(elapsedMs: number, wasExpectedLong: boolean, skipsToTicks = false): boolean {
+  if (skipsToTicks) return elapsedMs > FAILED_CRON_RUN_TIME_LIMIT_MS;
+  return elapsedMs > (wasExpectedLong ? FAILED_RUN_TIME_LIMIT_MS : FAILED_SHORT_RUN_TIME_LIMIT_MS);
+}
 
 /** The faults that find the most bugs, and therefore run first. */
 const FAULTS_TO_TEST_FIRST = ["worker-kill", "worker-stop", "worker-terminate", "refuse"];

@@ -179,3 +179,7 @@ test.each([
 ])("after %d minutes, a failed run (expected to be long: %s) skips its other trials: %s", (minutes, isLong, skips) => {
   expect(isFailedRunOverdue(minutes * 60_000, isLong)).toBe(skips);
 });
+
+test("a failed cron run on a fake clock soon stops starting trials", () => {
+  expect([9_000, 120_000].map((elapsedMs) => isFailedRunOverdue(elapsedMs, false, true))).toEqual([false, true]);
+});
