@@ -137,7 +137,7 @@ export const appOptions = {
   recoverWithin: option({
     group: PROPERTIES_HELP_GROUP,
     type: duration(),
-    whenAbsent: "30 s plus the TTLs of job locks; an interrupted job may take a day",
+    whenAbsent: "for jobs, 30 s plus the TTLs of job locks, and a day for an interrupted job; for scenarios, 78 s",
     summary: "How soon work must resume after a fault has healed",
   }),
   answerWithin: option({

@@ -31,12 +31,19 @@ export async function reservePort(host = LOOPBACK, draw = () => randomInt(LOWEST
     const port = draw();
     if (givenOut.has(port)) continue;
     givenOut.add(port);
-    const socket = createSocket("udp4").unref();
-    if (!(await isReservedByOther(socket, port)) && (await isFree(host, port)))
-      return { port, release: () => void socket.close() };
-    socket.close();
+    const reserved = await tryReservePort(port, host);
+    if (reserved) return reserved;
   }
   throw new Error(`No free port was found between ${LOWEST} and ${HIGHEST}.`);
+}
+
+/** Reserves this port. Undefined if it is in use, or if another run has reserved it. */
+export async function tryReservePort(port: number, host = LOOPBACK): Promise<ReservedPort | undefined> {
+  const socket = createSocket("udp4").unref();
+  if (!(await isReservedByOther(socket, port)) && (await isFree(host, port)))
+    return { port, release: () => void socket.close() };
+  socket.close();
+  return undefined;
 }
 
 /** Like `reservePort`, but another process may still take the port first. So the caller must be ready to ask again. */

@@ -106,6 +106,9 @@ export const unhinderedNowMs = (): number => performance.now() - timesOfThread("
 /** How long the main thread of a process has waited for a processor, ms. */
 export const waitedForProcessorMs = (pid: number): number => timesOfThread(`/proc/${pid}`).waitedMs;
 
+/** How long the main thread of a process has run, ms. Unlike `processorTimeMs`, it shows even a few microseconds. */
+export const ranOnProcessorMs = (pid: number): number => timesOfThread(`/proc/${pid}`).ranMs;
+
 function timesOfThread(folder: string): { ranMs: number; waitedMs: number } {
   try {
     const [ranNs, waitedNs] = readFileSync(`${folder}/schedstat`, "utf8").split(" ");

@@ -1,5 +1,5 @@
 // Tells the programs whose clock libfaketime cannot move: it replaces functions of glibc, which these do not call.
-import { closeSync, openSync, readlinkSync, readSync } from "node:fs";
+import { closeSync, openSync, readdirSync, readlinkSync, readSync } from "node:fs";
 import { basename } from "node:path";
 import { listOpenFiles, listTcpSockets } from "../core/open-files.ts";
 import { tryOr } from "../core/try-or.ts";
@@ -23,19 +23,29 @@ export function explainFixedClock(file: string): string | undefined {
 
 /** Like `explainFixedClock`, for a running program. Only processes with a TCP socket count, so a helper such as esbuild does not. */
 export function explainFixedProcesses(pids: readonly number[]): string | undefined {
-  const sockets = new Set([...listTcpSockets("tcp"), ...listTcpSockets("tcp6")].map(({ name }) => name));
   const explain = (some: readonly number[]) =>
     some
       .flatMap(findExecutable)
       .filter((file) => !/\/((ba|da|z)?sh|make)$/.test(file))
       .map(explainFixedClock);
-  const clients = pids.filter((pid) => listOpenFiles(pid).some(({ name }) => sockets.has(name)));
+  const clients = selectConnected(pids);
   if (clients.length > 0) return explain(clients).find((reason) => reason !== undefined);
   const reasons = explain(pids);
   return reasons.includes(undefined) ? undefined : reasons[0];
 }
 
-function findExecutable(pid: number): string[] {
+/** Selects the processes that have a TCP socket. */
+export function selectConnected(pids: readonly number[]): number[] {
+  const sockets = new Set([...listTcpSockets("tcp"), ...listTcpSockets("tcp6")].map(({ name }) => name));
+  return pids.filter((pid) => listOpenFiles(pid).some(({ name }) => sockets.has(name)));
+}
+
+/** Whether all of a process's timers run on one thread. Node has further threads, but its timers are in the event loop. */
+export const hasOneTimerThread = (pid: number): boolean =>
+  findExecutable(pid).some((file) => /^node(js)?$/.test(basename(file))) ||
+  tryOr(() => readdirSync(`/proc/${pid}/task`).length === 1, false);
+
+export function findExecutable(pid: number): string[] {
   // The process has ended.
   return tryOr(() => [readlinkSync(`/proc/${pid}/exe`)], []);
 }

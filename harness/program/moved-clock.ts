@@ -1,7 +1,14 @@
 // The wall clock of one set of servers and of its workers, which libfaketime sets.
 import { chmodSync, renameSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { CLOCK_FILE, followClockFile, preloadInProgram, preloadInRedis, WALL_CLOCK_ONLY } from "../redis/faketime.ts";
+import {
+  CLOCK_FILE,
+  FAST_LIBRARY,
+  followClockFile,
+  preloadInProgram,
+  preloadInRedis,
+  WALL_CLOCK_ONLY,
+} from "../redis/faketime.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import type { Environment } from "./shell.ts";
 
@@ -9,6 +16,8 @@ import type { Environment } from "./shell.ts";
 export class MovedClock {
   readonly library: string;
   readonly serverEnvironment: Record<string, string>;
+  /** How many times faster than real time the clocks and timers of a program run, if it starts now. Servers are not affected. */
+  programSpeed = 1;
   private readonly file: string;
   /** The offset is in whole seconds, because libfaketime reads a fraction by the locale of the program. */
   private offsetS = 0;
@@ -50,6 +59,15 @@ export class MovedClock {
 
   /** The environment of a program that starts now. @param behindS by how much its clock is wrong */
   applyTo(env: Environment, behindS = 0): Environment {
+    if (this.programSpeed !== 1)
+      return {
+        ...env,
+        ...WALL_CLOCK_ONLY,
+        // Timers follow the monotonic clock.
+        FAKETIME_DONT_FAKE_MONOTONIC: "0",
+        LD_PRELOAD: preloadInProgram(join(dirname(this.library), FAST_LIBRARY), env.LD_PRELOAD),
+        FAKETIME: `${formatOffset(this.offsetS - behindS)} x${this.programSpeed}`,
+      };
     if (this.offsetS === behindS) return env;
     return {
       ...env,

@@ -59,7 +59,7 @@ export const GUARANTEES = ["exactly-once", "at-least-once", "at-most-once"] as c
 /** Job numbers are never reused in a run, because the program may remember a job in a place that the run cannot reset. */
 export const REDELIVERED_ID = 1;
 /** The job whose worker is killed at each step, and the job that then checks whether the queue still works. */
-export const CRASH_IDS = { job: 2, probe: 3 };
+export const CRASH_IDS = { job: 2, probe: 3, batch: [4, 5] };
 
 /** The name of the step that has the faults of `--faults`. */
 export const GIVEN_STEP = "trouble";

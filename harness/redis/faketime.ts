@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { basename, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
@@ -18,6 +18,10 @@ import { type FindSystem, type RedisInstallation, thisMachine } from "./find-sys
 import { createApt, hasApt } from "./private-copy.ts";
 
 const LIBRARY = "libfaketime.so.1";
+/** The build that locks its own state, which programs with threads need. Packages install it beside the plain one. */
+const THREAD_SAFE_LIBRARY = "libfaketimeMT.so.1";
+/** The copy for programs whose clock runs fast. `prepareFaketime` writes it beside the usual copy. */
+export const FAST_LIBRARY = "libfaketime-fast.so.1";
 /** A file in the server's working folder. libfaketime reads it whenever the server reads the clock. */
 export const CLOCK_FILE = "faketime";
 
@@ -88,16 +92,25 @@ const SLEEP_CHECK =
   "sleep 0.001 && { [ ! -x /usr/bin/python3 ] || /usr/bin/python3 -ISc 'import time; time.sleep(0.001)'; }";
 let hasPassedSleepCheck = false;
 
+/** Finds or fetches libfaketime. @throws Error with the reason */
+export async function findFaketime(options: Partial<FindFaketimeOptions>): Promise<string> {
+  const { system = thisMachine(options.supervisor) } = options;
+  const plain = installedFaketime() ?? (await privateCopy({ ...options, system }));
+  const threadSafe = join(dirname(plain), THREAD_SAFE_LIBRARY);
+  return existsSync(threadSafe) ? threadSafe : plain;
+}
+
 /** Finds or fetches libfaketime, and returns the path of a working copy in a new temporary folder. @throws Error with the reason */
 export async function prepareFaketime(options: FindFaketimeOptions): Promise<string> {
   const { supervisor, system = thisMachine(supervisor) } = options;
-  const original = installedFaketime() ?? (await privateCopy({ ...options, system }));
+  const original = await findFaketime({ ...options, system });
   const folder = mkdtempSync(join(tmpdir(), "holdfast-clock-"));
   supervisor.ownFolder(folder);
   const library = join(folder, LIBRARY);
   writeFileSync(library, patchOldFaketime(readFileSync(original)));
+  writeFileSync(join(folder, FAST_LIBRARY), patchOldFaketime(readFileSync(original), [SHARED_MEMORY_PATCH]));
   // PostgreSQL may run as another user.
-  for (const path of [folder, library]) chmodSync(path, 0o755);
+  for (const path of [folder, library, join(folder, FAST_LIBRARY)]) chmodSync(path, 0o755);
   const env = { ...system.env, ...WALL_CLOCK_ONLY, LD_PRELOAD: library, FAKETIME: "+60" };
   hasPassedSleepCheck ||= (await system.run("sh", ["-c", SLEEP_CHECK], { env })).exitCode === 0;
   if (!hasPassedSleepCheck) throw new Error(`sleep() does not work with ${original}`);
@@ -116,19 +129,18 @@ export const WALL_CLOCK_ONLY = {
   FAKETIME_DISABLE_SHM: "1",
 } as const;
 
-/** Two defects that libfaketime fixed in 0.9.11. In older versions, renaming a string in the binary switches the defective part off. */
-const RENAMED = {
-  // It also shifts deadlines of the monotonic clock, so `time.sleep` of Python 3.11 fails with EINVAL. Programs now get the function of libc.
-  "clock_nanosleep\0": "Clock_nanosleep\0",
-  // Each process that is killed would leave two files in /dev/shm. With an invalid name, the library does without shared memory.
-  "/faketime_sem_": "/faketime/sem_",
-};
+/** Switches off a defect that libfaketime fixed in 0.9.11, by renaming a string in the binary. */
+type Patch = readonly [name: string, replacement: string];
+/** `clock_nanosleep` shifts monotonic deadlines even if that clock is real, so `time.sleep` of Python 3.11 fails with EINVAL. Programs get libc's function instead. */
+const SLEEP_PATCH: Patch = ["clock_nanosleep\0", "Clock_nanosleep\0"];
+/** Each process that is killed would leave two files in /dev/shm. With an invalid name, the library does without shared memory. */
+const SHARED_MEMORY_PATCH: Patch = ["/faketime_sem_", "/faketime/sem_"];
 
 /** Returns version 0.9.11 and later unchanged. The binary has no version number, but 0.9.11 introduced FAKETIME_DISABLE_SHM. */
-export function patchOldFaketime(library: Buffer): Buffer {
+export function patchOldFaketime(library: Buffer, patches = [SLEEP_PATCH, SHARED_MEMORY_PATCH]): Buffer {
   if (library.includes("FAKETIME_DISABLE_SHM")) return library;
   const patched = Buffer.from(library);
-  for (const [name, other] of Object.entries(RENAMED)) {
+  for (const [name, other] of patches) {
     // The table of dynamic symbols comes before any other use of a function's name.
     const at = patched.indexOf(name);
     if (at >= 0) patched.write(other, at);
@@ -155,14 +167,14 @@ async function privateCopy({
   cache = cacheFolder(system.env),
   onProgress,
   supervisor,
-}: FindFaketimeOptions & { system: FindSystem }): Promise<string> {
+}: Partial<FindFaketimeOptions> & { system: FindSystem }): Promise<string> {
   const folder = join(cache, "faketime", system.architecture);
   const earlier = libraryIn(folder);
   if (earlier !== undefined) return earlier;
   if (!hasApt(system)) throw new Error("it is not installed, and can be fetched only on Debian and Ubuntu");
   onProgress?.(`libfaketime is not installed: downloading a copy into ${cache} (first run only)`);
   const fresh = `${folder}.making-${process.pid}`;
-  supervisor.ownFolder(fresh);
+  supervisor?.ownFolder(fresh);
   try {
     mkdirSync(join(fresh, "packages"), { recursive: true, mode: 0o700 });
     const apt = createApt(system, join(fresh, "apt"));
@@ -181,7 +193,7 @@ async function privateCopy({
     if (libraryIn(folder) === undefined) renameSync(fresh, folder);
   } finally {
     rmSync(fresh, { recursive: true, force: true });
-    supervisor.disownFolder(fresh);
+    supervisor?.disownFolder(fresh);
   }
   const library = libraryIn(folder);
   if (library === undefined) throw new Error(`the package libfaketime holds no ${LIBRARY}`);

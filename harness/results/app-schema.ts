@@ -47,14 +47,20 @@ export type TrialRow = z.infer<typeof trialRowSchema>;
 const crashStepSchema = z.object({
   /** The last command or effect before the kill. */
   after: z.string(),
+  /** The SQL statements or Redis commands of this step, with their values. */
+  statement: z.string().optional(),
   /** The keys and tables that the command changed. */
   changed: z.array(z.string()),
-  /** `late`: done only after `--recover-within`. `unknown`: still stored, and the clocks could not be moved. */
+  /** `late`: done only after `--recover-within`. `unknown`: still stored, and its redelivery could not be observed at normal speed. */
   outcome: z.enum(["safe", "lost", "half-done", "repeated", "late", "blocks the queue", "unknown"]),
   /** An upper bound of the time until a new worker did the job, by the moved clock. */
   backAfterMs: z.number().optional(),
   /** The effects and writes that are missing or repeated. */
   affected: z.array(z.string()).optional(),
+  /** The wrong data. `field` is its name for `ignore`, and `text` has the values: `orders.refunded: 20, expected 10`. */
+  differences: z.array(z.object({ field: z.string(), text: z.string() })).optional(),
+  /** How long new workers ran without a restart while the job stayed stored, by their own clock. */
+  waitedMs: z.number().optional(),
   /** For a repeated job: the new worker's last commands when its effect was observed. */
   redeliveryCommands: z.array(z.string()).optional(),
   /** The keys and tables that still hold data of the job. */
@@ -69,6 +75,10 @@ export const isCrashFailure = ({ outcome, excuse }: CrashStep): boolean =>
 
 const crashStepsSchema = z.object({
   steps: z.array(crashStepSchema),
+  /** Crashes of only the job's child process, and of a worker that holds several jobs. `after` describes the situation. */
+  otherCrashes: z.array(crashStepSchema.extend({ kind: z.enum(["child process", "several jobs"]) })).optional(),
+  /** The columns and keys that differed after a crash without failing the run, and why. */
+  ignored: z.array(z.object({ field: z.string(), reason: z.string() })).optional(),
   library: z.string().optional(),
   /** Why the clocks could not be moved. Absent: they were. */
   fixedClockReason: z.string().optional(),
@@ -76,6 +86,13 @@ const crashStepsSchema = z.object({
   sampledCommands: z.array(z.string()),
 });
 export type CrashSteps = z.infer<typeof crashStepsSchema>;
+
+export type OtherCrash = NonNullable<CrashSteps["otherCrashes"]>[number];
+
+export const listCrashes = (crashes: CrashSteps | undefined): (CrashStep & Partial<OtherCrash>)[] => [
+  ...(crashes?.steps ?? []),
+  ...(crashes?.otherCrashes ?? []),
+];
 
 /** The result of `harness app`: what the program of a user did during the faults. */
 export const appResultSchema = z.object({

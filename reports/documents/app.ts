@@ -4,6 +4,7 @@ import {
   type CrashSteps,
   type FaultOutcome,
   isCrashFailure,
+  listCrashes,
   type TrialRow,
 } from "../../harness/results/app-schema.ts";
 import { capital, tagOf } from "../../harness/results/causes.ts";
@@ -96,7 +97,8 @@ const MARKS = {
   limit: { text: "not guaranteed", tone: "plain" },
 } as const;
 
-function stepTable({ steps }: CrashSteps): Block[] {
+function stepTable(crashes: CrashSteps): Block[] {
+  const steps = listCrashes(crashes);
   const rows = steps.map((step): Cell[] => [
     visible(step.after, 60),
     step.outcome,
@@ -106,7 +108,12 @@ function stepTable({ steps }: CrashSteps): Block[] {
   const note =
     '"Back within" is an upper bound. Holdfast advances the clocks in jumps, so the job may be picked up again much sooner.';
   const table: Block = { table: { head: ["Killed after", "Job", "Back within", "Failure"], align: "tlrl", rows } };
-  return steps.some(({ backAfterMs }) => backAfterMs !== undefined) ? [table, note] : [table];
+  const { ignored = [] } = crashes;
+  const ignoredLines = [...new Set(ignored.map(({ reason }) => reason))].map((reason) => {
+    const fields = ignored.filter((one) => one.reason === reason).map(({ field }) => visible(field, 80));
+    return `Ignored (${reason}): ${fields.join(", ")}.`;
+  });
+  return [table, ...(steps.some(({ backAfterMs }) => backAfterMs !== undefined) ? [note] : []), ...ignoredLines];
 }
 
 function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): Block[] {
@@ -182,7 +189,7 @@ export function appHeadline(result: AppResult): string {
   if (status === "unknown") return `Not tested: ${namesIn("not tested", properties)}.`;
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
-    const crashPoints = result.crashSteps?.steps.length ?? 0;
+    const crashPoints = listCrashes(result.crashSteps).length;
     const except = result.limits?.length ? ", apart from the failures listed as not guaranteed" : "";
     if (crashPoints > 0 && faults.length === 0)
       return `All checks passed at ${plural(crashPoints, "crash point", "crash points")}${except}.`;
@@ -203,13 +210,15 @@ export function appHeadline(result: AppResult): string {
   const [undone, repeated] = [share("lost work", lost), share("duplicates", twice)];
   const isStuck = findings.some((one) => one.check === "recovery" && !(undone && one.class === "keeps losing"));
   const ofLocks = findings.flatMap((finding) => (finding.check === "locks" ? finding.class : []));
-  const crashes = (result.crashSteps?.steps ?? []).filter(isCrashFailure);
+  const crashes = listCrashes(result.crashSteps).filter(isCrashFailure);
   if (
     crashes.length > 0 &&
     !result.redelivery?.counterexample &&
     findings.every(({ trial }) => trial === result.trials?.at(-1)?.id)
   )
-    return `A worker crash causes a failure at ${crashes.length} of the job's ${result.crashSteps?.steps.length} steps.`;
+    return crashes[0]!.kind
+      ? `A crash of ${crashes[0]!.kind === "child process" ? "the job's child process" : "a worker with several jobs"} causes a failure.`
+      : `A worker crash causes a failure at ${crashes.length} of the job's ${result.crashSteps?.steps.length} steps.`;
   const wrong = [
     (isStuck || (has("lost work") && !undone)) && "work did not resume",
     undone && `${undone} never done`,

@@ -26,7 +26,7 @@ import { simulations } from "./simulations.ts";
 import { startup } from "./startup.ts";
 import { testRedisReady } from "./test-redis.ts";
 import { recordingGitea, verdictOnGitea, warmProcesses } from "./warm.ts";
-import { workerKill } from "./worker-kill.ts";
+import { crashVerdicts, workerKill } from "./worker-kill.ts";
 
 /** Every benchmark, in the order of the table: the main results come first. */
 export const benchmarks: readonly Benchmark[] = [
@@ -39,6 +39,7 @@ export const benchmarks: readonly Benchmark[] = [
   app,
   realRun,
   workerKill,
+  crashVerdicts,
   redelivery,
   convergeRunner,
   startup,

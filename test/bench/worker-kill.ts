@@ -8,10 +8,52 @@ import { findRedis } from "../../harness/redis/find.ts";
 import { thisMachine } from "../../harness/redis/find-system.ts";
 import { findPythonWithCelery } from "../support/interpreters.ts";
 import type { Benchmark, Figure } from "./figure.ts";
+import { BASE } from "./large-service.ts";
 import { compare } from "./scenarios.ts";
 import { harness } from "./simulation.ts";
 
 const cwd = resolve("test/bench/programs");
+const options = "app --listen 0 --only-faults worker-kill --guarantee at-least-once".split(" ");
+
+const fixture = (name: string) => resolve("test/fixtures/app", name);
+const withProducer = (file: string) => ["--start", `node ${fixture(file)} {id}`, "--", "node", fixture(file)];
+
+export const crashVerdicts: Benchmark = {
+  name: "crash-verdicts",
+  method:
+    "Wall time of `--only-faults worker-kill --guarantee at-least-once`, against the built clone in HOLDFAST_BENCH_BASE",
+  installsPackages: true,
+  findMissing: () => (process.platform === "linux" && BASE ? undefined : "Linux, and HOLDFAST_BENCH_BASE"),
+  async run() {
+    const payments = ["--postgres", fixture("crash-rows.sql"), "--effect-sql", "SELECT invoice FROM payments"];
+    const cases = [
+      [
+        "a lost job",
+        "failed",
+        0.35,
+        ["--effect", "sent invoice (\\S+)", "--env", "WAY=no sweeper", ...withProducer("crash-queue.mjs")],
+      ],
+      ["a half-done job", "failed", 0.35, [...payments, "--env", "WAY=skips", ...withProducer("crash-rows.mjs")]],
+      [
+        "a passing BullMQ worker",
+        "passed",
+        1.3,
+        ["--effect", "sent (\\S+)", "--start", "node add-mail.mjs {id}", "--", "node simulations/worker.mjs"],
+      ],
+    ] as const;
+    const figures: Figure[] = [];
+    for (const [name, status, atMost, work] of cases) {
+      const [own, base] = [
+        await harness(cwd, [...options, ...work]),
+        await harness(cwd, [...options, ...work], 0, BASE),
+      ];
+      ok(own.result.crashSteps && own.result.status === status, own.result.statusReason);
+      figures.push(compare(name, own.seconds, "base", base.seconds, "s", atMost));
+      figures.push(compare(`memory for ${name}`, Math.max(...own.memoryMb), "limit", 1_000, "MB", 1));
+    }
+    return figures;
+  },
+};
 
 export const workerKill: Benchmark = {
   name: "worker-kill",
@@ -42,7 +84,6 @@ export const workerKill: Benchmark = {
       SERVER_PORT: `${await freePort()}`,
       RELAY_PORT: `${await freePort()}`,
     };
-    const options = "app --listen 0 --only-faults worker-kill --guarantee at-least-once".split(" ");
     const figures: Figure[] = [];
     try {
       for (const [name, add, worker] of workers) {

@@ -26,7 +26,15 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
       [],
     ],
     ["a write to Redis after the acknowledgement", atLeastOnce, ["WAY=late total"], ["half-done"]],
-    ["a fencing token, and a write with the acknowledgement", ["--effect-http", "path"], ["WAY=atomic total"], []],
+    ["a counter of attempts", ["--effect-http", "path"], ["WAY=atomic total"], ["worker ended"]],
+    [
+      "an ignored counter, and a write with the acknowledgement",
+      ["--effect-http", "path", "--scenario", fixture("ignore-fence.mjs")],
+      ["WAY=atomic total"],
+      [],
+    ],
+    ["a sweeper that runs every 15 minutes", atLeastOnce, ["SWEEP_MS=900000"], []],
+    ["a repeat after a slow sweeper", sent, ["SWEEP_MS=15000"], ["worker ended"]],
     ["a timeout of a day", atLeastOnce, ["TIMEOUT_S=86400"], []],
     ["an idempotency key", ["--effect-http", "path"], ["TIMEOUT_S=5"], []],
     ["a timeout within the deadline", within("15m"), [], []],
@@ -35,6 +43,19 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
     const { classes, exitCode, steps, why } = await killAtEachStep(options, ...variables);
     expect([exitCode, classes], why).toEqual([expected.length, expected]);
     expect(steps.length).toBeGreaterThan(2);
+  });
+
+  test("does not fail on a repeat that only the fast clock shows", async ({ expect }) => {
+    const { result, why } = await killAtEachStep(sent, "SWEEP_MS=400000");
+    expect([result.status, why]).toEqual(["unknown", expect.stringContaining("only on a fast clock")]);
+  });
+
+  test.for([
+    ["acknowledges for a dead child", "lost"],
+    ["retries for a dead child", "safe"],
+  ])("kills only the child of a parent that %s", async ([way, outcome], { expect }) => {
+    const { result, why } = await killAtEachStep(atLeastOnce, `WAY=${way}`, "TIMEOUT_S=30");
+    expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "child process", outcome }]);
   });
 
   test("shows both claims of a job that runs twice", async ({ expect }) => {

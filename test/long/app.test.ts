@@ -262,12 +262,12 @@ test.concurrent.runIf(canBeAlone())(
     const beside = { server, before: `REDIS_URL=redis://127.0.0.1:6379 node ${fixture("add-one.mjs")}` };
     const work = ["--effect", "sent invoice (\\S+)", "--start", enqueue, "--faults", "none", "--quiet"];
     const program = ["--", "node", fixture("worker.mjs")];
-    const refused = await harnessAlone(["app", ...work, ...program], home, beside);
+    const refused = await harnessAlone(["app", ...work, "--network=host", ...program], home, beside);
     expect(refused).toMatchObject({
       exitCode: 64,
       stderr: expect.stringMatching(/Redis server that contains data is running on port 6379/),
     });
-    for (const option of ["--listen=0", "--redis=redis://127.0.0.1:6379"]) {
+    for (const option of ["--seed=1", "--listen=0", "--redis=redis://127.0.0.1:6379"]) {
       const passed = await harnessAlone(["app", ...work, option, ...program], home, beside);
       expect(passed.exitCode, passed.stdout + passed.stderr).toBe(0);
     }

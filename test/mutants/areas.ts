@@ -44,7 +44,11 @@ export const areas: Area[] = [
   },
   { sources: ["harness/app/infer"], tests: [`${unit}/app/*.test.ts`] },
   {
-    sources: ["harness/scenario/crash/judge.ts", "harness/program/clock-jumps.ts"],
+    sources: [
+      "harness/scenario/crash/judge.ts",
+      "harness/scenario/crash/stored-job.ts",
+      "harness/program/clock-jumps.ts",
+    ],
     tests: [`${unit}/scenario/crash-judge.test.ts`],
   },
   { sources: ["harness/app/judge"], tests: [`${unit}/app/judge.test.ts`] },

@@ -4,6 +4,7 @@
 // npm run soak -- bridged [LOCK ...]
 // npm run soak -- generated [--locks N] [--seed N] [--minutes N]
 // npm run soak -- generated-replicas [--designs N] [--seed N] [--schedules N]
+// npm run soak -- generated-workers [--workers N] [--first N] [--seed N] [--redeliver] [--bin PATH]
 // npm run soak -- generated-services [--services N] [--seed N] [--bin PATH]
 // npm run soak -- model [--commands N] [--seed N]
 // npm run soak -- virtual [--lock NAME] [--schedules N] [--seed N] [--twice [--node PATH]]
@@ -25,6 +26,7 @@ import { soakDefects } from "./defects.ts";
 import { soakGenerated } from "./generated.ts";
 import { soakGeneratedReplicas } from "./generated-replicas.ts";
 import { soakGeneratedServices } from "./generated-services.ts";
+import { soakGeneratedWorkers } from "./generated-workers.ts";
 import { soakKnownBugs } from "./known-bugs.ts";
 import { soakMatrix } from "./matrix.ts";
 import { soakModel } from "./model.ts";
@@ -44,6 +46,7 @@ const soaks: Readonly<Record<string, (args: string[]) => Promise<number>>> = {
   compare: soakCompare,
   generated: soakGenerated,
   "generated-replicas": soakGeneratedReplicas,
+  "generated-workers": soakGeneratedWorkers,
   "generated-services": soakGeneratedServices,
   model: soakModel,
   virtual: soakVirtual,

@@ -129,7 +129,7 @@ export function assembleAppResult({ plan, armRounds, meta }: ResultInput): AppRe
     ],
     outcomes: record.trials.flatMap((trial) => faultOutcomes(trial, trials[trial.id]!)),
     takeOvers: record.rounds.flatMap(({ holds }) => holds).filter(({ next, release }) => next && !release).length,
-    help: findSuggestedFix(findings[0]?.class ?? "", record.rounds) ?? null,
+    help: crashes?.help ?? findSuggestedFix(findings[0]?.class ?? "", record.rounds) ?? null,
     locks: locks.map(({ unguarded: _, isLeaderLock: __, ...lock }) => lock),
     ...makeTimeSeries(record, violations[0]?.trial.round),
     output: [...new Set(record.rounds.flatMap(({ marks }) => marks("load-start")[0]?.detail.output ?? []))],

@@ -2,10 +2,19 @@
 import { groupBy } from "../../core/collections.ts";
 import { duration } from "../../core/words.ts";
 import type { AppPlan } from "../../program/plan.ts";
-import type { AppResult, CrashStep, CrashSteps, TrialRow } from "../../results/app-schema.ts";
+import {
+  type AppResult,
+  type CrashStep,
+  type CrashSteps,
+  isCrashFailure,
+  listCrashes,
+  type OtherCrash,
+  type TrialRow,
+} from "../../results/app-schema.ts";
 import { weighEvidence } from "../../verdict/evidence.ts";
 import type { Limit, Property } from "../../verdict/property.ts";
 
+const MAX_SHOWN_DIFFERENCES = 4;
 const KILL_FAULT = "worker-kill";
 const FINDING_BY_OUTCOME = {
   lost: { check: "lost work", class: "never done", text: "is lost" },
@@ -20,20 +29,23 @@ export interface CrashReport {
   properties: Property[];
   limits: Limit[];
   row: TrialRow;
+  /** How to fix the first finding, if the general advice for its class would not fit. */
+  help: string | undefined;
 }
 
 /** Converts the results of killing a worker at each step of a job into report entries. `trial` is the id for their row in the table of faults. */
 export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: number, replay: string): CrashReport {
-  const { steps, library, fixedClockReason } = crashes;
+  const { library, fixedClockReason } = crashes;
+  const steps = listCrashes(crashes);
   const guarantee = (plan.guarantee ?? "exactly-once").replaceAll("-", " ");
   const findings: CrashReport["findings"] = [];
   const limits: Limit[] = [];
-  for (const same of groupBy(steps, ({ outcome, excuse }) => `${outcome} ${excuse}`).values()) {
+  for (const same of groupBy(steps, ({ outcome, excuse, kind }) => `${outcome} ${excuse ?? kind}`).values()) {
     const first = same[0]!;
     if (first.outcome === "safe" || first.outcome === "unknown") continue;
     const { text, ...kind } = FINDING_BY_OUTCOME[first.outcome];
     const property = kind.check === "recovery" ? "recovery" : guarantee;
-    const what = `A job ${text} if its worker is killed ${describeCrashWindow(steps, same)}.`;
+    const what = `A job ${text} if ${describeCrash(crashes.steps, same)}.`;
     if (first.excuse) {
       const why =
         first.excuse === "library"
@@ -61,7 +73,9 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
     if (failure) return { name, state: "violated", message: failure.message };
     if (!open)
       return weighEvidence({ name }, { claim: "app: crash steps", evidence: { "crash points": steps.length } });
-    const message = `After a kill that followed ${open.after}, the job was still stored, and may be redelivered later. Holdfast could not advance the clocks to check, because ${fixedClockReason}. Set a deadline with --recover-within.`;
+    const message = !fixedClockReason
+      ? `After a kill that followed ${open.after}, the job returned only on a fast clock, and was then repeated or left unfinished. The fast clock may have caused that. To wait for the job in real time, set --recover-within 15m.`
+      : `After a kill that followed ${open.after}, the job was still stored, and may be redelivered later. Holdfast could not advance the clocks to check, because ${fixedClockReason}. Set a deadline with --recover-within.`;
     return { name, state: "not tested", message };
   });
   const countSteps = (...outcomes: string[]) => steps.filter(({ outcome }) => outcomes.includes(outcome)).length;
@@ -71,30 +85,69 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
     twice: countSteps("repeated"),
     harm: findings.length > 0 ? "violation" : limits.length > 0 ? "limit" : undefined,
   };
-  return { findings, properties, limits, row };
+  return { findings, properties, limits, row, help: suggestFix(crashes) };
 }
 
-/** Describes when a crash causes the failure, such as `between BLPOP jobs and ZADD reserved`. */
-function describeCrashWindow(steps: readonly CrashStep[], same: readonly CrashStep[]): string {
+/** Describes the crash that causes a failure, such as `its worker is killed between BLPOP jobs and ZADD reserved`. */
+function describeCrash(steps: readonly CrashStep[], same: readonly (CrashStep & Partial<OtherCrash>)[]): string {
   const first = same[0]!;
+  if (first.kind === "child process")
+    return "only the child process that runs it is killed, as by an out-of-memory kill";
+  if (first.kind === "several jobs") return `its worker is killed after ${first.after}`;
   const end = steps.slice(steps.indexOf(first)).find((step) => !same.includes(step));
-  return end ? `between ${first.after} and ${end.after}` : `after ${first.after}`;
+  const quote = ({ statement, after }: CrashStep) => (statement && !first.excuse ? `\`${statement}\`` : after);
+  return `its worker is killed ${end ? `between ${quote(first)} and ${quote(end)}` : `after ${quote(first)}`}`;
+}
+
+function showValues({ differences = [] }: CrashStep): string[] {
+  const texts = [...new Set(differences.map(({ text }) => text))];
+  const more = texts.length > MAX_SHOWN_DIFFERENCES ? `; and ${texts.length - MAX_SHOWN_DIFFERENCES} more` : "";
+  return texts.length > 0 ? [`After recovery, ${texts.slice(0, MAX_SHOWN_DIFFERENCES).join("; ")}${more}.`] : [];
+}
+
+const affectsOnlyData = ({ affected = [], differences = [] }: CrashStep): boolean =>
+  differences.length > 0 && affected.every((subject) => subject.startsWith("the write"));
+
+function suggestIgnoring(step: CrashStep): string[] {
+  if (!affectsOnlyData(step)) return [];
+  // A difference begins with the name of its field, or of its table if whole rows differ.
+  const names = [...new Set(step.differences!.map(({ text }) => text.split(": ", 1)[0]))];
+  return [
+    `If that is harmless, as with a counter of attempts, pass --scenario a file with \`export default { ignore: ${JSON.stringify(names)} }\`.`,
+  ];
+}
+
+function suggestFix(crashes: CrashSteps): string | undefined {
+  const step = listCrashes(crashes).find(isCrashFailure);
+  if (step?.outcome === "lost" && step.kind === "child process")
+    return `Make the parent requeue the job when its child dies${crashes.library === "Celery" ? ": set task_reject_on_worker_lost together with task_acks_late" : ", or give the job a retry"}.`;
+  if (step?.outcome === "lost" && step.kind === "several jobs")
+    return "Acknowledge each job only after its own work, and requeue all of a dead worker's jobs before you remove its consumer or list.";
+  if (!step || !affectsOnlyData(step)) return undefined;
+  const atomically = step.differences!.every(({ field }) => field.startsWith("Redis "))
+    ? "one MULTI or Lua script"
+    : "one transaction";
+  return step.outcome === "repeated"
+    ? `Put the repeated write and a record that it was done in ${atomically}, and skip the write if that record exists.`
+    : `Put the writes on both sides of the crash in ${atomically}. If they go to different servers, make each idempotent, and mark the job as done last.`;
 }
 
 /** Shows both deliveries of a repeated job, by the commands that the workers sent. */
 function explainRepeat(step: CrashStep, steps: readonly CrashStep[]): string[] {
   const { affected = [], redeliveryCommands } = step;
+  if (affectsOnlyData(step)) return [...showValues(step), ...suggestIgnoring(step)];
   const writes = steps
     .slice(0, steps.indexOf(step) + 1)
     .flatMap(({ after, changed }) => (changed.length > 0 ? after : []));
   return [
     ...(writes.length > 0 ? [`Before the kill, the workers had sent ${writes.join(", ")}.`] : []),
     `A new worker ${redeliveryCommands ? `sent ${redeliveryCommands.join(", ")}, and ` : ""}repeated ${affected.join(" and ")}.`,
+    ...showValues(step),
   ];
 }
 
 function explainCrash(plan: AppPlan, step: CrashStep, { steps, fixedClockReason }: CrashSteps): string[] {
-  const { outcome, affected = [], storedIn = [], backAfterMs } = step;
+  const { outcome, affected = [], storedIn = [], backAfterMs, waitedMs } = step;
   const places = storedIn.slice(0, 3).join(", ");
   const back = backAfterMs === undefined ? [] : [`A new worker ran the job within ${duration(backAfterMs * 1e6)}.`];
   if (outcome === "late") return back;
@@ -104,11 +157,16 @@ function explainCrash(plan: AppPlan, step: CrashStep, { steps, fixedClockReason 
   const when = fixedClockReason ? "With a new worker" : "Even with new workers and the clocks advanced by a day";
   return [
     `${when}, ${affected.join(" and ")} never happened.`,
+    ...showValues(step),
     places ? `The job's data is still in ${places}.` : "The job is no longer stored anywhere.",
+    ...(waitedMs === undefined ? [] : [`A new worker then ran for ${duration(waitedMs * 1e6)} by its own clock.`]),
     ...(places && plan.recoverWithinMs === undefined
-      ? ["If a periodic task requeues such jobs less often than every two minutes, set --recover-within."]
+      ? [
+          `If a periodic task requeues such jobs less often${waitedMs === undefined ? " than every two minutes" : ""}, set --recover-within.`,
+        ]
       : []),
-    ...(plan.effects?.in === "output" && isOwnWriteBeforeEffect(step, steps)
+    ...suggestIgnoring(step),
+    ...(plan.effects?.in === "output" && steps.includes(step) && isOwnWriteBeforeEffect(step, steps)
       ? [
           `If ${step.after} is the job's real work and the log line only reports it, the job was done: use --effect-sql or --effect-command instead of --effect.`,
         ]

@@ -11,7 +11,7 @@ export const virtualOptions = {
     group,
     type: duration(),
     whenAbsent: "10 s, or until each fault has hit each kind of command",
-    summary: "Total CPU time for the search, across all cores",
+    summary: "Time for the search: CPU time across all cores with --virtual, otherwise wall time",
   }),
   schedules: option({
     group,

@@ -59,11 +59,7 @@ export async function runCrashSteps(
     draw();
   }
   try {
-    const crashSteps = await deployment.runUntilAborted(() => killAtEachStep(testbed, ignore, show));
-    return {
-      crashSteps,
-      leftOut: crashSteps.sampledCommands.map((command) => `worker-kill after later repetitions of ${command}`),
-    };
+    return await deployment.runUntilAborted(() => killAtEachStep(testbed, ignore, show));
   } catch (error) {
     if (!(error instanceof HarnessError) || surroundings.stopped.aborted) throw error;
     const [reason] = error.message.split(/\.( |\n|$)/, 1);

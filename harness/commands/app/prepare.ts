@@ -23,10 +23,14 @@ const RUNNERS: Record<Mode["runner"], (app: CheckedApp) => Promise<PreparedApp>>
     if (app.plan.redelivery === "alone") return await RUNNERS.warmSearch(app);
     const request = await makeAppRequest(app);
     if (app.plan.redelivery) request.redelivery = await (await import("./warm-request.ts")).makeRedeliveryRequest(app);
+    const { avoidSharedPort } = await import("./shared-port.ts");
     return {
       request,
       planText: () => formatPlan(app, { faults: request.given?.faults }),
-      record: (io) => recordInNetwork("app", request, io, { ...readNeeds(app), redis: request }),
+      record: (io) =>
+        avoidSharedPort(app, io, (isPrivate) =>
+          recordInNetwork("app", request, io, { ...readNeeds(app), isPrivate, redis: request, movesClock: true }),
+        ),
     };
   },
   async virtualSearch(app) {

@@ -90,7 +90,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
       decided = await runAppExperiment({
         ...request,
         known,
-        usedIds: plan.killsAtEachStep ? CRASH_IDS.probe : request.redelivery ? REDELIVERED_ID : 0,
+        usedIds: plan.killsAtEachStep ? Math.max(...CRASH_IDS.batch) : request.redelivery ? REDELIVERED_ID : 0,
         // Only timed trials evaluate --check and --never.
         hasTestedKills: first.crashSteps !== undefined && plan.check === undefined && !plan.never?.length,
         redis,

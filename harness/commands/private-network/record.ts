@@ -4,6 +4,7 @@ import { startNodeChild } from "../../core/node-child.ts";
 import { findLauncher } from "../../core/own-servers/private-network.ts";
 import { adoptSecrets, shareSecrets } from "../../core/secrets.ts";
 import { findPostgres } from "../../postgres/find.ts";
+import { findFaketime } from "../../redis/faketime.ts";
 import { type FindRedisOptions, findRedis } from "../../redis/find.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { openRunFolder } from "../../results/store.ts";
@@ -20,6 +21,7 @@ export interface NetworkNeeds {
   hasSubstitute?: boolean | undefined;
   redis?: Pick<FindRedisOptions, "redisBin"> | undefined;
   hasPostgres: boolean;
+  movesClock?: boolean;
 }
 
 /**
@@ -58,6 +60,8 @@ async function recordPrivately(
   const note = (line: string) => progress.note(line);
   if (needs.redis) await findRedis({ redisBin: needs.redis.redisBin, onProgress: note });
   if (needs.hasPostgres) await findPostgres({ onProgress: note });
+  // Without libfaketime, the run itself says what it cannot test.
+  if (needs.movesClock) await findFaketime({ onProgress: note }).catch(() => {});
 
   const { child, port } = startNodeChild("harness/commands/private-network/entry.js", {
     name: "The run in the private network",

@@ -1,137 +1,282 @@
-// Compares the data and side effects after a crash and recovery with those of the same job without a crash. This module does no I/O.
+// Compares the data and side effects after a crash and recovery with those of control runs. This module does no I/O.
+//
+// A write is *repeated* if its field has all of the job's work and more: additional values, or a number that went too far.
+// Any other wrong value means that a write is *missing*.
 import { JUMPS_MS } from "../../program/clock-jumps.ts";
-import { hasRole } from "../../program/queues.ts";
-import { type FieldMasks, findDifferences, subtractMultiset } from "../judge/compare.ts";
-import { findVolatileFields } from "../judge/noise.ts";
-import { type Tables, toKeyTableName } from "../outcome.ts";
-import type { JobRecording } from "./record.ts";
-import { isSameItem, type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
+import { subtractMultiset } from "../judge/compare.ts";
+import { toKeyTableName } from "../outcome.ts";
+import {
+  type Change,
+  describeValues,
+  diffFields,
+  type Field,
+  isSameChange,
+  listAdded,
+  listRemoved,
+  maskValues,
+  NO_CHANGE,
+  subtract,
+} from "./fields.ts";
+import type { CrashState, JobRecording } from "./record.ts";
+import type { JobEffect, Snapshot } from "./snapshot.ts";
 
-/** The side effects and table writes that a job omitted or repeated after a crash, compared with a run without a crash. */
-export interface EffectMismatch {
-  missing: string[];
-  repeated: string[];
+/** What new workers did after a crash. */
+export interface Aftermath {
+  /** The data and the new workers' side effects, captured each time the workers have run after a clock jump. */
+  snapshots: Snapshot[];
+  /** The writes that they sent, without their values. */
+  writeKinds: string[];
 }
 
-const DAY_MS = 86_400_000;
-/** Matches a queue's statistics keys. They are updated after a job is acknowledged, so a crash may skip a count without harming the job. */
-const STATISTICS_KEY = /(^|:)(stats?|metrics)(:|$)/;
-
-/** Whether a key or table belongs to the queue library. Such data records delivery attempts, so it legitimately differs after a crash. */
-function isQueueData({ empty, queued, states, library }: JobRecording, name: string): boolean {
-  const produced = listChangedData(empty, queued);
-  const claim = states.find(({ changed }) => changed.some((place) => produced.includes(place)));
-  return (produced.includes(name) && claim?.changed.includes(name)) || library?.owns(name) === true;
+export interface Difference {
+  /** `the effect "7"`, or `the write to orders`. */
+  subject: string;
+  /** Absent for a side effect. */
+  data?: { field: string; text: string };
 }
 
-/** Lists the Redis keys that hold a finished job's results. Keys that expire during the recovery test are skipped as locks or caches. */
-export function listResultKeys(recording: JobRecording, end: Snapshot): string[] {
-  return [...end.keys]
-    .filter(([id, { ttlMs }]) => (ttlMs < 0 || ttlMs > Math.max(...JUMPS_MS)) && !isSameItem(id, recording.queued, end))
-    .map(([, { key }]) => String(key))
-    .filter((key) => !isQueueData(recording, key) && !STATISTICS_KEY.test(key));
+export interface Mismatch {
+  missing: Difference[];
+  repeated: Difference[];
 }
+
+type Crash = Pick<CrashState, "snapshot" | "effectsBefore">;
+
+const REASONS = {
+  user: "listed in `ignore`",
+  library: "belongs to the queue library",
+  expiring: "expires during the clock jumps",
+  volatile: "varies without a crash",
+  housekeeping: "changes over time without a crash",
+  bookkeeping: "also differs after a crash before any work",
+};
+
+/** Whether the new workers sent all the writes of one of the job's steps. */
+export const hasResent = (aftermath: Aftermath, { writeKinds = [] }: CrashState): boolean =>
+  writeKinds.length > 0 && writeKinds.every((kind) => aftermath.writeKinds.includes(kind));
 
 export class RecoveryChecker {
   private readonly recording: JobRecording;
-  private readonly masks: FieldMasks;
-  private readonly comparedKeyTables: string[];
-  /** The Redis keys that a job writes before its side effect, such as a retry counter or fencing token. A retry may legitimately change them again. */
-  private readonly attemptKeyTables: string[];
+  private readonly ignored: readonly string[] | "all data";
+  private readonly fieldsBySnapshot = new WeakMap<Snapshot, Map<string, Field>>();
+  /** The fields whose values vary between control runs, such as ids. Whether they were written, and how often, is still compared. */
+  private readonly volatile = new Set<string>();
+  /** The fields that a control run has shown to be incomparable, with the reason. */
+  private readonly noise = new Map<string, string>();
+  /** The finished job's data after clock jumps without a crash. */
+  private readonly aged: Snapshot[] = [];
+  /** Whether each key pattern's TTL ends within the clock jumps, the last time that the job had such a key. */
+  private readonly expires = new Map<string, boolean>();
   /** False if the id in the job's side effect changes from run to run, as a generated id does. Side effects are then only counted. */
-  private readonly hasStableNames: boolean;
+  private hasStableNames = true;
 
-  /** @param control the final state of a second run without a crash. Data that differs between the two runs, such as ids, is not compared */
-  constructor(recording: JobRecording, control: Snapshot, ignored: readonly string[]) {
-    const { finished, queued, states } = recording;
-    // Compare only the Redis keys that both crash-free runs wrote. A key whose name differs between them may belong to a worker, and not to the job.
-    const resultKeys = listResultKeys(recording, finished).filter((key) =>
-      listResultKeys(recording, control).includes(key),
-    );
-    const earlyWrites = states.flatMap(({ changed, effectsBefore }) => (effectsBefore.length === 0 ? changed : []));
-    this.comparedKeyTables = resultKeys.map(toKeyTableName);
-    this.attemptKeyTables = earlyWrites.map(toKeyTableName);
-    const [first, second] = [this.selectData(finished), this.selectData(control)];
-    const clock = { fromMs: queued.timeMs - DAY_MS, untilMs: control.timeMs + DAY_MS };
-    const noise = findVolatileFields([
-      [first, second].map(({ tables }) => ({ tables, clock, answers: [], tookMs: 0 })),
-    ]);
-    const queueTables = Object.keys(finished.tables).filter((name) => isQueueData(recording, name));
-    const unstable = findDifferences(second, first, { noise, ignored }).map(({ table }) => table);
-    const listNames = ({ effects }: Snapshot) => String(effects.map(({ identity }) => identity).sort());
+  constructor(recording: JobRecording, ignored: readonly string[] | "all data") {
     this.recording = recording;
-    this.masks = { noise, ignored: [...ignored, ...queueTables, ...unstable] };
-    this.hasStableNames = listNames(finished) === listNames(control);
+    this.ignored = ignored;
+    for (const snapshot of [...recording.states.map(({ snapshot }) => snapshot), recording.finished])
+      for (const [table, expires] of readExpiries(snapshot)) this.expires.set(table, expires);
   }
 
-  /** Finds what the job omitted or repeated, given its side effects before the crash (`earlier`) and the state after recovery. */
-  compare(earlier: readonly JobEffect[], recovered: Snapshot): EffectMismatch {
+  /** Returns a checker that compares only side effects, for a crash that has no control run for its data. */
+  forEffectsOf(recording: JobRecording): RecoveryChecker {
+    const checker = new RecoveryChecker(recording, "all data");
+    checker.hasStableNames = this.hasStableNames;
+    return checker;
+  }
+
+  /** Whether the job writes any data that is compared. */
+  get comparesWrites(): boolean {
+    return this.recording.states.some(({ snapshot }) =>
+      [...this.readFields(snapshot)].some(([name, field]) => !this.explainIgnored(name, field, snapshot)),
+    );
+  }
+
+  /** Learns what varies from the end of another run of the job without a crash. */
+  learnFromRerun(control: Snapshot): void {
     const { finished } = this.recording;
+    for (const name of diffFields(finished, control).keys()) {
+      this.volatile.add(name);
+      if (!this.isSame(name, finished, control)) this.noise.set(name, REASONS.volatile);
+    }
+    const listNames = ({ effects }: Snapshot) => String(effects.map(({ identity }) => identity).sort());
+    this.hasStableNames &&= listNames(finished) === listNames(control);
+  }
+
+  /** Learns what the workers do to the finished job's data when time passes without a crash. */
+  learnFromAging(control: Snapshot): void {
+    this.aged.push(control);
+    for (const name of diffFields(this.recording.finished, control).keys()) {
+      const written = this.recording.states.flatMap(({ snapshot }) => [...this.readChange(name, snapshot).keys()]);
+      // A column such as `closed_at` is null until housekeeping fills it.
+      if (written.every((value) => value === "null")) this.noise.set(name, REASONS.housekeeping);
+    }
+  }
+
+  /** Learns the queue's bookkeeping from the end of a run that crashed right after the claim. A write of the job that is absent there is never bookkeeping. */
+  learnFromClaim(claim: CrashState, aftermath: Aftermath): void {
+    const { missing, repeated } = this.compare(claim, aftermath);
+    const end = aftermath.snapshots.at(-1)!;
+    const claimed = this.readFields(claim.snapshot);
+    const isQueueField = (name: string) => {
+      const field = this.readFields(this.recording.finished).get(name);
+      const isDeletedWithJob = field && claim.changed.includes(field.place) && listAdded(field.change).length === 0;
+      return claimed.has(name) || (end.effects.length === 0 ? isDeletedWithJob : !field);
+    };
+    for (const name of [...listFieldNames(repeated), ...listFieldNames(missing).filter(isQueueField)])
+      this.noise.set(name, REASONS.bookkeeping);
+  }
+
+  isVolatile(name: string): boolean {
+    return this.volatile.has(name);
+  }
+
+  /** Whether two snapshots differ only in values that are not compared. */
+  differsOnlyInNoise(one: Snapshot, other: Snapshot): boolean {
+    return [...diffFields(one, other)].every(
+      ([name, field]) => this.volatile.has(name) || this.explainIgnored(name, field, other),
+    );
+  }
+
+  /** Finds what the job omitted or repeated. */
+  compare(crash: Crash, aftermath: Aftermath): Mismatch {
+    const { finished } = this.recording;
+    const mismatch = this.compareEffects(crash.effectsBefore, aftermath.snapshots);
+    const newestFirst = [crash.snapshot, ...aftermath.snapshots].reverse();
+    const end = newestFirst[0]!;
+    for (const [name, field] of diffFields(finished, end)) {
+      if (this.explainIgnored(name, field, end) || this.isSame(name, end, finished)) continue;
+      // Housekeeping may have removed the evidence, so judge the last value that it does not explain.
+      const isAged = (one: Snapshot) =>
+        !this.isSame(name, one, finished) && this.aged.some((control) => this.isSame(name, one, control));
+      const judged = newestFirst.find((one) => !isAged(one)) ?? end;
+      if (this.isSame(name, judged, finished)) continue;
+      const isRepeat = !isAged(judged) && this.isRepeat(name, judged, crash.snapshot, aftermath);
+      // The job may have finished just before housekeeping ran. Only a field that looks untouched shows no sign of that.
+      if (!isRepeat && isAged(end) && this.readChange(name, end).size > 0) continue;
+      mismatch[isRepeat ? "repeated" : "missing"].push(this.describe(name, field, judged));
+    }
+    return mismatch;
+  }
+
+  /** Lists the fields that differ from the run without a crash, but that `compare` does not report. */
+  listIgnored(crash: Crash, aftermath: Aftermath): { field: string; reason: string }[] {
+    const end = aftermath.snapshots.at(-1)!;
+    const reported = listFieldNames(Object.values(this.compare(crash, aftermath)).flat());
+    return [...diffFields(this.recording.finished, end)].flatMap(([name, field]) => {
+      if (reported.includes(name)) return [];
+      const reason =
+        this.explainIgnored(name, field, end) ?? REASONS[this.volatile.has(name) ? "volatile" : "housekeeping"];
+      return { field: reason === REASONS.library ? field.table : name, reason };
+    });
+  }
+
+  private compareEffects(earlier: readonly JobEffect[], snapshots: readonly Snapshot[]): Mismatch {
+    // Effects that are read from the data can disappear again, when the program cleans up old rows.
+    const later = snapshots
+      .map(({ effects }) => effects)
+      .reduce((most, one) => (one.length > most.length ? one : most), []);
     // Drop effects that repeat an earlier idempotency key, because the receiver would ignore them.
-    const later = recovered.effects.filter(({ key }) => key === undefined || !earlier.some((one) => one.key === key));
+    const applied = [...earlier, ...later].filter(
+      ({ key }, index, all) => key === undefined || all.findIndex((one) => one.key === key) === index,
+    );
     const describe = (effects: readonly JobEffect[]) =>
       effects.map(({ identity }) => ({ text: this.hasStableNames ? `the effect "${identity}"` : "the effect" }));
-    const [seen, expected] = [describe([...earlier, ...later]), describe(finished.effects)];
-    const missing = subtractMultiset(expected, seen).map(({ text }) => text);
-    const repeated = subtractMultiset(seen, expected).map(({ text }) => text);
-    for (const table of this.listDifferentTables(recovered, finished)) {
-      if (countRows(this.selectData(finished), table) === 0) continue;
-      if (this.isUnfinished(table, recovered)) missing.push(`the write to ${table}`);
-      else if (!this.attemptKeyTables.includes(table)) repeated.push(`the write to ${table}`);
-    }
-    return { missing: [...new Set(missing)], repeated: [...new Set(repeated)] };
+    const [seen, expected] = [describe(applied), describe(this.recording.finished.effects)];
+    return {
+      missing: subtractMultiset(expected, seen).map(({ text }) => ({ subject: text })),
+      repeated: subtractMultiset(seen, expected).map(({ text }) => ({ subject: text })),
+    };
   }
 
-  /** Whether the job's writes to a table are incomplete, meaning that the table still matches a snapshot from partway through the job. */
-  private isUnfinished(table: string, recovered: Snapshot): boolean {
-    return this.recording.states.some(({ snapshot }) => !this.listDifferentTables(recovered, snapshot).includes(table));
+  private isRepeat(name: string, now: Snapshot, crash: Snapshot, aftermath: Aftermath): boolean {
+    const { states, finished } = this.recording;
+    const [seen, expected] = [this.readChange(name, now), this.readChange(name, finished)];
+    if (!states.some(({ snapshot }) => this.isSame(name, now, snapshot))) return exceeds(seen, expected);
+    // The job passes through this value, so it seems unfinished. But +10, a crash, +10 and -10 also end there, with no write missing.
+    const writes = states.filter(
+      ({ snapshot }, index) => index > 0 && !this.isSame(name, snapshot, states[index - 1]!.snapshot),
+    );
+    const [surplus, early] = [subtract(seen, expected), this.readChange(name, crash)];
+    const isSurplusEarly =
+      isSameChange(surplus, early) || (sumValues(early) !== 0 && sumValues(surplus) === sumValues(early));
+    const isAdditive = countValues(surplus) !== 0 || !Number.isNaN(sumValues(surplus));
+    return isSurplusEarly && isAdditive && writes.every((state) => !state.isBackground && hasResent(aftermath, state));
   }
 
-  private listDifferentTables(one: Snapshot, other: Snapshot): string[] {
-    return [
-      ...new Set(findDifferences(this.selectData(one), this.selectData(other), this.masks).map(({ table }) => table)),
-    ];
+  private describe(name: string, { table, place }: Field, now: Snapshot): Difference {
+    const { finished } = this.recording;
+    const countRows = ({ tables }: Snapshot) =>
+      (tables[table]?.rows.length ?? 0) - (tables[table]?.before?.length ?? 0);
+    const [rows, expectedRows] = [countRows(now), countRows(finished)];
+    const text =
+      table === place && rows !== expectedRows && Math.min(rows, expectedRows) >= 0
+        ? `${table}: ${rows} new ${rows === 1 ? "row" : "rows"}, expected ${expectedRows}`
+        : describeValues(name, this.readChange(name, now), this.readChange(name, finished));
+    return { subject: `the write to ${table}`, data: { field: name, text } };
   }
 
-  /** Extracts the rows and Redis values to compare from a snapshot. Key names are dropped, because they may contain the date, which clock jumps change. */
-  private selectData(snapshot: Snapshot): { tables: Tables } {
-    const tables = { ...snapshot.tables };
-    for (const name of this.comparedKeyTables)
-      tables[name] = { source: "reads", rows: snapshot.keyTables[name]?.rows.map(({ value }) => ({ value })) ?? [] };
-    return { tables };
+  private explainIgnored(name: string, { table, place }: Field, now: Snapshot): string | undefined {
+    // The redelivery test has a `value` level in the names of Redis fields, and one `ignore` list serves both tests.
+    const names = table === place ? [name] : [name, `${table}.value${name.slice(table.length)}`];
+    const isListed = (entry: string) => names.some((one) => `${one}.`.startsWith(`${entry}.`));
+    if (this.ignored === "all data" || this.ignored.some(isListed)) return REASONS.user;
+    if (this.recording.library?.owns(place)) return REASONS.library;
+    // A key that has lost its TTL in the crash is compared.
+    if (this.expires.get(table) !== false && (readExpiries(now).get(table) ?? this.expires.get(table)))
+      return REASONS.expiring;
+    return this.noise.get(name);
+  }
+
+  private isSame(name: string, one: Snapshot, other: Snapshot): boolean {
+    return isSameChange(this.readChange(name, one), this.readChange(name, other));
+  }
+
+  /** How a field has changed since the job was enqueued. */
+  private readChange(name: string, snapshot: Snapshot): Change {
+    const change = this.readFields(snapshot).get(name)?.change ?? NO_CHANGE;
+    return this.volatile.has(name) ? maskValues(change) : change;
+  }
+
+  private readFields(snapshot: Snapshot): Map<string, Field> {
+    if (!this.fieldsBySnapshot.has(snapshot))
+      this.fieldsBySnapshot.set(snapshot, diffFields(this.recording.queued, snapshot));
+    return this.fieldsBySnapshot.get(snapshot)!;
   }
 }
 
-const countRows = ({ tables }: Pick<Snapshot, "tables">, name: string): number =>
-  (tables[name]?.rows.length ?? 0) + (tables[name]?.before?.length ?? 0);
+export const listFieldNames = (differences: readonly Difference[]): string[] =>
+  differences.flatMap(({ data }) => data?.field ?? []);
 
-/** Lists the keys and tables that may still hold the job for redelivery. Uncertain ones are included, because that only prolongs the wait. */
-export function listJobLocations({ empty, finished, library }: JobRecording, now: Snapshot): string[] {
-  const isBookkeeping = (id: string, place: string) =>
-    library?.owns(place) && (hasRole("noJobs", place) || isSameItem(id, now, finished));
-  const stored = [...now.items].filter(([id, { place }]) => !isSameItem(id, now, empty) && !isBookkeeping(id, place));
-  return [...new Set(stored.map(([, { place }]) => place))];
+/** Tells for each key pattern whether all of its keys expire within the clock jumps. */
+function readExpiries({ keys }: Snapshot): Map<string, boolean> {
+  const expiries = new Map<string, boolean>();
+  for (const { key, ttlMs } of keys.values()) {
+    const table = toKeyTableName(String(key));
+    expiries.set(table, expiries.get(table) !== false && ttlMs >= 0 && ttlMs <= Math.max(...JUMPS_MS));
+  }
+  return expiries;
 }
 
-/** The keys and tables with temporary data of the crashed worker, such as a lock, that no new worker has changed since. */
-export function listCrashLeftovers({ empty, finished }: JobRecording, crash: Snapshot, now: Snapshot): string[] {
-  const left = [...crash.items].filter(
-    ([id]) => isSameItem(id, crash, now) && !isSameItem(id, crash, finished) && !isSameItem(id, crash, empty),
+const countValues = (change: Change): number => [...change.values()].reduce((sum, count) => sum + count, 0);
+
+/** NaN if a value is not a number. Long numbers are stored as strings. */
+const sumValues = (change: Change): number =>
+  [...change].reduce(
+    (sum, [value, count]) => sum + count * (value === "null" ? 0 : Number(value.replaceAll('"', ""))),
+    0,
   );
-  return [...new Set(left.map(([, { place }]) => place))];
-}
 
-/** Whether the queue library is to blame for a lost job: the job is unprotected for just one round trip of the library's own, before any side effect. */
-export function isLossCausedByQueueLibrary(
-  { states, library }: Pick<JobRecording, "states" | "library">,
-  index: number,
-  isLost: readonly boolean[],
-): boolean {
-  const next = states[index + 1];
-  if (!library || !next || next === states.at(-1) || isLost[index - 1] || isLost[index + 1]) return false;
-  return next.effectsBefore.length === 0 && next.changed.every(library.owns);
+/** Whether a field has all of the expected change, and more. */
+function exceeds(seen: Change, expected: Change): boolean {
+  const surplus = subtract(seen, expected);
+  const [extra, lacking] = [listAdded(surplus), listRemoved(surplus)];
+  if (extra.length < lacking.length) return countValues(expected) < 0;
+  if (lacking.length === 0) return countValues(expected) >= 0;
+  if (!Number.isNaN(sumValues(surplus))) {
+    const share = sumValues(seen) / sumValues(expected);
+    return !(share >= 0 && share < 1);
+  }
+  const isAppendedTo = (value: string) =>
+    value.startsWith('"') && extra.some((one) => one.startsWith(value.slice(0, -1)) && one.endsWith(value.slice(-2)));
+  return expected.size === 0 || lacking.every((value) => value === "null" || isAppendedTo(value));
 }
-
-/** Whether a crash has left data besides the queue library's, such as a lock or a deduplication key. The job's fate may then depend on when it returns. */
-export const hasOwnData = (recording: JobRecording, crash: Snapshot): boolean =>
-  listJobLocations(recording, crash).some((place) => !recording.library?.owns(place));

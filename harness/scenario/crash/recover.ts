@@ -8,17 +8,27 @@ import {
   SWEEPER_WAIT_MS,
 } from "../../program/clock-jumps.ts";
 import { type AppPlan, CRASH_IDS, isReadFromData } from "../../program/plan.ts";
-import { keyPattern } from "../../redis/commands.ts";
 import { addJob } from "../jobs/producer.ts";
-import { UntestableJob } from "../jobs/source.ts";
-import { hasOwnData, listCrashLeftovers, listJobLocations, listResultKeys, RecoveryChecker } from "./judge.ts";
-import { type CrashState, type JobRecording, listCommandsUpToEffect } from "./record.ts";
-import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
+import { FastClock } from "./fast-clock.ts";
+import { type Aftermath, hasResent, type RecoveryChecker } from "./judge.ts";
+import type { CrashState, JobRecording } from "./record.ts";
+import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
+import type { Snapshot } from "./snapshot.ts";
+import { listCommandsUpToEffect, listWriteKinds } from "./stepper.ts";
+import { hasOwnData, listCrashLeftovers, listJobLocations } from "./stored-job.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
-export interface Recovery {
-  /** The data and the new workers' side effects, captured each time the workers have run after a clock jump. */
-  snapshots: Snapshot[];
+export interface PlayedPeriod extends RecoveryPeriod {
+  isFast?: boolean;
+}
+
+export interface Recovery extends Aftermath {
+  /** When the workers ran before each snapshot, so that a control run can do the same. */
+  periods: PlayedPeriod[];
+  /** How long new workers ran in the wait for a sweeper, by their own clock. */
+  waitedMs?: number;
+  /** True if the workers picked the job up on the fast clock, but not within the real wait. */
+  isUnconfirmed?: boolean;
   /** An upper bound on the time from the crash until a new worker finished the job. Absent if none did. */
   backAfterMs?: number | undefined;
   /** The last commands of the new worker that did the job. */
@@ -29,118 +39,157 @@ export interface Recovery {
   blocksQueue?: boolean;
 }
 
-/** Polling slows down while the workers are idle, because each poll copies all data. */
-const POLL_INTERVAL_MS = { min: 40, max: 1_000 };
-/** How long idle workers get to take a job that is ready. */
-const DEQUEUE_TIMEOUT_MS = 15_000;
-const IDLE_TIMEOUT_MARGIN_MS = 400;
+interface RecoveryOptions {
+  /** A failed attempt, which this one confirms with more clock jumps and longer waits. */
+  earlier?: Recovery | undefined;
+  /** An attempt in which a sweeper picked the job up on the fast clock. This one waits for that sweeper in real time. */
+  fastAttempt?: Recovery;
+  /** The step that removes the job from its queue, if it is known. */
+  acknowledgement?: CrashState | undefined;
+  /** Called before a wait for a periodic task that may requeue the job. */
+  onSweeperWait(activity: string): void;
+}
+
+/** How long the workers run on the fast clock, by that clock. It outlasts a sweeper that runs every 15 minutes. */
+const FAST_WAIT_MS = 960_000;
 /** Additional points in time to which the clock is advanced when a failure is confirmed, in case one large jump skipped the moment of redelivery. */
 const EXTRA_CLOCK_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
 
 export class CrashRecovery {
-  judge!: RecoveryChecker;
+  private readonly job: TimedJob;
+  private readonly judge: RecoveryChecker;
   private readonly testbed: CrashTestbed;
   private readonly recording: JobRecording;
-  readonly plan: AppPlan;
-  /** Workers that have been idle for this long have nothing left to do. */
-  private idleLimitMs = 0;
-  /** How long new workers take to start and to do a job that is ready. */
-  private jobMs = 0;
+  private readonly plan: AppPlan;
+  private readonly fastClock: FastClock;
   /** The interval of the workers' slowest timer, which may be the one that requeues a dead worker's jobs. Undefined until it has been measured. */
   private sweeperMs: number | undefined;
 
-  constructor(testbed: CrashTestbed, recording: JobRecording) {
-    this.testbed = testbed;
-    this.recording = recording;
-    this.plan = testbed.deployment.options.plan;
-  }
-
-  /** Reruns the job from a snapshot without a crash, to verify that restoring works and to learn which data varies between runs. @throws UntestableJob */
-  async runControl(ignored: readonly string[]): Promise<void> {
-    const { queued, finished, longestIdleMs } = this.recording;
-    const survivingEffects = await this.testbed.restartAt(queued.timeMs + JUMPS_MS[0]!, queued);
-    if (survivingEffects.length > 0)
-      throw new UntestableJob("The job's effects are stored outside this run's Redis and PostgreSQL.");
-    const isDone = ({ effects }: Snapshot) => effects.length >= finished.effects.length;
-    const run = await this.runWorkers({ idleLimitMs: longestIdleMs + DEQUEUE_TIMEOUT_MS, isDone });
-    this.jobMs = run.elapsedMs;
-    this.idleLimitMs = 1.2 * Math.max(longestIdleMs, run.longestIdleMs) + IDLE_TIMEOUT_MARGIN_MS;
-    const comparesData = finished.journals.size + listResultKeys(this.recording, finished).length > 0;
-    // A producer without {id} may have added further jobs, which would later look like duplicates.
-    const { snapshot } = comparesData || this.plan.work.from === "command" ? await this.runWorkers({}) : run;
-    if (snapshot.effects.length !== finished.effects.length)
-      throw new UntestableJob(
-        "The job behaved differently on restored data, so it may keep state outside Redis and PostgreSQL.",
-      );
-    this.judge = new RecoveryChecker(this.recording, snapshot, ignored);
+  constructor(job: TimedJob, judge: RecoveryChecker) {
+    this.job = job;
+    this.judge = judge;
+    this.testbed = job.testbed;
+    this.recording = job.recording;
+    this.plan = job.testbed.deployment.options.plan;
+    this.fastClock = new FastClock(job);
   }
 
   /** Whether the crashed job could still be redelivered, and so turn out to be finished or duplicated after all. */
-  isPending(state: CrashState, { snapshots }: Recovery): boolean {
-    const now = snapshots.at(-1) ?? state.snapshot;
-    if (!snapshots.some((one) => this.isComplete(state, one))) return listJobLocations(this.recording, now).length > 0;
+  isPending(state: CrashState, aftermath: Aftermath): boolean {
+    const now = aftermath.snapshots.at(-1) ?? state.snapshot;
+    if (aftermath.snapshots.length === 0 || this.judge.compare(state, aftermath).missing.length > 0)
+      return listJobLocations(this.recording, now).length > 0;
     return (
       this.plan.guarantee !== "at-least-once" && listCrashLeftovers(this.recording, state.snapshot, now).length > 0
     );
   }
 
-  /**
-   * Tests recovery from a crash at one point in the job. If an `earlier` attempt failed, this one confirms it with more clock jumps and longer waits.
-   * @param onSweeperWait called before the real-time wait for a periodic task that may requeue the job
-   */
-  async recover(
-    state: CrashState,
-    earlier: Recovery | undefined,
-    onSweeperWait: (waitMs: number) => void,
-  ): Promise<Recovery> {
-    const { testbed, plan } = this;
+  /** Tests recovery from a crash at one point in the job. */
+  async recover(state: CrashState, options: RecoveryOptions): Promise<Recovery> {
+    const { testbed, plan, judge, job } = this;
+    const { earlier, fastAttempt, onSweeperWait } = options;
     const crash = state.snapshot;
-    const recovery: Recovery = { snapshots: [] };
+    const recovery: Recovery = { snapshots: [], periods: [], writeKinds: [] };
     const crashMs = testbed.fixedClockReason ? testbed.nowMs() : crash.timeMs;
     const elapsedMs = () => testbed.nowMs() - crashMs;
-    const restoredEffects = isReadFromData(plan.effects) ? crash.effects.length : 0;
-    const wasComplete = this.isComplete(state, { ...crash, effects: crash.effects.slice(0, restoredEffects) });
+    const including = (now: Snapshot): Aftermath => ({
+      snapshots: [...recovery.snapshots, now],
+      writeKinds: [...recovery.writeKinds, ...listWriteKinds(testbed.deployment.traffic.log.commands)],
+    });
+    const restored = { ...crash, effects: isReadFromData(plan.effects) ? crash.effects : [] };
+    const wasComplete = judge.compare(state, { snapshots: [restored], writeKinds: [] }).missing.length === 0;
     const hasReturned = (now: Snapshot) => {
-      const isBack =
-        this.isComplete(state, now) &&
-        (!wasComplete || this.judge.compare(state.effectsBefore, now).repeated.length > 0);
+      const { missing, repeated } = judge.compare(state, including(now));
+      const isBack = missing.length === 0 && (!wasComplete || repeated.length > 0);
       if (isBack) recovery.backAfterMs ??= elapsedMs();
       return isBack;
     };
+    const isResolved = (now: Snapshot) => (hasReturned(now) && wasComplete) || !this.isPending(state, including(now));
     const isSettled = () => recovery.backAfterMs !== undefined && (wasComplete || !this.isPending(state, recovery));
     const noteDeadline = () => {
       recovery.isLate = !wasComplete && recovery.backAfterMs === undefined;
     };
-    const play = async ({ fromMs, untilMs }: RecoveryPeriod, stopsWaiting = hasReturned) => {
-      await testbed.restartAt(crashMs + fromMs, recovery.snapshots.length === 0 ? crash : undefined);
-      const run = await this.runWorkers({
-        idleLimitMs: this.idleLimitMs * (earlier ? 2 : 1),
-        mustWait: (now) => elapsedMs() < untilMs && !stopsWaiting(now),
-        isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once",
-      });
-      recovery.snapshots.push(run.snapshot);
+    const notePeriod = (period: PlayedPeriod, end: Snapshot) => {
+      Object.assign(recovery, including(end));
+      recovery.periods.push(period);
       recovery.redeliveryCommands ??= listCommandsUpToEffect(testbed.deployment);
-      if (untilMs === plan.recoverWithinMs) noteDeadline();
+    };
+    const play = async (period: RecoveryPeriod, stopsWaiting = hasReturned) => {
+      await testbed.restartAt(crashMs + period.fromMs, {
+        snapshot: recovery.snapshots.length === 0 ? crash : undefined,
+      });
+      const run = await runWorkers(job, {
+        idleLimitMs: job.idleLimitMs * (earlier ? 2 : 1),
+        mustWait: (now) => elapsedMs() < period.untilMs && !stopsWaiting(now),
+        isDone: (now) => hasReturned(now) && plan.guarantee === "at-least-once" && !judge.comparesWrites,
+      });
+      notePeriod({ ...period, untilMs: Math.min(period.untilMs, elapsedMs()) }, run.snapshot);
+      if (period.untilMs === plan.recoverWithinMs) noteDeadline();
       return run;
     };
-    for (const period of this.planPeriods(state, earlier)) if (!isSettled()) await play(period);
-    if (!isSettled() && this.isPending(state, recovery)) {
-      const isResolved = (now: Snapshot) =>
-        (hasReturned(now) && wasComplete) || !this.isPending(state, { snapshots: [now] });
-      const waitMs = this.chooseSweeperWaitMs();
-      onSweeperWait(waitMs);
-      const run = await play({ fromMs: 0, untilMs: elapsedMs() + waitMs }, isResolved);
+
+    /** Resolves with false if the fast clock proved nothing, so that the real wait is needed. */
+    const waitOnFastClock = async () => {
+      const [before, fromMs] = [recovery.snapshots.at(-1)!, elapsedMs()];
+      const waitMs = Math.max(FAST_WAIT_MS, plan.recoverWithinMs ?? 0) * (earlier ? 2 : 1);
+      onSweeperWait("waiting on a fast clock for the job to be redelivered");
+      const run = await this.fastClock.run(waitMs, isResolved);
+      if (this.isPickedUp(state, before, run.snapshot)) {
+        notePeriod({ fromMs, untilMs: elapsedMs(), isFast: true }, run.snapshot);
+        if (!isSettled()) await play({ fromMs: elapsedMs() + RETRY_JUMP_MS, untilMs: 0 });
+        return true;
+      }
+      const isConclusive = run.hasRunTimers && (await this.fastClock.canDoJob());
+      if (isConclusive) recovery.waitedMs = run.elapsedMs;
+      // Discard whatever else happened on the fast clock.
+      await testbed.restartAt(before.timeMs, { snapshot: before, keepsEffects: true });
+      await runWorkers(job);
+      return isConclusive;
+    };
+    const waitInRealTime = async () => {
+      const before = recovery.snapshots.at(-1) ?? restored;
+      const waitMs = this.chooseSweeperWaitMs((earlier ?? fastAttempt) !== undefined);
+      onSweeperWait(`waiting up to ${Math.round(waitMs / 1_000)} s for the job to be redelivered`);
+      const run = await play({ fromMs: elapsedMs(), untilMs: elapsedMs() + waitMs }, isResolved);
+      recovery.waitedMs = run.elapsedMs;
       // Without clock jumps, this wait is the deadline. The restart below may still bring the job back, but too late.
       if (testbed.fixedClockReason && plan.recoverWithinMs !== undefined) noteDeadline();
       this.noteSweeper(isResolved(run.snapshot) ? run.elapsedMs : 0);
       if (!isSettled()) await play({ fromMs: elapsedMs() + RETRY_JUMP_MS, untilMs: 0 });
+      if (fastAttempt) recovery.isUnconfirmed = !this.isPickedUp(state, before, recovery.snapshots.at(-1)!);
+    };
+
+    for (const period of this.planPeriods(state, earlier)) if (!isSettled()) await play(period);
+    if (!isSettled() && this.isPending(state, recovery) && !this.hasLeftQueue(state, recovery, options)) {
+      const isDecided = !testbed.fixedClockReason && !fastAttempt && (await waitOnFastClock());
+      if (!isDecided) await waitInRealTime();
     }
     if (recovery.backAfterMs === undefined) recovery.blocksQueue = await this.blocksQueue(crash);
     return recovery;
   }
 
-  private isComplete({ effectsBefore }: CrashState, now: Snapshot): boolean {
-    return this.judge.compare(effectsBefore, now).missing.length === 0;
+  /** Whether the workers did some of the job's work between two snapshots, or touched what the crash had left. */
+  private isPickedUp(state: CrashState, before: Snapshot, after: Snapshot): boolean {
+    const measure = (now: Snapshot) => [
+      -now.effects.length,
+      listCrashLeftovers(this.recording, state.snapshot, now).length,
+      this.judge.compare(state, { snapshots: [now], writeKinds: [] }).missing.length,
+    ];
+    const earlier = measure(before);
+    return measure(after).some((count, index) => count < earlier[index]!);
+  }
+
+  /**
+   * Whether the job was acknowledged, so that its queue cannot return it. A periodic task might still repair a half-done job, so this shortcut
+   * is only for a first attempt whose failure would be confirmed.
+   */
+  private hasLeftQueue(state: CrashState, recovery: Recovery, options: RecoveryOptions): boolean {
+    const { acknowledgement, earlier } = options;
+    const { states } = this.recording;
+    if (!acknowledgement || earlier || this.plan.guarantee === "at-most-once" || this.testbed.fixedClockReason)
+      return false;
+    if (states.indexOf(state) >= states.indexOf(acknowledgement)) return true;
+    return !acknowledgement.isBackground && hasResent(recovery, acknowledgement);
   }
 
   private planPeriods(state: CrashState, earlier: Recovery | undefined): RecoveryPeriod[] {
@@ -148,12 +197,13 @@ export class CrashRecovery {
     const { recording } = this;
     const { recoverWithinMs } = this.plan;
     // Without clock jumps, a stored job gets only the real wait, because a second restart could hide that running workers never take it.
-    if (this.testbed.fixedClockReason) return this.isPending(state, { snapshots: [] }) ? [] : planRecovery([0], [], 0);
+    if (this.testbed.fixedClockReason)
+      return this.isPending(state, { snapshots: [], writeKinds: [] }) ? [] : planRecovery([0], [], 0);
     if (listJobLocations(recording, snapshot).length === 0) return planRecovery(JUMPS_MS.slice(-1), [], 0);
     const ttlsMs = [...snapshot.keys.values()].flatMap(({ key, ttlMs }) =>
       recording.library?.owns(String(key)) ? [] : ttlMs,
     );
-    const leadMs = 2 * (this.jobMs + this.idleLimitMs) + (this.sweeperMs ?? 0);
+    const leadMs = 2 * (this.job.jobMs + this.job.idleLimitMs) + (this.sweeperMs ?? 0);
     const immediateMs = earlier || hasOwnData(recording, snapshot) ? [0] : [];
     const periods = planRecovery(
       [...immediateMs, ...JUMPS_MS, ...(earlier ? EXTRA_CLOCK_JUMPS_MS : [])],
@@ -170,10 +220,11 @@ export class CrashRecovery {
     ];
   }
 
-  private chooseSweeperWaitMs(): number {
+  private chooseSweeperWaitMs(isConfirming: boolean): number {
     const waitMs = this.plan.recoverWithinMs ?? SWEEPER_WAIT_MS;
-    if (this.testbed.fixedClockReason) return waitMs + this.jobMs;
-    return Math.min(waitMs, MAX_REAL_WAIT_MS, 2 * (this.sweeperMs ?? waitMs)) + this.jobMs;
+    if (this.testbed.fixedClockReason) return waitMs + this.job.jobMs;
+    const sufficientMs = isConfirming ? waitMs : 2 * (this.sweeperMs ?? waitMs);
+    return Math.min(waitMs, MAX_REAL_WAIT_MS, sufficientMs) + this.job.jobMs;
   }
 
   /** Estimates the workers' slowest timer from when they last sent a new type of command, so that later crash tests need not wait any longer for a redelivery. */
@@ -193,36 +244,10 @@ export class CrashRecovery {
     await addJob(testbed.deployment, CRASH_IDS.probe);
     const isDone = ({ effects }: Snapshot) => effects.length > before.effects.length;
     // If the running workers do not take the job, restart them, because workers that rarely poll still look for jobs at start-up.
-    if (isDone((await this.runWorkers({ isDone })).snapshot)) return false;
+    if (isDone((await runWorkers(this.job, { isDone })).snapshot)) return false;
     await testbed.restartAt(testbed.nowMs() + RETRY_JUMP_MS);
-    return !isDone((await this.runWorkers({ idleLimitMs: this.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone })).snapshot);
-  }
-
-  /** Lets the workers run until `isDone`, or until they are idle and `mustWait` is false. */
-  private async runWorkers(until: {
-    idleLimitMs?: number;
-    isDone?(now: Snapshot): boolean;
-    mustWait?(now: Snapshot): boolean;
-  }): Promise<{ snapshot: Snapshot; elapsedMs: number; longestIdleMs: number }> {
-    const { testbed, recording } = this;
-    const { idleLimitMs = this.idleLimitMs, isDone, mustWait } = until;
-    const startMs = performance.now();
-    const measureIdleMs = testbed.createIdleMeter();
-    const countChange = createCounter();
-    let [idleMs, longestIdleMs] = [0, 0];
-    let snapshot = await testbed.takeSnapshot();
-    while (!isDone?.(snapshot) && (idleMs < idleLimitMs || mustWait?.(snapshot))) {
-      idleMs += await measureIdleMs(Math.min(Math.max(POLL_INTERVAL_MS.min, idleMs / 10), POLL_INTERVAL_MS.max));
-      const before = snapshot;
-      snapshot = await testbed.takeSnapshot();
-      const changes = [
-        ...listChangedData(before, snapshot),
-        ...(snapshot.effects.length > before.effects.length ? ["effect"] : []),
-      ];
-      // Ignore keys and tables that change more often than the job has steps. They hold heartbeats, which are not progress.
-      const progress = changes.filter((place) => countChange(keyPattern(place)) <= recording.states.length);
-      if (progress.length > 0) [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
-    }
-    return { snapshot, longestIdleMs, elapsedMs: performance.now() - startMs };
+    return !isDone(
+      (await runWorkers(this.job, { idleLimitMs: this.job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone })).snapshot,
+    );
   }
 }

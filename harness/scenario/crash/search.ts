@@ -1,28 +1,101 @@
 // Tests a worker crash after every command of one job: records the job, checks recovery from each snapshot, and confirms the failures.
 
-import { type AppPlan, isReadFromData } from "../../program/plan.ts";
+import { HarnessError } from "../../core/errors.ts";
+import { isReadFromData } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
-import { type CrashStep, type CrashSteps, isCrashFailure } from "../../results/app-schema.ts";
-import { hasOwnData, isLossCausedByQueueLibrary, listCrashLeftovers, listJobLocations } from "./judge.ts";
-import { type CrashState, type JobRecording, recordJob } from "./record.ts";
-import { CrashRecovery, type Recovery } from "./recover.ts";
+import { type CrashStep, type CrashSteps, isCrashFailure, type OtherCrash } from "../../results/app-schema.ts";
+import { rerunJob } from "./controls.ts";
+import { CrashPointTester } from "./crash-point.ts";
+import { removeHeartbeats } from "./heartbeats.ts";
+import { RecoveryChecker } from "./judge.ts";
+import { holdSeveralJobs, killJobChild, type StagedCrash } from "./other-crashes.ts";
+import { type CrashState, numberRepeatedCommands, recordJob } from "./record.ts";
+import type { TimedJob } from "./run-workers.ts";
+import { hasOwnData, isLossCausedByQueueLibrary } from "./stored-job.ts";
 import type { CrashTestbed } from "./testbed.ts";
+
+type ShowActivity = (activity: string) => void;
+
+const OTHER_CRASHES = [
+  { kind: "child process", name: "of only the job's child process", stage: killJobChild },
+  { kind: "several jobs", name: "with several jobs in progress", stage: holdSeveralJobs },
+] as const;
 
 /** Tests a worker crash after each command of one job. @throws UntestableJob if the job cannot be run one command at a time */
 export async function killAtEachStep(
   testbed: CrashTestbed,
   ignored: readonly string[],
-  show: (activity: string) => void,
-): Promise<CrashSteps> {
+  show: ShowActivity,
+): Promise<{ crashSteps: CrashSteps; leftOut: string[] }> {
   show("recording one job");
   await testbed.start();
   const recording = await recordJob(testbed);
-  const recoverer = new CrashRecovery(testbed, recording);
-  await recoverer.runControl(ignored);
-  const { states, library, sampledCommands } = recording;
-  const { plan } = testbed.deployment.options;
+  const judge = new RecoveryChecker(recording, ignored);
+  const job = await rerunJob(testbed, recording, judge);
+  removeHeartbeats(recording, judge);
+  numberRepeatedCommands(recording.states);
+  const tester = new CrashPointTester(job, judge);
+  await tester.controls.anticipateDates();
+  const steps = await testSteps(job, tester, show);
+
+  const { library, sampledCommands } = recording;
+  const leftOut = sampledCommands.map((command) => `worker-kill after later repetitions of ${command}`);
+  const otherCrashes: OtherCrash[] = [];
+  const hasPassed = !steps.some((step) => isCrashFailure(step) || step.outcome === "unknown");
+  for (const { kind, name, stage } of OTHER_CRASHES) {
+    show(`a crash ${name}`);
+    const staged = hasPassed
+      ? await stage(job, tester.controls.claim).catch(toObstacle)
+      : { obstacle: "a simpler crash did not pass" };
+    if ("obstacle" in staged) leftOut.push(`worker-kill ${name} (${staged.obstacle})`);
+    else {
+      const own = new CrashPointTester({ ...job, recording: staged.recording }, judge.forEffectsOf(staged.recording));
+      for (const step of await testUntilFailure(own, staged.states, show)) otherCrashes.push({ ...step, kind });
+    }
+  }
   const { fixedClockReason } = testbed;
-  const hasDeadline = !fixedClockReason || plan.recoverWithinMs !== undefined;
+  return {
+    crashSteps: {
+      steps,
+      otherCrashes,
+      ignored: tester.listIgnored(),
+      library: library?.name,
+      fixedClockReason,
+      sampledCommands,
+    },
+    leftOut,
+  };
+}
+
+/** A producer that cannot add further jobs must not discard the results for one job. */
+function toObstacle(error: unknown): StagedCrash {
+  if (error instanceof HarnessError && error.code === "START_FAILED")
+    return { obstacle: "--start failed for a further job" };
+  throw error;
+}
+
+async function testUntilFailure(
+  tester: CrashPointTester,
+  states: readonly CrashState[],
+  show: ShowActivity,
+): Promise<CrashStep[]> {
+  const steps: CrashStep[] = [];
+  for (const state of states) {
+    const first = await tester.test(state, show);
+    steps.push(...(first.some(isCrashFailure) ? await tester.test(state, show) : first));
+    if (steps.some(isCrashFailure)) break;
+  }
+  // Another job's effect does not make the missing job half-done.
+  return steps.map((step) => (step.outcome === "half-done" ? { ...step, outcome: "lost" } : step));
+}
+
+async function testSteps(
+  { testbed, recording }: TimedJob,
+  tester: CrashPointTester,
+  show: ShowActivity,
+): Promise<CrashStep[]> {
+  const { states, library } = recording;
+  const { plan } = testbed.deployment.options;
 
   /** Whether only the queue library's bookkeeping follows this state. */
   const isFinished = (state: CrashState) =>
@@ -33,38 +106,25 @@ export async function killAtEachStep(
           effectsAfter.length === state.effectsAfter.length &&
           changed.every((place) => library?.owns(place) && hasRole("noJobs", place)),
       );
-  const recoveries = new Map<CrashState, Recovery>();
 
-  /** Tests recovery from one crash state. Calling it again for the same state confirms the result with longer waits. */
-  async function test(state: CrashState): Promise<CrashStep[]> {
-    const position = `${recoveries.has(state) ? "confirming snapshot" : "snapshot"} ${states.indexOf(state) + 1} of ${states.length}`;
-    show(`${position}, after ${state.command}`);
+  async function test(state: CrashState, activity: string): Promise<CrashStep[]> {
+    const { command, statement, changed } = state;
+    const position = `${activity} ${states.indexOf(state) + 1} of ${states.length}`;
+    show(`${position}, after ${command}`);
     // Two crash points need no test: before the job is dequeued, which the control run has covered, and after the job has finished.
     const isKnownSafe =
       (state === states[0] || (isFinished(state) && !isReadFromData(plan.effects) && library)) &&
       state.effectsBefore.length === state.effectsAfter.length;
-    if (isKnownSafe) return [{ after: state.command, outcome: "safe", changed: state.changed }];
-    const recovery = await recoverer.recover(state, recoveries.get(state), (waitMs) =>
-      show(`${position}, waiting up to ${Math.round(waitMs / 1_000)} s for the job to be redelivered`),
-    );
-    recoveries.set(state, recovery);
-    const steps = buildCrashReportRows(recording, recoverer, state, recovery);
-    const isOpen = !hasDeadline && (recoverer.isPending(state, recovery) || recovery.blocksQueue);
-    const mayChange = ({ outcome }: CrashStep) =>
-      outcome !== "repeated" && (outcome !== "safe" || plan.guarantee !== "at-least-once");
-    return steps.map((step) => (isOpen && mayChange(step) ? { ...step, outcome: "unknown" } : step));
+    if (isKnownSafe) return [{ after: command, statement, outcome: "safe", changed }];
+    return await tester.test(state, (wait) => show(`${position}, ${wait}`));
   }
 
   const results: CrashStep[][] = [];
-  for (const state of states) results.push(await test(state));
+  for (const state of states) results.push(await test(state, "snapshot"));
   function listWithExcuses(index: number): CrashStep[] {
     const isLost = results.map(([first]) => first?.outcome === "lost");
     const isGap = isLost[index] && isLossCausedByQueueLibrary(recording, index, isLost);
-    return results[index]!.map((step) => {
-      if (ALLOWED_FAILURES_BY_GUARANTEE[plan.guarantee ?? "exactly-once"].includes(step.outcome))
-        return { ...step, excuse: "guarantee" };
-      return isGap ? { ...step, excuse: "library" } : step;
-    });
+    return results[index]!.map((step) => (isGap ? { excuse: "library", ...step } : step));
   }
   // Rerun one failing step for each kind of failure. The rerun waits longer, so its result replaces the first one.
   const confirmed = new Set<string>();
@@ -76,56 +136,8 @@ export async function killAtEachStep(
     const isCertain = (outcome: string) =>
       confirmed.has(outcome) || (outcome === "repeated" && !hasOwnData(recording, state.snapshot));
     if (listFailures().every(isCertain)) continue;
-    results[index] = await test(state);
+    results[index] = await test(state, "confirming snapshot");
     for (const outcome of listFailures()) confirmed.add(outcome);
   }
-  return {
-    steps: states.flatMap((_, index) => listWithExcuses(index)),
-    library: library?.name,
-    fixedClockReason,
-    sampledCommands,
-  };
-}
-
-const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
-  "exactly-once": [],
-  "at-least-once": ["repeated"],
-  "at-most-once": ["lost", "half-done"],
-};
-
-/** Builds the report rows for one snapshot: a crash after its write, and after each following side effect. All leave the same data, so they share one recovery. */
-function buildCrashReportRows(
-  recording: JobRecording,
-  { judge, plan: { guarantee } }: CrashRecovery,
-  state: CrashState,
-  recovery: Recovery,
-): CrashStep[] {
-  const { command, changed, effectsBefore, effectsAfter } = state;
-  const { snapshots, backAfterMs, blocksQueue, isLate, redeliveryCommands } = recovery;
-  const last = snapshots.at(-1)!;
-  const leftovers = listCrashLeftovers(recording, state.snapshot, last);
-  return Array.from({ length: effectsAfter.length - effectsBefore.length + 1 }, (_, newEffects): CrashStep => {
-    const earlier = effectsAfter.slice(0, effectsBefore.length + newEffects);
-    const deviations = snapshots.map((snapshot) => judge.compare(earlier, snapshot));
-    // A write counts as missing only if no snapshot after the crash contains it, because the program may clean up old rows once the clock has jumped.
-    const missing = deviations[0]!.missing.filter((one) => deviations.every((other) => other.missing.includes(one)));
-    const repeated = [...new Set(deviations.flatMap((one) => one.repeated))];
-    const step =
-      newEffects === 0
-        ? { after: command, changed, backAfterMs }
-        : { after: `the effect "${earlier.at(-1)!.identity}"`, changed: [], backAfterMs };
-    const storedIn = leftovers.length > 0 ? leftovers : listJobLocations(recording, last);
-    if (blocksQueue) return { ...step, outcome: "blocks the queue", storedIn };
-    // If the job both omitted one write and repeated another, report whichever of the two the user's delivery guarantee forbids.
-    if (missing.length > 0 && (repeated.length === 0 || guarantee !== "at-most-once"))
-      return {
-        ...step,
-        outcome: earlier.length + last.effects.length > 0 ? "half-done" : "lost",
-        affected: missing,
-        storedIn,
-      };
-    if (repeated.length > 0 && !(isLate && newEffects === 0))
-      return { ...step, outcome: "repeated", affected: repeated, redeliveryCommands };
-    return { ...step, outcome: isLate && newEffects === 0 ? "late" : "safe" };
-  });
+  return states.flatMap((_, index) => listWithExcuses(index));
 }

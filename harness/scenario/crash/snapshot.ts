@@ -12,10 +12,8 @@ export interface Snapshot {
   keys: KeyCopies;
   /** The rows that were added or removed since before the job was enqueued, by their database. */
   journals: ReadonlyMap<JournaledDatabase, JournalRow[]>;
-  /** The changed rows, in the form that `findDifferences` compares. */
+  /** The changed rows, and the values of the changed Redis keys in the same format. */
   tables: Tables;
-  /** The values of the changed Redis keys, in the same format as table rows, so that both can be compared in the same way. */
-  keyTables: Tables;
   /** All Redis keys and changed rows, serialized for comparison and indexed by a unique id. `place` is the name of the key or table. */
   items: ReadonlyMap<string, { place: string; content: string }>;
   effects: JobEffect[];

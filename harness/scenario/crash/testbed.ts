@@ -10,6 +10,7 @@ import { isReadFromData } from "../../program/plan.ts";
 import { listKeyCopies } from "../../redis/key-copies.ts";
 import { UntestableJob } from "../jobs/source.ts";
 import { subtractMultiset } from "../judge/compare.ts";
+import type { Tables } from "../outcome.ts";
 import type { Checkpoint } from "../real/data.ts";
 import type { Deployment } from "../real/deployment.ts";
 import { ANY_KEY } from "../search/access.ts";
@@ -19,6 +20,17 @@ const DISCONNECT_TIMEOUT_MS = 2_000;
 /** The fraction of busy time that counts as idle time. Without it, the wait for a worker that polls continuously would never end. */
 const BUSY_FRACTION_COUNTED_AS_IDLE = 0.1;
 
+interface RestartOptions {
+  /** The data to restore. */
+  snapshot?: Snapshot | undefined;
+  /** Whether the snapshot's side effects still count, because it continues an earlier recovery. */
+  keepsEffects?: boolean;
+  /** How many times faster than real time the new workers' clocks run. */
+  speed?: number;
+  /** Whether the proxy pauses the new workers' commands. */
+  isPaused?: boolean;
+}
+
 export class CrashTestbed {
   readonly deployment: Deployment;
   /** The reason why this program's clock cannot be faked, for the report. Undefined if it can. */
@@ -27,6 +39,8 @@ export class CrashTestbed {
   /** The query of `--effect-sql` or the command of `--effect-command`. */
   private effectList: EffectList | undefined;
   private initialEffectLines: { text: string }[] = [];
+  private initialKeys: Tables = {};
+  private keptEffects: JobEffect[] = [];
   private checkpoint!: Checkpoint;
 
   constructor(deployment: Deployment, database: Database | undefined) {
@@ -34,7 +48,7 @@ export class CrashTestbed {
     this.database = database;
   }
 
-  private get clock(): MovedClock | undefined {
+  get clock(): MovedClock | undefined {
     return this.fixedClockReason ? undefined : this.deployment.options.clock;
   }
 
@@ -52,6 +66,8 @@ export class CrashTestbed {
       : "this system or its Redis cannot use libfaketime";
     await deployment.testbed.deliveries.holdWorkers();
     this.checkpoint = await deployment.data.makeCheckpoint();
+    this.initialKeys = await deployment.data.readChangedKeys({ ...this.checkpoint, keys: new Map() }, [ANY_KEY], 0);
+    deployment.traffic.isRecording = true;
     this.effectList = await this.openEffectList();
     this.initialEffectLines = await this.readEffectLines();
     await deployment.effects.forget();
@@ -74,14 +90,24 @@ export class CrashTestbed {
       await data.inEachDatabase(async (database) => [database, await database.listJournal()] as const),
     );
     const items = indexKeysAndRows(keys, [...journals.values()].flat());
-    const keyTables = await data.readChangedKeys(this.checkpoint, [ANY_KEY], 0);
-    return { timeMs: this.nowMs(), keys, journals, items, effects, keyTables, tables: await data.readChanges() };
+    const tables = { ...(await this.readKeyTables()), ...(await data.readChanges()) };
+    return { timeMs: this.nowMs(), keys, journals, items, effects, tables };
+  }
+
+  /** Reads the changed Redis keys, with the values that they had before the job was enqueued. */
+  private async readKeyTables(): Promise<Tables> {
+    const tables = await this.deployment.data.readChangedKeys(this.checkpoint, [ANY_KEY], 0);
+    for (const [name, table] of Object.entries(tables)) {
+      table.before = this.initialKeys[name]?.rows.filter(({ key }) => table.rows.some((row) => row.key === key));
+      table.rows = table.rows.filter(({ value }) => value !== null);
+    }
+    return tables;
   }
 
   /** Lists the job's side effects since the data was last restored. If they are read from the data, restored ones are included. */
   private async listEffects(): Promise<JobEffect[]> {
     const { effects } = this.deployment.options.plan;
-    if (!isReadFromData(effects)) return await this.deployment.effects.list();
+    if (!isReadFromData(effects)) return [...this.keptEffects, ...(await this.deployment.effects.list())];
     return subtractMultiset(await this.readEffectLines(), this.initialEffectLines)
       .flatMap(({ text }) => jobIn(text, new RegExp(effects.pattern)) ?? [])
       .map((identity) => ({ identity }));
@@ -93,10 +119,13 @@ export class CrashTestbed {
   }
 
   /**
-   * Kills the workers, restores `snapshot` if one is given, and starts new workers no earlier than `timeMs`.
+   * Kills the workers, and starts new workers no earlier than `timeMs`.
    * Resolves with the effects that existed before the new workers started.
    */
-  async restartAt(timeMs: number, snapshot?: Snapshot): Promise<JobEffect[]> {
+  async restartAt(
+    timeMs: number,
+    { snapshot, keepsEffects, speed = 1, isPaused }: RestartOptions = {},
+  ): Promise<JobEffect[]> {
     let effects: JobEffect[] = [];
     const { processes, traffic, signal } = this.deployment;
     await processes.crashAll(async () => {
@@ -104,12 +133,17 @@ export class CrashTestbed {
       for (let ms = 0; traffic.connectionCount > 0 && ms < DISCONNECT_TIMEOUT_MS; ms += 5)
         await sleep(5, undefined, { signal });
       traffic.gate.open();
-      if (snapshot) await this.restore(snapshot);
+      if (isPaused) traffic.gate.close(processes.listWorkerNames("any"));
+      if (snapshot) {
+        await this.restore(snapshot);
+        this.keptEffects = keepsEffects ? snapshot.effects : [];
+      }
+      if (this.clock) this.clock.programSpeed = speed;
       effects = await this.listEffects();
       if (timeMs > this.nowMs()) this.clock?.set(timeMs);
       processes.beginSchedule();
       traffic.begin([], []);
-      traffic.isRecording = true;
+      traffic.describesStatements = speed === 1;
     });
     return effects;
   }

@@ -51,7 +51,10 @@ export const listComparedRows = (name: string, own: Tables, other: Tables): Row[
 ];
 
 /** Collects all values of each field in a run's rows and responses. The items of an array count as values of one field. */
-export function collectValuesByField({ tables, answers }: Outcome, other?: Outcome): Map<string, unknown[]> {
+export function collectValuesByField(
+  { tables, answers }: Pick<Outcome, "tables" | "answers">,
+  other?: Outcome,
+): Map<string, unknown[]> {
   const values = new Map<string, unknown[]>();
   const visit = (value: unknown, field: string): void => {
     if (Array.isArray(value)) for (const item of value) visit(item, field);

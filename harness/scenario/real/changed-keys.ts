@@ -46,6 +46,8 @@ async function readValue(redis: Redis, db: number, key: Buffer): Promise<unknown
       return parseAll(await redis.zrange(key, 0, "-1", "WITHSCORES"));
     case "stream":
       return { entries: await redis.xlen(key) };
+    case "ReJSON-RL":
+      return parseBody(String(await redis.call("JSON.GET", key)));
     default:
       return null;
   }

@@ -8,7 +8,7 @@ from celery import Celery
 app = Celery("receipts", broker=os.environ["REDIS_URL"])
 
 
-@app.task(name="send", acks_late="ACKS_LATE" in os.environ)
+@app.task(name="send", acks_late="ACKS_LATE" in os.environ, reject_on_worker_lost=True)
 def send(order):
     time.sleep(0.2)
     print(f"sent {order}")

@@ -1,12 +1,13 @@
 import { expect, test } from "vitest";
 import { planRecovery } from "../../../../harness/program/clock-jumps.ts";
 import { findLibrary, hasRole } from "../../../../harness/program/queues.ts";
+import { removeHeartbeats } from "../../../../harness/scenario/crash/heartbeats.ts";
+import { RecoveryChecker } from "../../../../harness/scenario/crash/judge.ts";
 import {
   isLossCausedByQueueLibrary,
   listCrashLeftovers,
   listJobLocations,
-  RecoveryChecker,
-} from "../../../../harness/scenario/crash/judge.ts";
+} from "../../../../harness/scenario/crash/stored-job.ts";
 
 const snapshot = (places, effects = []) => ({
   timeMs: 0,
@@ -22,6 +23,8 @@ const done = (ids, effects = [mail], tries = 1) =>
 const states = [{ snapshot: claimed, changed: ["jobs"], effectsBefore: [] }];
 const recording = { empty, queued, finished: done([1]), states };
 
+const after = (...snapshots) => ({ snapshots, writeKinds: [] });
+
 test.each([
   ["another id and another attempt", [], done([3], [mail], 2), [], []],
   ["no row", [], done([]), ["the write to paid"], []],
@@ -31,44 +34,119 @@ test.each([
   ["the same idempotency key", [{ ...mail, key: "a" }], done([3], [{ ...mail, key: "a" }]), [], []],
   ["a new idempotency key", [{ ...mail, key: "a" }], done([3], [{ ...mail, key: "b" }]), [], ['the effect "7"']],
 ])("a recovery with %s", (_, earlier, recovered, missing, repeated) => {
-  expect(new RecoveryChecker(recording, done([2]), []).compare(earlier, recovered)).toEqual({ missing, repeated });
+  const judge = new RecoveryChecker(recording, []);
+  judge.learnFromRerun(done([2]));
+  judge.learnFromClaim(states[0], after(done([5], [mail], 2)));
+  const mismatch = judge.compare({ snapshot: claimed, effectsBefore: earlier }, after(recovered));
+  expect(Object.values(mismatch).map((all) => all.map(({ subject }) => subject))).toEqual([missing, repeated]);
 });
 
-/** Judges a job that sets one key to 1, and whose recovery leaves `value` in it. */
-function judgeKey({ key = "total", ttlMs = -1, value, effectsBefore = [mail], controlKey = key, ignored = [] }) {
-  const withKey = (name, stored, effects = [mail]) => ({
-    ...snapshot(stored ? { [name]: stored } : {}, effects),
-    tables: {},
-    keys: new Map(stored ? [[name, { key: name, ttlMs }]] : []),
-    keyTables: stored ? { [`Redis ${name}`]: { rows: [{ key: name, value: stored }] } } : {},
-  });
-  const [before, finished] = [withKey(key, undefined, []), withKey(key, 1)];
-  const steps = [
-    { snapshot: before, changed: [], effectsBefore: [] },
-    { snapshot: finished, changed: [key], effectsBefore },
-  ];
-  const job = { empty: before, queued: before, finished, states: steps, library: findLibrary([key]) };
-  const mismatch = new RecoveryChecker(job, withKey(controlKey, 1), ignored).compare([], withKey(key, value));
-  return Object.keys(mismatch)
-    .filter((kind) => mismatch[kind].includes(`the write to Redis ${key}`))
-    .join();
+/** A job whose steps leave the given snapshots. The first is the enqueued job. */
+function recordSteps(snapshots, ignored = [], library = undefined) {
+  const steps = snapshots.map((one, index) => ({
+    snapshot: one,
+    changed: [],
+    effectsBefore: [],
+    writeKinds: [`write ${index}`],
+  }));
+  const job = { empty, queued: snapshots[0], finished: snapshots.at(-1), states: steps, library };
+  const judge = new RecoveryChecker(job, ignored);
+  const describe = (step, aftermath) =>
+    Object.entries(judge.compare(steps[step], aftermath))
+      .flatMap(([kind, all]) => all.map(({ data }) => `${kind} ${data.text}`))
+      .join("; ");
+  return { job, judge, steps, describe };
 }
+const order = (row) => snapshot({ orders: row ? [row] : [] }, [mail]);
+
+test.each([
+  [[0, 10], 20, "repeated orders.value: 20, expected 10"],
+  [[100, 90], 80, "repeated orders.value: 80, expected 90"],
+  [[0, 10], 0, "missing orders.value: 0, expected 10"],
+  [[0, 10, 15], 5, "missing orders.value: 5, expected 15"],
+  [[0, 10, 0], 10, "missing orders.value: 10, expected 0"],
+  [["new", "paid"], "failed", 'missing orders.value: "failed", expected "paid"'],
+  [["", "a,"], "a,a,", 'repeated orders.value: "a,a,", expected "a,"'],
+  [[{ points: 0 }, { points: 5 }], { points: 10 }, "repeated orders.value.points: 10, expected 5"],
+  [
+    [
+      [1, 2, 3],
+      [2, 3],
+    ],
+    [3],
+    "repeated orders.value: none, expected 2",
+  ],
+  [[{ token: "a" }, { token: "b" }], { token: "a" }, "missing orders.value.token: ***, expected ***"],
+])("a column that goes through %j and ends as %j", (values, value, expected) => {
+  expect(recordSteps(values.map((one) => order({ value: one }))).describe(1, after(order({ value })))).toBe(expected);
+});
+
+test("a hold that the retry took and released again is a repeat", () => {
+  const { describe } = recordSteps([0, 10, 0].map((held) => order({ held })));
+  const snapshots = [order({ held: 10 })];
+  expect(describe(1, { snapshots, writeKinds: ["write 1", "write 2"] })).toMatch(/^repeated/);
+  expect(describe(1, { snapshots, writeKinds: ["write 1"] })).toMatch(/^missing/);
+});
+
+test("the claim's control run excuses only its own columns, and lists them", () => {
+  const row = (attempts, refunded) => order({ attempts, refunded });
+  const { judge, steps, describe } = recordSteps([row(0, 0), row(1, 0), row(1, 10)]);
+  judge.learnFromClaim(steps[1], after(row(2, 0)));
+  expect(describe(2, after(row(2, 20)))).toBe("repeated orders.refunded: 20, expected 10");
+  expect(judge.listIgnored(steps[2], after(row(2, 20)))).toMatchObject([{ field: "orders.attempts" }]);
+});
+
+test("a value that varies must still be written", () => {
+  const { judge, describe } = recordSteps([order({ until: 1 }), order({ until: 31 })]);
+  judge.learnFromRerun(order({ until: 32 }));
+  expect([33, 1].map((until) => describe(0, after(order({ until }))))).toEqual([
+    "",
+    "missing orders.until: 1, expected a new value",
+  ]);
+});
+
+test("housekeeping neither causes nor hides a finding", () => {
+  const { judge, describe } = recordSteps([order(), order({ total: 10 })]);
+  judge.learnFromAging(order());
+  expect(describe(0, after(order({ total: 10 }), order()))).toBe("");
+  expect(describe(0, after(order(), order()))).toBe("missing orders: 0 new rows, expected 1");
+  expect(describe(1, after(order({ total: 20 }), order()))).toMatch(/^repeated/);
+});
 
 test.each([
   [{ value: 1 }, ""],
   [{}, "missing"],
   [{ value: 2 }, "repeated"],
-  [{ effectsBefore: [] }, "missing"],
-  [{ effectsBefore: [], value: 2 }, ""],
   [{ ttlMs: 9e6 }, ""],
   [{ ttlMs: 9e8 }, "missing"],
-  [{ key: "queue:stats:done" }, ""],
-  [{ key: "status" }, "missing"],
+  [{ key: "queue:stats:done" }, "missing"],
   [{ key: "bull:mail:completed" }, ""],
   [{ controlKey: "other" }, ""],
   [{ ignored: ["Redis total"] }, ""],
-])("a Redis key with %j is judged as '%s'", (options, expected) => {
-  expect(judgeKey(options)).toBe(expected);
+  [{ ignored: ["Redis tot"] }, "missing"],
+])(
+  "a Redis key with %j is judged as '%s'",
+  ({ key = "total", ttlMs = -1, value, controlKey = key, ignored }, expected) => {
+    const withKey = (name, stored) => ({
+      effects: [mail],
+      keys: new Map(stored ? [[name, { key: name, ttlMs }]] : []),
+      tables: stored ? { [`Redis ${name}`]: { source: "reads", rows: [{ key: name, value: stored }] } } : {},
+    });
+    const { judge, describe } = recordSteps([withKey(key), withKey(key, 1)], ignored, findLibrary([key]));
+    judge.learnFromRerun(withKey(controlKey, 1));
+    expect(describe(0, after(withKey(key, value))).split(" ")[0]).toBe(expected);
+  },
+);
+
+test("a heartbeat is no step, but a background write of compared data is", () => {
+  const data = (at, sent) => snapshot({ beats: [{ at }], outbox: [{ sent }] });
+  const { job, judge, steps } = recordSteps([data(1, false), data(2, false), data(2, true)]);
+  Object.assign(job, { empty: job.queued, sampledCommands: [] });
+  Object.assign(steps[1], { changed: ["beats"], isBackground: true, effectsAfter: [mail] });
+  Object.assign(steps[2], { changed: ["outbox"], isBackground: true });
+  judge.learnFromRerun(data(3, true));
+  removeHeartbeats(job, judge);
+  expect(job).toMatchObject({ states: [{ effectsAfter: [mail] }, steps[2]], heartbeatPlaces: ["beats"] });
 });
 
 test("a library's gap of two round trips is not excused", () => {

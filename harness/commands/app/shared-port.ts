@@ -1,0 +1,47 @@
+// A real run serves its Redis at port 6379 too. If a developer's Redis or another run has that port, the run moves to a private network.
+import { DEFAULT_REDIS_PORT } from "../../app/real/servers.ts";
+import { isGiven } from "../../core/config/option.ts";
+import { nameAddress } from "../../core/host-names.ts";
+import { findOwnAddresses, listNamedEndpoints } from "../../core/own-servers/own-servers.ts";
+import { findLauncher } from "../../core/own-servers/private-network.ts";
+import { tryReservePort } from "../../core/ports.ts";
+import { listCommands } from "../../program/plan.ts";
+import type { CommandIo } from "../io.ts";
+import type { CheckedApp } from "./request.ts";
+
+/** Matches a URL with a written host, unless its port is a placeholder or the one that the run serves. */
+const OUTSIDE_URL = /\w:\/\/(?![{$/]|[^\s/]*:[{$]|(localhost|127\.0\.0\.1):6379\b)/;
+
+/** Calls `record`, and tells it whether to use a private network. */
+export async function avoidSharedPort<Result>(
+  app: CheckedApp,
+  io: CommandIo,
+  record: (isPrivate: boolean) => Promise<Result>,
+): Promise<Result> {
+  const { values, origins } = app.options;
+  if (values.network === "private" || values.listen !== undefined) return await record(values.network === "private");
+  // The port is closed between the phases of a run, so other runs need the reservation to see that it is in use.
+  const reserved = await tryReservePort(DEFAULT_REDIS_PORT);
+  if (reserved) return await record(false).finally(reserved.release);
+  const mayMove = !isGiven(origins.network) && !hasOutsideServer(app, io);
+  const moves = mayMove && (await findLauncher().then(Boolean, () => false));
+  if (moves)
+    io.progress.note(
+      `Port ${DEFAULT_REDIS_PORT} is in use, so this run has a private network. If your program needs other servers, add --network host --listen 0.`,
+    );
+  return await record(moves);
+}
+
+/** Whether the options, or the address of the user's PostgreSQL, lead to a server that a private network would hide. */
+function hasOutsideServer({ plan, options: { values } }: CheckedApp, { cwd, environment }: CommandIo): boolean {
+  const project = { cwd, environment, commands: listCommands(plan), given: plan.env };
+  const isOutside = (endpoint: string) =>
+    /:\d+$/.test(endpoint) && endpoint !== nameAddress("localhost", DEFAULT_REDIS_PORT);
+  return (
+    values.redis !== undefined ||
+    listNamedEndpoints(project).some(isOutside) ||
+    [...project.commands, ...Object.values(plan.env)].some((text) => OUTSIDE_URL.test(text)) ||
+    (values.postgres === undefined &&
+      findOwnAddresses(project).some(({ kind, isInUse }) => kind === "postgres" && isInUse))
+  );
+}

@@ -1,0 +1,33 @@
+// Removes heartbeats from a recorded job. A crash after a heartbeat is the same as a crash before it. This module does no I/O.
+import { hasRole } from "../../program/queues.ts";
+import { keyPattern } from "../../redis/commands.ts";
+import type { RecoveryChecker } from "./judge.ts";
+import { type CrashState, findDequeue, type JobRecording } from "./record.ts";
+import { listChangedData } from "./snapshot.ts";
+
+/** A heartbeat is a write that the workers also send without a job, and that only refreshes values which are not compared. */
+export function removeHeartbeats(recording: JobRecording, judge: RecoveryChecker): void {
+  const { empty, queued, states, library } = recording;
+  const dequeue = findDequeue(recording);
+  const jobPlaces = [
+    ...listChangedData(empty, queued),
+    ...states.flatMap((state) => (state === dequeue || !state.isBackground ? state.changed : [])),
+  ];
+  const heartbeats = states.filter((state, index) => {
+    const before = states[index - 1]?.snapshot;
+    if (!before || state === dequeue) return false;
+    const isRegistration = state.changed.every((place) => library?.owns(place) && hasRole("noJobs", place));
+    if (isRegistration && dequeue && index < states.indexOf(dequeue)) return true;
+    const isApart = state.isBackground && !state.changed.some((place) => jobPlaces.includes(place));
+    const isRefresh = state.isPeriodic || (isApart && before.keys.size === state.snapshot.keys.size);
+    return isRefresh && judge.differsOnlyInNoise(before, state.snapshot);
+  });
+  const steps: CrashState[] = [];
+  for (const state of states)
+    if (heartbeats.includes(state)) steps.at(-1)!.effectsAfter = state.effectsAfter;
+    else steps.push(state);
+  const listPlaces = (some: readonly CrashState[]) => some.flatMap(({ changed }) => changed.map(keyPattern));
+  recording.states = steps;
+  recording.heartbeatPlaces = listPlaces(heartbeats).filter((place) => !listPlaces(steps).includes(place));
+  recording.sampledCommands = recording.sampledCommands.filter((one) => steps.some(({ command }) => command === one));
+}

@@ -1,0 +1,51 @@
+// Lets the workers run freely, and watches the data until they have nothing left to do.
+import { keyPattern } from "../../redis/commands.ts";
+import type { JobRecording } from "./record.ts";
+import { createCounter, listChangedData, type Snapshot } from "./snapshot.ts";
+import type { CrashTestbed } from "./testbed.ts";
+
+/** Polling slows down while the workers are idle, because each poll copies all data. */
+const POLL_INTERVAL_MS = { min: 40, max: 1_000 };
+/** How long idle workers get to take a job that is ready. */
+export const DEQUEUE_TIMEOUT_MS = 15_000;
+
+/** A recorded job, with its timing in a run without a crash. */
+export interface TimedJob {
+  testbed: CrashTestbed;
+  recording: JobRecording;
+  /** Workers that have been idle for this long have nothing left to do. */
+  idleLimitMs: number;
+  /** How long new workers take to start and to do a job that is ready. */
+  jobMs: number;
+}
+
+/** Lets the workers run until `isDone`, or until they are idle and `mustWait` is false. */
+export async function runWorkers(
+  job: Omit<TimedJob, "jobMs">,
+  until: {
+    idleLimitMs?: number;
+    isDone?(now: Snapshot): boolean;
+    mustWait?(now: Snapshot): boolean;
+  } = {},
+): Promise<{ snapshot: Snapshot; elapsedMs: number; longestIdleMs: number }> {
+  const { testbed, recording } = job;
+  const { idleLimitMs = job.idleLimitMs, isDone, mustWait } = until;
+  const startMs = performance.now();
+  const measureIdleMs = testbed.createIdleMeter();
+  const countChange = createCounter();
+  let [idleMs, longestIdleMs] = [0, 0];
+  let snapshot = await testbed.takeSnapshot();
+  while (!isDone?.(snapshot) && (idleMs < idleLimitMs || mustWait?.(snapshot))) {
+    idleMs += await measureIdleMs(Math.min(Math.max(POLL_INTERVAL_MS.min, idleMs / 10), POLL_INTERVAL_MS.max));
+    const before = snapshot;
+    snapshot = await testbed.takeSnapshot();
+    const changes = [
+      ...listChangedData(before, snapshot),
+      ...(snapshot.effects.length > before.effects.length ? ["effect"] : []),
+    ];
+    // Ignore keys and tables that change more often than the job has steps. They hold heartbeats, which are not progress.
+    const progress = changes.filter((place) => countChange(keyPattern(place)) <= recording.states.length);
+    if (progress.length > 0) [longestIdleMs, idleMs] = [Math.max(longestIdleMs, idleMs), 0];
+  }
+  return { snapshot, longestIdleMs, elapsedMs: performance.now() - startMs };
+}

@@ -1,0 +1,115 @@
+// Forwards the workers' commands one round trip at a time, and describes them for the report.
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { cut } from "../../core/secrets.ts";
+import { isReadOnly } from "../../redis/commands.ts";
+import { BLOCKING } from "../../traffic/join-entries.ts";
+import type { Deployment } from "../real/deployment.ts";
+import type { ProxiedCommand } from "../real/traffic.ts";
+import type { JobEffect } from "./snapshot.ts";
+
+/** How long a step waits for its reply. The wait is limited, because a statement may be blocked on a lock that only a later step releases. */
+const REPLY_TIMEOUT_MS = 2_000;
+/** How long to wait for a worker's output, which can reach Holdfast later than a command that was sent after it. */
+const MAX_STDOUT_LAG_MS = 10;
+const MAX_SHOWN_COMMANDS = 5;
+const MAX_STATEMENT_LENGTH = 240;
+
+export interface JobStep {
+  /** The side effects that the job had produced before it sent this step's commands. */
+  effects: JobEffect[];
+  command?: string;
+  /** The commands with their values. A COMMIT comes with the writes of its transaction. */
+  statement?: string;
+  /** The same commands without their values, by which they are recognized in another run. */
+  writeKinds?: string[];
+  /** Whether idle workers send the same commands too, as with heartbeats and polls. */
+  isBackground?: boolean;
+}
+
+/** Returns a function that forwards the workers' next paused commands to the server. A pipeline is one step, because a kill cannot split it. */
+export function createCommandStepper({ traffic, processes, effects, data }: Deployment): () => Promise<JobStep> {
+  const workers = processes.listWorkerNames("any");
+  const listCommands = (from: number) =>
+    traffic.log.entries.slice(from).flatMap(({ kind, text }) => (kind === "command" ? text : []));
+  // Label the job's first step with the worker's blocking read, such as BLPOP. That read was logged before the job existed, and is not logged again when it is resent.
+  let blockingReads = listCommands(0)
+    .filter((text) => BLOCKING.test(text))
+    .slice(-1);
+  // Read the job's side effects as soon as a command is paused, because the job may continue without the reply, as with Celery's early acknowledgement.
+  let effectsAtArrival = effects.list();
+  traffic.gate.onHold = () => {
+    effectsAtArrival = processes
+      .waitUntilIdle(MAX_STDOUT_LAG_MS)
+      .catch(() => {})
+      .then(() => nextTurn())
+      .then(() => nextTurn())
+      .then(() => effects.list());
+  };
+  let uncommitted: ProxiedCommand[] = [];
+  return async () => {
+    let seen = await effects.list();
+    if (!traffic.gate.findNext(workers)) return { effects: seen };
+    for (let awaited: unknown; awaited !== effectsAtArrival; ) {
+      awaited = effectsAtArrival;
+      seen = await effectsAtArrival;
+    }
+    const before = {
+      effects: seen,
+      entries: traffic.log.entries.length,
+      commands: traffic.log.commands.length,
+      work: traffic.workCount,
+    };
+    traffic.gate.open();
+    traffic.gate.close(workers);
+    for (let ms = 0; ms === 0 || (traffic.hasPendingCommand() && ms < REPLY_TIMEOUT_MS); ms += 1) await sleep(1);
+    // Ping Redis to be sure that it has served any blocking read, because such reads are not tracked as pending commands.
+    await data.redis.ping();
+    const texts = [...blockingReads, ...listCommands(before.entries)];
+    blockingReads = [];
+    const sent = traffic.log.commands.slice(before.commands);
+    const committed = sent.some(({ plainKind }) => /^(COMMIT|END|EXEC)$/.test(plainKind)) ? uncommitted : [];
+    uncommitted = traffic.hasOpenTransaction(workers)
+      ? [
+          ...uncommitted,
+          ...sent.filter((one) => one.isInTransaction && mayHaveWritten(one) && !/^SELECT/.test(one.plainKind)),
+        ]
+      : [];
+    const statements = [...committed.flatMap(({ entries }) => entries[0]?.text ?? []), ...texts];
+    return {
+      effects: before.effects,
+      command: describeCommands(texts),
+      statement: cut([...new Set(statements)].join("; "), MAX_STATEMENT_LENGTH),
+      writeKinds: listWriteKinds([...committed, ...sent]),
+      isBackground: traffic.workCount === before.work,
+    };
+  };
+}
+
+const mayHaveWritten = ({ words, rowCount, plainKind }: ProxiedCommand): boolean =>
+  !/^(COMMIT|END|EXEC)$/.test(plainKind) && (words ? !isReadOnly(words[0]!) : rowCount !== 0);
+
+export const listWriteKinds = (commands: readonly ProxiedCommand[]): string[] => [
+  ...new Set(commands.filter(mayHaveWritten).map(({ kind }) => kind)),
+];
+
+/** Summarises commands by name and key or table. */
+function nameCommands(texts: readonly string[]): string[] {
+  return texts
+    .filter((text) => !/^(MULTI|BEGIN|PUBLISH|P?SUBSCRIBE)/.test(text))
+    .flatMap((text) => /^\S+( (INTO|FROM|GROUP))?( \S+)?/i.exec(text)?.[0].replace(/[\da-f-]{12,}\S*/, "*") ?? []);
+}
+
+const describeCommands = (texts: readonly string[]): string =>
+  cut([...new Set(nameCommands(texts))].join(", ").replace(/, EXEC$/, ""), 60);
+
+/** Names the last commands that a worker had sent when its latest effect was observed. Undefined if no effect can be attributed to a worker. */
+export function listCommandsUpToEffect({ traffic, effects }: Deployment): string[] | undefined {
+  const { entries } = traffic.log;
+  const effect = entries.find(({ kind, atMs }) => kind === "life" && atMs === effects.lastMs);
+  if (!effect) return undefined;
+  const texts = entries
+    .slice(0, entries.indexOf(effect))
+    .flatMap(({ kind, process, text }) => (kind === "command" && process === effect.process ? text : []));
+  const newestFirst = [...new Set(nameCommands(texts).reverse())];
+  return newestFirst.length > 0 ? newestFirst.slice(0, MAX_SHOWN_COMMANDS).reverse() : undefined;
+}

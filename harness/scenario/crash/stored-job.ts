@@ -1,0 +1,43 @@
+// Tells where a crashed job may still be stored, and so whether it is worth waiting for. This module does no I/O.
+import { hasRole } from "../../program/queues.ts";
+import { keyPattern } from "../../redis/commands.ts";
+import type { JobRecording } from "./record.ts";
+import { isSameItem, type Snapshot } from "./snapshot.ts";
+
+/** Lists the keys and tables that may still hold the job for redelivery. Uncertain ones are included, because that only prolongs the wait. */
+export function listJobLocations({ empty, finished, library, heartbeatPlaces }: JobRecording, now: Snapshot): string[] {
+  const isBookkeeping = (id: string, place: string) =>
+    heartbeatPlaces?.includes(keyPattern(place)) ||
+    (library?.owns(place) && (hasRole("noJobs", place) || isSameItem(id, now, finished)));
+  const stored = [...now.items].filter(([id, { place }]) => !isSameItem(id, now, empty) && !isBookkeeping(id, place));
+  return [...new Set(stored.map(([, { place }]) => place))];
+}
+
+/** The keys and tables with temporary data of the crashed worker, such as a lock, that no new worker has changed since. */
+export function listCrashLeftovers(
+  { empty, finished, heartbeatPlaces }: JobRecording,
+  crash: Snapshot,
+  now: Snapshot,
+): string[] {
+  const left = [...crash.items].filter(
+    ([id]) => isSameItem(id, crash, now) && !isSameItem(id, crash, finished) && !isSameItem(id, crash, empty),
+  );
+  return [...new Set(left.map(([, { place }]) => place))].filter(
+    (place) => !heartbeatPlaces?.includes(keyPattern(place)),
+  );
+}
+
+/** Whether the queue library is to blame for a lost job: the job is unprotected for just one round trip of the library's own, before any side effect. */
+export function isLossCausedByQueueLibrary(
+  { states, library }: Pick<JobRecording, "states" | "library">,
+  index: number,
+  isLost: readonly boolean[],
+): boolean {
+  const next = states[index + 1];
+  if (!library || !next || next === states.at(-1) || isLost[index - 1] || isLost[index + 1]) return false;
+  return next.effectsBefore.length === 0 && next.changed.every(library.owns);
+}
+
+/** Whether a crash has left data besides the queue library's, such as a lock or a deduplication key. The job's fate may then depend on when it returns. */
+export const hasOwnData = (recording: JobRecording, crash: Snapshot): boolean =>
+  listJobLocations(recording, crash).some((place) => !recording.library?.owns(place));
