@@ -4,71 +4,115 @@ import type { SystemUnderTest } from "../../faults/fault.ts";
 import type { Latency, LatencyBenchmark } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import type { BenchmarkPhase } from "./phase.ts";
-import { LAST_CALLS_MS, type TimedCycle } from "./time-calls.ts";
+import { selectUndisturbed, startStallMeter } from "./stalls.ts";
+import type { CallSchedule, TimedCycle } from "./time-calls.ts";
 
 /** High enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
 const CALLS_PER_SECOND = 300;
 const WARM_UP_MS = 1_000;
 /** After the warm-up at full speed, V8 finishes compiling in the background, and optimizes the code that waits for timers. */
-const SETTLE_MS = 500;
-const MEASURE_MS = 7_000;
-/** Even a short run gets the 1,000 samples that a p99 needs. */
-const MIN_MEASURE_MS = 3_600;
+const SETTLE_MS = 300;
+/** The measurement runs in blocks until it has this many undisturbed samples, or reaches its time limit. */
+const WANTED_SAMPLES = 1_400;
+const BLOCK_MS = 1_250;
+const MAX_MEASURE_MS = 12_500;
+/** Even a short run gets the samples that a p99 needs. */
+const P99_SAMPLES = 1_000;
+/** A slow lock never reaches that number. Its samples are filtered if this share remains. */
+const MOSTLY_UNDISTURBED = 0.75;
 const SLICES = 8;
 /** How long requests are sent before the Redis pause, and again after it. */
-const AROUND_PAUSE_MS = 700;
+const AROUND_PAUSE_MS = 250;
 
-/**
- * Measures acquire and release under the run's network jitter, and then acquire across one Redis pause.
- * Both come from the faults of a round.
- */
+type MeasuredLatency = Omit<LatencyBenchmark, "arm">;
+
+export interface LatencyConditions extends Pick<CallSchedule, "serverPids"> {
+  /** The faults of a round. The benchmark uses their jitter and their Redis pause. */
+  faults: readonly PlannedFault[];
+  roundMs: number;
+  /** True: the servers are the user's. They are never put under full load, and a partition stands for their pause. */
+  isExternal: boolean;
+}
+
+/** Measures acquire and release under the run's network jitter, and then acquire across one Redis pause. */
 export async function measureLatency(
   phase: BenchmarkPhase,
-  { faults, roundMs, isExternal }: { faults: readonly PlannedFault[]; roundMs: number; isExternal: boolean },
+  { faults, roundMs, isExternal, serverPids }: LatencyConditions,
   system: SystemUnderTest,
-): Promise<Omit<LatencyBenchmark, "arm">> {
+): Promise<MeasuredLatency> {
   const { workers, scale, nextStartNs, signal } = phase;
 
-  async function send(
-    forMs: number,
-    perSecond: number,
-    under: readonly PlannedFault[],
-    catchUpMs = 0,
-  ): Promise<TimedCycle[]> {
-    const errors: unknown[] = [];
-    // The jitter must outlast the last call, so `over` ends it and not a timer.
-    const over = new AbortController();
-    const driver = driveFaults({
-      faults: under,
-      system,
-      roundMs: forMs + catchUpMs + LAST_CALLS_MS,
-      signal: AbortSignal.any([signal, over.signal]),
-      onError: (error) => errors.push(error),
-    });
-    await driver.injectInitial();
-    driver.start();
+  async function send(forMs: number, perSecond: number, catchUpMs = 0): Promise<TimedCycle[]> {
     const startNs = nextStartNs();
     const schedule = { startNs, endNs: startNs + forMs * 1e6, gapNs: 1e9 / perSecond, catchUpNs: catchUpMs * 1e6 };
-    const cycles = await workers.timeCalls(schedule).finally(() => {
-      over.abort();
-      return driver.allOver();
-    });
-    if (errors.length > 0) throw errors[0];
-    return cycles.sort((a, b) => a.dueNs - b.dueNs);
+    return (await workers.timeCalls({ ...schedule, serverPids })).sort((a, b) => a.dueNs - b.dueNs);
   }
 
   const jitter = permanentJitter(faults, roundMs);
-  await send(WARM_UP_MS * scale, isExternal ? CALLS_PER_SECOND : Number.POSITIVE_INFINITY, jitter);
-  await send(SETTLE_MS * scale, CALLS_PER_SECOND, jitter);
-  const measureMs = Math.max(MIN_MEASURE_MS, MEASURE_MS * scale);
-  const measured = summariseCycles(await send(measureMs, CALLS_PER_SECOND, jitter), measureMs);
+  const measured = await underFaults({ faults: jitter, system, signal }, async () => {
+    await send(WARM_UP_MS * Math.max(scale, 0.5), isExternal ? CALLS_PER_SECOND : Number.POSITIVE_INFINITY);
+    await send(SETTLE_MS * scale, CALLS_PER_SECOND);
+    return await collectSamples(phase, () => send(BLOCK_MS, CALLS_PER_SECOND));
+  });
 
-  const pause = faults.find(({ name }) => name === "redis-pause");
+  const pause = faults.find(({ name }) => name === "redis-pause" || (isExternal && name === "partition"));
   if (pause?.forMs === undefined || measured.acquire.count === 0) return measured;
   const phaseMs = pause.forMs + 2 * AROUND_PAUSE_MS;
   const withPause: PlannedFault[] = [...jitter, { ...pause, trigger: { kind: "at", atMs: AROUND_PAUSE_MS } }];
-  const cycles = await send(phaseMs, measured.perSecond, withPause, phaseMs);
-  return { ...measured, underPause: { pauseMs: pause.forMs, phaseMs, acquire: summariseFromSchedule(cycles) } };
+  const cycles = await underFaults({ faults: withPause, system, signal }, () =>
+    send(phaseMs, measured.perSecond, phaseMs),
+  );
+  const requests = Math.floor((phaseMs * measured.perSecond) / 1_000);
+  return { ...measured, underPause: { pauseMs: pause.forMs, phaseMs, ...summariseFromSchedule(cycles, requests) } };
+}
+
+/** The jitter must outlast the last call, so the end of the measurement heals it, long before this time. */
+const ENDLESS_MS = 86_400_000;
+
+async function underFaults<Measured>(
+  { signal, ...options }: { faults: readonly PlannedFault[]; system: SystemUnderTest; signal: AbortSignal },
+  measure: () => Promise<Measured>,
+): Promise<Measured> {
+  const errors: unknown[] = [];
+  const over = new AbortController();
+  const driver = driveFaults({
+    ...options,
+    roundMs: ENDLESS_MS,
+    signal: AbortSignal.any([signal, over.signal]),
+    onError: (error) => errors.push(error),
+  });
+  await driver.injectInitial();
+  driver.start();
+  const measured = await measure().finally(() => {
+    over.abort();
+    return driver.allOver();
+  });
+  if (errors.length > 0) throw errors[0];
+  return measured;
+}
+
+async function collectSamples(
+  { scale, nowNs }: BenchmarkPhase,
+  sendBlock: () => Promise<TimedCycle[]>,
+): Promise<MeasuredLatency> {
+  const all: TimedCycle[] = [];
+  const undisturbed: TimedCycle[] = [];
+  let measuredMs = 0;
+  do {
+    const meter = startStallMeter(nowNs);
+    const cycles = await sendBlock().finally(meter.stop);
+    all.push(...cycles);
+    undisturbed.push(...selectUndisturbed(cycles, meter.stalls));
+    measuredMs += BLOCK_MS;
+  } while (needsMoreSamples(undisturbed.length, measuredMs, scale));
+  return summariseCycles(all, measuredMs, undisturbed);
+}
+
+/** The measurement gives up early if its time limit would not be enough at the rate so far. */
+export function needsMoreSamples(undisturbed: number, measuredMs: number, scale: number): boolean {
+  const wanted = Math.max(P99_SAMPLES, WANTED_SAMPLES * scale);
+  if (undisturbed >= wanted || measuredMs >= MAX_MEASURE_MS) return false;
+  return measuredMs < (1_000 * wanted) / CALLS_PER_SECOND || (undisturbed * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
 }
 
 /** The network delays that last for the whole round, without their end. */
@@ -79,14 +123,18 @@ export const permanentJitter = (faults: readonly PlannedFault[], roundMs: number
   });
 
 /** @param cycles in the order of their schedule. A slow lock fills all slots, and then has fewer cycles than were planned */
-export function summariseCycles(cycles: readonly TimedCycle[], phaseMs: number): Omit<LatencyBenchmark, "arm"> {
-  const all = summariseCalls(cycles);
-  const edge = (slice: number): number => Math.round((slice * cycles.length) / SLICES);
+export function summariseCycles(cycles: readonly TimedCycle[], phaseMs: number, undisturbed = cycles): MeasuredLatency {
+  const isFiltered =
+    undisturbed.length >= (cycles.length >= P99_SAMPLES ? P99_SAMPLES : MOSTLY_UNDISTURBED * cycles.length);
+  const kept = isFiltered ? undisturbed : cycles;
+  const unfiltered = summariseLatencies(cycles.flatMap(({ acquireNs }) => acquireNs ?? []));
+  const edge = (slice: number): number => Math.round((slice * kept.length) / SLICES);
   return {
-    ...all,
+    ...summariseCalls(kept),
     perSecond: (cycles.length * 1_000) / phaseMs,
-    notGranted: cycles.length - all.acquire.count,
-    slices: Array.from({ length: SLICES }, (_, slice) => summariseCalls(cycles.slice(edge(slice), edge(slice + 1)))),
+    notGranted: cycles.length - unfiltered.count,
+    slices: Array.from({ length: SLICES }, (_, slice) => summariseCalls(kept.slice(edge(slice), edge(slice + 1)))),
+    stalls: { disturbedShare: 1 - undisturbed.length / Math.max(1, cycles.length), isFiltered, unfiltered },
   };
 }
 
@@ -99,6 +147,19 @@ function summariseCalls(cycles: readonly TimedCycle[]): LatencyBenchmark["slices
   };
 }
 
-/** Counts from when each request was due. Counting from the call would hide the wait for a slot (coordinated omission). */
-export const summariseFromSchedule = (cycles: readonly TimedCycle[]): Latency =>
-  summariseLatencies(cycles.flatMap(({ dueNs, returnedNs }) => (returnedNs === undefined ? [] : returnedNs - dueNs)));
+/**
+ * Counts from when each request was due. Counting from the call would hide the wait for a slot (coordinated omission).
+ * @param requests how many were due. One that never got a slot has no cycle
+ */
+export function summariseFromSchedule(
+  cycles: readonly TimedCycle[],
+  requests: number,
+): { acquire: Latency; errors: number; unfinished: number } {
+  const returned = cycles.filter(({ returnedNs }) => returnedNs !== undefined);
+  const granted = returned.filter(({ acquireNs }) => acquireNs !== undefined);
+  return {
+    acquire: summariseLatencies(granted.map(({ dueNs, returnedNs = dueNs }) => returnedNs - dueNs)),
+    errors: returned.length - granted.length,
+    unfinished: Math.max(requests, cycles.length) - returned.length,
+  };
+}

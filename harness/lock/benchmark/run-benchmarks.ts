@@ -118,7 +118,14 @@ async function latencyOf(
 ): Promise<LatencyBenchmark> {
   const { topology, network } = options.servers;
   const system = { workers: workers.targets, nodes: topology.nodes, topology, network };
-  const conditions = { faults: round.faults, roundMs: plan.roundMs, isExternal: plan.topology === "external" };
+  const pids = topology.nodes.flatMap(({ server }) => server?.pid ?? []);
+  const serverPids = pids.length === topology.nodes.length && !isBridged(arm.lock) ? pids : undefined;
+  const conditions = {
+    serverPids,
+    faults: round.faults,
+    roundMs: plan.roundMs,
+    isExternal: plan.topology === "external",
+  };
   return { arm: arm.name, ...(await runPhase(workers, options, (phase) => measureLatency(phase, conditions, system))) };
 }
 

@@ -9,11 +9,11 @@ import { watchProcessors } from "../run/processors.ts";
 import type { BenchmarkPhase } from "./phase.ts";
 import { type JobSpan, type SliceSchedule, sliceAt, type TimedJobs, usesLock } from "./time-jobs.ts";
 
-const WARM_UP_MS = 3_500;
+const WARM_UP_MS = 2_000;
 /** The measurement runs in blocks until its 95% interval is this narrow on each side, within the two time limits. */
-const TARGET_MARGIN = 0.04;
-const MIN_MEASURE_MS = 5_000;
-const MAX_MEASURE_MS = 9_000;
+const TARGET_MARGIN = 0.05;
+const MIN_MEASURE_MS = 3_000;
+const MAX_MEASURE_MS = 6_000;
 const BLOCK_MS = 1_000;
 const MIN_SLICE_MS = 60;
 const MAX_SLICE_MS = 1_000;

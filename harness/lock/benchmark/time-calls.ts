@@ -1,6 +1,10 @@
 // The worker's side of the latency benchmark.
+
+import { closeSync, openSync, readSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { tryOr } from "../../core/try-or.ts";
 import { withinTime } from "../../core/waiting.ts";
+import { sum } from "../../statistics/sums.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
 import { promised, readOwnTime } from "../worker/contract-answers.ts";
@@ -13,11 +17,18 @@ export interface CallSchedule {
   gapNs: number;
   /** How long after `endNs` a worker still sends requests that are overdue. */
   catchUpNs: number;
+  /** The other processes that work for the lock. Absent: some of them are unknown, so cycles have no `cpuNs`. */
+  serverPids?: readonly number[] | undefined;
 }
 
 /** One acquire and its release. A duration is absent if its call was not made or did not return. */
 export interface TimedCycle {
   dueNs: number;
+  calledNs?: number;
+  /** When release returned. */
+  endedNs?: number;
+  /** The processor time that the worker and the servers used during the cycle. */
+  cpuNs?: number;
   /** When acquire returned. */
   returnedNs?: number;
   /** Absent unless the lock was granted. */
@@ -30,7 +41,7 @@ export interface TimedCycle {
 type Caller = Pick<ConnectedWorker, "lock" | "journal" | "assignment" | "reference" | "ending">;
 
 /** How long a phase waits for calls that are still in flight at its end. */
-export const LAST_CALLS_MS = 3_000;
+const LAST_CALLS_MS = 3_000;
 
 /** Acquires and releases unused keys on schedule, with at most `--concurrency` calls in flight. */
 export async function timeCalls(worker: Caller, schedule: CallSchedule): Promise<TimedCycle[]> {
@@ -38,6 +49,7 @@ export async function timeCalls(worker: Caller, schedule: CallSchedule): Promise
   const { journal, assignment } = worker;
   const { workers, concurrency } = assignment.plan;
   const cycles: TimedCycle[] = [];
+  let cpu = schedule.serverPids && openCpuClock(schedule.serverPids);
 
   async function runSlot(): Promise<void> {
     while (journal.now() < endNs + catchUpNs) {
@@ -48,19 +60,42 @@ export async function timeCalls(worker: Caller, schedule: CallSchedule): Promise
       cycles.push(cycle);
       // Node's timers can fire up to 1 ms early.
       while (journal.now() < cycle.dueNs) await sleep(Math.ceil((cycle.dueNs - journal.now()) / 1e6));
+      const usedNs = cpu?.readNs() ?? 0;
       await timeCycle(worker, lockName(`b${startNs}-${assignment.worker}-${index}`), cycle, index % 2 === 0);
+      if (cpu) cycle.cpuNs = cpu.readNs() - usedNs;
     }
   }
 
   const limitMs = (endNs + catchUpNs - journal.now()) / 1e6 + LAST_CALLS_MS;
   await withinTime(limitMs, Promise.all(Array.from({ length: concurrency }, runSlot)), () => []);
+  cpu?.close();
+  cpu = undefined;
   return cycles;
+}
+
+/** The processor time of this process and some others. Undefined where Linux's scheduler statistics are not available. */
+function openCpuClock(pids: readonly number[]): { readNs(): number; close(): void } | undefined {
+  const files = tryOr(() => pids.map((pid) => openSync(`/proc/${pid}/schedstat`, "r")), undefined);
+  if (!files) return undefined;
+  const buffer = Buffer.alloc(24);
+  const readFileNs = (file: number): number =>
+    Number.parseInt(buffer.toString("latin1", 0, readSync(file, buffer, 0, buffer.length, 0)), 10);
+  return {
+    readNs() {
+      const { user, system } = process.cpuUsage();
+      return (user + system) * 1_000 + sum(files, readFileNs);
+    },
+    close() {
+      for (const file of files) closeSync(file);
+    },
+  };
 }
 
 /** Fills in `cycle` step by step, so that a call that never returns still leaves a record. */
 async function timeCycle(worker: Caller, key: string, cycle: TimedCycle, pingsFirst: boolean): Promise<void> {
   const { lock, journal, assignment, reference, ending: signal } = worker;
   const calledNs = journal.now();
+  cycle.calledNs = calledNs;
   const grant = await promised(() => lock.acquire(key, assignment.plan.ttlMs, { signal })).catch(() => undefined);
   cycle.returnedNs = journal.now();
   // A lock that refuses without any I/O would otherwise block the event loop.
@@ -69,6 +104,7 @@ async function timeCycle(worker: Caller, key: string, cycle: TimedCycle, pingsFi
   if (pingsFirst) cycle.pingAfterAcquireNs = await reference?.ping();
   const releasingNs = journal.now();
   const released = await promised(() => lock.release(key, grant.token, { done: true })).catch(() => undefined);
-  if (released) cycle.releaseNs = readOwnTime(released)?.tookNs ?? journal.now() - releasingNs;
+  cycle.endedNs = journal.now();
+  if (released) cycle.releaseNs = readOwnTime(released)?.tookNs ?? cycle.endedNs - releasingNs;
   if (!pingsFirst) cycle.pingAfterReleaseNs = await reference?.ping();
 }

@@ -31,12 +31,17 @@ export const FOR_SHORT_RUNS = [
   "--no-allocation-site-pretenuring",
 ];
 
+/** A brief search runs beside real workers. A large young generation would double its memory, and save it no time. */
+const FOR_BRIEF_SEARCH = [...FOR_SHORT_RUNS, "--min-semi-space-size=8", "--max-semi-space-size=8"];
+
 export interface ProcessOwner {
   supervisor: Supervisor;
   /** Rejects the running call with the signal's reason. */
   signal: AbortSignal;
   /** True: nothing else runs beside this process. So V8 may optimize code and collect garbage on the other cores. */
   isAlone?: boolean;
+  /** True: the process runs only a few hundred schedules. */
+  isBrief?: boolean | undefined;
   /** True: a debugger may stop the process for any time, so no watchdog looks at it. */
   isDebugged?: boolean;
   /** Hears twice a second what a running simulation does. */
@@ -57,13 +62,13 @@ export interface WatchedProcess<Offered extends Functions<Offered>> {
 export function startWatchedProcess<Offered extends Functions<Offered>>(
   entry: string,
   stderr: "inherit" | "ignore",
-  { supervisor, signal, isAlone, isDebugged, onPulse }: ProcessOwner,
+  { supervisor, signal, isAlone, isBrief, isDebugged, onPulse }: ProcessOwner,
 ): WatchedProcess<Offered> {
   const { child, port } = startNodeChild(entry, {
     name: "The process that simulates",
     supervisor,
     signal,
-    nodeFlags: isAlone ? [] : FOR_SHORT_RUNS,
+    nodeFlags: isAlone ? [] : isBrief ? FOR_BRIEF_SEARCH : FOR_SHORT_RUNS,
     env: envWithoutTls(),
     outputs: [stderr, "pipe"],
   });
