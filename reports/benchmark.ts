@@ -1,6 +1,7 @@
 import type { Benchmark, BenchResult } from "../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../harness/results/converge-schema.ts";
-import type { ArmResult, Latency, LatencyBenchmark, LockResult, SweepPoint } from "../harness/results/lock-schema.ts";
+import { listExportedLatencies } from "../harness/results/lock-metrics.ts";
+import type { ArmResult, Latency, LockResult, SweepPoint } from "../harness/results/lock-schema.ts";
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { ratioText } from "./documents/bench.ts";
@@ -32,7 +33,8 @@ function entriesOf(result: Result): BenchmarkEntry[] | undefined {
 }
 
 /** Latencies and lost throughput of the lock arms. A percentile is left out if it has too few samples. */
-export function lockEntries({ arms, sweep, latency = [], environment, seed }: LockResult): BenchmarkEntry[] {
+export function lockEntries(result: LockResult): BenchmarkEntry[] {
+  const { arms, sweep, environment, seed } = result;
   const extra = `seed ${seed}, ${environment.cpu}, ${environment.cores} cores, Node ${environment.node}, Redis ${environment.redis?.version ?? "none"}`;
   const measured = sweep?.points.map((point) => ({
     ...point,
@@ -41,16 +43,14 @@ export function lockEntries({ arms, sweep, latency = [], environment, seed }: Lo
   return (measured ?? arms)
     .filter(({ role }) => role === "lock")
     .flatMap((arm) => [...armEntries(arm)])
-    .concat(latency.flatMap(latencyEntries))
+    .concat(listExportedLatencies(result).flatMap(latencyEntries))
     .map((entry) => ({ ...entry, extra }));
 }
 
-const latencyEntries = ({ arm, acquire }: LatencyBenchmark): BenchmarkEntry[] =>
+const latencyEntries = ({ arm, name, latency }: { arm: string; name: string; latency: Latency }): BenchmarkEntry[] =>
   percentiles.flatMap(([percentile, key, needed]) => {
-    const value = acquire[key];
-    return value === null || acquire.count < needed
-      ? []
-      : { name: `${arm}: acquire benchmark ${percentile}`, unit: "ms", value };
+    const value = latency[key];
+    return value === null || latency.count < needed ? [] : { name: `${arm}: ${name} ${percentile}`, unit: "ms", value };
   });
 
 function* armEntries(arm: ArmResult | SweepPoint): Generator<BenchmarkEntry> {

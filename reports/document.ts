@@ -21,10 +21,8 @@ export interface ReportDocument {
   overview?: Table | undefined;
   /** True: `evidence` has the lines of each new violation, so the table of properties does not repeat them. */
   hasOwnEvidence?: boolean;
-  /** One line above the figures: under which faults they were measured. */
-  conditions?: string | undefined;
-  /** The page draws some of `figures`, and has a table of only the others. */
-  charts?: { picture: () => Markup; otherFigures: Table | undefined } | undefined;
+  /** The page draws the main `figures` above their table. */
+  charts?: (() => Markup) | undefined;
   /** The few figures that a reader wants first. They stand above the table of properties. */
   figures?: Table | undefined;
   /** Sentences below these figures. */
@@ -96,6 +94,7 @@ export interface Table {
   head: readonly Cell[];
   /** A letter for each column. l: a name or a word; r: a figure; t: a longer text, which may take several lines. */
   align: string;
+  /** A row with a single cell, in a table with more columns, is the heading of the rows below it. */
   rows: readonly (readonly Cell[])[];
   /** The same with fewer columns, for a terminal on which these do not stand side by side. */
   narrow?: Table;
@@ -113,6 +112,9 @@ export type Cell =
     };
 
 export type Tone = "plain" | "strong" | "good" | "bad" | "quiet";
+
+export const isHeadingRow = (row: readonly Cell[], head: readonly Cell[]): boolean =>
+  row.length === 1 && head.length > 1;
 
 export const cellText = (cell: Cell = ""): string => (typeof cell === "string" ? cell : cell.text);
 

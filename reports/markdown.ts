@@ -32,7 +32,7 @@ export const markdown: BuiltInReporter = {
 const commentMark = "<!-- holdfast compare -->\n";
 
 function renderDocument(result: Result, document: ReportDocument): string {
-  const { setting, overview, evidence, sections, conditions = "", figures, figureNotes = [], warnings = [] } = document;
+  const { setting, overview, evidence, sections, figures, figureNotes = [], warnings = [] } = document;
   const properties = propertyTableOf(result, document);
   const { word, headline, reason, fix } = spokenVerdict(result);
   const sign = word === undefined ? statusSign[result.status] : "▫️";
@@ -41,7 +41,6 @@ function renderDocument(result: Result, document: ReportDocument): string {
     reason === undefined ? "" : inline(reason, 1000),
     fix === undefined ? "" : `**What helps:** ${inline(fix, 1000)}`,
     `<sub>${inline(setting, 400)}</sub>`,
-    inline(conditions, 1000),
     figures ? renderTable(figures) : "",
     figureNotes.map(escapeMarkdown).join(" "),
     ...(properties ? renderProperties(properties) : []),
@@ -119,7 +118,7 @@ function renderTable({ head, align, rows }: Table): string {
   return [
     line(heads),
     line(head.map((_, index) => (align[index] === "r" ? "--:" : ":--"))),
-    ...rows.slice(0, maxRows).map((row) => line(row.map(renderCell))),
+    ...rows.slice(0, maxRows).map((row) => line(head.map((_, index) => renderCell(row[index] ?? "")))),
     ...(left > 0 ? [`\n${formatNumber(left)} more rows are in \`report.html\`.`] : []),
   ].join("\n");
 }

@@ -41,11 +41,16 @@ export interface FaultProfile {
   summary: string;
   /** With the default sizes. */
   minRoundMs: number;
+  /** `text` shortens its pauses for rounds down to this length, unless the user has chosen a pause. */
+  shrinksToMs?: number;
   /** The sizes that `text` uses. */
   sizes?: readonly (keyof FaultSizes)[];
   /** The plan for a round of this length. */
   text(roundMs: number, sizes: FaultSizes): string;
 }
+
+/** The faults of a profile repeat about this often. */
+export const CYCLE_MS = 5_000;
 
 const defaultProfile: FaultProfile = {
   name: "default",
@@ -53,17 +58,19 @@ const defaultProfile: FaultProfile = {
   summary:
     "Network jitter, a 2 s Redis pause, a worker paused beyond the queue's visibility timeout, and a worker's clock set one minute ahead",
   minRoundMs: 4_000,
+  shrinksToMs: 1_000,
   sizes: SIZE_NAMES,
   text(roundMs, { jitter, pause, clockOffset }) {
     const extraMs = extraPauseMs(pause);
-    const { cycleMs, every } = cycles(roundMs, 5_000 + extraMs);
+    const { cycleMs, every } = cycles(roundMs, CYCLE_MS + extraMs);
     const usualMs = cycleMs - extraMs;
+    const scale = roundMs < this.minRoundMs ? roundMs / CYCLE_MS : 1;
     // A worker that stops while Redis pauses holds no new jobs, so it stops after the pause. Only a cycle under 5 s has no room for that.
-    const stopAt = rounded(extraMs + Math.min(0.51 * usualMs, usualMs - 2_450));
+    const stopAt = rounded(extraMs + Math.min(0.51 * usualMs, usualMs - 2_450 * scale));
     return [
       sizedFaults.jitter.write(jitter),
-      `redis-pause(at=${rounded(usualMs * 0.08)}, every=${every}, for=${formatDurationMs(pause)})`,
-      `worker-stop(at=${stopAt}, every=${every}, for=2.4s, target=worker:any)`,
+      `redis-pause(at=${rounded(usualMs * 0.08)}, every=${every}, for=${scale < 1 ? rounded(pause * scale) : formatDurationMs(pause)})`,
+      `worker-stop(at=${stopAt}, every=${every}, for=${rounded(2_400 * scale)}, target=worker:any)`,
       sizedFaults.clockOffset.write(clockOffset),
     ].join(", ");
   },
@@ -128,7 +135,7 @@ export const faultProfiles: readonly FaultProfile[] = [
 /** Cuts a round into equal cycles of at least `minMs`; times within a cycle are given as a part of it. */
 function cycles(roundMs: number, minMs: number): { cycleMs: number; every: string; at(part: number): string } {
   // Cycles stay near 5 s, so that long rounds have many fault windows, and never get shorter than what fits.
-  const count = Math.max(1, Math.floor(roundMs / Math.max(5_000, minMs)));
+  const count = Math.max(1, Math.floor(roundMs / Math.max(CYCLE_MS, minMs)));
   const cycleMs = Math.floor(roundMs / count);
   return { cycleMs, every: formatDurationMs(cycleMs), at: (part) => rounded(cycleMs * part) };
 }

@@ -188,7 +188,7 @@ export function markInconclusive(properties: readonly Property[], doubts: readon
 /** Each line follows "Not guaranteed:". */
 const LIMIT_LINES: Readonly<Record<NonNullable<Finding["limit"]>, string>> = {
   "outlived lease": "mutual exclusion if a job or a pause outlasts the TTL. Use fencing tokens.",
-  "lost writes": "mutual exclusion if a Redis restart or failover loses writes.",
+  "lost writes": "mutual exclusion if Redis loses writes. A restart or a failover can cause that.",
   "late grant": "that the lock is still held if acquire takes longer than the TTL. Check the elapsed time.",
   redelivery: "that a job runs only once after a crash or a lost acknowledgement. Make jobs idempotent.",
 };

@@ -1,4 +1,5 @@
 import { withUnitRatio } from "../statistics/histogram.ts";
+import { listExportedLatencies } from "./lock-metrics.ts";
 import type { ArmFigures, Latency, LockResult } from "./lock-schema.ts";
 
 /** HdrHistogram's log format, version 1.3. It is made from the result, which has the latencies of all steps of a sweep. */
@@ -9,13 +10,13 @@ export const histogramLog = {
   write: writeHistogramLog,
 } as const;
 
-/** One round of one arm. */
+/** One round or benchmark of one arm. */
 interface Interval {
   /** The beginning of its tags. */
   name: string;
   startMs: number;
   lengthMs: number;
-  figures: ArmFigures;
+  latencies: Record<string, Latency | undefined>;
 }
 
 /** A line for each round and latency. Values are in ns, and the maximum is in ms, as the format's tools expect by default. */
@@ -28,8 +29,9 @@ function writeHistogramLog(result: LockResult): string {
     `#[BaseTime: ${startSeconds} (seconds since epoch)]`,
     '"StartTimestamp","Interval_Length","Interval_Max","Interval_Compressed_Histogram"',
   ];
-  const lines = listIntervals(result).flatMap(({ name, startMs, lengthMs, figures }) =>
-    Object.entries(listLatencies(figures)).flatMap(([kind, latency]) => {
+  const rounds = listIntervals(result);
+  const lines = [...rounds, ...listBenchmarks(result, rounds)].flatMap(({ name, startMs, lengthMs, latencies }) =>
+    Object.entries(latencies).flatMap(([kind, latency]) => {
       if (!latency?.count || latency.hdr === "") return [];
       // A comma ends a field, and readers refuse a tag with white space.
       const tag = `${name}/${kind}`.replace(/[\s,]+/g, "_");
@@ -57,8 +59,17 @@ function listIntervals({ arms, plan, sweep }: LockResult): Interval[] {
       const last = intervals.at(-1);
       const nextMs = last ? last.startMs + last.lengthMs : 0;
       const startMs = sweep || figures.loadStartNs === undefined ? nextMs : figures.loadStartNs / 1e6;
-      intervals.push({ name, startMs, lengthMs, figures });
+      intervals.push({ name, startMs, lengthMs, latencies: listLatencies(figures) });
     }
   }
   return intervals.sort((a, b) => a.startMs - b.startMs);
+}
+
+/** A result does not record when its benchmarks began, so they are placed after the rounds. */
+function listBenchmarks(result: LockResult, rounds: readonly Interval[]): Interval[] {
+  const startMs = Math.max(0, ...rounds.map((round) => round.startMs + round.lengthMs));
+  return listExportedLatencies(result).map(({ arm, name, latency }) => {
+    const perSecond = result.latency?.find((one) => one.arm === arm)?.perSecond ?? 0;
+    return { name: arm, startMs, lengthMs: (1_000 * latency.count) / perSecond, latencies: { [name]: latency } };
+  });
 }

@@ -197,8 +197,8 @@ const armSchema = armFiguresSchema.extend({
   changedDefaults: z.array(changedDefaultSchema).optional(),
   /** The lease of a lock inside the queue. Other locks have the TTL of the plan. */
   ttlMs: z.number().optional(),
-  /** The longest TTL that Redis saw, if the lock chose another one than it was given. */
-  givenTtlMs: z.number().optional(),
+  /** The longest TTL that Redis saw. null: the lock chooses its own, and none was seen. Absent: it was not recorded. */
+  givenTtlMs: z.number().nullable().optional(),
   /** Whether a command of the lock carried a time of day. Absent: there is no trace. */
   sendsTimeOfDay: z.boolean().optional(),
   /** True: the lock runs a function while it is held, so a wrapper turned it into acquire and release. Only with `--rate max`. */

@@ -99,8 +99,8 @@ interface Rate {
   interval: Interval;
 }
 
-/** The cases of one round: `seen` of `n`. */
-interface Cluster {
+/** `seen` cases among `n`. */
+export interface Proportion {
   seen: number;
   n: number;
 }
@@ -110,7 +110,7 @@ interface Cluster {
  * rounds are. The interval is that of as many independent jobs as would explain the spread of the rounds (Korn and Graubard 1998).
  * A single round has no spread, so its jobs count as independent.
  */
-export function rateOverRounds(rounds: readonly Cluster[]): Rate {
+export function rateOverRounds(rounds: readonly Proportion[]): Rate {
   const seen = sum(rounds, (round) => round.seen);
   const n = sum(rounds, (round) => round.n);
   const rate = n === 0 ? 0 : seen / n;
@@ -123,3 +123,14 @@ export function rateOverRounds(rounds: readonly Cluster[]): Rate {
   const effective = independent * (Z / studentT975(length - 1)) ** 2;
   return { rate, interval: exactInterval(rate * effective, effective) };
 }
+
+/** The exact 95% interval for the ratio of two rates, from how their cases divide between them (Przyborowski and Wilenski 1940). */
+export function rateRatio95(base: Proportion, head: Proportion): [lower: number, upper: number] {
+  if (base.seen + head.seen === 0 || base.n === 0 || head.n === 0) return [0, Number.POSITIVE_INFINITY];
+  const [lower, upper] = exactInterval(head.seen, base.seen + head.seen);
+  const ratioAt = (share: number): number => (share / (1 - share)) * (base.n / head.n);
+  return [head.seen === 0 ? 0 : ratioAt(lower), ratioAt(upper)];
+}
+
+/** One pause hits several jobs together, so counts vary more than independent jobs would. A rise must certainly exceed this share. */
+export const COUNT_THRESHOLD = 0.25;

@@ -1,13 +1,16 @@
 // The first line of a lock report, and the single screen that a passing run prints.
+
 import { groupBy } from "../../harness/core/collections.ts";
+import { loadMinutesOf } from "../../harness/results/lock-metrics.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { TerminalSummary } from "../document.ts";
-import { enumerate, formatDuration, formatLength, plural, visible } from "../format.ts";
-import { describeConditions, describeTtl } from "../summary/injected.ts";
+import { enumerate, formatDuration, formatLength, formatNumber, plural, visible } from "../format.ts";
+import { describeTtl } from "../summary/injected.ts";
 import { lockArms } from "../summary/lock.ts";
+import { explainMissingPeak } from "../summary/lock-benchmarks.ts";
 import { explainBacklog, nameColumn } from "../summary/lock-figures.ts";
 import { isClosedLoop } from "./closed-loop.ts";
-import { nameLoad, summaryFigures } from "./lock-first-figures.ts";
+import { headlineTable } from "./lock-metric-table.ts";
 
 const MAX_NAMED_LOCKS = 3;
 
@@ -21,7 +24,8 @@ export function describeSetting(result: LockResult): string {
       ? plural(names.length, "lock")
       : `Lock${names.length > 1 ? "s" : ""} ${enumerate(names)}`;
   const workers = config.workers !== undefined && plural(Number(config.workers), "worker");
-  const facts = [locks, workers, nameLoad(result), describeTtl(result)].filter(Boolean);
+  const perMinute = Math.max(0, ...result.arms.map(({ jobs }) => jobs.offered)) / loadMinutesOf(result);
+  const facts = [locks, workers, `${formatNumber(perMinute)} jobs/min`, describeTtl(result)].filter(Boolean);
   return `${facts.join(", ")} (ran for ${formatDuration(Math.ceil(durationMs / 1_000) * 1_000)})`;
 }
 
@@ -48,28 +52,39 @@ function describeParts(parts: LockResult["parts"]): string {
 }
 
 export function summariseForTerminal(result: LockResult): TerminalSummary {
-  const table = summaryFigures(result);
+  const table = headlineTable(result);
   return {
-    figures: [describeConditions(result), ...(table ? [{ table }] : [])],
-    notes: [...explainBacklog(result), ...listNotGuaranteed(result), ...listNotTested(result)],
+    figures: table ? [{ table }] : [],
+    notes: [
+      ...explainBacklog(result),
+      ...listNotGuaranteed(result),
+      ...explainMissingPeak(result),
+      ...listNotTested(result),
+    ],
   };
 }
 
-/** One line for each tolerated failure, without the advice that the report adds. */
+/** The tolerated failures of each lock in one sentence, without the advice that the report adds. */
 function listNotGuaranteed(result: LockResult): string[] {
-  return [...groupBy(result.limits ?? [], ({ message }) => message)].map(([message, same]) => {
-    const [what] = message.split(/(?<=\.) /);
+  const limits = [...groupBy(result.limits ?? [], ({ message }) => message)].map(([message, same]) => {
+    const [what = ""] = message.split(/\.(?: |$)/);
     const locks = same.length < lockArms(result).length ? ` by ${enumerate(same.flatMap(({ arm }) => arm ?? []))}` : "";
-    return `Not guaranteed${locks}: ${what}`;
+    const [guarantee, ...condition] = what.split(" if ");
+    return { lead: `Not guaranteed${locks}: ${guarantee}`, condition: condition.map((part) => ` if ${part}`).join("") };
   });
+  return [...groupBy(limits, ({ lead }) => lead)].map(
+    ([lead, same]) => `${lead}${same.map(({ condition }) => condition).join(", or")}.`,
+  );
 }
 
-function listNotTested({ power, leftOut = [] }: LockResult): string[] {
+function listNotTested({ power, config, leftOut = [] }: LockResult): string[] {
   if (power === null) return [];
   // Checks of a feature that the lock does not have are listed only in the report.
   const skipped = leftOut.filter((line) => !/^(renewal|fencing): the lock/.test(line));
   return [
     ...skipped.map((line) => `Not tested: ${line}.`),
-    "Not tested: your own worker code. Use `harness app` for that.",
+    String(config.lock) === "set-nx"
+      ? "Next: test your own lock with `npx harness lock --lock FILE`, or your worker with `harness app`."
+      : "Not tested: your own worker code. Use `harness app` for that.",
   ];
 }

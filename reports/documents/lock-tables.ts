@@ -1,8 +1,10 @@
 import { commandsPerJob } from "../../harness/results/add-figures.ts";
+import { lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import type { Cell, Table, Tone } from "../document.ts";
-import { formatMs, formatNumber, formatPercentile, formatShare, nothing } from "../format.ts";
-import { armTitle, article, repeatsTheArticle } from "../summary/lock.ts";
+import { formatMs, formatNumber, formatPercentile, nothing } from "../format.ts";
+import { armTitle } from "../summary/lock.ts";
+import { describeDuplicates } from "../summary/lock-figures.ts";
 import { formatMultiple, inRoundTrips, type LockCall } from "../summary/reference.ts";
 
 interface Measure {
@@ -13,22 +15,18 @@ interface Measure {
   part?: boolean;
   /** True: the central figure of the run, shown in bold. */
   key?: boolean;
-  /** The article's figures: without its lock, with it, or one of them. */
-  article?: string;
   cell(arm: ArmResult): Cell;
   /** The row is left out when this holds for no arm. */
   shown?(arm: ArmResult): boolean;
 }
 
-/** Every figure of every arm, beside those of the article if this is its experiment. */
-export const comparisonTable = (result: LockResult): Table =>
-  tableOf(result.arms, measures(result), repeatsTheArticle(result));
+/** What happened to the jobs of every arm, including the second baseline. */
+export const comparisonTable = (result: LockResult): Table => tableOf(result.arms, measures());
 
-export const hasMultiples = (arm: ArmResult): boolean =>
-  arm.role === "lock" && inRoundTrips(arm, "acquire") !== undefined;
+const hasMultiples = (arm: ArmResult): boolean => arm.role === "lock" && inRoundTrips(arm, "acquire") !== undefined;
 
 /** The P50 of acquire and of release, as multiples of a plain round trip. */
-export function multiples(arm: ArmResult): Cell {
+function multiples(arm: ArmResult): Cell {
   if (!hasMultiples(arm)) return quiet();
   const describe = (call: LockCall) => {
     const multiple = inRoundTrips(arm, call);
@@ -42,40 +40,27 @@ export function toneOfDuplicates({ jobs, role }: ArmResult): Tone {
   return role === "lock" && jobs.duplicated > jobs.inherentDuplicates ? "bad" : "plain";
 }
 
-function ranTwice(arm: ArmResult): Cell {
-  const { duplicated, duplicateRate } = arm.jobs;
-  const text = duplicated === 0 ? "0" : `${formatNumber(duplicated)} (${formatShare(duplicateRate)})`;
-  return { text, tone: toneOfDuplicates(arm) };
-}
-
-function tableOf(arms: readonly ArmResult[], all: readonly Measure[], withArticle = false): Table {
+function tableOf(arms: readonly ArmResult[], all: readonly Measure[]): Table {
   const rows = all.filter(({ shown }) => shown === undefined || arms.some(shown));
   return {
-    head: [
-      "Measure",
-      ...arms.map((arm) => ({ text: armTitle(arm).name, small: armTitle(arm).role })),
-      ...(withArticle ? [{ text: "without → with", small: "published figures" }] : []),
-    ],
-    align: `l${"r".repeat(arms.length + 1)}`,
-    rows: rows.map(({ label, hint, part, key, cell, article: quoted = "" }) => [
+    head: ["In the rounds", ...arms.map((arm) => ({ text: armTitle(arm).name, small: armTitle(arm).role }))],
+    align: `l${"r".repeat(arms.length)}`,
+    rows: rows.map(({ label, hint, part, key, cell }) => [
       // Indent a row that is a part of the row above.
       { text: part ? `\u00a0\u00a0${label}` : label, small: hint, tone: key ? "strong" : "plain" },
       ...arms.map(cell),
-      ...(withArticle ? [{ text: quoted, tone: "quiet" as const }] : []),
     ]),
   };
 }
 
-function measures(result: LockResult): Measure[] {
-  const faulty = result.faults.length > 0;
+function measures(): Measure[] {
   const hadJobs = (arm: ArmResult) => arm.jobs.offered > 0;
   return [
     { label: "Jobs", cell: ({ jobs }) => plain(formatNumber(jobs.offered)), shown: hadJobs },
     {
-      label: "Ran twice or more",
+      label: lockMetrics.duplicates.label,
       key: true,
-      article: `${formatShare(article.without.duplicateRate)} → 0 in ${article.with.hours} h`,
-      cell: ranTwice,
+      cell: (arm) => ({ text: describeDuplicates(arm.jobs), tone: toneOfDuplicates(arm) }),
       shown: hadJobs,
     },
     {
@@ -105,7 +90,7 @@ function measures(result: LockResult): Measure[] {
       cell: ({ jobs }) => plain(formatNumber(jobs.maxExecutionsOfOneJob)),
       shown: ({ jobs }) => jobs.maxExecutionsOfOneJob > 1,
     },
-    { label: "Lost", cell: ({ jobs }) => count(jobs.lost, true), shown: hadJobs },
+    { label: lockMetrics.lost.label, cell: ({ jobs }) => count(jobs.lost, true), shown: hadJobs },
     {
       label: "Dropped by policy",
       cell: ({ jobs }) => count(jobs.dropped, false),
@@ -123,19 +108,6 @@ function measures(result: LockResult): Measure[] {
       shown: (arm) => arm.refusedDeliveries > 0,
     },
     {
-      label: "Acquire p50",
-      article: `~${article.with.acquireP50Ms} ms`,
-      cell: (arm) => latency(arm, arm.acquire.p50Ms),
-      shown: (arm) => arm.acquire.count > 0,
-    },
-    {
-      label: "Acquire p99",
-      article: `~${article.with.acquireP99Ms} ms`,
-      cell: (arm) => (arm.role === "control" ? quiet() : plain(formatPercentile(arm.acquire, "p99Ms"))),
-      shown: (arm) => arm.acquire.count > 0,
-    },
-    ...(faulty ? outsideFaults : []),
-    {
       label: "Plain round trip p50",
       hint: "a PING sent by the same workers over the same network path, just after an acquire",
       cell: ({ role, reference }) => (role === "lock" ? plain(formatMs(reference?.besideAcquire.p50Ms)) : quiet()),
@@ -143,21 +115,8 @@ function measures(result: LockResult): Measure[] {
     },
     { label: "Acquire / release p50, as multiples", part: true, cell: multiples, shown: hasMultiples },
     {
-      label: "First call to grant p99",
-      hint: "per job, including refused attempts; excludes jobs that never got the lock",
-      cell: ({ role, grant }) => (role === "lock" && grant ? plain(formatPercentile(grant, "p99Ms")) : quiet()),
-      shown: ({ role, grant }) => role === "lock" && (grant?.count ?? 0) > 0,
-    },
-    {
-      label: "Response p99",
-      hint: "planned arrival to acknowledgement",
-      cell: (arm) => plain(formatPercentile(arm.response, "p99Ms")),
-      shown: (arm) => arm.response.count > 0,
-    },
-    {
       label: "Done before the load ended, jobs/min",
       hint: "capped by --rate, so it does not show the lock's overhead",
-      article: `${formatNumber(article.without.throughputPerMin)} → ${formatNumber(article.with.throughputPerMin)} (−1.7%)`,
       cell: (arm) => plain(formatNumber(arm.throughputPerMin)),
       shown: hadJobs,
     },
@@ -176,24 +135,6 @@ function measures(result: LockResult): Measure[] {
     { label: "Crashed workers", cell: (arm) => count(arm.crashes, true), shown: (arm) => arm.crashes > 0 },
   ];
 }
-
-const outsideFaults: Measure[] = [
-  {
-    label: "p50 outside pauses",
-    hint: "excluding Redis pauses, worker pauses and the bursts after them",
-    part: true,
-    article: `~${article.with.acquireP50Ms} ms`,
-    cell: (arm) => latency(arm, arm.acquireOutsideFaults.p50Ms),
-    shown: (arm) => arm.acquireOutsideFaults.count > 0,
-  },
-  {
-    label: "p99 outside pauses",
-    part: true,
-    article: `~${article.with.acquireP99Ms} ms`,
-    cell: (arm) => (arm.role === "control" ? quiet() : plain(formatPercentile(arm.acquireOutsideFaults, "p99Ms"))),
-    shown: (arm) => arm.acquireOutsideFaults.count > 0,
-  },
-];
 
 /** How long workers wait for a held key, and how many commands a hold costs. */
 const contention: Measure[] = [
@@ -244,10 +185,6 @@ function spread(latency: Latency | undefined): Cell {
   return plain(`${formatMs(latency.p50Ms)} / ${formatMs(latency.maxMs)}`);
 }
 
-function latency(arm: ArmResult, ms: number | null): Cell {
-  return arm.role === "control" ? quiet() : plain(formatMs(ms));
-}
-
 export function count(value: number, badIfAny: boolean): Cell {
   if (value === 0) return { text: "0", tone: badIfAny ? "good" : "plain" };
   return { text: formatNumber(value), tone: badIfAny ? "bad" : "plain" };
@@ -267,10 +204,10 @@ export const roundsTable = ({ arms }: LockResult): Table => ({
   head: [
     "Lock and round",
     "Jobs",
-    "Twice or more",
-    "at once",
-    "Lost",
-    "Acquire p50",
+    lockMetrics.duplicates.label,
+    "concurrently",
+    lockMetrics.lost.label,
+    `${lockMetrics.acquireInRounds.label} p50`,
     "p99",
     "Response p99",
     "Done during the load, jobs/min",

@@ -1,4 +1,5 @@
 import type { Status } from "../../harness/results/common-schema.ts";
+import { lockMetrics, measurementsOf } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, FaultRecord, Latency, LockResult } from "../../harness/results/lock-schema.ts";
 import type { Block, ReportDocument, Section, ShownCause } from "../document.ts";
 import { causesOf, withBlockedTime } from "../evidence/describe.ts";
@@ -9,7 +10,6 @@ import { percentileSpectrum } from "../html/charts/percentiles.ts";
 import { choice, sentences } from "../html/components.ts";
 import { html, type Markup } from "../html/markup.ts";
 import type { SeriesName } from "../html/style.ts";
-import { describeConditions } from "../summary/injected.ts";
 import {
   adviceSentences,
   armTitle,
@@ -19,10 +19,11 @@ import {
   removedSentences,
   trialSentences,
 } from "../summary/lock.ts";
-import { findLatency } from "../summary/lock-benchmarks.ts";
+import { warnOfStalls } from "../summary/lock-benchmarks.ts";
 import { explainFigures } from "../summary/lock-figures.ts";
 import { closedLoopSection, closedLoopTable, explainClosedLoop, isClosedLoop } from "./closed-loop.ts";
-import { drawAcquireUnderPause, firstCharts, firstFigures } from "./lock-first-figures.ts";
+import { drawDisturbedAcquires, headlineCharts } from "./lock-charts.ts";
+import { headlineTable, metricTable } from "./lock-metric-table.ts";
 import { describeRounds, describeSetting, summariseForTerminal } from "./lock-screen.ts";
 import { comparisonTable, roundsTable } from "./lock-tables.ts";
 
@@ -31,23 +32,26 @@ export function lockDocument(result: LockResult): ReportDocument {
   const { status, plan, findings, suspicions = [] } = result;
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
   const { worst, others } = causeBlocks(status, causes);
+  const metrics = metricTable(result);
   return {
     kind: "lock report",
     setting: describeSetting(result),
     ...(isClosedLoop(result)
       ? { figures: closedLoopTable(result), figureNotes: explainClosedLoop(result) }
       : {
-          conditions: describeConditions(result),
-          charts: firstCharts(result, timedArms(result)),
-          figures: firstFigures(result),
+          charts: headlineCharts(result, timedArms(result)),
+          figures: headlineTable(result),
           figureNotes: explainFigures(result),
           // A sweep prints all of its steps, and the summary would show only one.
           terminalSummary: result.sweep ? undefined : summariseForTerminal(result),
         }),
     causes,
-    warnings: causesOf(suspicions).map(
-      ({ arm, title, root }) => `${arm}: ${withBlockedTime(title, root)}. This alone does not fail the run.`,
-    ),
+    warnings: [
+      ...causesOf(suspicions).map(
+        ({ arm, title, root }) => `${arm}: ${withBlockedTime(title, root)}. This alone does not fail the run.`,
+      ),
+      ...warnOfStalls(result),
+    ],
     evidence: worst,
     furtherCauses: causes.slice(worst.length).filter(({ inherent }) => !inherent),
     sections: [
@@ -63,6 +67,7 @@ export function lockDocument(result: LockResult): ReportDocument {
           {
             details: "Every figure",
             blocks: [
+              ...(metrics ? [{ table: metrics }] : []),
               { table: comparisonTable(result) },
               { list: [...removedSentences(result), ...boundsSentences(result), ...footnotes(result)] },
             ],
@@ -72,8 +77,8 @@ export function lockDocument(result: LockResult): ReportDocument {
       },
       {
         id: "pause",
-        title: "Latency under faults",
-        blocks: [{ picture: () => drawAcquireUnderPause(result, timedArms(result)) }],
+        title: "Latency with pauses",
+        blocks: [{ picture: () => drawDisturbedAcquires(result, timedArms(result)) }],
       },
       {
         id: "time",
@@ -156,11 +161,13 @@ function latencies(result: LockResult, arms: readonly TimedArm<ArmResult>[]): Ma
   };
   const competing = locks.filter(({ arm }) => arm.hotKeys);
   const charts = [
-    spectrum("benchmark", "Acquire, latency benchmark", locks, (arm) => findLatency(result, arm)?.acquire),
-    spectrum("grant", "First call to grant", competing, ({ grant }) => grant),
+    spectrum("benchmark", lockMetrics.acquire.label, locks, (arm) =>
+      lockMetrics.acquire.read(measurementsOf(result, arm)),
+    ),
+    spectrum("grant", lockMetrics.grant.label, competing, ({ grant }) => grant),
     spectrum("hand-over", "Hand-over", competing, ({ hotKeys }) => hotKeys?.handOver),
-    spectrum("acquire", "Time to acquire", locks, ({ acquire }) => acquire),
-    spectrum("acquire-outside", "Outside pauses and stops", locks, (arm) => arm.acquireOutsideFaults),
+    spectrum("acquire", lockMetrics.acquireInRounds.label, locks, ({ acquire }) => acquire),
+    spectrum("acquire-outside", lockMetrics.acquireOutsideFaults.label, locks, (arm) => arm.acquireOutsideFaults),
     spectrum("response", "From arrival to acknowledgement", arms, ({ response }) => response),
     spectrum("service", "From delivery to acknowledgement", arms, ({ service }) => service),
   ].filter(({ content }) => content.text !== "");

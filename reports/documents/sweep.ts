@@ -26,7 +26,6 @@ export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument 
     ...usual,
     kind: "sweep",
     setting: `${visible(describeSweep(result, sweep), 400)}, seed ${seed}, ${formatLength(durationMs)}.${stored}`,
-    conditions: undefined,
     charts: undefined,
     figures: kneeTable(sweep),
     figureNotes: [

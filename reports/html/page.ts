@@ -7,6 +7,7 @@ import {
   type BuiltInReporter,
   type Cell,
   cellText,
+  isHeadingRow,
   type ReportDocument,
   type Section,
   type Table,
@@ -67,12 +68,11 @@ function renderDocument(result: Result, document: ReportDocument): string {
   });
 }
 
-/** The conditions and the charts, then the figures beside the properties, and the limits below both. */
+/** The charts, then the figures beside the properties, and the limits below both. */
 function firstTables(result: Result, document: ReportDocument): Markup {
   const properties = propertyTableOf(result, document);
-  const { conditions, charts, figureNotes = [] } = document;
-  const figures = charts ? charts.otherFigures : document.figures;
-  const top = html`${conditions !== undefined && html`<p class="conditions">${unbroken(conditions)}</p>`}${charts?.picture()}`;
+  const { charts, figures, figureNotes = [] } = document;
+  const top = html`${charts?.()}`;
   if (!properties && !figures) return top;
   return html`${top}<div class="first-tables">${figures && html`<div class="figures">${renderTable("Figures", figures)}${figureNotes.map((note) => html`<p class="small">${note}</p>`)}</div>`}${properties && propertyRows(properties)}</div>${properties && limitLines(properties)}`;
 }
@@ -109,7 +109,10 @@ function renderTable(title: string, { head, align, rows }: Table): Markup {
     const small = typeof cell === "object" && cell.small !== undefined && html`<small>${cell.small}</small>`;
     return html`<th scope="col"${align[index] === "r" && html` class="num"`}>${small}${cellText(cell)}</th>`;
   });
-  const body = rows.map(([first = "", ...cells]) => {
+  const body = rows.map((row) => {
+    const [first = "", ...cells] = row;
+    if (isHeadingRow(row, head))
+      return html`<tr><td class="conditions" colspan="${head.length}">${renderCell(first)}</td></tr>`;
     const small = typeof first === "object" && first.small !== undefined && html`<small>${first.small}</small>`;
     return html`<tr><th scope="row">${renderCell(first)}${small}</th>${cells.map((cell, index) => html`<td${classOf(index + 1)}>${renderCell(cell)}</td>`)}</tr>`;
   });

@@ -161,7 +161,7 @@ export const components = `
 .picture{padding:.9rem 1.5rem .5rem;border-top:1px solid var(--rule)}
 .verdict-do{padding:1rem 1.5rem;border-top:1px solid var(--rule)}
 .first-tables{display:flex;flex-wrap:wrap;gap:.5rem 2.5rem;align-items:flex-start}
-.verdict .conditions{margin:0 0 .9rem;max-width:none;color:var(--ink);font-weight:550}
+td.conditions{white-space:normal}
 .cards+.first-tables{margin-top:.5rem}
 .figures{flex:0 1 36rem;min-width:0}
 .figures:has(thead th:nth-child(5)){flex-basis:100%}

@@ -6,7 +6,7 @@ import { lockArms } from "./lock.ts";
 
 const MOST_KINDS = 6;
 
-/** "Faults: 1.5 ms jitter (p99), 2 s Redis pause" */
+/** "With 1.5 ms jitter (p99), 2 s Redis pause" */
 export function describeConditions(result: LockResult): string {
   const described = listInjected(result).toSorted(byPlace).map(describeFault);
   const kinds = groupBy(described, ({ kind, unit }) => `${kind}\n${unit}`);
@@ -17,12 +17,16 @@ export function describeConditions(result: LockResult): string {
     return [size, kind, unit].filter(Boolean).join(" ");
   });
   const more = named.length > MOST_KINDS ? ` and ${named.length - MOST_KINDS} more` : "";
-  return `Faults: ${named.slice(0, MOST_KINDS).join(", ") || "none"}${more}`;
+  return `With ${named.slice(0, MOST_KINDS).join(", ") || "no faults"}${more}`;
 }
 
 /** "TTL 15 s". Undefined: the result does not have it. */
 export function describeTtl(result: LockResult): string | undefined {
-  const ttlsMs = new Set(lockArms(result).flatMap(({ ttlMs = result.plan.ttlMs }) => ttlMs ?? []));
+  const ttlsMs = new Set(
+    lockArms(result).flatMap(({ givenTtlMs, ttlMs = result.plan.ttlMs }) =>
+      givenTtlMs === undefined ? (ttlMs ?? []) : (givenTtlMs ?? []),
+    ),
+  );
   return ttlsMs.size === 0 ? undefined : `TTL ${enumerate([...ttlsMs].map(writeMs))}`;
 }
 

@@ -1,13 +1,46 @@
 // How the latency and throughput of a lock run were measured, and what limited them.
-import type { ArmResult, FullLoad, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
-import { formatDuration, formatNumber, plural, visible } from "../format.ts";
+import type { Phase } from "../../harness/results/lock-metrics.ts";
+import type { FullLoad, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
+import { formatDuration, formatNumber, formatShare, plural, visible } from "../format.ts";
 import { findSaturation } from "./bottleneck.ts";
+import { describeConditions } from "./injected.ts";
 
-export const findLatency = ({ latency }: LockResult, { name }: ArmResult): LatencyBenchmark | undefined =>
-  latency?.find(({ arm }) => arm === name);
+/** The heading of the metrics that a phase measured. */
+export function describePhase(phase: Phase, result: LockResult): string {
+  const { latency = [], faults, plan } = result;
+  switch (phase) {
+    case "rounds":
+      return describeConditions(result);
+    case "latency": {
+      const hasJitter = faults.some(
+        ({ name, plannedAtMs, plannedForMs = plan.roundMs }) =>
+          name === "latency" && plannedAtMs === 0 && plannedForMs >= plan.roundMs,
+      );
+      const shares = latency.flatMap(({ stalls }) => (stalls?.isFiltered ? stalls.disturbedShare : []));
+      const share = `${latency.length > 1 ? "up to " : ""}${formatShare(Math.max(...shares))}`;
+      const setAside = shares.length === 0 ? "" : ` (${share} of calls set aside for machine stalls)`;
+      return `On free keys, with ${hasJitter ? "jitter only" : "no faults"}${setAside}`;
+    }
+    case "pause":
+      return `On free keys, with a ${formatDuration(latency.find(({ underPause }) => underPause)?.underPause?.pauseMs)} Redis pause`;
+    case "saturation":
+      return "At saturation, with empty jobs and no faults";
+    case "virtual time":
+      return "In virtual time, the same on any machine";
+  }
+}
 
-export const findFullLoad = ({ fullLoad }: LockResult, { name }: ArmResult): FullLoad | undefined =>
-  fullLoad?.find(({ arm }) => arm === name);
+export const warnOfStalls = ({ latency = [] }: LockResult): string[] =>
+  latency.flatMap(({ arm, stalls }) =>
+    stalls?.isFiltered === false
+      ? `The machine stalled during ${formatShare(stalls.disturbedShare)} of the calls, so the latency of ${visible(arm, 60)} includes those stalls. Rerun on a quieter machine.`
+      : [],
+  );
+
+export const explainMissingPeak = ({ topology, latency, config }: LockResult): string[] =>
+  topology === "external" && latency && !config.allowSaturation
+    ? ["Not measured: peak throughput, which saturates your server. Add --allow-saturation to allow that."]
+    : [];
 
 export function explainBenchmarks({ latency = [], fullLoad = [] }: LockResult): string[] {
   return [...latency.map(explainLatency), ...fullLoad.flatMap(explainThroughput)];

@@ -11,7 +11,7 @@ import { enumerate, formatNumber, formatShare, plural, visible } from "../format
 import { findSaturation } from "./bottleneck.ts";
 import { isPause, lengthOfFaultMs } from "./injected.ts";
 import { armTitle, describeTestedWorker, isLiteral, lockArms, mainControl } from "./lock.ts";
-import { explainBenchmarks } from "./lock-benchmarks.ts";
+import { explainBenchmarks, explainMissingPeak } from "./lock-benchmarks.ts";
 
 const causeNames = new Map([
   [LONG_JOB, "a long job"],
@@ -55,7 +55,7 @@ export const describeDuplicates = (jobs: Duplicates): string =>
  * True: calls of acquire came in the burst after a pause, and none of them waited in the pause itself. A queue that pauses with Redis
  * hands out no job, so only a call that is under way can be caught, and it then waits for the whole pause.
  */
-export function hasOnlyBursts(result: LockResult): boolean {
+function hasOnlyBursts(result: LockResult): boolean {
   const slowestMs = lockArms(result).flatMap(({ acquireInBursts }) => acquireInBursts?.maxMs ?? []);
   const pausesMs = result.faults.filter(isPause).flatMap((fault) => lengthOfFaultMs(fault) ?? []);
   if (result.config.queueOn !== "lock" || slowestMs.length === 0 || pausesMs.length === 0) return false;
@@ -66,6 +66,7 @@ export function hasOnlyBursts(result: LockResult): boolean {
 export function explainFigures(result: LockResult): string[] {
   return [
     ...explainBenchmarks(result),
+    ...explainMissingPeak(result),
     ...explainBursts(result),
     ...explainRedeliveryCheck(result),
     ...nameHarmlessFaults(result),

@@ -279,60 +279,17 @@ function topicName(topic: string): string {
   return topic === "ttl" ? "TTL" : topic.charAt(0).toUpperCase() + topic.slice(1);
 }
 
-/**
- * What the article says. "The article" is a text about Redis locks in production, from which this tool grew. With its defaults,
- * `harness lock` repeats the experiment of that text, and the report shows both figures side by side.
- */
-export const article = {
-  setting: "t3.medium, Redis 7.2, 4 Node workers, 1,200 webhook jobs/min, simulated jitter, TTL 15 s",
-  without: { duplicateRate: 0.117, throughputPerMin: 1200 },
-  with: { hours: 72, jobs: 5_184_000, acquireP50Ms: 0.6, acquireP99Ms: 2.1, throughputPerMin: 1180 },
-  /** None seen in 5,184,000 jobs: 1 - 0.05^(1/N). */
-  upper95: 5.8e-7,
-  remark:
-    "The article also says “140 duplicates a day”, but at its own rate, 11.7% of 1,200 jobs a minute, it is 140 a minute.",
-};
-
-/** The settings of that experiment, with each way in which a result may spell them. The job times are the default. */
-const articleConfig = {
-  workers: ["4"],
-  rate: ["1200", "1200/min", "20/s"],
-  ttl: ["15s", "15000ms"],
-  lock: ["set-nx"],
-  keys: ["per-job"],
-  jobTime: ["lognormal(p50=650ms, p99=4s, max=3s)"],
-};
-
-/** Does the run have the settings of the article? With others, the figures cannot be compared. */
-export function repeatsTheArticle({ plan, topology, config }: LockResult): boolean {
-  const hasItsSettings = Object.entries(articleConfig).every(([name, texts]) => texts.includes(String(config[name])));
-  const hasOtherSizes = [config.jitter, config.pause, config.clockOffset].some((size) => size !== undefined);
-  return plan.profile === "article" && topology === "single" && hasItsSettings && !hasOtherSizes;
-}
-
-const articleSentence = `The published figures are from an article on Redis locks in production, whose experiment this run repeats (${article.setting}).`;
-
-const articleReach = `The article reports no duplicates in 72 hours (${formatNumber(article.with.jobs)} jobs), which bounds the duplicate rate at ${article.upper95.toExponential(1)}, if jobs were independent.`;
-
-/** Load generator and comparison: what a reader must know before quoting a figure. */
+/** What a reader must know before quoting a figure. */
 export function footnotes(result: LockResult): string[] {
-  const notes = repeatsTheArticle(result) ? [`${articleSentence} ${articleReach} ${article.remark}`] : [];
+  const notes: string[] = [];
   const late = lockArms(result).filter(({ starts }) => starts.dropped > starts.droppedInFaults);
   for (const arm of late) {
     notes.push(
       `${visible(arm.name, 60)}: ${plural(arm.starts.dropped - arm.starts.droppedInFaults, "job")} could not be enqueued on time while no fault was active: this machine was too slow for the load.`,
     );
   }
-  notes.push(...harmSentences(result), ...changedDefaultSentences(result), ...comparisonSentences(result));
+  notes.push(...harmSentences(result), ...changedDefaultSentences(result));
   return notes;
-}
-
-/** How many rounds a comparison of this result takes. */
-function comparisonSentences({ plan: { rounds }, advice: { roundsForComparison: needed } }: LockResult): string[] {
-  if (needed === 0) return [];
-  return rounds >= needed
-    ? [`With ${plural(rounds, "round")} this result can be compared with another (the minimum is ${needed}).`]
-    : [`A comparison with another result requires ${plural(needed, "round")}; this result has ${rounds}.`];
 }
 
 /** An idempotent job may run twice: its duplicates are counted, and its rows show whether any harm was done. */
@@ -394,7 +351,7 @@ export function lockArms(result: LockResult): ArmResult[] {
   return result.arms.filter((arm) => arm.role === "lock");
 }
 
-/** The second control. Like the worker of the article, it does not check whether its delivery is still the latest. */
+/** The second control. It does not check whether its delivery is still the latest. */
 export function isLiteral(arm: NamedArm): boolean {
   return arm.role === "control" && (arm.lock === "none-literal" || arm.name === "none-literal");
 }

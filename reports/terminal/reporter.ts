@@ -67,7 +67,7 @@ function renderSummary(
 
 /** The verdict and its evidence come last, so that they are still on the screen when the run is over. */
 function renderDocument(result: Result, document: ReportDocument, { paint, width, folder }: Screen): string[] {
-  const { setting, sections, evidence, overview, conditions, figures, figureNotes = [], warnings = [] } = document;
+  const { setting, sections, evidence, overview, figures, figureNotes = [], warnings = [] } = document;
   const verdict = spokenVerdict(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
   const properties = propertyTableOf(result, document);
@@ -79,11 +79,9 @@ function renderDocument(result: Result, document: ReportDocument, { paint, width
     [...result.warnings, ...warnings]
       .map((text) => paragraph(`Warning: ${visible(text, 600)}`, width, "  ", ""))
       .join("\n"),
-    [
-      ...(conditions === undefined ? [] : [paint.strong(paragraph(conditions, width))]),
-      figures ? renderTable(figures, paint, width) : "",
-      ...figureNotes.map((note) => paragraph(note, width)),
-    ].join("\n"),
+    [figures ? renderTable(figures, paint, width) : "", ...figureNotes.map((note) => paragraph(note, width))].join(
+      "\n",
+    ),
     ...evidence.map((block) => renderBlock(block, paint, width, verdictText)),
     (furtherCauses ?? []).map((cause) => renderFurtherCause(cause, paint, width)).join("\n"),
     overview ? renderTable(overview, paint, width) : "",

@@ -2,7 +2,7 @@ import pc from "picocolors";
 import stringWidth from "string-width";
 import wrapAnsi from "wrap-ansi";
 import type { Status } from "../../harness/results/common-schema.ts";
-import { type Cell, cellText, type Paint, type Table, type Tone } from "../document.ts";
+import { type Cell, cellText, isHeadingRow, type Paint, type Table, type Tone } from "../document.ts";
 import { unbroken } from "../format.ts";
 
 /** Columns that a text takes on a terminal, colour codes not counted. */
@@ -74,14 +74,17 @@ const narrowestText = 16;
 export function renderTable({ head, align, rows, narrow }: Table, paint: Paint, width: number): string {
   // Some headings have a second line above them.
   const above = head.map((cell) => (typeof cell === "object" && cell.small ? cell.small : ""));
-  const lines = [above, head, ...rows];
+  const lines = [above, head, ...rows.filter((row) => !isHeadingRow(row, head))];
   const widths = head.map((_, index) => Math.max(...lines.map((row) => columns(cellText(row[index])))));
   shrinkTexts(widths, align, width);
   const parts = splitColumns(widths, width);
   if (narrow && parts.length > 1) return renderTable(narrow, paint, width);
   return parts
     .map((part) => {
-      const line = (row: readonly Cell[]) => renderRow(row, part, widths, align, paint);
+      const line = (row: readonly Cell[]) =>
+        isHeadingRow(row, head)
+          ? paint.strong(paragraph(cellText(row[0]), width))
+          : renderRow(row, part, widths, align, paint);
       const rule = "─".repeat(part.reduce((sum, index) => sum + widths[index]! + gap, -gap));
       const heads = above.some((text) => text !== "")
         ? [paint.quiet(line(above)), paint.strong(line(head))]

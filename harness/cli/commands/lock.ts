@@ -28,6 +28,7 @@ export const command = defineCommand({
   async run({ options, file }, io) {
     const context = { cwd: io.cwd, argv: io.argv, file };
     const request = await makeLockRequest(options, context);
+    for (const sentence of request.adjustments ?? []) io.progress.note(sentence);
     if (options.values.dryRun) {
       io.stdout(request.json ? serializePlan(request.plan) : `${describePlan(request.plan, faultRegistry)}\n`);
       if (request.parts)

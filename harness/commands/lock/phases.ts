@@ -1,4 +1,5 @@
 // The phases of a lock run on real servers.
+
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
@@ -8,6 +9,7 @@ import type { NodeAddress } from "../../core/redis-url.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
 import { readStoredHistory, type StoredHistory } from "../../history/read.ts";
 import { type BenchmarkName, type Benchmarks, runBenchmarks } from "../../lock/benchmark/run-benchmarks.ts";
+import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { newToken } from "../../lock/remote/wire.ts";
 import { planRepeats } from "../../lock/run/repeat-trials.ts";
@@ -18,7 +20,9 @@ import { WorkerRefusal } from "../../lock/run/worker-process.ts";
 import type { PlannedSweep } from "../../lock/sweep/steps.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import { withFullStop } from "../../results/causes.ts";
+import type { LockCosts } from "../../results/lock-schema.ts";
 import type { RunFolder } from "../../results/store.ts";
+import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
 import type { CommandIo } from "../io.ts";
 import { sentModules } from "../other-machines.ts";
 import type { Run } from "../run.ts";
@@ -33,6 +37,8 @@ export interface RealRunRequest {
   sweep?: PlannedSweep | undefined;
   /** The benchmarks with which the run ends. */
   benchmarks?: readonly BenchmarkName[];
+  /** The locks whose commands, round trips and sleeps are counted in virtual time. */
+  countedLocks?: readonly MatrixLock[];
   /** True: a trial that missed its situation runs again. A replay runs only the attempts in its plan. */
   repeatsTrials?: boolean;
   /** The servers of --redis. Empty: the run starts its own. */
@@ -63,6 +69,7 @@ interface PlayedPhases {
   /** Absent if no phase had to read it. */
   history?: StoredHistory;
   benchmarks?: Benchmarks;
+  costs?: LockCosts[];
 }
 
 /** Runs the rounds and trials, stores their history, and then runs the benchmarks. All servers and workers have ended when this returns. */
@@ -88,6 +95,12 @@ export async function runPhases(request: RealRunRequest, options: PhaseOptions):
   );
   const played: PlayedPhases = { hadServers: false, repeats: [] };
   let resources: RunResources | undefined;
+  const over = new AbortController();
+  const owner = { supervisor: setup.supervisor, signal: AbortSignal.any([io.signal, over.signal]) };
+  // One simulation runs at a time, because the workers need the other cores.
+  const simulating = Promise.resolve(search?.ended).then(async () => {
+    played.costs = await countAllCosts(request.countedLocks ?? [], owner);
+  });
 
   async function repeatTrials(trials: readonly PlannedTrial[]): Promise<PlannedTrial[]> {
     const planned = request.repeatsTrials ? await planRepeats(trials, folder.path, knownScenarios) : [];
@@ -104,7 +117,7 @@ export async function runPhases(request: RealRunRequest, options: PhaseOptions):
       isConcurrent,
       triesLocksFirst,
       moreTrials: search?.trials,
-      searchEnded: search?.ended,
+      searchEnded: simulating,
       repeatTrials,
       onProgress: shown.at,
     });
@@ -131,12 +144,29 @@ export async function runPhases(request: RealRunRequest, options: PhaseOptions):
     await resources.closeSpares();
     played.history = await readStoredHistory(folder.path);
     io.progress.announce(describeDuplicateCounts(plan, played.history.armRounds));
+    await simulating;
     played.benchmarks = await runBenchmarks(benchmarks, { ...setup, ...resources, onStart: shown.atBenchmark });
     return played;
   } finally {
+    over.abort(new Error("the run has ended."));
     shown.end();
     await resources?.close().catch(keepError);
   }
+}
+
+async function countAllCosts(locks: readonly MatrixLock[], owner: ProcessOwner): Promise<LockCosts[]> {
+  const all: LockCosts[] = [];
+  for (const lock of locks) {
+    const [{ countCosts }, { subjectOf }] = [
+      await import("../../lock/explore/explore.ts"),
+      await import("../explore/explore.ts"),
+    ];
+    if (owner.signal.aborted) break;
+    // A lock that cannot be simulated has only its timings.
+    const costs = await countCosts(await subjectOf(lock), owner).catch(() => undefined);
+    if (costs) all.push({ arm: lock.name, ...costs });
+  }
+  return all;
 }
 
 /** Waits until other hosts have joined, if some workers run there. These are always the last workers. */

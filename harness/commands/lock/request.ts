@@ -31,6 +31,7 @@ import {
   refuseImpossible,
 } from "../../lock/options.ts";
 import { findChecks } from "../../lock/own-checks.ts";
+import { fitRounds } from "../../lock/plan/fit-rounds.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { costOnly } from "../../lock/result/status.ts";
@@ -65,7 +66,7 @@ type LockOptions = Resolved<typeof lockTable>;
 
 /** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
 export async function makeLockRequest(given: LockOptions, context: RequestContext): Promise<LockRequest> {
-  const options = completeOptions(given);
+  const { options, adjustments } = completeOptions(given);
   const { values, origins } = options;
   const seed = values.seed ?? randomInt(2 ** 32);
   const { plan, parts, sweep, searchedLocks, locks } = await planRun(options, context, seed);
@@ -77,6 +78,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
   if (values.toxiproxy !== undefined) {
     refuseOnToxiproxy(plan, { nodes: shapeOf(values).nodes, externalServers: values.redis });
   }
+  const benchmarks = chooseBenchmarks(options, plan);
   return {
     ...request,
     plan,
@@ -88,7 +90,9 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     uncontestedLocks:
       costOnly(plan) && !hasRivalLoops(plan) ? locks.filter((lock) => lock.family === "own" && !lock.isBridged) : [],
     repeatsTrials: true,
-    benchmarks: chooseBenchmarks(options, plan),
+    benchmarks,
+    countedLocks: benchmarks.length === 0 ? [] : locks.filter((lock) => lock.queue === undefined && !lock.isBridged),
+    adjustments,
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
     redisBin: pathOf(values.redisBin, origins.redisBin, context),
@@ -98,14 +102,18 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
 }
 
 /** Adds the defaults that depend on other options. A sweep begins with its first value. @throws UsageError */
-function completeOptions(given: LockOptions): LockOptions {
+function completeOptions(given: LockOptions): { options: LockOptions; adjustments: string[] } {
   const swept = withDefaults(lockTable, given, {
     ...choosePauseDefaults(given.values),
     ...chooseSweepDefaults(given.values),
   });
-  const options = withDefaults(lockTable, swept, chooseHotKeyDefaults(swept.values));
+  const { defaults, adjustments } = fitRounds({ ...swept.values, faults: faultTexts(swept.values) }, swept.origins);
+  const options = withDefaults(lockTable, swept, { ...chooseHotKeyDefaults(swept.values), ...defaults });
   refuseImpossible(options.values, options.origins);
-  return { ...options, values: atSweptValue(options.values, options.values.sweep?.values?.[0]) };
+  return {
+    options: { ...options, values: atSweptValue(options.values, options.values.sweep?.values?.[0]) },
+    adjustments,
+  };
 }
 
 /** Plans the comparison and the trials. */

@@ -43,6 +43,8 @@ export interface LockRequest extends ResolvedRequest, RealRunRequest {
   uncontestedLocks?: readonly MatrixLock[] | undefined;
   redisBin?: string | undefined;
   runtime?: "process" | "docker";
+  /** What was changed to fit the options to each other, as sentences. */
+  adjustments?: readonly string[];
   /** Changes the result before it is stored. */
   amend?: ((result: LockResult) => LockResult) | undefined;
 }
@@ -123,7 +125,7 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   run.begin((reason) => unfinished(request, metaNow(reason)));
 
   const search = await startSearch(request, run, io);
-  const { error, hadServers, benchmarks, repeats, history } = await runPhases(request, {
+  const { error, hadServers, benchmarks, costs, repeats, history } = await runPhases(request, {
     run,
     folder,
     redis,
@@ -147,7 +149,7 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
     played,
     folder,
     { ...meta, warnings: allWarnings, unknown: doubts },
-    { ...benchmarks, explored },
+    { ...benchmarks, costs, explored },
     history,
   );
 }

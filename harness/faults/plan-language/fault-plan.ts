@@ -171,7 +171,8 @@ function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["s
   const { sizes: changeable = [] } = profile;
   const sizes = { ...DEFAULT_SIZES };
   for (const name of changeable) sizes[name] = chosen[name] || sizes[name];
-  const minRoundMs = profile.minRoundMs + extraPauseMs(sizes.pause);
+  const fullRoundMs = profile.minRoundMs + extraPauseMs(sizes.pause);
+  const minRoundMs = chosen.pause ? fullRoundMs : (profile.shrinksToMs ?? fullRoundMs);
   if (context.roundMs < minRoundMs) {
     const least = formatDurationMs(minRoundMs * context.rounds);
     throw new UsageError(

@@ -312,7 +312,7 @@ export class LockRound {
   }
 
   /** A release may give the key another TTL, so that it stays as a marker. That is no lease. */
-  private longestTtlMs(): number | undefined {
+  longestTtlMs(): number | undefined {
     const isLease = (entry: Entry, { atNs, ttlMs }: Change) =>
       ttlMs !== null && atNs < (this.holderOf(entry)?.endNs ?? Number.POSITIVE_INFINITY);
     const given = (this.holders.size > 0 ? [...this.holders.keys()] : this.entries).flatMap((entry) =>

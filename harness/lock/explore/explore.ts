@@ -173,3 +173,14 @@ export async function letsRivalsIn(subject: Subject, owner: ProcessOwner): Promi
     end();
   }
 }
+
+/** Counts a lock's costs in a fresh process, so that they do not depend on what a search did to the lock. */
+export async function countCosts(subject: Subject, owner: ProcessOwner): ReturnType<ScheduleRunner["measureCosts"]> {
+  const { call, end } = startRunner({ ...owner, isBrief: true });
+  try {
+    await call("load", subject);
+    return await call("measureCosts");
+  } finally {
+    end();
+  }
+}

@@ -1,4 +1,5 @@
 import { withCpuMs } from "../../search/pool.ts";
+import { measureCosts } from "./costs.ts";
 import { LockCalls } from "./lock-calls.ts";
 import { type Observed, type Outcome, observe, outcomeOf } from "./observe.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";
@@ -26,6 +27,10 @@ export class ScheduleRunner {
   async tryPlainUse(): Promise<string | undefined> {
     const once = async () => findPlainFailure((await this.loaded!.play(PLAIN_USE))!.round);
     return (await once()) ?? (await once());
+  }
+
+  measureCosts(): ReturnType<typeof measureCosts> {
+    return measureCosts(this.loaded!.play);
   }
 
   observe(): Promise<Observed> {

@@ -6,6 +6,7 @@ import { summariseLatencies } from "../../statistics/histogram.ts";
 import { quantile, sorted, tailQuantile } from "../../statistics/quantiles.ts";
 import { startFigures } from "../../statistics/starts.ts";
 import { sum } from "../../statistics/sums.ts";
+import { lockRoundOf } from "../checks/round.ts";
 import { contentionFigures } from "./contention.ts";
 import { readMachineUsage } from "./machine-usage.ts";
 import { readRedisUsage, sendsTimeOfDay } from "./redis-usage.ts";
@@ -21,6 +22,7 @@ export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan:
     role: arm.role,
     changedDefaults: arm.changedDefaults?.map((each) => ({ ...each })),
     ttlMs: arm.ttlMs,
+    givenTtlMs: arm.role === "lock" ? findGivenTtlMs(facts, plan) : undefined,
     ...addFigures(rounds),
     sendsTimeOfDay: sendsTimeOfDay(facts.map(({ index }) => index)),
     isWrapped: (plan.load.kind === "max" && facts.some(hasWrappedLock)) || undefined,
@@ -30,6 +32,13 @@ export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan:
     series: facts.flatMap((each) => seriesOf(each, stepMs)),
     acquires: arm.role === "lock" ? acquirePointsOf(facts) : undefined,
   };
+}
+
+function findGivenTtlMs(facts: readonly RoundFacts[], plan: LockPlan): ArmResult["givenTtlMs"] {
+  const rounds = facts.map(({ index }) => lockRoundOf(index.armRound, plan));
+  const seenMs = rounds.flatMap((round) => round.longestTtlMs() ?? []);
+  if (seenMs.length > 0) return Math.max(...seenMs);
+  return rounds.some(({ capabilities }) => capabilities.choosesTtl) ? null : undefined;
 }
 
 const hasWrappedLock = ({ index }: RoundFacts): boolean =>

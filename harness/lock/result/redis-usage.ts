@@ -6,10 +6,12 @@ import type { RedisUsage } from "../../results/lock-schema.ts";
 export function readRedisUsage(index: RoundIndex): RedisUsage | undefined {
   const { commands, cpuMs } = index.milestones.get("usage")?.detail ?? {};
   if (typeof commands === "number") return { commands, cpuMs: typeof cpuMs === "number" ? cpuMs : undefined };
-  const traced = tracedCommands(index);
-  if (traced.length === 0) return undefined;
-  return { commands: traced.filter((command, at) => !isFurtherKey(command, traced[at - 1])).length };
+  const traced = countCommands(index);
+  return traced === 0 ? undefined : { commands: traced };
 }
+
+export const countCommands = (index: Pick<RoundIndex, "trace">): number =>
+  tracedCommands(index).filter((command, at, all) => !isFurtherKey(command, all[at - 1])).length;
 
 /** The trace has a command once for each of its keys. */
 function isFurtherKey(command: CommandDetail, before: CommandDetail | undefined): boolean {
@@ -32,7 +34,7 @@ export function sendsTimeOfDay(rounds: readonly RoundIndex[]): boolean | undefin
   );
 }
 
-const tracedCommands = ({ trace }: RoundIndex): CommandDetail[] =>
+const tracedCommands = ({ trace }: Pick<RoundIndex, "trace">): CommandDetail[] =>
   trace.flatMap(({ detail }) =>
     detail?.kind === "command" && detail.client !== "fault" ? (detail as unknown as CommandDetail) : [],
   );

@@ -90,3 +90,4 @@ export interface Way {
 const MIN_DELAY_NS = 30_000;
 
 const VARIED_DELAY_NS = 70_000;
+export const MEAN_ROUND_TRIP_MS = (2 * MIN_DELAY_NS + VARIED_DELAY_NS) / 1e6;

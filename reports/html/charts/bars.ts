@@ -1,3 +1,4 @@
+import { lockMetrics } from "../../../harness/results/lock-metrics.ts";
 import { scaleLinear } from "d3-scale";
 import type { Benchmark } from "../../../harness/results/bench-schema.ts";
 import { formatFigure, formatNumber } from "../../format.ts";
@@ -14,7 +15,7 @@ interface DuplicateBar extends Pick<Bar, "label" | "series" | "isBaseline" | "ra
 /** Which share of the jobs ran twice. A range is that of the rounds. */
 export function duplicateBars(all: readonly DuplicateBar[]): Markup {
   return valueBars({
-    title: "Duplicate jobs",
+    title: lockMetrics.duplicates.label,
     note: all.some(({ range }) => range) ? "Line: from the lowest round to the highest." : undefined,
     bars: all.map(({ jobs, ...bar }) => ({ ...bar, value: shareOfDuplicates(jobs), text: describeDuplicates(jobs) })),
     leastEnd: 0.04,
@@ -85,7 +86,7 @@ export function throughputBars(
     return [{ ...bar(withLock), label, text, range }, ...baseline];
   });
   const note = bars.some(({ range }) => range) ? "The line is the 95% confidence interval (CI)." : undefined;
-  return valueBars({ title: "Peak jobs/s", note, bars, leastEnd: 4, formatTick: formatNumber });
+  return valueBars({ title: lockMetrics.fullLoad.label, note, bars, leastEnd: 4, formatTick: formatNumber });
 }
 
 /** A horizontal axis from zero, with grid lines. `at` gives the place of a value as a percentage of the width. */

@@ -1,0 +1,290 @@
+// Every metric of a lock run at a fixed rate. The terminal, the page, Markdown, the exports and `harness compare` all read this table.
+import type { Proportion } from "../statistics/intervals.ts";
+import { hasGrowingBacklog } from "./add-figures.ts";
+import type { ArmResult, FullLoad, Latency, LatencyBenchmark, LockCosts, LockResult } from "./lock-schema.ts";
+
+/** The phases that measure. Reports group the metrics by them, in this order. */
+export const PHASES = ["rounds", "latency", "pause", "saturation", "virtual time"] as const;
+export type Phase = (typeof PHASES)[number];
+
+/** What all phases recorded about one lock or baseline. */
+export interface Measurements {
+  result: LockResult;
+  arm: ArmResult;
+  /** The same as `arm`, but undefined for a baseline. */
+  lock: ArmResult | undefined;
+  latency: LatencyBenchmark | undefined;
+  fullLoad: FullLoad | undefined;
+  costs: LockCosts | undefined;
+}
+
+export function measurementsOf(result: LockResult, arm: ArmResult): Measurements {
+  const isOwn = (entry: { arm: string }): boolean => entry.arm === arm.name;
+  return {
+    result,
+    arm,
+    lock: arm.role === "lock" ? arm : undefined,
+    latency: result.latency?.find(isOwn),
+    fullLoad: result.fullLoad?.find(isOwn),
+    costs: result.costs?.find(isOwn),
+  };
+}
+
+interface Metric<Value> {
+  /** Its name in `--threshold` and in a stored comparison. A latency adds its percentile: `acquire.p99`. */
+  name: string;
+  label: string;
+  phase: Phase;
+  /** Undefined: it was not measured. */
+  read(from: Measurements): Value | undefined;
+  /** Whether a passing run prints it. The report always has it. */
+  isOnScreen?(from: Measurements): boolean;
+}
+
+/** Failed jobs or calls. A significant rise fails a comparison. */
+export interface CountMetric extends Metric<Proportion> {
+  kind: "count";
+}
+
+export interface LatencyMetric extends Metric<Latency> {
+  kind: "latency";
+  /** A call: judged against the PINGs that followed it. `median`: judged without a reference. Absent: only `compare --run` tests it. */
+  rule?: "acquire" | "release" | "median";
+  /** True: every job should have a value. */
+  isPerJob?: boolean;
+  /** True: reports show its maximum instead of a percentile, because a single call can matter. */
+  showsMaximum?: boolean;
+  /** Its name in `benchmark.json` and in a histogram log. These formats have the rounds' latencies for each round instead. */
+  exportName?: string;
+}
+
+/** A lower rate is worse. */
+export interface RateMetric extends Metric<number> {
+  kind: "rate";
+  unit: string;
+}
+
+/** A cost that does not depend on the machine, so that a rise needs no statistics. */
+export interface ExactMetric extends Metric<number> {
+  kind: "exact";
+  unit: "ms" | "";
+  /** A smaller rise is ignored, in the metric's unit. */
+  floor: number;
+  /** The timing that it explains. A user who raises that threshold accepts this cost too. */
+  explains?: string;
+  /** True: some locks do not have it, so a head without it can pass. */
+  isOptional?: boolean;
+  describeChange(head: string, base: string): string;
+}
+
+export type LockMetric = CountMetric | LatencyMetric | RateMetric | ExactMetric;
+
+const always = (): boolean => true;
+
+/** Jobs that still run when the load ends are not a backlog. Results from before 0.4 do not record the backlog. */
+const hasKeptUp = (arm: ArmResult): boolean =>
+  arm.backlog !== undefined && !hasGrowingBacklog(arm) && arm.jobs.executed + arm.jobs.dropped >= arm.jobs.offered;
+
+export const loadMinutesOf = ({ plan, parts }: LockResult): number =>
+  (plan.roundMs * plan.rounds * (parts?.done ?? 1)) / 60_000;
+
+const hasPausedCalls = ({ lock }: Measurements): boolean =>
+  lock !== undefined && lock.acquireOutsideFaults.count < lock.acquire.count;
+
+function failedInPause(name: "errors" | "unfinished", label: string): CountMetric {
+  return {
+    kind: "count",
+    name: `pause.${name}`,
+    label,
+    phase: "pause",
+    read({ latency }) {
+      const { acquire, errors, unfinished } = latency?.underPause ?? {};
+      if (!acquire || errors === undefined || unfinished === undefined) return undefined;
+      return { seen: { errors, unfinished }[name], n: acquire.count + errors + unfinished };
+    },
+    isOnScreen: ({ latency }) => Boolean(latency?.underPause?.[name]),
+  };
+}
+
+function costsOf(call: "acquire" | "release"): ExactMetric[] {
+  const common = { kind: "exact", phase: "virtual time", unit: "", floor: 0.15 } as const;
+  return [
+    {
+      ...common,
+      name: `${call}.roundTrips`,
+      label: `Round trips per ${call}`,
+      explains: `${call}.p50`,
+      read: ({ costs }) => costs?.[call].roundTrips,
+      describeChange: (head, base) => `${call} now takes ${head} round trips instead of ${base}`,
+    },
+    {
+      ...common,
+      name: `${call}.sleep`,
+      label: `Sleep per ${call}`,
+      unit: "ms",
+      explains: `${call}.p50`,
+      read: ({ costs }) => costs?.[call].sleepMs,
+      describeChange: (head, base) => `${call} now sleeps ${head} ms on average instead of ${base} ms`,
+    },
+    {
+      ...common,
+      name: `${call}.commands`,
+      label: `Commands per ${call}`,
+      read: ({ costs }) => costs?.[call].commands,
+      describeChange: (head, base) => `${call} now runs ${head} Redis commands instead of ${base}`,
+    },
+  ];
+}
+
+export const lockMetrics = {
+  duplicates: {
+    kind: "count",
+    name: "duplicates",
+    label: "Duplicate jobs",
+    phase: "rounds",
+    read: ({ arm: { jobs } }) => (jobs.offered > 0 ? { seen: jobs.duplicated, n: jobs.executed } : undefined),
+    isOnScreen: always,
+  },
+  lost: {
+    kind: "count",
+    name: "lost",
+    label: "Lost jobs",
+    phase: "rounds",
+    read: ({ arm: { jobs } }) => (jobs.offered > 0 ? { seen: jobs.lost, n: jobs.offered } : undefined),
+    isOnScreen: always,
+  },
+  rate: {
+    kind: "rate",
+    name: "rate",
+    label: "Jobs/min",
+    unit: "jobs/min",
+    phase: "rounds",
+    read({ result, arm }) {
+      if (arm.jobs.offered === 0) return undefined;
+      // A sustained rate includes the jobs that finished just after the load. Otherwise only those finished during the load count.
+      return hasKeptUp(arm) && result.status !== "interrupted"
+        ? arm.jobs.executed / loadMinutesOf(result)
+        : arm.throughputPerMin;
+    },
+    isOnScreen: always,
+  },
+  acquireInRounds: {
+    kind: "latency",
+    name: "acquireInRounds",
+    label: "Acquire in the rounds",
+    phase: "rounds",
+    read: ({ lock }) => lock?.acquire,
+    isOnScreen: (from) => !from.latency && !hasPausedCalls(from),
+  },
+  acquireOutsideFaults: {
+    kind: "latency",
+    name: "acquireOutsideFaults",
+    label: "Acquire outside pauses",
+    phase: "rounds",
+    read: (from) => (hasPausedCalls(from) ? from.arm.acquireOutsideFaults : undefined),
+    isOnScreen: ({ latency }) => !latency,
+  },
+  acquireInBursts: {
+    kind: "latency",
+    name: "acquireInBursts",
+    label: "Acquire in or after pauses",
+    phase: "rounds",
+    read: ({ lock }) => lock?.acquireInBursts,
+    showsMaximum: true,
+  },
+  grant: {
+    kind: "latency",
+    name: "grant",
+    label: "Wait for the lock",
+    phase: "rounds",
+    read: ({ lock }) => lock?.grant,
+    isPerJob: true,
+    isOnScreen: ({ result }) => (result.config.keys ?? "per-job") !== "per-job",
+  },
+  response: {
+    kind: "latency",
+    name: "response",
+    label: "Response",
+    phase: "rounds",
+    read: ({ arm }) => arm.response,
+    isPerJob: true,
+  },
+  acquire: {
+    kind: "latency",
+    name: "acquire",
+    label: "Acquire",
+    phase: "latency",
+    read: ({ latency }) => latency?.acquire,
+    isOnScreen: always,
+    rule: "acquire",
+    exportName: "acquire benchmark",
+  },
+  unfilteredAcquire: {
+    kind: "latency",
+    name: "unfilteredAcquire",
+    label: "Unfiltered acquire",
+    phase: "latency",
+    read: ({ latency }) => (latency?.stalls?.isFiltered ? latency.stalls.unfiltered : undefined),
+    exportName: "unfiltered acquire benchmark",
+  },
+  release: {
+    kind: "latency",
+    name: "release",
+    label: "Release",
+    phase: "latency",
+    read: ({ latency }) => latency?.release,
+    rule: "release",
+    exportName: "release benchmark",
+  },
+  pause: {
+    kind: "latency",
+    name: "pause",
+    label: "Acquire across the pause",
+    phase: "pause",
+    read: ({ latency }) => latency?.underPause?.acquire,
+    isOnScreen: always,
+    rule: "median",
+    showsMaximum: true,
+    exportName: "acquire across the pause",
+  },
+  pauseErrors: failedInPause("errors", "Failed acquires"),
+  pauseUnfinished: failedInPause("unfinished", "Unfinished acquires"),
+  fullLoad: {
+    kind: "rate",
+    name: "fullLoad",
+    label: "Peak jobs/s",
+    unit: "jobs/s",
+    phase: "saturation",
+    read: ({ fullLoad }) => fullLoad?.jobsPerSecond,
+    isOnScreen: always,
+  },
+  busyKeyWait: {
+    kind: "exact",
+    name: "busyKeyWait",
+    label: "Extra wait for a busy key",
+    unit: "ms",
+    phase: "virtual time",
+    floor: 1,
+    isOptional: true,
+    read: ({ costs }) => costs?.busyKeyWaitMs,
+    describeChange: (head, base) =>
+      `the wait for a busy key now ends ${head} ms after its release instead of ${base} ms`,
+  },
+} satisfies Record<string, LockMetric>;
+
+export const allLockMetrics: readonly LockMetric[] = [
+  ...Object.values(lockMetrics),
+  ...costsOf("acquire"),
+  ...costsOf("release"),
+];
+
+/** The distributions that the exports add to those of the rounds. */
+export function listExportedLatencies(result: LockResult): { arm: string; name: string; latency: Latency }[] {
+  return result.arms.flatMap((arm) =>
+    allLockMetrics.flatMap((metric) => {
+      if (metric.kind !== "latency" || metric.exportName === undefined) return [];
+      const latency = metric.read(measurementsOf(result, arm));
+      return latency ? { arm: arm.name, name: metric.exportName, latency } : [];
+    }),
+  );
+}

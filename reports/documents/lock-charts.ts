@@ -1,0 +1,95 @@
+// The charts of duplicates, acquire latency and throughput, without and with the lock.
+import { type LatencyMetric, lockMetrics, measurementsOf } from "../../harness/results/lock-metrics.ts";
+import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
+import type { ReportDocument } from "../document.ts";
+import { formatMs, formatNumber } from "../format.ts";
+import { type Bar, duplicateBars, throughputBars, valueBars } from "../html/charts/bars.ts";
+import { CARD_WIDTH, type HistogramSeries, latencyHistogram } from "../html/charts/histogram.ts";
+import type { TimedArm } from "../html/charts/over-time.ts";
+import { html, type Markup } from "../html/markup.ts";
+import { describePhase, explainPause } from "../summary/lock-benchmarks.ts";
+import { firstArms } from "../summary/lock-figures.ts";
+import { summariseThroughput } from "../summary/throughput.ts";
+import { chooseAcquire, chooseTail, nameSide, TAIL_NAMES } from "./lock-metric-table.ts";
+
+type DrawnArms = readonly TimedArm<ArmResult>[];
+
+/** The three charts at the top of the page. Undefined: the run had no jobs. */
+export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocument["charts"] {
+  const arms = timed.filter(({ arm }) => firstArms(result).includes(arm));
+  const locks = arms.filter(({ arm }) => arm.role === "lock");
+  if (!arms.some(({ arm }) => arm.jobs.offered > 0)) return undefined;
+  // The locks come first, as in the chart of throughput.
+  const compared = [...locks, ...arms.filter((one) => !locks.includes(one))];
+  const acquire = chooseAcquire(result);
+  const card = {
+    id: "histogram",
+    title: acquire.label,
+    note: `${describePhase(acquire.phase, result)}.`,
+    width: CARD_WIDTH,
+  };
+  const draw = (): Markup[] => [
+    drawDuplicates(compared),
+    latencyHistogram(card, histogramSeries(acquire, result, locks)),
+    result.fullLoad ? drawFullLoad(result, locks) : drawRate(result, compared),
+  ];
+  return () => html`<div class="cards">${draw()}</div>`;
+}
+
+/** The histograms that include the Redis pause, and the stalls of the machine. Empty if the run had no latency benchmark. */
+export function drawDisturbedAcquires(result: LockResult, arms: DrawnArms): Markup {
+  const draw = (metric: LatencyMetric, note: string | undefined): Markup =>
+    latencyHistogram(
+      { id: `histogram-${metric.name}`, title: metric.label, note },
+      histogramSeries(metric, result, arms),
+    );
+  const unfiltered =
+    "Every call of the latency benchmark, including those that were set aside because the machine stalled.";
+  return html`${draw(lockMetrics.pause, result.latency?.map(explainPause).find(Boolean))}${draw(lockMetrics.unfilteredAcquire, unfiltered)}`;
+}
+
+function drawDuplicates(arms: readonly TimedArm<ArmResult>[]): Markup {
+  return duplicateBars(
+    arms.map(({ arm, series }) => {
+      // A long run keeps only some of its rounds, so the rate of the whole run may lie outside of them.
+      const rates = [arm, ...arm.rounds].map(({ jobs }) => jobs.duplicateRate);
+      return { label: nameSide(arm), series, jobs: arm.jobs, range: [Math.min(...rates), Math.max(...rates)] };
+    }),
+  );
+}
+
+function histogramSeries({ read }: LatencyMetric, result: LockResult, arms: DrawnArms): HistogramSeries[] {
+  return arms.flatMap(({ arm, label, series }) => {
+    const latency = read(measurementsOf(result, arm));
+    if (!latency) return [];
+    const tail = chooseTail([latency]);
+    return { label, series, latency, more: `${TAIL_NAMES[tail]} ${formatMs(latency[tail])}` };
+  });
+}
+
+function drawFullLoad(result: LockResult, locks: DrawnArms): Markup {
+  const baseline = firstArms(result).find(({ role }) => role === "control");
+  const withoutLock = baseline && lockMetrics.fullLoad.read(measurementsOf(result, baseline));
+  const bars = locks.flatMap(({ arm, series }) => {
+    const { fullLoad } = measurementsOf(result, arm);
+    if (!fullLoad) return [];
+    const throughput = fullLoad.slices && summariseThroughput(fullLoad.slices);
+    return {
+      label: nameSide(arm),
+      series,
+      throughput: throughput ?? { withLock: fullLoad.jobsPerSecond, withoutLock },
+    };
+  });
+  return throughputBars(bars, { label: "no lock", series: "s-control" });
+}
+
+/** Stands for the throughput of a run that did not measure it at full load. */
+function drawRate(result: LockResult, arms: DrawnArms): Markup {
+  const { label: title, read } = lockMetrics.rate;
+  const bars = arms.map(({ arm, series }): Bar => {
+    const value = read(measurementsOf(result, arm)) ?? 0;
+    return { label: nameSide(arm), series, value, text: formatNumber(value) };
+  });
+  const note = "At the requested rate. This run did not measure peak throughput.";
+  return valueBars({ title, note, bars, leastEnd: 4, formatTick: formatNumber });
+}

@@ -1,0 +1,145 @@
+// The metrics of a lock run as a table, each under the conditions in which it was measured.
+import {
+  allLockMetrics,
+  type CountMetric,
+  type LatencyMetric,
+  type LockMetric,
+  lockMetrics,
+  type Measurements,
+  measurementsOf,
+  PHASES,
+} from "../../harness/results/lock-metrics.ts";
+import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-schema.ts";
+import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
+import type { Cell, Table } from "../document.ts";
+import { formatMs, formatNumber, formatPercentile } from "../format.ts";
+import { binLatencies, writeHistogram } from "../summary/histogram.ts";
+import { describePhase } from "../summary/lock-benchmarks.ts";
+import { describeDuplicates, firstArms, listCauses, nameCause, nameColumn } from "../summary/lock-figures.ts";
+import { describeThroughputChange, formatJobsPerSecond, summariseThroughput } from "../summary/throughput.ts";
+import { count, plain, quiet, toneOfDuplicates } from "./lock-tables.ts";
+
+const INDENT = "\u00a0\u00a0";
+
+/** The metrics of the first screen. Undefined: nothing was measured. */
+export const headlineTable = (result: LockResult): Table | undefined =>
+  tableOf(
+    result,
+    allLockMetrics.filter((metric) => isOnScreen(metric, result)),
+  );
+
+/** Every metric, and the causes of the duplicates. */
+export const metricTable = (result: LockResult): Table | undefined => tableOf(result, allLockMetrics, true);
+
+export const nameSide = (arm: ArmResult): string => (arm.role === "lock" ? nameColumn(arm) : "no lock");
+
+/** The acquire latency that gets the histogram: the benchmark's, or else the rounds'. */
+export function chooseAcquire(result: LockResult): LatencyMetric {
+  const { acquire, acquireOutsideFaults, acquireInRounds } = lockMetrics;
+  return [acquire, acquireOutsideFaults].find((metric) => isOnScreen(metric, result)) ?? acquireInRounds;
+}
+
+const columnsOf = (result: LockResult): Measurements[] => firstArms(result).map((arm) => measurementsOf(result, arm));
+
+const isOnScreen = (metric: LockMetric, result: LockResult): boolean =>
+  columnsOf(result).some((from) => metric.read(from) !== undefined && metric.isOnScreen?.(from));
+
+type Row = [label: string, ...cells: Cell[]];
+
+function tableOf(result: LockResult, metrics: readonly LockMetric[], hasCauses = false): Table | undefined {
+  const columns = columnsOf(result);
+  const detailsOf = (metric: LockMetric): Row[] => {
+    if (metric === chooseAcquire(result)) return histogramRows(metric, columns);
+    if (metric === lockMetrics.fullLoad) return changeRows(columns);
+    return metric === lockMetrics.duplicates && hasCauses ? causeRows(firstArms(result)) : [];
+  };
+  const indent = ([label, ...cells]: Row): Row => [INDENT + label, ...cells];
+  const rows = PHASES.flatMap((phase): Cell[][] => {
+    const own = metrics
+      .filter((metric) => metric.phase === phase && columns.some((from) => metric.read(from) !== undefined))
+      .flatMap((metric) => [...rowsOf(metric, columns), ...detailsOf(metric).map(indent)]);
+    return own.length === 0 ? [] : [[{ text: describePhase(phase, result), tone: "strong" }], ...own.map(indent)];
+  });
+  if (rows.length === 0) return undefined;
+  const table = { head: ["", ...firstArms(result).map(nameSide)], align: `l${"r".repeat(columns.length)}`, rows };
+  return { ...table, narrow: { ...table, align: table.align.replace("l", "t") } };
+}
+
+function rowsOf(metric: LockMetric, columns: readonly Measurements[]): Row[] {
+  if (metric.kind === "latency") return latencyRows(metric, columns);
+  const cells = columns.map((from): Cell => {
+    if (metric.kind === "count") return countCell(metric, from);
+    const value = metric.read(from);
+    if (value === undefined) return quiet();
+    if (metric.kind === "exact") return plain(`${formatNumber(value, 2)} ${metric.unit}`.trim());
+    return plain(metric.phase === "saturation" ? formatJobsPerSecond(value) : formatNumber(value));
+  });
+  return [[metric.label, ...cells]];
+}
+
+function countCell(metric: CountMetric, from: Measurements): Cell {
+  const value = metric.read(from);
+  if (!value) return quiet();
+  if (metric === lockMetrics.duplicates)
+    return { text: describeDuplicates(from.arm.jobs), tone: toneOfDuplicates(from.arm) };
+  return count(value.seen, metric.phase === "rounds");
+}
+
+const causeRows = (arms: readonly ArmResult[]): Row[] =>
+  listCauses(arms).map((cause) => [
+    nameCause(cause),
+    ...arms.map(({ jobs }) => count(jobs.duplicatesByCause?.[cause] ?? 0, false)),
+  ]);
+
+function changeRows(columns: readonly Measurements[]): Row[] {
+  const changes = columns.map(({ fullLoad }) => fullLoad?.slices && summariseThroughput(fullLoad.slices));
+  if (!changes.some(Boolean)) return [];
+  return [["change with the lock", ...changes.map((one) => (one ? plain(describeThroughputChange(one)) : quiet()))]];
+}
+
+const TEXT_BINS = 16;
+
+function histogramRows({ read }: LatencyMetric, columns: readonly Measurements[]): Row[] {
+  const timed = columns.filter((from) => read(from)?.count);
+  const bins = binLatencies(
+    timed.flatMap((from) => read(from) ?? []),
+    TEXT_BINS,
+  );
+  if (!bins) return [];
+  const cells = columns.map((from) => {
+    const shares = bins.shares[timed.indexOf(from)];
+    return shares?.some(Boolean) ? plain(writeHistogram(shares)) : quiet();
+  });
+  return [[`histogram, ${formatMs(bins.edgesMs[0])} to ${formatMs(bins.edgesMs.at(-1))}`, ...cells]];
+}
+
+export const TAIL_NAMES = { p99Ms: "p99", p90Ms: "p90", maxMs: "max" } as const;
+type Tail = keyof typeof TAIL_NAMES;
+
+/** The highest percentile for which every distribution has enough samples, or else the maximum. */
+export function chooseTail(latencies: readonly Latency[]): Tail {
+  const fewest = Math.min(...latencies.map(({ count }) => count));
+  if (hasEnoughSamples(fewest, 0.99)) return "p99Ms";
+  return hasEnoughSamples(fewest, 0.9) ? "p90Ms" : "maxMs";
+}
+
+function latencyRows(metric: LatencyMetric, columns: readonly Measurements[]): Row[] {
+  const measured = columns.flatMap((from) => metric.read(from) ?? []).filter(({ count }) => count > 0);
+  if (measured.length === 0) return [];
+  const key = metric.showsMaximum ? "maxMs" : chooseTail(measured);
+  const cells = columns.map(metric.read).map((latency) => {
+    if (latency === undefined || latency.count === 0) return quiet();
+    const [middle, tail] = [formatPercentile(latency, "p50Ms"), formatMs(latency[key])];
+    const hasOneUnit = middle.split(" ")[1] === tail.split(" ")[1];
+    return plain(`${hasOneUnit ? middle.split(" ")[0] : middle} / ${tail}`);
+  });
+  return [[`${metric.label}${describeMissingJobs(metric, columns)} p50 / ${TAIL_NAMES[key]}`, ...cells]];
+}
+
+/** A job that never got so far has no such time. These are the slowest jobs, so the label says if there are any. */
+function describeMissingJobs({ read, isPerJob }: LatencyMetric, columns: readonly Measurements[]): string {
+  const missing = Math.max(
+    ...columns.map((from) => from.arm.jobs.offered - (read(from)?.count ?? from.arm.jobs.offered)),
+  );
+  return isPerJob && missing > 0 ? ` (${formatNumber(missing)} never)` : "";
+}
