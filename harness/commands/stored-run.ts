@@ -70,7 +70,7 @@ export interface FoundResult {
 
 /**
  * Finds a stored result to compare. `named` is a run folder, a result file, an HTML report, or the name of a run. `latest` is the
- * newest run that is not a comparison.
+ * newest run that is not a comparison. So is a folder that was given to `--out`.
  */
 export function findResult(named: string, { cwd, out }: { cwd: string; out: string }): FoundResult {
   const [, file = named, number] = /^(.*\.html?)#(?:report-)?(\d+)$/i.exec(named) ?? [];
@@ -114,7 +114,7 @@ function findBesidePage(page: string, named: string, path: string): Result {
 function placeOf(named: string, { cwd, out }: { cwd: string; out: string }): string {
   if (named === "latest" && !existsSync(resolve(cwd, named))) return newestRun(resolve(cwd, out));
   const path = pathOfRun(named, { cwd, out });
-  if (existsSync(path)) return path;
+  if (existsSync(path)) return (statSync(path).isDirectory() && !isRun(path) && newestOf(path, isComparable)) || path;
   throw new UsageError(
     `There is no result at ${path}: name a run's folder, a ${RESULT_FILE}, a report.html, or latest.`,
     {
@@ -135,8 +135,10 @@ export function newestOf(folder: string, isKind: (kind: string) => boolean): str
   return newest === undefined ? undefined : join(folder, newest);
 }
 
+const isComparable = (kind: string): boolean => kind !== "compare";
+
 function newestRun(folder: string): string {
-  const newest = newestOf(folder, (kind) => kind !== "compare");
+  const newest = newestOf(folder, isComparable);
   if (newest !== undefined) return newest;
   throw new UsageError(`There is no run in ${folder} yet. Create one with harness lock, or name a run's folder.`, {
     code: "NO_RUN",

@@ -69,6 +69,8 @@ const comparedMetricSchema = z.object({
    * no reference, so only a slowdown fails that no machine explains.
    */
   judgedBy: z.enum(["reference", "factor"]).optional(),
+  /** Only for the metrics of a lock that are judged as a whole, and not round by round. Absent before 0.7. */
+  rule: z.enum(["exact", "count", "timing"]).optional(),
   /** The plain round trip, or the throughput without the lock, in the unit of the metric. */
   reference: z.object({ base: z.number(), head: z.number() }).optional(),
   /** The smallest slowdown that would have failed: from the best value that unchanged code may have in the head, to the value that fails. */

@@ -1,5 +1,6 @@
 import { blankSecretsIn } from "../core/secrets.ts";
 import { count } from "../core/words.ts";
+import { COUNT_THRESHOLD, rateRatio95 } from "../statistics/intervals.ts";
 import { covers, type KnownFinding, pickKey } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
@@ -34,7 +35,13 @@ export function recallAccepted(result: Result): AcceptedFinding[] {
 }
 
 export const isCoveredBy = (entries: readonly SubjectKey[], found: SubjectKey): boolean =>
-  entries.some((entry) => entry.subject === found.subject && covers(entry, found));
+  entries.some((entry) => entry.subject === found.subject && covers(entry, found) && !hasGrown(entry, found));
+
+/** An entry without a size accepts any. */
+const hasGrown = ({ size: accepted }: SubjectKey, { size }: SubjectKey): boolean =>
+  accepted !== undefined && size !== undefined && rateRatio95(accepted, size)[0] > 1 + COUNT_THRESHOLD;
+
+export const describeSize = ({ size }: SubjectKey): string | undefined => size && `${size.seen} of ${size.n}`;
 
 /** The findings of a run that no entry covers. */
 export const listNewFindings = (result: Result): KeyedFinding[] =>
@@ -48,9 +55,9 @@ export function applyAccepted<Judged extends Result>(given: Judged, accepted: re
   const entries = tested ? selectAccepted(accepted, tested.command, tested.subjects) : [];
   if (!tested || entries.length === 0) return given;
   const known = entries.map((entry): KnownFinding => {
-    const hasOccurred = tested.found.some((found) => isCoveredBy([entry], found));
+    const hasOccurred = tested.found.some((found) => isCoveredBy([{ ...entry, size: undefined }], found));
     const outcome = hasOccurred ? "occurred" : tested.hasTried(entry) ? "no harm" : "not tested";
-    return { subject: entry.subject, ...pickKey(entry), reason: entry.reason, outcome };
+    return { subject: entry.subject, ...pickKey(entry), size: entry.size, reason: entry.reason, outcome };
   });
   // A search has judged its known findings itself. A regression test fails while its counterexample does.
   if (result.kind === "simulation")
@@ -62,7 +69,14 @@ export function applyAccepted<Judged extends Result>(given: Judged, accepted: re
     );
     return own.length > 0 && own.every((found) => isCoveredBy(entries, found)) ? { ...row, isKnown: true } : row;
   });
-  const marked = putNewFirst({ ...result, properties, known });
+  const grown = tested.found.flatMap((found) => {
+    const entry =
+      !isCoveredBy(entries, found) && entries.findLast((one) => isCoveredBy([one], { ...found, size: undefined }));
+    return entry
+      ? `A known finding of ${found.subject} now affects ${describeSize(found)} jobs, but only ${describeSize(entry)} were accepted.`
+      : [];
+  });
+  const marked = putNewFirst({ ...result, properties, known, warnings: [...new Set([...result.warnings, ...grown])] });
   const status = verdictOf(properties ?? []);
   if (result.status !== "failed" || status === "failed") return marked;
   return { ...marked, status, statusReason: explainKnownOnly(marked) };

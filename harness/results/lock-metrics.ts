@@ -37,6 +37,8 @@ interface Metric<Value> {
   phase: Phase;
   /** Undefined: it was not measured. */
   read(from: Measurements): Value | undefined;
+  /** True: even a complete run may lack it, so a comparison can pass without it. */
+  isOptional?: boolean;
   /** Whether a passing run prints it. The report always has it. */
   isOnScreen?(from: Measurements): boolean;
 }
@@ -70,14 +72,17 @@ export interface ExactMetric extends Metric<number> {
   unit: "ms" | "";
   /** A smaller rise is ignored, in the metric's unit. */
   floor: number;
+  /** The relative rise from which it fails, if that is not the usual one. */
+  threshold?: number;
   /** The timing that it explains. A user who raises that threshold accepts this cost too. */
   explains?: string;
-  /** True: some locks do not have it, so a head without it can pass. */
-  isOptional?: boolean;
   describeChange(head: string, base: string): string;
 }
 
 export type LockMetric = CountMetric | LatencyMetric | RateMetric | ExactMetric;
+
+export const hasValue = (metric: LockMetric, from: Measurements): boolean =>
+  metric.kind === "latency" ? Boolean(metric.read(from)?.count) : metric.read(from) !== undefined;
 
 const always = (): boolean => true;
 
@@ -225,6 +230,7 @@ export const lockMetrics = {
     label: "Unfiltered acquire",
     phase: "latency",
     read: ({ latency }) => (latency?.stalls?.isFiltered ? latency.stalls.unfiltered : undefined),
+    isOptional: true,
     exportName: "unfiltered acquire benchmark",
   },
   release: {
@@ -265,6 +271,8 @@ export const lockMetrics = {
     unit: "ms",
     phase: "virtual time",
     floor: 1,
+    // Many locks add random jitter to their retries, and an unrelated change can shift those random numbers.
+    threshold: 0.75,
     isOptional: true,
     read: ({ costs }) => costs?.busyKeyWaitMs,
     describeChange: (head, base) =>
@@ -277,6 +285,15 @@ export const allLockMetrics: readonly LockMetric[] = [
   ...costsOf("acquire"),
   ...costsOf("release"),
 ];
+
+export const comparedPercentiles = ({ rule }: LatencyMetric): number[] =>
+  rule === undefined ? [] : rule === "median" ? [50] : [50, 90, 99];
+
+export const lockThresholdNames: readonly string[] = allLockMetrics.flatMap((metric) =>
+  metric.kind === "latency"
+    ? comparedPercentiles(metric).map((percentile) => `${metric.name}.p${percentile}`)
+    : metric.name,
+);
 
 /** The distributions that the exports add to those of the rounds. */
 export function listExportedLatencies(result: LockResult): { arm: string; name: string; latency: Latency }[] {

@@ -1,11 +1,13 @@
 import { isDeepStrictEqual } from "node:util";
 import { IDEMPOTENT } from "../contracts/app-scenario.ts";
+import type { Proportion } from "../statistics/intervals.ts";
 import { type FindingKey, nameFaults } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import type { AppResult } from "./app-schema.ts";
 import { tagOf } from "./causes.ts";
 import type { ConvergeResult } from "./converge-schema.ts";
 import type { ExploreResult } from "./explore-schema.ts";
+import { lockMetrics, measurementsOf } from "./lock-metrics.ts";
 import type { LockResult } from "./lock-schema.ts";
 import type { Result } from "./result-schema.ts";
 import type { SimulationResult } from "./simulation-schema.ts";
@@ -17,6 +19,8 @@ export type KeyedCommand = (typeof KEYED_COMMANDS)[number];
 export interface SubjectKey extends FindingKey {
   /** The command of a program, or the name of a simulation, a lock or a data type. */
   subject: string;
+  /** For the duplicated or lost jobs of a lock: how many there were in the rounds. */
+  size?: Proportion | undefined;
 }
 
 export interface KeyedFinding extends SubjectKey {
@@ -174,9 +178,16 @@ function readLock(result: LockResult | ExploreResult): FindingsAndCoverage {
   return {
     command: result.kind,
     subjects: listArms(result),
-    found: keyByClass(result),
+    found: keyByClass(result).map((found) => (result.kind === "lock" ? withSize(found, result) : found)),
     hasTried: (finding) => hadFaults && hadAll && isJudged(result, finding),
   };
+}
+
+/** Any defect of a lock that does not lose jobs shows in its duplicates. */
+function withSize(found: KeyedFinding, result: LockResult): KeyedFinding {
+  const arm = result.arms.find(({ name }) => name === found.subject);
+  const { read } = found.kind?.startsWith("lost work") ? lockMetrics.lost : lockMetrics.duplicates;
+  return arm ? { ...found, size: read(measurementsOf(result, arm)) } : found;
 }
 
 function readConverge(result: ConvergeResult): FindingsAndCoverage {

@@ -17,6 +17,8 @@ export type FindingKey = z.infer<typeof findingKeySchema>;
 export const knownFindingSchema = findingKeySchema.extend({
   subject: z.string(),
   reason: z.string().optional(),
+  /** How many jobs it affected when it was accepted. */
+  size: z.object({ seen: z.int(), n: z.int() }).optional(),
   /** `no harm`: its faults struck, and it did not occur. */
   outcome: z.enum(["occurred", "no harm", "not tested"]),
 });

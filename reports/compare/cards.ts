@@ -1,16 +1,12 @@
 import type { ComparedLock, LockCard } from "../../harness/results/compare-schema.ts";
 import type { ArmResult, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
 import { mainControl } from "../summary/lock.ts";
-import { findGroup } from "./losses.ts";
-import { comparedArms } from "./series.ts";
+import { matchLocks } from "./losses.ts";
 import { findBenchmarks, hasSameThroughputMethod } from "./stored-speed.ts";
 
 /** The first figures of each lock that both sides ran. A sweep has its plots in their place. */
 export function listLockCards(base: LockResult, head: LockResult): ComparedLock[] {
-  if (base.sweep || head.sweep) return [];
-  return comparedArms(base).flatMap((arm) => {
-    const other = head.arms.find(({ name }) => name === findGroup(arm.name, base, head));
-    if (!other) return [];
+  return matchLocks(base, head).map(([{ arm }, { arm: other }]) => {
     const [before, after] = findBenchmarks([base, arm], [head, other]);
     const cards = { base: cardOf(withTimings(arm, before), base), head: cardOf(withTimings(other, after), head) };
     if (hasSameThroughputMethod(base, head)) return cards;

@@ -7,21 +7,24 @@ import { enumerate, plural, visible } from "../format.ts";
 import { listLockCards } from "./cards.ts";
 import { brokenAndNotRun, compareCorrectness, exploreFailures } from "./correctness.ts";
 import { type CompareOptions, judgeMetrics, type MetricPair, ownThresholdOf, type SameOption } from "./judge.ts";
+import { judgeCounts, nameRows } from "./lock-rules.ts";
 import {
   isPair,
   isSameTool,
   listGroupsNotRun,
   listLostFigures,
+  listLostMeasurements,
   listLostProperties,
   listLostRoutes,
   listLostSteps,
+  matchLocks,
   matchMetrics,
 } from "./losses.ts";
 import { searchWarnings } from "./searches.ts";
 import { differsOnlyByDraw, leaveOutDrawn, listSeedDependent } from "./seeds.ts";
 import { comparedArms } from "./series.ts";
 import { hasSameThroughputMethod, judgeStoredSpeed } from "./stored-speed.ts";
-import { conclude } from "./verdict.ts";
+import { conclude, isAdjustedForMachine } from "./verdict.ts";
 
 /** The fields of the result that the command provides. */
 export type CompareMeta = Pick<
@@ -54,13 +57,17 @@ export function compareResults(
   const matches = matchMetrics(base, head);
   const pairs = matches.filter(isPair).map((pair) => ungateFuzzerSpeed(pair, options));
   const { metrics: byValue, rounds } = judgeMetrics(pairs, { ...options, simulated });
-  const metrics = options.paired || simulated ? byValue : judgeUnpaired(byValue, base, head, options);
+  const metrics = [
+    ...matchLocks(base, head).flatMap((sides) => nameRows(judgeCounts(sides, options.thresholds), sides)),
+    ...(options.paired || simulated ? byValue : judgeUnpaired(byValue, base, head, options)),
+  ];
   const leftOut = options.paired ? [] : describeUntested(base, head, metrics);
   const found = compareCorrectness(base, head);
   const correctness = [
     ...found,
     ...listLostProperties(base, head, found, options),
     ...listLostRoutes(base, head),
+    ...listLostMeasurements(base, head),
     ...listLostFigures(matches, base, head),
     ...(base.kind === "lock" && head.kind === "lock" ? listLostSteps(base, head, { ...options, simulated }) : []),
   ];
@@ -96,7 +103,7 @@ export function compareResults(
       ...notRunWarning(brokenAndNotRun(base, head)),
       ...(base.kind === "explore" && head.kind === "explore"
         ? searchWarnings(base, head)
-        : machineWarnings(simulated || metrics.some(({ judgedBy }) => judgedBy === "reference") ? [] : differences)),
+        : machineWarnings(simulated || metrics.some(isAdjustedForMachine) ? [] : differences)),
     ],
   };
 }
@@ -109,9 +116,9 @@ function ungateFuzzerSpeed(pair: MetricPair, { thresholds, gateUnpaired }: Compa
 
 /** One sentence on what a comparison of stored results could not test, and why. */
 function describeUntested(base: RunResult, head: RunResult, metrics: readonly ComparedMetric[]): string[] {
-  const referenced = metrics.filter(({ judgedBy }) => judgedBy === "reference");
+  const referenced = metrics.filter(isAdjustedForMachine);
   const count = (name: string) => referenced.filter(({ metric }) => metric === name).length;
-  const missingTails = ["p90", "p95", "p99"].filter((tail) => count(`acquire.${tail}`) < count("acquire.p50"));
+  const missingTails = ["p90", "p99"].filter((tail) => count(`acquire.${tail}`) < count("acquire.p50"));
   const hasOtherMethod = base.kind === "lock" && head.kind === "lock" && !hasSameThroughputMethod(base, head);
   const untested = [
     ...(missingTails.length > 0 ? [`${missingTails.join("/")} (too few samples)`] : []),
@@ -237,7 +244,7 @@ const notCompared = new Set(
 
 /** Options that may differ: what is under test, and how long. */
 const mayDiffer = new Set(
-  "program env start effect effectFile effectHttp lock control sideBySide resume crdt scenario rounds duration time schedules repeat redisBin redis emitTest journal failOn shard".split(
+  "program env start effect effectFile effectHttp lock control sideBySide resume crdt scenario rounds duration time schedules repeat redisBin redis allowSaturation emitTest journal failOn shard".split(
     " ",
   ),
 );

@@ -1,4 +1,5 @@
 import type { ComparedMetric, MetricVerdict } from "../../harness/results/compare-schema.ts";
+import { lockThresholdNames } from "../../harness/results/lock-metrics.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import {
   hodgesLehmann,
@@ -320,10 +321,8 @@ export const thresholdNames: readonly string[] = [
   ...Object.keys(defaultThresholds),
   "grant.p99",
   "starvation",
-  "fullLoad",
-  ...["acquire", "release", "response"].flatMap((kind) =>
-    ["p50", "p90", "p99"].map((percentile) => `${kind}.${percentile}`),
-  ),
+  ...lockThresholdNames,
+  ...["p50", "p90", "p99"].map((percentile) => `response.${percentile}`),
 ];
 
 /** The significance level, over all gated metrics together. */

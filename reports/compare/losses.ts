@@ -1,6 +1,8 @@
 // What the base has and the head lacks. If only what both have were compared, a head could pass by doing nothing.
+
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import type { Correctness } from "../../harness/results/compare-schema.ts";
+import { allLockMetrics, hasValue, type Measurements, measurementsOf } from "../../harness/results/lock-metrics.ts";
 import type { ArmResult, LockResult, SweepPoint } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { findKnee } from "../../harness/results/sweep.ts";
@@ -26,6 +28,29 @@ export function findGroup(group: string, base: RunResult, head: RunResult): stri
   return before.length === 1 && after.length === 1 && before[0] === group
     ? after[0]
     : after.find((name) => name === group);
+}
+
+/** Each lock of the base that the head ran too. */
+export function matchLocks(base: RunResult, head: RunResult): [base: Measurements, head: Measurements][] {
+  if (base.kind !== "lock" || head.kind !== "lock" || base.sweep || head.sweep) return [];
+  return comparedArms(base).flatMap((arm) => {
+    const other = head.arms.find(({ name }) => name === findGroup(arm.name, base, head));
+    return other ? [[measurementsOf(base, arm), measurementsOf(head, other)]] : [];
+  });
+}
+
+/** The benchmark results that only the base has. An older version of Holdfast may not know them. */
+export function listLostMeasurements(base: RunResult, head: RunResult): Correctness[] {
+  if (head.tool.version.localeCompare(base.tool.version, "en", { numeric: true }) < 0) return [];
+  const lost = { change: "unknown", base: "measured", head: NOT_TESTED, fails: false, blocks: true } as const;
+  return matchLocks(base, head).flatMap(([before, after]) =>
+    allLockMetrics
+      .filter(
+        (metric) =>
+          metric.phase !== "rounds" && !metric.isOptional && hasValue(metric, before) && !hasValue(metric, after),
+      )
+      .map(({ label }) => ({ ...lost, group: before.arm.name, what: label })),
+  );
 }
 
 export const listGroupsNotRun = (base: RunResult, head: RunResult): string[] =>

@@ -2,6 +2,7 @@ import { groupBy } from "../../harness/core/collections.ts";
 import { commandsPerJob, hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import type { BenchResult } from "../../harness/results/bench-schema.ts";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
+import { lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type {
   ArmFigures,
   ArmResult,
@@ -91,7 +92,9 @@ function lockSeries(result: LockResult, side: Side): MetricSeries[] {
     ...latencySeries(arm, "acquire", ({ acquire }) => acquire, true),
     ...latencySeries(arm, "release", ({ release }) => release, true),
     ...latencySeries(arm, "response", ({ response }) => response, true),
-    ...(sharesKeys(result) ? waitSeries(arm) : []),
+    ...(sharesKeys(result)
+      ? [...waitSeries(arm), ...latencySeries(arm, "grant", ({ grant }) => grant, false).slice(0, 1)]
+      : []),
     ...latencySeries(arm, "acquireOutsideFaults", ({ acquireOutsideFaults }) => acquireOutsideFaults, false),
     ...rateSeries(arm),
     ...commandSeries(arm),
@@ -185,7 +188,7 @@ function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[
 
 const latencyNames = {
   acquire: "acquire",
-  grant: "To grant",
+  grant: lockMetrics.grant.label,
   release: "release",
   response: "response",
   acquireOutsideFaults: "acquire outside faults",

@@ -1,4 +1,6 @@
 // The speed of a lock in two stored results. They may come from different machines, so a time alone says little.
+// The fixed factors here apply only if a run did not record the stalls of its machine. Otherwise lock-rules.ts decides.
+
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import type { ArmResult, Latency, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
 import { latencyAtPercentiles } from "../../harness/statistics/histogram.ts";
@@ -7,7 +9,8 @@ import { medianOf } from "../../harness/statistics/significance.ts";
 import { sum } from "../../harness/statistics/sums.ts";
 import { callsWithReference, type LockCall } from "../summary/reference.ts";
 import { type CompareOptions, ownThresholdOf } from "./judge.ts";
-import { findGroup } from "./losses.ts";
+import { areMetered, judgeTimings, type LockRow, nameRows } from "./lock-rules.ts";
+import { findGroup, matchLocks } from "./losses.ts";
 import { hasSameNetwork } from "./seeds.ts";
 import { comparedArms } from "./series.ts";
 import { compareTail, type TimedCalls } from "./stored-tail.ts";
@@ -126,16 +129,11 @@ export function judgeStoredSpeed(
   head: LockResult,
   options: CompareOptions,
 ): ComparedMetric[] {
-  const referenced = comparedArms(base).flatMap((arm) => {
-    const other = head.arms.find(({ name }) => name === findGroup(arm.name, base, head));
-    if (!other || arm.role !== "lock" || !canUseReference(base, head)) return [];
-    const name = arm.name === other.name ? arm.name : `${arm.name} → ${other.name}`;
-    const [before, after] = findBenchmarks([base, arm], [head, other]);
-    return judgeLock(
-      { arm, result: base, benchmark: before },
-      { arm: other, result: head, benchmark: after },
-      options,
-    ).map((metric) => ({ ...metric, group: arm.name, name: `${name}: ${metric.name}` }));
+  const locks = matchLocks(base, head).filter(([{ lock }]) => lock && canUseReference(base, head));
+  const referenced = locks.flatMap((sides) => {
+    if (areMetered(sides)) return nameRows(judgeTimings(sides, options.thresholds), sides);
+    const [before, after] = findBenchmarks([base, sides[0].arm], [head, sides[1].arm]);
+    return nameRows(judgeLock({ ...sides[0], benchmark: before }, { ...sides[1], benchmark: after }, options), sides);
   });
   const isSame = (one: ComparedMetric, other: ComparedMetric) =>
     one.group === other.group && one.metric.replace("OutsideFaults", "") === other.metric;
@@ -147,7 +145,9 @@ export function judgeStoredSpeed(
   const others = metrics
     .filter((one) => !standing.some((other) => isSame(one, other)))
     .map((one) =>
-      referenced.some(({ group }) => group === one.group) ? besideReferences(one) : byFactor(one, base, head),
+      referenced.some(({ group }) => group === one.group) && one.metric !== "grant.p50"
+        ? besideReferences(one)
+        : byFactor(one, base, head),
     );
   return [...standing, ...others.map((one) => allowForRedeliveries(one, base, head))];
 }
@@ -169,9 +169,7 @@ function allowForRedeliveries(metric: ComparedMetric, base: LockResult, head: Lo
   };
 }
 
-type LockMetric = Omit<ComparedMetric, "group">;
-
-function judgeLock(base: LockRun, head: LockRun, options: CompareOptions): LockMetric[] {
+function judgeLock(base: LockRun, head: LockRun, options: CompareOptions): LockRow[] {
   const figures = FIGURES.filter(
     ({ isThroughput }) => !isThroughput || hasSameThroughputMethod(base.result, head.result),
   );
@@ -217,8 +215,8 @@ const TAIL_PERCENTILES = [95, 99];
 const TAIL_THRESHOLD = 1.5;
 
 /** Tails are tested for regressions only, because a shorter tail usually means a quieter machine. */
-function judgeTails(base: LockRun, head: LockRun, call: LockCall, { thresholds }: CompareOptions): LockMetric[] {
-  return TAIL_PERCENTILES.flatMap((percentile): LockMetric[] => {
+function judgeTails(base: LockRun, head: LockRun, call: LockCall, { thresholds }: CompareOptions): LockRow[] {
+  return TAIL_PERCENTILES.flatMap((percentile): LockRow[] => {
     const tail = compareTail(listTimedCalls(base, call), listTimedCalls(head, call), percentile / 100);
     if (!tail) return [];
     const { baseMs, headMs, expectedAtMostMs, headAtLeastMs } = tail;
@@ -347,7 +345,7 @@ function besideReferences(metric: ComparedMetric): ComparedMetric {
 /** Without a reference, each round of the head must be this many times as slow as each of the base. A latency must also grow by `ms`. */
 export const BEYOND_ANY_MACHINE = { factor: 20, ms: 10 } as const;
 
-const BY_FACTOR = /^(acquire(OutsideFaults)?\.p50|release\.p50|cycles)$/;
+const BY_FACTOR = /^(acquire(OutsideFaults)?\.p50|(release|grant)\.p50|cycles)$/;
 
 function byFactor(metric: ComparedMetric, base: LockResult, head: LockResult): ComparedMetric {
   const { baseRounds, headRounds, better, verdict } = metric;

@@ -1,10 +1,12 @@
-// Compares the tail latency of a lock in two stored results.
+// Compares the latency percentiles of a lock in two stored results.
 //
 // A busy machine adds rare, long stalls, so a tail does not scale with the machine's speed as a median does. The PING round trips of the
 // head's run suffer the same stalls. A tail has regressed only if neither the base's tail nor those stalls can account for it.
-import type { Latency } from "../../harness/results/lock-schema.ts";
+
+import type { Latency, LatencyBenchmark } from "../../harness/results/lock-schema.ts";
 import { latencyAtPercentiles, mergeLatencies } from "../../harness/statistics/histogram.ts";
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
+import type { LockCall } from "../summary/reference.ts";
 
 /** The lock calls of one round or benchmark slice, and the PING round trips sent with them. Virtual time has no PINGs. */
 export interface TimedCalls {
@@ -32,15 +34,50 @@ export function compareTail(
 ): TailComparison | undefined {
   const [base, head] = [pool(baseSlices), pool(headSlices)];
   if (!base || !head || ![base, head].every(({ calls }) => hasEnoughSamples(calls.count, share))) return undefined;
-  // One stall can delay many calls, but only within one slice. Slower code shows in every slice.
-  const bestSliceMs = Math.min(...headSlices.map(({ calls }) => upperBoundMs(calls, share)));
   return {
     baseMs: quantileMs(base.calls, share),
     headMs: quantileMs(head.calls, share),
     expectedAtMostMs: Math.max(upperBoundMs(base.calls, share), explainedByMachineMs(base, head, share)),
-    headAtLeastMs: Math.min(quantileMs(head.calls, share - rankError(head.calls, share)), bestSliceMs),
+    headAtLeastMs: boundsMs(head, headSlices, share)[0],
   };
 }
+
+/** The ratios of head to base that sampling error, the differences between slices and a change in the PINGs allow. */
+export function compareQuantile(
+  baseSlices: readonly TimedCalls[],
+  headSlices: readonly TimedCalls[],
+  share: number,
+  includesStalls: boolean,
+): { base: number; head: number; interval: [number, number] } | undefined {
+  const [base, head] = [pool(baseSlices), pool(headSlices)];
+  if (!base || !head || ![base, head].every(({ calls }) => hasEnoughSamples(calls.count, share))) return undefined;
+  const [baseLow, baseHigh] = boundsMs(base, baseSlices, share);
+  const [headLow, headHigh] = boundsMs(head, headSlices, share);
+  // There are too few PINGs for a p99.
+  const pingMs = ({ reference }: TimedCalls): number => (reference ? quantileMs(reference, Math.min(share, 0.9)) : 0);
+  const machine = pingMs(base) && pingMs(head) ? pingMs(head) / pingMs(base) : 1;
+  const expectedAtMostMs = Math.max(
+    baseHigh,
+    baseHigh * machine,
+    includesStalls ? explainedByMachineMs(base, head, share) : 0,
+  );
+  const interval: [number, number] = [headLow / expectedAtMostMs, headHigh / baseLow / Math.min(1, machine)];
+  return { base: quantileMs(base.calls, share), head: quantileMs(head.calls, share), interval };
+}
+
+/** One stall can delay many calls, but only within one slice. Slower code shows in every slice. */
+const boundsMs = (all: TimedCalls, slices: readonly TimedCalls[], share: number): [low: number, high: number] => [
+  Math.min(lowerBoundMs(all.calls, share), ...slices.map(({ calls }) => upperBoundMs(calls, share))),
+  Math.max(upperBoundMs(all.calls, share), ...slices.map(({ calls }) => lowerBoundMs(calls, share))),
+];
+
+export const listBenchmarkSlices = (benchmark: LatencyBenchmark | undefined, call: LockCall): TimedCalls[] =>
+  (benchmark?.slices ?? [])
+    .map((slice) => ({
+      calls: slice[call],
+      reference: slice.reference[call === "acquire" ? "besideAcquire" : "besideRelease"],
+    }))
+    .filter(({ calls }) => calls.count > 0);
 
 /** A call that lasts as long as n round trips is n times as likely to be hit by a stall, and can be hit n times. */
 function explainedByMachineMs(base: TimedCalls, head: TimedCalls, share: number): number {
@@ -63,6 +100,9 @@ function pool(slices: readonly TimedCalls[]): TimedCalls | undefined {
 
 const rankError = ({ count }: Latency, share: number): number =>
   STANDARD_ERRORS * Math.sqrt((share * (1 - share)) / count);
+
+const lowerBoundMs = (latency: Latency, share: number): number =>
+  quantileMs(latency, Math.max(0, share - rankError(latency, share)));
 
 const upperBoundMs = (latency: Latency, share: number): number =>
   quantileMs(latency, Math.min(1, share + rankError(latency, share)));

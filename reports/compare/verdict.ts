@@ -91,7 +91,11 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
   return outcome("unchanged", "passed", sentences([`Tested: ${listMetrics(gated)}.`, left]));
 }
 
+export const isAdjustedForMachine = ({ judgedBy, rule }: ComparedMetric): boolean =>
+  judgedBy === "reference" || rule === "timing";
+
 function whyNotNoise(regressed: readonly ComparedMetric[]): string {
+  if (regressed.some(({ rule }) => rule === "exact")) return "the cause does not depend on the machine";
   if (regressed.every(({ judgedBy }) => judgedBy === undefined)) return "the change is statistically significant";
   return regressed.some(({ judgedBy }) => judgedBy === "factor")
     ? "the change is too large to be explained by different machines"
@@ -149,7 +153,7 @@ function whyInconclusive(
   { paired }: CompareOptions,
 ): string {
   const rounds = Math.min(base, head);
-  if (rounds < needed && !gated.some(({ judgedBy }) => judgedBy === "reference")) {
+  if (rounds < needed && !gated.some(isAdjustedForMachine)) {
     const had = paired ? `${plural(rounds, "pair")} after the warm-up` : plural(rounds, "round");
     const next = paired ? ` Use --pairs ${needed + 1}.` : "";
     return `Not enough rounds: ${had}. Detecting a change in ${plural(gated.length, "metric")} requires ${needed}.${next}`;
@@ -167,7 +171,9 @@ function whyInconclusive(
 
 /** Only a regression that the machine may have caused needs a second batch before it fails the comparison. */
 export function needsConfirmation({ verdict, simulated, metrics }: CompareResult): boolean {
-  const hasMoreCommands = metrics.some(({ metric, verdict }) => metric === "commands" && verdict === "regressed");
+  const hasMoreCommands = metrics.some(
+    ({ metric, rule, verdict }) => (metric === "commands" || rule === "exact") && verdict === "regressed",
+  );
   return verdict === "regressed" && !simulated && !hasMoreCommands;
 }
 
@@ -198,7 +204,7 @@ export function confirmComparison(first: CompareResult, second: CompareResult, o
  */
 export function calibrationOf({ metrics }: CompareResult, own?: Thresholds): Calibration[] {
   return metrics
-    .filter(({ gated, isRange, lo, hi }) => gated && !isRange && lo !== null && hi !== null)
+    .filter(({ gated, rule, isRange, lo, hi }) => gated && !rule && !isRange && lo !== null && hi !== null)
     .map(({ name, metric, lo, hi }) => {
       const noise = Math.max(Math.abs(lo ?? 0), Math.abs(hi ?? 0));
       return { name, metric, noise, threshold: Math.max(thresholdOf(metric, own), Math.ceil(noise * 200) / 100) };

@@ -1,5 +1,7 @@
 // The first figures of a comparison of locks: duplicates, acquire and throughput, base beside head.
+
 import type { ComparedLock, CompareResult, LockCard } from "../../harness/results/compare-schema.ts";
+import { lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { Block, Table } from "../document.ts";
 import { formatMs, formatNumber, nothing, visible } from "../format.ts";
 import { duplicateBars, throughputBars, valueBars } from "../html/charts/bars.ts";
@@ -21,7 +23,7 @@ export function lockCards({ locks = [] }: CompareResult): Block[] {
     return {
       picture: () =>
         html`${title !== "" && html`<h2 class="card-title">${title}</h2>`}<div class="cards">${duplicates(lock)}${histogram(lock, index)}${throughput(lock)}</div>`,
-      instead: { table: cardTable(lock, title) },
+      instead: { details: "With and without the lock", blocks: [{ table: cardTable(lock, title) }] },
     };
   });
 }
@@ -38,7 +40,7 @@ function duplicates(lock: ComparedLock): Markup {
 }
 
 const acquireTitle = ({ base, head }: ComparedLock): string =>
-  base.hasPausedCalls || head.hasPausedCalls ? "Acquire outside pauses" : "Acquire";
+  base.hasPausedCalls || head.hasPausedCalls ? lockMetrics.acquireOutsideFaults.label : lockMetrics.acquire.label;
 
 function histogram(lock: ComparedLock, index: number): Markup {
   const [before, after] = SIDES.map(({ side }) => inRoundTrips(lock[side], "acquire"));
@@ -56,7 +58,7 @@ const hasFullLoad = ({ base, head }: ComparedLock): boolean =>
 /** A run without a measurement at full load has the rate at its own load. */
 function ownRate({ base }: ComparedLock): { title: string; read(card: LockCard): number } {
   return base.cyclesPerSecond === null
-    ? { title: "Jobs/min at the given load", read: ({ throughputPerMin }) => throughputPerMin }
+    ? { title: "Done during the load, jobs/min", read: ({ throughputPerMin }) => throughputPerMin }
     : { title: "Cycles/s of acquire and release", read: ({ cyclesPerSecond }) => cyclesPerSecond ?? 0 };
 }
 
@@ -84,7 +86,7 @@ function describeCall(card: LockCard, call: LockCall): string {
   return `${formatMs(latency?.p50Ms)}${multiple === undefined ? "" : ` (${formatMultiple(multiple)})`}`;
 }
 
-/** The same figures for the terminal and for Markdown. */
+/** The same figures for Markdown. */
 function cardTable(lock: ComparedLock, title: string): Table {
   const cards = [lock.base, lock.head];
   const row = (label: string, cell: (card: LockCard) => string | undefined): string[][] => {
@@ -95,7 +97,7 @@ function cardTable(lock: ComparedLock, title: string): Table {
   const WITHOUT = "\u00a0\u00a0without the lock";
   const rates = hasFullLoad(lock)
     ? [
-        ...row("Jobs/s at full load", (card) => formatJobsPerSecond(readFullLoad(card).withLock)),
+        ...row(lockMetrics.fullLoad.label, (card) => formatJobsPerSecond(readFullLoad(card).withLock)),
         ...row(WITHOUT, (card) => formatJobsPerSecond(readFullLoad(card).withoutLock)),
       ]
     : row(ownRate(lock).title, (card) => formatNumber(ownRate(lock).read(card)));
@@ -103,7 +105,7 @@ function cardTable(lock: ComparedLock, title: string): Table {
     head: [title, ...SIDES.map(({ label }) => label)],
     align: "lrr",
     rows: [
-      ...row("Duplicate jobs", ({ withLock }) => ifJobs(withLock)),
+      ...row(lockMetrics.duplicates.label, ({ withLock }) => ifJobs(withLock)),
       ...row(WITHOUT, ({ withoutLock }) => ifJobs(withoutLock)),
       ...row("PING round trip p50", ({ reference }) => reference && formatMs(reference.besideAcquire.p50Ms)),
       ...row(`${acquireTitle(lock)} p50`, (card) => describeCall(card, "acquire")),

@@ -1,43 +1,49 @@
-// A passing comparison on one screen: the main figures of both sides, and what was not tested.
-import type { ComparedLock, ComparedMetric, CompareResult } from "../../harness/results/compare-schema.ts";
-import type { Cell, TerminalSummary } from "../document.ts";
+// The table of a comparison, and the single screen that a passing comparison prints.
+import type { ComparedMetric, CompareResult, Correctness } from "../../harness/results/compare-schema.ts";
+import type { Block, Cell, TerminalSummary, Tone } from "../document.ts";
 import { formatChange, visible } from "../format.ts";
 import {
   describeSensitivity,
   effectText,
   failureWords,
+  isContrary,
+  largestFirst,
+  metricTones,
   metricValue,
   shortNames,
   spreadName,
   thresholdFlags,
 } from "../summary/compare.ts";
-import { describeDuplicates } from "../summary/lock-figures.ts";
+import { stateLabel } from "../summary/properties.ts";
 
-const MAX_ROWS = 6;
+/** Unchanged metrics fill the table up to this length. */
+const MAX_ROWS = 9;
 
 /** Among unchanged metrics, these are shown first. */
-const MAIN_METRICS = ["acquire.p50", "acquire.p95", "acquire.p99", "fullLoad", "cycles", "knee", "commands"];
+const MAIN_METRICS = [
+  "duplicates",
+  "lost",
+  "rate",
+  "acquire.p50",
+  "acquire.p95",
+  "acquire.p99",
+  "pause.p50",
+  "fullLoad",
+  "busyKeyWait",
+  "acquire.roundTrips",
+  "cycles",
+  "knee",
+  "commands",
+];
 
 export function summariseComparison(result: CompareResult): TerminalSummary {
-  const { locks = [], correctness, leftOut = [], differences } = result;
-  const failures = correctness.map(({ change, group, what, base, head }) => [
-    visible(`${group}: ${what}`, 120),
-    visible(base, 40),
-    visible(head, 40),
-    failureWords[change],
-  ]);
-  const rows = [...failures, ...duplicateRows(locks), ...metricRows(result)];
-  const isAdjusted = result.metrics.some(({ judgedBy }) => judgedBy === "reference");
-  const hasSpread =
-    result.metrics.some(({ gated, judgedBy, p }) => gated && judgedBy !== "reference" && p !== null) && !isAdjusted;
-  const title = hasSpread ? `Change (${spreadName(result)})` : "Change";
-  const table = { head: ["", "Base", "Head", title], align: "trrl", rows: rows.slice(0, MAX_ROWS) };
+  const { correctness, leftOut = [], differences } = result;
   const flags = thresholdFlags(result);
   const forced = differences.filter(({ blocking }) => blocking).map(({ what }) => what);
   return {
-    figures: rows.length > 0 ? [{ table }] : [],
+    figures: changeTable(result, MAX_ROWS),
     notes: [
-      ...(failures.length > MAX_ROWS ? [`The report lists all ${failures.length} findings.`] : []),
+      ...(correctness.length > MAX_ROWS ? [`The report lists all ${correctness.length} findings.`] : []),
       ...(flags.length > 0 ? [`Suggested thresholds: ${flags.join(" ")}`] : []),
       ...(forced.length > 0 ? [`Compared with --force. The runs differ in: ${forced.join("; ")}.`] : []),
       ...describeSensitivity(result),
@@ -46,35 +52,55 @@ export function summariseComparison(result: CompareResult): TerminalSummary {
   };
 }
 
-function duplicateRows([lock, ...others]: readonly ComparedLock[]): Cell[][] {
-  if (!lock?.base.withLock.executed || others.length > 0) return [];
-  return [["duplicate jobs", describeDuplicates(lock.base.withLock), describeDuplicates(lock.head.withLock), ""]];
+/** Base, head, change and verdict for each failure and metric, the worst first. */
+export function changeTable(result: CompareResult, maxRows?: number): Block[] {
+  const failures = result.correctness.toSorted((a, b) => Number(b.fails) - Number(a.fails));
+  const metrics = result.metrics
+    .filter(({ gated, looksWorse, metric }) => gated || looksWorse || metric === "schedules")
+    .toSorted((a, b) => rank(a) - rank(b) || (rank(a) < 0 ? largestFirst(a, b) : 0))
+    .filter((metric, index) => rank(metric) < 0 || index < MAX_ROWS);
+  const names = shortNames(metrics);
+  const rows = [...failures.map(failureRow), ...metrics.map((metric, index) => metricRow(metric, names[index]))].slice(
+    0,
+    maxRows,
+  );
+  const isAdjusted = metrics.some(({ judgedBy }) => judgedBy === "reference");
+  const change = isAdjusted
+    ? "Adjusted change"
+    : metrics.some(({ gated }) => gated)
+      ? `Change (${spreadName(result)})`
+      : "";
+  return rows.length === 0 ? [] : [{ table: { head: ["", "Base", "Head", change, "Verdict"], align: "trrrl", rows } }];
 }
 
-function metricRows({ metrics }: CompareResult): Cell[][] {
-  const shown = metrics
-    .filter(({ gated, looksWorse, metric }) => gated || looksWorse || metric === "schedules")
-    .toSorted((a, b) => rank(a) - rank(b));
-  const names = shortNames(shown);
-  return shown.map((metric, index) => [
-    visible(names[index] ?? metric.name, 80),
-    metricValue(metric, metric.base),
-    metricValue(metric, metric.head),
-    describeChange(metric),
-  ]);
+function failureRow({ change, group, what, base, head, fails, blocks }: Correctness): Cell[] {
+  const isGood = change === "vanished" || change === "improved";
+  const tone: Tone = fails ? "bad" : blocks ? "strong" : isGood ? "good" : "plain";
+  // Only a load is stored as "not held".
+  const values =
+    head === "not held" ? ["sustained", "not sustained"] : [base, head].map((one) => visible(stateLabel(one), 40));
+  return [`${visible(group, 60)}: ${visible(what, 120)}`, ...values, "", { text: failureWords[change], tone }];
+}
+
+const METRIC_WORDS = { regressed: "Worse", improved: "Better", unchanged: "Same", inconclusive: "Unclear" } as const;
+
+function metricRow(metric: ComparedMetric, name = metric.name): Cell[] {
+  const { gated, looksWorse, verdict, judgedBy, effect, base, head } = metric;
+  const isTested = gated || looksWorse;
+  const values = [base, head].map((value) => (isTested && isContrary(metric) ? "" : metricValue(metric, value)));
+  if (!isTested) return [visible(name, 80), ...values, "", "Not tested"];
+  const change = judgedBy === "reference" ? formatChange(effect ?? 0) : effectText(metric);
+  return [
+    visible(name, 80),
+    ...values,
+    change,
+    { text: looksWorse ? "Looks worse" : METRIC_WORDS[verdict], tone: metricTones[verdict] },
+  ];
 }
 
 function rank({ looksWorse, verdict, metric }: ComparedMetric): number {
+  if (verdict === "regressed") return -3;
   if (looksWorse) return -2;
   if (verdict === "improved") return -1;
   return MAIN_METRICS.includes(metric) ? MAIN_METRICS.indexOf(metric) : MAIN_METRICS.length;
-}
-
-function describeChange(metric: ComparedMetric): string {
-  if (!metric.gated && !metric.looksWorse) return "not tested";
-  if (metric.judgedBy !== "reference") return effectText(metric);
-  const { verdict, effect, base, head, threshold } = metric;
-  if (verdict !== "unchanged") return `${formatChange(effect ?? 0)}, adjusted for machine`;
-  const rawFactor = base && head ? Math.max(head / base, base / head) : 1;
-  return rawFactor > 1 + threshold ? "within machine noise" : "within threshold";
 }

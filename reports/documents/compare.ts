@@ -1,5 +1,6 @@
 import { scaleLinear } from "d3-scale";
 import type { ComparedMetric, ComparedSide, CompareResult } from "../../harness/results/compare-schema.ts";
+import { isAdjustedForMachine } from "../compare/verdict.ts";
 import type { Block, Cell, ReportDocument, Section, Table } from "../document.ts";
 import { causesOf } from "../evidence/describe.ts";
 import { formatChange, formatInstant, formatNumber, formatShare, plural, visible } from "../format.ts";
@@ -7,7 +8,6 @@ import { areaSwatch, drawing, figure, type Size } from "../html/charts/figure.ts
 import { percentileSpectrum } from "../html/charts/percentiles.ts";
 import { clip, html, type Markup } from "../html/markup.ts";
 import {
-  changeRows,
   compareSetting,
   describeSensitivity,
   effectText,
@@ -23,7 +23,7 @@ import {
 import { nameColumn } from "../summary/lock-figures.ts";
 import { listArms } from "../summary/sweep.ts";
 import { lockCards, SIDES } from "./compare-cards.ts";
-import { summariseComparison } from "./compare-summary.ts";
+import { changeTable, summariseComparison } from "./compare-summary.ts";
 import { plotSection } from "./sweep.ts";
 
 /** The report of `harness compare`: the first figures of both sides, what changed, worst first, and then the details. */
@@ -35,7 +35,7 @@ export function compareDocument(result: CompareResult): ReportDocument {
       .map((side, index) => `${SIDES[index]!.label}: ${side}`)
       .join(" · "),
     setting: compareSetting(result),
-    evidence: [...lockCards(result), ...changes(result), ...describeSensitivity(result), ...(result.leftOut ?? [])],
+    evidence: [...lockCards(result), ...changeTable(result), ...describeSensitivity(result), ...(result.leftOut ?? [])],
     terminalSummary: summariseComparison(result),
     sections: [
       {
@@ -53,7 +53,6 @@ export function compareDocument(result: CompareResult): ReportDocument {
       {
         id: "metrics",
         title: "Metrics",
-        lead: "The statistics compare whole rounds of load, not individual requests.",
         blocks: metrics(result),
       },
       ...bothSweeps(result),
@@ -88,36 +87,6 @@ function bothSweeps(result: CompareResult): Section[] {
 }
 
 const hasPairs = ({ paired, simulated }: CompareResult): boolean => paired || simulated === true;
-
-const hasReferences = ({ metrics }: CompareResult): boolean => metrics.some(({ reference }) => reference !== undefined);
-
-/** Failures and metrics that changed; all of them if nothing did. */
-function changes(result: CompareResult): Block[] {
-  const all = changeRows(result);
-  const changed = all.filter(({ word }) => word !== "Same" && word !== "Unclear");
-  if (all.length === 0) return [];
-  return [
-    {
-      table: {
-        head: [
-          "Change",
-          "What",
-          "Base → head",
-          hasReferences(result) ? "Adjusted for machine (range)" : `By (${spreadName(result)})`,
-          "Threshold",
-        ],
-        align: "lttrr",
-        rows: (changed.length > 0 ? changed : all).map(({ word, tone, what, values, change, limit }) => [
-          { text: word, tone },
-          what,
-          values,
-          change,
-          limit,
-        ]),
-      },
-    },
-  ];
-}
 
 /** The result of a calibration: the noise of each metric, and the thresholds to use. */
 function noise(result: CompareResult): Block[] {
@@ -155,7 +124,7 @@ function metrics(result: CompareResult): Block[] {
   const method = [
     paired
       ? "Paired: each head round is compared with a base round that ran the same jobs (exact signed-rank test, Hodges-Lehmann interval)."
-      : all.some(({ judgedBy }) => judgedBy === "reference")
+      : all.some(isAdjustedForMachine)
         ? "Not paired: the base's timings are adjusted to the head's machine, using the PING round trips that both runs recorded."
         : "Not paired (exact rank-sum test). A slowdown may be caused by the machine, so it fails the comparison only if it is very large, or with --gate-unpaired.",
     ...(simulated
@@ -163,7 +132,7 @@ function metrics(result: CompareResult): Block[] {
           "Virtual time: if there are too few pairs of rounds for a significance test, the verdict uses the confidence interval. Below six pairs, it uses the minimum and maximum.",
         ]
       : []),
-    ...(judged > 0 && !simulated && !all.some(({ judgedBy }) => judgedBy === "reference")
+    ...(judged > 0 && !simulated && !all.some(isAdjustedForMachine)
       ? [
           `p-values are Holm-adjusted over ${plural(judged, "metric")}. Detecting a change requires ${rounds.needed} ${paired ? "pairs" : "rounds per side"}.`,
         ]
@@ -263,7 +232,7 @@ export function forestPlot(id: string, title: string, metrics: readonly Compared
   return figure({
     id,
     title,
-    note: `Dot: the median ratio between rounds. Line: its spread (${spread}). Band: the threshold. Further right is worse.`,
+    note: `Dot: the change. Line: its spread (${spread}). Band: the threshold. Further right is worse.`,
     draw: (size) => drawForest(size, title, shown),
   });
 }

@@ -2,6 +2,7 @@
 import {
   allLockMetrics,
   type CountMetric,
+  hasValue,
   type LatencyMetric,
   type LockMetric,
   lockMetrics,
@@ -56,7 +57,7 @@ function tableOf(result: LockResult, metrics: readonly LockMetric[], hasCauses =
   const indent = ([label, ...cells]: Row): Row => [INDENT + label, ...cells];
   const rows = PHASES.flatMap((phase): Cell[][] => {
     const own = metrics
-      .filter((metric) => metric.phase === phase && columns.some((from) => metric.read(from) !== undefined))
+      .filter((metric) => metric.phase === phase && columns.some((from) => hasValue(metric, from)))
       .flatMap((metric) => [...rowsOf(metric, columns), ...detailsOf(metric).map(indent)]);
     return own.length === 0 ? [] : [[{ text: describePhase(phase, result), tone: "strong" }], ...own.map(indent)];
   });

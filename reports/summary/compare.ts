@@ -1,9 +1,8 @@
-import { groupBy } from "../../harness/core/collections.ts";
 import { capital } from "../../harness/results/causes.ts";
 import type { ComparedMetric, ComparedSide, CompareResult } from "../../harness/results/compare-schema.ts";
 import { thresholdOf } from "../compare/judge.ts";
+import { MARGINS } from "../compare/lock-rules.ts";
 import { BEYOND_ANY_MACHINE } from "../compare/stored-speed.ts";
-import type { Tone } from "../document.ts";
 import {
   enumerate,
   formatChange,
@@ -15,7 +14,6 @@ import {
   plural,
   visible,
 } from "../format.ts";
-import { stateLabel } from "./properties.ts";
 
 export const metricTones = { regressed: "bad", improved: "good", unchanged: "plain", inconclusive: "quiet" } as const;
 
@@ -33,7 +31,7 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
     case "regressed":
       if (result.correctness.some(({ change, fails }) => change === "worsened" && fails))
         return `Worse: ${margins(result, "worsened")}.`;
-      return `${of("regressed").every(({ unit }) => unit === "ms") ? "Slower" : "Worse"}: ${inBrief(of("regressed"))}.`;
+      return `${of("regressed").every(({ unit }) => unit === "ms") ? "Slower" : "Worse"}: ${describeRegression(of("regressed"))}.`;
     case "improved":
       if (result.of === "explore") return `Better: ${margins(result, "improved")}.`;
       return `Better: ${inBrief(of("improved"))}.`;
@@ -49,6 +47,14 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
       if (nothingCompared(result)) return "Nothing was compared.";
       return begin("Inconclusive", `${failuresNow(result)}${unclearMetrics(result)}.`, withWord);
   }
+}
+
+/** The worst change, and the exact costs that explain it. */
+function describeRegression(regressed: readonly ComparedMetric[]): string {
+  const causes = enumerate(shorten(regressed.flatMap(({ rule, note }) => (rule === "exact" && note) || [])));
+  const [worst] = regressed.filter(({ rule }) => rule !== "exact").sort(largestFirst);
+  if (causes === "") return inBrief(regressed);
+  return worst ? `${inBrief([worst])}. ${capital(causes)}` : causes;
 }
 
 /** What broke, each lock or data type once: `set-nx (exclusion, duplicates)`. */
@@ -129,7 +135,7 @@ export function compareSetting(result: CompareResult): string {
   const how =
     paired || simulated
       ? `${plural(rounds.base, "pair")} of rounds ${simulated ? "in virtual time" : "interleaved on one machine"}`
-      : `run at different times (measurement rounds: base ${rounds.base}, head ${rounds.head})`;
+      : `run at different times${result.metrics.some(({ rule }) => rule === "timing") ? "" : ` (measurement rounds: base ${rounds.base}, head ${rounds.head})`}`;
   const again =
     confirmed === null ? "" : confirmed ? ", confirmed by a second batch" : ", not confirmed by a second measurement";
   return `${base} → ${head}, ${how}${again}.`;
@@ -156,20 +162,6 @@ export function whatChanged({ base, head }: Pick<CompareResult, "base" | "head">
 
 const commitOf = ({ environment: { code } }: ComparedSide) => code?.commit;
 
-/** A line of a comparison for people. */
-interface ChangeRow {
-  word: string;
-  tone: Tone;
-  /** What changed, and from what to what. */
-  what: string;
-  values: string;
-  /** The change with its interval or range; empty for failures. */
-  change: string;
-  /** The threshold beyond which the comparison fails. Empty if there is none. */
-  limit: string;
-}
-
-const metricWords = { regressed: "Worse", improved: "Better", unchanged: "Same", inconclusive: "Unclear" } as const;
 export const failureWords = {
   appeared: "New failure",
   vanished: "Fixed",
@@ -178,59 +170,20 @@ export const failureWords = {
   worsened: "Worse",
   improved: "Better",
 } as const;
-const order = ["New failure", "Worse", "Looks worse", "In both", "Not tested", "Fixed", "Better", "Unclear", "Same"];
-
-/** Failures and metrics in one list, worst first. Metrics that were not judged are in it only if they look worse. */
-export function changeRows(result: CompareResult): ChangeRow[] {
-  const shown = metricsToShow(result.metrics);
-  const names = shortNames(shown);
-  const nameOf = (metric: ComparedMetric) => visible(names[shown.indexOf(metric)] ?? metric.name, 80);
-  const failures = result.correctness.map(
-    ({ change, group, what, base, head, fails, blocks }): ChangeRow => ({
-      word: failureWords[change],
-      tone: fails
-        ? "bad"
-        : blocks
-          ? "strong"
-          : change === "remained"
-            ? "plain"
-            : change === "unknown"
-              ? "quiet"
-              : "good",
-      what: `${visible(group, 60)}: ${visible(what, 120)}`,
-      // Only a load is stored as "not held".
-      values:
-        head === "not held"
-          ? "sustained → not sustained"
-          : `${visible(stateLabel(base), 40)} → ${visible(stateLabel(head), 40)}`,
-      change: "",
-      limit: fails ? "none" : "",
-    }),
-  );
-  const metrics = groupSlowdowns(shown).map(
-    ([metric, ...echoes]): ChangeRow => ({
-      word: metric.looksWorse ? "Looks worse" : metricWords[metric.verdict],
-      tone: metricTones[metric.verdict],
-      what: `${nameOf(metric)}${echoes.length === 0 ? "" : `; also ${enumerate(shortNames(echoes).map((name) => visible(name, 80)))}`}`,
-      values: isContrary(metric) ? "" : `${metricValue(metric, metric.base)} → ${metricValue(metric, metric.head)}`,
-      change: effectText(metric),
-      limit: describeLimit(metric),
-    }),
-  );
-  return [...failures, ...metrics].sort((a, b) => order.indexOf(a.word) - order.indexOf(b.word));
-}
-
-function describeLimit({ gated, judgedBy, threshold }: ComparedMetric): string {
-  if (judgedBy === "factor" && threshold < BEYOND_ANY_MACHINE.factor) return `${BEYOND_ANY_MACHINE.factor} times`;
-  if (!gated) return "not tested";
-  return threshold >= 1 ? `${formatNumber(1 + threshold, 1)} times` : formatShare(threshold);
-}
 
 /** The metrics whose detection limits the summary names. The table of metrics has the thresholds of the others. */
 const LIMITS_SHOWN = ["acquire.p10", "acquire.p95", "acquire.p99", "fullLoad"];
 
 /** The smallest slowdowns that a comparison of stored runs could have detected. With several locks, the least sensitive one counts. */
-export function describeSensitivity({ metrics }: CompareResult): string[] {
+export function describeSensitivity({ metrics, differences }: CompareResult): string[] {
+  const timing = metrics.find(({ rule, metric }) => rule === "timing" && metric === "acquire.p50");
+  if (timing) {
+    const isOther = timing.note === null && differences.some(({ what }) => what === "CPU" || what === "cores");
+    const margin = isOther ? `, which includes a margin of ${MARGINS.otherMachine} times for different machines` : "";
+    return [
+      `Acquire p50 fails if its whole interval exceeds ${formatChange(timing.threshold)}${margin}. The report lists every threshold.`,
+    ];
+  }
   const referenced = metrics.filter(({ judgedBy }) => judgedBy === "reference");
   const sizes = LIMITS_SHOWN.flatMap((name) => {
     const limits = referenced.flatMap(({ metric, smallestSeen }) => (metric === name && smallestSeen) || []);
@@ -250,31 +203,21 @@ export function describeSensitivity({ metrics }: CompareResult): string[] {
   ];
 }
 
-const sizeOf = ({ effect }: ComparedMetric): number => Math.abs(Math.log1p(effect ?? 0));
-const largestFirst = (a: ComparedMetric, b: ComparedMetric): number => sizeOf(b) - sizeOf(a);
-
-/** A slower lock shows in several of its metrics. They are one row, led by the largest change. Any other metric is a row of its own. */
-function groupSlowdowns(metrics: readonly ComparedMetric[]): [ComparedMetric, ...ComparedMetric[]][] {
-  const isRegressed = ({ verdict }: ComparedMetric) => verdict === "regressed";
-  const ordered = metrics.toSorted((a, b) => Number(isRegressed(b)) - Number(isRegressed(a)) || largestFirst(a, b));
-  const rows = groupBy<ComparedMetric, unknown>(ordered, (metric) =>
-    // The benchmarks of a group are different things, and so are the steps of a sweep.
-    (isRegressed(metric) || metric.looksWorse) && metric.metric !== "benchmark"
-      ? [metric.group, metric.step].join()
-      : metric,
-  );
-  return [...rows.values()] as [ComparedMetric, ...ComparedMetric[]][];
-}
+/** More failed jobs are worse than any slowdown. */
+const sizeOf = ({ effect, rule }: ComparedMetric): number =>
+  rule === "count" ? Number.MAX_VALUE : Math.abs(Math.log1p(effect ?? 0));
+export const largestFirst = (a: ComparedMetric, b: ComparedMetric): number => sizeOf(b) - sizeOf(a);
 
 /** What stands in brackets after each change. */
 export const spreadName = ({ paired, simulated, metrics }: CompareResult): string =>
+  metrics.some(({ rule }) => rule === "timing") ||
   !metrics.some(({ isRange, metric }) => isRange && (metric !== "commands" || !(paired || simulated)))
     ? "95% CI"
     : "range";
 
 /** Whether the medians of all rounds change in the opposite direction to the paired effect. They would then confuse. */
-const isContrary = ({ base, head, effect, judgedBy }: ComparedMetric): boolean =>
-  judgedBy !== "reference" && base !== null && head !== null && effect !== null && (head - base) * effect < 0;
+export const isContrary = ({ base, head, effect, judgedBy, rule }: ComparedMetric): boolean =>
+  !rule && judgedBy !== "reference" && base !== null && head !== null && effect !== null && (head - base) * effect < 0;
 
 /** A longer comparison is not suggested. */
 const LONGEST_MS = 6 * 3_600_000;
@@ -319,8 +262,9 @@ function inBrief(metrics: readonly ComparedMetric[]): string {
   const owners = new Set(ordered.map(({ name }) => ownerOf(name)));
   const [owner = ""] = owners;
   const sole = owners.size === 1 && owner !== "";
-  const list = ordered.map(({ name, effect }) => {
+  const list = ordered.map(({ name, effect, rule, base, head }) => {
     const shown = visible(sole ? name.slice(owner.length + 2) : name, 80);
+    if (rule === "count") return `${shown} ${formatNumber(base)} → ${formatNumber(head)}`;
     return effect === null ? shown : `${shown} ${formatChange(effect)}`;
   });
   return `${sole ? `${visible(owner, 80)}, ` : ""}${enumerate(shorten(list))}`;
@@ -341,8 +285,10 @@ export function metricWithEffect(metric: ComparedMetric): string {
 }
 
 /** The effect with its interval, or with the range of its rounds. */
-export function effectText({ metric, effect, lo, hi, isRange }: ComparedMetric): string {
+export function effectText({ metric, effect, lo, hi, isRange, rule }: ComparedMetric): string {
   if (effect === null) return nothing;
+  if (rule === "exact") return `${formatChange(effect)} (exact)`;
+  if (rule && (lo === hi || hi === null)) return formatChange(effect);
   if (lo === null || hi === null) return `${formatChange(effect)} (no interval: too few rounds)`;
   // A count stands among intervals, and needs none.
   if (isRange && metric === "commands") return `${formatChange(effect)} (exact count)`;

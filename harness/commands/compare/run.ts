@@ -10,6 +10,7 @@ import { makeFolders, writing } from "../../core/storage-error.ts";
 import { type Supervisor, spawnOwned, startSupervisor } from "../../core/supervisor/parent.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { CompareResult } from "../../results/compare-schema.ts";
+import { measurementsOf } from "../../results/lock-metrics.ts";
 import { parseResult, type Result, type RunResult } from "../../results/result-schema.ts";
 import { uniteRounds } from "../../results/unite-rounds.ts";
 import { roundsForComparison } from "../../statistics/significance.ts";
@@ -176,7 +177,12 @@ function judged(request: TurnsRequest, played: readonly PlayedPair[], meta: Comp
 }
 
 function unite(played: readonly PlayedPair[], side: "base" | "head"): RunResult {
-  return uniteRounds(played.map((pair) => pair[side]) as [RunResult, ...RunResult[]]);
+  return uniteRounds(
+    played.map((pair) => (played.every(hasBenchmarks) ? withBenchmarkTimings(pair[side]) : pair[side])) as [
+      RunResult,
+      ...RunResult[],
+    ],
+  );
 }
 
 function metaOf(request: TurnsRequest, run: Run<"compare">): CompareMeta {
@@ -467,4 +473,22 @@ export function labelledMessage(label: string, said: string): string {
 /** Removes the history of a round without findings, because the histories of many rounds would fill the disk. */
 function forgetHistory(folder: string): void {
   for (const name of readdirSync(folder)) rmSync(join(folder, name, HISTORY_FILE), { force: true });
+}
+
+const hasBenchmarks = ({ base, head }: Record<"base" | "head", RunResult>): boolean =>
+  [base, head].every((side) => side.kind === "lock" && side.latency !== undefined);
+
+/** In a run with benchmarks, the round shares the machine with other work. So the latency benchmark stands for its calls. */
+function withBenchmarkTimings(result: RunResult): RunResult {
+  if (result.kind !== "lock") return result;
+  const arms = result.arms.map((arm) => {
+    const { latency } = measurementsOf(result, arm);
+    if (!latency) return arm;
+    const { acquire, release, reference } = latency;
+    return {
+      ...arm,
+      rounds: arm.rounds.map((round) => ({ ...round, acquire, acquireOutsideFaults: acquire, release, reference })),
+    };
+  });
+  return { ...result, arms };
 }

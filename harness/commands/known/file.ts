@@ -5,7 +5,7 @@ import { groupBy } from "../../core/collections.ts";
 import { describeIssues, messageOf, UsageError } from "../../core/errors.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import { readTextFile, withPlainSpaces } from "../../core/text-file.ts";
-import type { AcceptedFinding } from "../../results/known.ts";
+import { type AcceptedFinding, describeSize } from "../../results/known.ts";
 import { writeAtomically } from "../../results/store.ts";
 import { KEYED_COMMANDS, type KeyedCommand, type KeyedFinding } from "../../results/tested.ts";
 
@@ -27,6 +27,13 @@ const entrySchema = z.strictObject({
     .optional()
     .describe(
       `The faults under which the violation is accepted. "a + b" means both together. "${NO_FAULT}", or omitting the field, accepts it with or without any fault`,
+    ),
+  size: z
+    .string()
+    .regex(/^\d+ of \d+$/, "expected two numbers, as in 2 of 300")
+    .optional()
+    .describe(
+      "How many of a lock's jobs were duplicated or lost. A significant rise fails the run. If omitted, any number is accepted",
     ),
   example: z.string().optional().describe("The message that the run reported, for information only"),
   reason: z.string().optional().describe("Why the finding is accepted. Shown in reports"),
@@ -68,9 +75,17 @@ function openFile(path: string): { document: Document; entries: AcceptedFinding[
   return { document, entries: (parsed.data.findings || []).flatMap(splitByFault) };
 }
 
-function splitByFault({ example: _, faults, reason, ...entry }: z.infer<typeof entrySchema>): AcceptedFinding[] {
+function splitByFault({
+  example: _,
+  faults,
+  reason,
+  size: written,
+  ...entry
+}: z.infer<typeof entrySchema>): AcceptedFinding[] {
   const sets = faults?.map((text) => (text === NO_FAULT ? [] : text.split("+").map((name) => name.trim())));
-  return (sets ?? [undefined]).map((names) => ({ ...entry, faults: names, reason: reason?.trim() || undefined }));
+  const [seen = 0, n] = written?.split(" of ").map(Number) ?? [];
+  const size = n === undefined ? undefined : { seen, n };
+  return (sets ?? [undefined]).map((names) => ({ ...entry, size, faults: names, reason: reason?.trim() || undefined }));
 }
 
 /** A file that does not exist has no entries. @throws UsageError */
@@ -97,7 +112,16 @@ export function addToKnownFile(
     const example = message.split("\n")[0]!.slice(0, EXAMPLE_LENGTH);
     const texts = same.flatMap((one) => (one.faults ? one.faults.join(" + ") || NO_FAULT : []));
     const faults = texts.length > 0 ? texts : undefined;
-    const node = document.createNode({ command, subject, property, kind, faults, example, reason });
+    const node = document.createNode({
+      command,
+      subject,
+      property,
+      kind,
+      faults,
+      size: describeSize(same[0]!),
+      example,
+      reason,
+    });
     node.spaceBefore = list.items.length > 0;
     list.items.push(node);
   }

@@ -15,6 +15,10 @@ const MIN_STALL_NS = 1.3e6;
 const MARGIN_NS = 10e6;
 /** A stall that is shorter than this share of a typical acquire makes no difference to it. */
 const NEGLIGIBLE_SHARE = 0.1;
+/** A cycle that used a processor for less than this share of its time was waiting, and not computing. */
+const BUSY_SHARE = 0.4;
+/** If a lock caused stalls in more cycles than this, their margins would cover nearly all samples, and nothing would be filtered. */
+const MAX_TAIL_SHARE = 0.15;
 
 /** Records stalls until `stop`. It runs in the orchestrator, which is otherwise idle, and uses neither the lock nor its Redis. */
 export function startStallMeter(nowNs: () => number): { stalls: readonly Stall[]; stop(): void } {
@@ -38,7 +42,8 @@ export function selectUndisturbed(cycles: readonly TimedCycle[], stalls: readonl
     quantile(sorted(cycles.flatMap((cycle) => read(cycle) ?? [])), 0.5) ?? 0;
   const [acquireNs, releaseNs] = [median((one) => one.acquireNs), median((one) => one.releaseNs)];
   const usualBusyNs = median(busyNsOf);
-  const busy = cycles.filter((cycle) => busyNsOf(cycle) > usualBusyNs + MIN_STALL_NS);
+  const slow = cycles.filter((cycle) => busyNsOf(cycle) > Math.max(usualBusyNs + MIN_STALL_NS, BUSY_SHARE * callsNsOf(cycle)));
+  const busy = slow.length <= MAX_TAIL_SHARE * cycles.length ? slow : [];
   const ofMachine = stalls
     .filter(({ startNs, endNs }) => endNs - startNs > NEGLIGIBLE_SHARE * acquireNs)
     .filter(({ startNs }) => !busy.some(({ calledNs = 0, endedNs = 0 }) => calledNs <= startNs && startNs < endedNs));
@@ -49,6 +54,7 @@ export function selectUndisturbed(cycles: readonly TimedCycle[], stalls: readonl
   );
 }
 
+const callsNsOf = ({ acquireNs = 0, releaseNs = 0 }: TimedCycle): number => acquireNs + releaseNs;
+
 /** If the processor time is unknown, the lock may have computed throughout both calls. */
-const busyNsOf = ({ cpuNs = Number.POSITIVE_INFINITY, acquireNs = 0, releaseNs = 0 }: TimedCycle): number =>
-  Math.min(cpuNs, acquireNs + releaseNs);
+const busyNsOf = (cycle: TimedCycle): number => Math.min(cycle.cpuNs ?? Number.POSITIVE_INFINITY, callsNsOf(cycle));
