@@ -23,6 +23,34 @@ const ROUNDS = sized(3, 1);
 const AS_WRITTEN = "./test/bench/programs/set-nx-as-written.mjs";
 const CALL = "token = acquire(name, ttlMs); release(name, token)";
 
+/** What the README's first command takes. */
+export const mainJob: Benchmark = {
+  name: "main job",
+  method: "One run each of `harness lock --workers 4 --rate 1200`, with `--duration 5s`, and with `--workers 40`",
+  findMissing: () => (BASE ? undefined : "HOLDFAST_BENCH_BASE"),
+  async run() {
+    const run = async (options: string[], clone?: string) => {
+      const { result, seconds, cpuMs, memoryMb } = await harness(".", ["lock", ...options], 0, clone);
+      strictEqual(result.status, "passed");
+      return { seconds, cpuSeconds: cpuMs / 1e3, peakMb: Math.max(...memoryMb) };
+    };
+    const [own, base] = [await run([]), await run([], BASE)];
+    const [short, wide] = [await run(["--duration", "5s"]), await run(["--workers", "40"])];
+    const againstBase = [
+      compare("wall time", own.seconds, "the base", base.seconds, "s", 0.65),
+      compare("processor time", own.cpuSeconds, "the base", base.cpuSeconds, "s", 0.5),
+      compare("peak memory", own.peakMb, "the base", base.peakMb, "MB", 0.5),
+      compare("wall time with --duration 5s", short.seconds, "the base's default", base.seconds, "s", 0.3),
+    ];
+    return [
+      ...againstBase.map((figure) => ({ ...figure, isPeerEarlierBuild: true })),
+      compare("wall time with 40 workers", wide.seconds, "4 workers", own.seconds, "s", 10),
+      compare("processor time with 40 workers", wide.cpuSeconds, "4 workers", own.cpuSeconds, "s", 10),
+      compare("peak memory with 40 workers", wide.peakMb, "4 workers", own.peakMb, "MB", 10),
+    ];
+  },
+};
+
 /** How much time the harness adds to an acquire, compared with a simple loop that sends the same commands. */
 export const observerEffect: Benchmark = {
   name: "observer effect",
@@ -163,7 +191,7 @@ export const saturation: Benchmark = {
 export const acquireTail: Benchmark = {
   name: "acquire latency",
   method:
-    "The latency benchmark of `harness lock --faults none`: 4 workers, 300 acquires/s for 7 s, 3 runs. The peer is 4 warm ioredis processes on the same schedule",
+    "The latency benchmark of `harness lock --faults none`: 4 workers, 300 acquires/s, 3 runs. The peer is 4 warm ioredis processes on the same schedule",
   async run() {
     const runs = [];
     for (let round = 0; round < ROUNDS; round += 1) {

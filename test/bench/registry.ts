@@ -14,7 +14,7 @@ import { due } from "./due.ts";
 import type { Benchmark } from "./figure.ts";
 import { largeService } from "./large-service.ts";
 import { loadGenerator } from "./load-generator.ts";
-import { acquireTail, observerEffect, pythonLock, pythonVerdict, saturation } from "./lock.ts";
+import { acquireTail, mainJob, observerEffect, pythonLock, pythonVerdict, saturation } from "./lock.ts";
 import { modelScripts } from "./model.ts";
 import { postgres } from "./postgres.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
@@ -34,6 +34,7 @@ export const benchmarks: readonly Benchmark[] = [
   observerEffect,
   pythonLock,
   pythonVerdict,
+  mainJob,
   saturation,
   loadGenerator,
   app,

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { firstFigures } from "../../reports/documents/lock-first-figures.ts";
+import { headlineTable, metricTable } from "../../reports/documents/lock-metric-table.ts";
 import { describeConditions } from "../../reports/summary/injected.ts";
 import { explainBacklog } from "../../reports/summary/lock-figures.ts";
 import { runLock } from "../support/run-harness.ts";
@@ -15,13 +15,14 @@ async function readScreen(...options) {
     "5s",
     ...options,
   ]);
-  const rows = firstFigures(result).rows.map(([label, ...cells]) => [label.trim(), cells.at(-1).text]);
-  return { ...result, rows: Object.fromEntries(rows) };
+  const read = ({ rows }) =>
+    Object.fromEntries(rows.filter((row) => row.length > 1).map((row) => [row[0].trim(), row.at(-1).text]));
+  return { ...result, rows: read(headlineTable(result)), details: read(metricTable(result)) };
 }
 
 test("the first screen has the jobs that were asked for, duplicates of each pause, and the burst apart", async () => {
   const { rows, arms } = await readScreen("--faults", "article");
-  expect(rows).toMatchObject({ "Duplicate jobs": "0 of 100", "Kept up with 1,200 jobs/min": "yes" });
+  expect(rows).toMatchObject({ "Duplicate jobs": "0 of 100", "Jobs/min": "1,200" });
   expect(Object.keys(rows).join()).not.toContain("Wait for the lock");
   const [literal, none, lock] = arms;
   expect(literal.jobs.duplicatesByCause["redis-pause"]).toBeGreaterThan(0);
@@ -34,7 +35,7 @@ test("the first screen has the jobs that were asked for, duplicates of each paus
 
 test("workers that wait for one key did not keep up, and the wait has its row", async () => {
   const { rows } = await readScreen("--faults", "none", "--no-control", "--keys", "1", "--job-time", "100ms");
-  expect(rows["Kept up with 1,200 jobs/min"]).toMatch(/^no: [1-5]\d\d\/min$/);
+  expect(rows["Jobs/min"]).toMatch(/^[1-5]\d\d$/);
   expect(Object.keys(rows).join()).toContain("Wait for the lock");
 });
 
@@ -53,9 +54,9 @@ test("the first screen names the sizes that were asked for, and says whether a c
   ];
   const screen = await readScreen(...sizes, "--queue-on", "own");
   expect(describeConditions(screen)).toBe(
-    "Faults: 50 ms jitter (p99), 1.25 s Redis pause, 2.4 s worker pause, −5 s clock offset",
+    "With 50 ms jitter (p99), 1.25 s Redis pause, 2.4 s worker pause, −5 s clock offset",
   );
-  expect(screen.rows["Acquire in and after pauses p50 / max"]).toMatch(/ [12][\d.]* s$/);
+  expect(screen.details["Acquire in or after pauses p50 / max"]).toMatch(/ [12][\d.]* s$/);
 });
 
 test("a backlog for lack of slots names a --concurrency that is enough, and one behind a shared key does not", async () => {

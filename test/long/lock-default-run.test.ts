@@ -1,6 +1,6 @@
 import { readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { lockResultSchema } from "../../harness/results/lock-schema.ts";
 import { folderForTest, latestRun, runLock, startHarness } from "../support/run-harness.ts";
 
@@ -54,7 +54,8 @@ test("what was found in virtual time fails the default run if it happens on real
 });
 
 test("the benchmarks use the run's jitter, overlap the Redis pause, and add no jobs to the rounds", async () => {
-  const { result } = await runLock(["--duration", "5s", "--rounds", "1", "--jitter", "150ms"]);
+  const { result, stderr } = await runLock(["--duration", "5s", "--jitter", "150ms"]);
+  expect(stderr).toMatch(/Duplicate jobs: \d+ of 100 .*measuring the latency/s);
   const [{ acquire, underPause }] = result.latency;
   // Load can only make calls slower, so these lower bounds hold on any machine.
   expect(acquire.maxMs).toBeGreaterThan(100);
@@ -64,4 +65,14 @@ test("the benchmarks use the run's jitter, overlap the Redis pause, and add no j
     ["set-nx", true],
   ]);
   expect(result.arms.map(({ jobs }) => jobs.offered)).toEqual([100, 100, 100]);
+});
+
+test("a worker that crashes only in a benchmark fails the run, and a second check of it", async () => {
+  vi.stubEnv("LOCK_CHANGE", "crash");
+  onTestFinished(() => vi.unstubAllEnvs());
+  const lock = ["--lock", fixture("changed-lock.mjs"), "--call", "withLock(name, ttlMs, work)"];
+  const { result, folder } = await runLock([...lock, "--faults", "none", "--no-control", "--rounds", "1"]);
+  expect(result.status).toBe("failed");
+  expect(result.findings).toMatchObject([{ message: expect.stringMatching(/latency benchmark: .*too many locks/) }]);
+  expect((await startHarness(["check", folder], folderForTest())).exitCode).toBe(1);
 });

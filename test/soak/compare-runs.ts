@@ -1,40 +1,42 @@
 import { appendFileSync, existsSync, mkdirSync, readFileSync, realpathSync } from "node:fs";
-import { loadavg } from "node:os";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
 import { keepLoaded } from "./load.ts";
 
-const LOCK = ["--lock", "./test/soak/programs/slowed-lock.mjs"];
-const CALL = ["--call", "token = acquire(name, ttlMs); release(name, token)"];
-/** A busy run has at least this many runnable processes beside it. */
-const BUSY_PROCESSES = 4;
+const LOCK = ["--lock", "./test/fixtures/locks/changed-lock.mjs", "--call", "withLock(name, ttlMs, work)"];
 
 export interface PlannedRun {
   seed: number;
-  sleepMs: number;
-  isBusy: boolean;
+  /** A value of the lock's LOCK_CHANGE, or `none`. */
+  change: string;
+  machine: "idle" | "busy" | "one-core";
 }
 
 export interface StoredRun extends PlannedRun {
   report: string;
   exitCode: number | undefined;
   meanRunnable: number;
-  loadAverage: number;
 }
 
-/** Runs `harness lock` with its default options, and adds the run to the list in the folder. */
-export async function storeRun(planned: PlannedRun, folder: string, bin: string): Promise<StoredRun> {
-  const { seed, sleepMs, isBusy } = planned;
-  const out = join(folder, `sleep-${sleepMs}-seed-${seed}`);
+/** Between 11 and 17 runnable processes, changing every five seconds. */
+const changingLoad = (): number => 11 + ((3 * Math.floor(Date.now() / 5_000)) % 7);
+
+/** Runs `harness lock`, and adds the run to the list in the folder. */
+export async function storeRun(planned: PlannedRun, folder: string, bin: string, duration: string): Promise<void> {
+  const { seed, change, machine } = planned;
+  const out = join(folder, `${machine}-${change}-${seed}`);
   mkdirSync(folder, { recursive: true });
-  const load = keepLoaded(isBusy ? BUSY_PROCESSES : 0);
-  const args = [bin, "lock", ...LOCK, ...CALL, "--seed", String(seed), "--quiet", "--out", out];
-  const env = { SLEEP_BEFORE_ACQUIRE_MS: String(sleepMs) };
-  const { exitCode } = await execa(process.execPath, args, { env, reject: false }).finally(load.stop);
+  const load = keepLoaded(machine === "busy" ? changingLoad : 0);
+  const launcher = machine === "one-core" ? ["taskset", "-c", String(seed % availableParallelism())] : [];
+  const [file, ...args] = [...launcher, process.execPath, bin, "lock", ...LOCK, "--duration", duration];
+  const options = { env: { LOCK_CHANGE: change }, reject: false };
+  const { exitCode } = await execa(file, [...args, "--seed", String(seed), "--out", out], options).finally(load.stop);
   const report = realpathSync(join(out, "latest", "report.html"));
-  const run = { ...planned, report, exitCode, meanRunnable: load.meanRunnable(), loadAverage: loadavg()[0] ?? 0 };
-  appendFileSync(listOf(folder), `${JSON.stringify(run)}\n`);
-  return run;
+  appendFileSync(
+    listOf(folder),
+    `${JSON.stringify({ ...planned, report, exitCode, meanRunnable: load.meanRunnable() })}\n`,
+  );
 }
 
 /** The runs that the folder has already. */

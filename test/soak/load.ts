@@ -15,10 +15,10 @@ export interface Load {
 }
 
 /**
- * Keeps the machine at `target` runnable processes, whatever else runs on it: busy loops are added while there are fewer,
+ * Keeps the machine at `level` runnable processes, whatever else runs on it: busy loops are added while there are fewer,
  * and taken away while there are more. They have the priority of this process.
  */
-export function keepLoaded(target: number): Load {
+export function keepLoaded(level: number | (() => number)): Load {
   const loops: ChildProcess[] = [];
   let total = 0;
   let looks = 0;
@@ -29,6 +29,7 @@ export function keepLoaded(target: number): Load {
     recent += running;
     looks += 1;
     if (looks % LOOKS_BEFORE_CHANGE !== 0) return;
+    const target = typeof level === "number" ? level : level();
     const missing = Math.round(target - recent / LOOKS_BEFORE_CHANGE);
     recent = 0;
     const wanted = Math.min(target, Math.max(0, loops.length + missing));

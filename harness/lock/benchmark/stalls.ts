@@ -11,13 +11,15 @@ export interface Stall {
 const TICK_MS = 1;
 /** Node's timers count whole milliseconds, so a smaller delay occurs on an idle machine too. */
 const MIN_STALL_NS = 1.3e6;
-/** Stalls come in bursts, and the meter sees only those on its own core. So nearby calls count as disturbed too. */
+/** The meter sees only the stalls of its own core, so nearby calls count as disturbed too. */
 const MARGIN_NS = 10e6;
+/** If one stall follows another within this time, the machine was busy between them too. */
+const BURST_GAP_NS = 100e6;
 /** A stall that is shorter than this share of a typical acquire makes no difference to it. */
 const NEGLIGIBLE_SHARE = 0.1;
 /** A cycle that used a processor for less than this share of its time was waiting, and not computing. */
 const BUSY_SHARE = 0.4;
-/** If a lock caused stalls in more cycles than this, their margins would cover nearly all samples, and nothing would be filtered. */
+/** If a lock caused stalls in more cycles than this, they would cover nearly all samples, and nothing would be filtered. */
 const MAX_TAIL_SHARE = 0.15;
 
 /** Records stalls until `stop`. It runs in the orchestrator, which is otherwise idle, and uses neither the lock nor its Redis. */
@@ -42,11 +44,17 @@ export function selectUndisturbed(cycles: readonly TimedCycle[], stalls: readonl
     quantile(sorted(cycles.flatMap((cycle) => read(cycle) ?? [])), 0.5) ?? 0;
   const [acquireNs, releaseNs] = [median((one) => one.acquireNs), median((one) => one.releaseNs)];
   const usualBusyNs = median(busyNsOf);
-  const slow = cycles.filter((cycle) => busyNsOf(cycle) > Math.max(usualBusyNs + MIN_STALL_NS, BUSY_SHARE * callsNsOf(cycle)));
+  const slow = cycles.filter(
+    (cycle) => busyNsOf(cycle) > Math.max(usualBusyNs + MIN_STALL_NS, BUSY_SHARE * callsNsOf(cycle)),
+  );
   const busy = slow.length <= MAX_TAIL_SHARE * cycles.length ? slow : [];
   const ofMachine = stalls
     .filter(({ startNs, endNs }) => endNs - startNs > NEGLIGIBLE_SHARE * acquireNs)
-    .filter(({ startNs }) => !busy.some(({ calledNs = 0, endedNs = 0 }) => calledNs <= startNs && startNs < endedNs));
+    .filter(({ startNs }) => !busy.some(({ calledNs = 0, endedNs = 0 }) => calledNs <= startNs && startNs < endedNs))
+    .map((stall, index, all): Stall => {
+      const next = all[index + 1];
+      return next && next.startNs - stall.endNs < BURST_GAP_NS ? { ...stall, endNs: next.startNs } : stall;
+    });
   return cycles.filter(({ dueNs, calledNs = dueNs }) =>
     ofMachine.every(
       ({ startNs, endNs }) => endNs < calledNs - MARGIN_NS || startNs > calledNs + acquireNs + releaseNs + MARGIN_NS,

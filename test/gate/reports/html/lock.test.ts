@@ -39,16 +39,6 @@ describe("the HTML report of a lock run", () => {
     expect(page.indexOf(`is-${status}"`)).toBeLessThan(page.indexOf("<section"));
   });
 
-  it("shows the article's figures beside the article's own experiment, and nowhere else", () => {
-    const own = lockResult();
-    const page = reported("html", own).replaceAll("\u00a0", " ");
-    for (const text of ["11.7% → 0 in 72 h", "~0.6 ms", "~2.1 ms", "1,200 → 1,180", "it is 140 a minute"]) {
-      expect(page).toContain(text);
-    }
-    expect(reported("html", { ...own, config: { ...own.config, ttl: "1s" } })).not.toContain("published figures");
-    expect(reported("html", { ...own, config: { ...own.config, jitter: "50ms" } })).not.toContain("published figures");
-  });
-
   it("draws lanes and lists the evidence of a finding", () => {
     const page = reported("html", failed());
     expect(page).toContain("two holders at once: 1.5 s");

@@ -1,7 +1,12 @@
 import { describe, expect, it } from "vitest";
 import type { CompareResult } from "../../../../harness/results/compare-schema.ts";
-import { changeRows, compareHeadline, settleSentence, sideNames } from "../../../../reports/summary/compare.ts";
-import { brokenComparison, regressedComparison, storedComparison } from "../../../fixtures/results/compare-result.ts";
+import { compareHeadline, settleSentence, sideNames } from "../../../../reports/summary/compare.ts";
+import {
+  brokenComparison,
+  changeRows,
+  regressedComparison,
+  storedComparison,
+} from "../../../fixtures/results/compare-result.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 
 const empty = (status: CompareResult["status"]): CompareResult => ({
@@ -68,23 +73,24 @@ describe("the sides of a comparison", () => {
 });
 
 describe("the changes of a comparison", () => {
-  it("stand in one list, worst first, with their limits", () => {
+  it("stand in one list, worst first, each with its interval and verdict", () => {
     const rows = changeRows(regressedComparison());
     expect(rows[0]).toMatchObject({
       word: "Worse",
-      what: expect.stringMatching(/^acquire p50; also acquire p90, /),
+      what: "acquire p50",
       tone: "bad",
     });
-    expect(rows[0]?.limit).toMatch(/\d%$/);
-    expect(rows.filter(({ word }) => word === "Worse")).toHaveLength(1);
+    expect(rows[0]?.change).toMatch(/% \(.* to .*%\)$/);
     expect(rows.at(-1)?.word).toBe("Same");
-    expect(changeRows(brokenComparison())[0]).toMatchObject({ word: "New failure", limit: "none" });
+    expect(changeRows(brokenComparison())[0]).toMatchObject({ word: "New failure" });
   });
 
   it("of a sweep have a row for each step", () => {
     const { metrics, ...result } = regressedComparison();
     const steps = ["1 key", "8 keys"].flatMap((step) => metrics.map((metric) => ({ ...metric, step })));
-    expect(changeRows({ ...result, metrics: steps }).filter(({ word }) => word === "Worse")).toHaveLength(2);
+    expect(changeRows({ ...result, metrics: steps }).filter(({ word }) => word === "Worse")).toHaveLength(
+      2 * metrics.filter(({ verdict }) => verdict === "regressed").length,
+    );
   });
 
   it("that are unclear say how many pairs would settle them", () => {
@@ -123,8 +129,8 @@ describe("a comparison without a clear result", () => {
   it("shows no medians that contradict the change within the pairs", () => {
     const { metrics, ...rest } = { ...unclear(), correctness: [] };
     const values = (effect: number) =>
-      changeRows({ ...rest, metrics: [{ ...metrics[0]!, base: 25, head: 24, effect }] })[0]?.values;
+      changeRows({ ...rest, metrics: [{ ...metrics[0]!, base: 25, head: 24, effect }] })[0]?.head;
     expect(values(0.058)).toBe("");
-    expect(values(-0.04)).toContain("→");
+    expect(values(-0.04)).toContain("24");
   });
 });

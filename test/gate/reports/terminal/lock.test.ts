@@ -44,8 +44,10 @@ describe("the terminal report of a lock run", () => {
   it("shows the whole first screen of a run that passed in a window of 100 by 20", () => {
     const lines = reported("terminal", passedLock(), { width: 100 }).split("\n");
     expect(lines.length).toBeLessThanOrEqual(20);
-    expect(lines).toContainEqual(expect.stringMatching(/^Acquire outside pauses p50 \/ p90 +– +[\d.]+ \/ [\d.]+ ms$/));
-    expect(lines).toContainEqual(expect.stringMatching(/^Peak jobs\/s +9,800 +7,100$/));
+    expect(lines).toContainEqual(
+      expect.stringMatching(/^\s+Acquire outside pauses p50 \/ p90 +– +[\d.]+ \/ [\d.]+ ms$/),
+    );
+    expect(lines).toContainEqual(expect.stringMatching(/^\s+Peak jobs\/s +9,800 +7,100$/));
     expect(lines.join("\n")).not.toMatch(/✗|Fix/);
   });
 

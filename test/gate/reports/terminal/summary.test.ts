@@ -29,6 +29,6 @@ test.each(
 test("the fuzzer's speed is shown, and affects the verdict only on request", () => {
   const compare = (options) => compared(atSpeed(1_000), atSpeed(100), { strict: true, ...options });
   for (const paired of [true, false])
-    expect(terminal.onResult(compare({ paired }), context).stdout).toMatch(/100 schedules\/s +not tested\n\nPASSED/);
+    expect(terminal.onResult(compare({ paired }), context).stdout).toMatch(/100 schedules\/s +Not tested\n\nPASSED/);
   expect(compare({ thresholds: { schedules: 0.05 } }).status).toBe("failed");
 });

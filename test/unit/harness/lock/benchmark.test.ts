@@ -62,7 +62,7 @@ describe("latency", () => {
   }
 
   test("requests that were due during a stall count their wait", async () => {
-    const { count, p50Ms } = summariseFromSchedule(await callThroughStall(1e9));
+    const { count, p50Ms } = summariseFromSchedule(await callThroughStall(1e9), 10).acquire;
     expect([count, p50Ms]).toEqual([10, expect.closeTo(150, 0)]);
   });
 
@@ -91,5 +91,6 @@ describe("latency", () => {
   test("a refusal is not a fast acquire", async () => {
     const cycles = await callThroughStall(0, { outcome: "refused" });
     expect(summariseCycles(cycles, 100)).toMatchObject({ notGranted: 1, acquire: { count: 0 } });
+    expect(summariseFromSchedule(cycles, 10)).toMatchObject({ errors: 1, unfinished: 9, acquire: { count: 0 } });
   });
 });

@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
-import { changeRows } from "../../../../reports/summary/compare.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
-import { compared } from "../../../fixtures/results/compare-result.ts";
+import { changeRows, compared } from "../../../fixtures/results/compare-result.ts";
 import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
 
 const words = (base, head) =>

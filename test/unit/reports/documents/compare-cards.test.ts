@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { compareDocument } from "../../../../reports/documents/compare.ts";
-import { firstFigures } from "../../../../reports/documents/lock-first-figures.ts";
+import { comparisonTable } from "../../../../reports/documents/lock-tables.ts";
 import { htmlReporter } from "../../../../reports/html/page.ts";
 import { binLatencies } from "../../../../reports/summary/histogram.ts";
 import { describeThroughputChange, summariseThroughput } from "../../../../reports/summary/throughput.ts";
@@ -38,16 +38,16 @@ test("no legend is a path, no axis repeats a label, and a name keeps its comma",
   expect(page).toContain('<span class="whole">set-nx,</span>');
 });
 
-test("the terminal has the same figures as a table", () => {
-  const { rows } = compareDocument(slower).evidence[0].instead.table;
+test("Markdown has the same figures as a table", () => {
+  const { rows } = compareDocument(slower).evidence[0].instead.blocks[0].table;
   expect(rows).toContainEqual(["Acquire p50", "0.44 ms (1.1 ×)", "2.44 ms (6.2 ×)"]);
-  expect(rows).toContainEqual(["Jobs/s at full load", "3,800", "3,800"]);
+  expect(rows).toContainEqual(["Peak jobs/s", "3,800", "3,800"]);
 });
 
 test("the report of a run has acquire and release as multiples of a round trip, if it has references", () => {
   const cellOf = (hasReference) =>
-    firstFigures(referencedLockResult({ hasReference }))
-      .rows.find(([label]) => label.includes("round trips"))
+    comparisonTable(referencedLockResult({ hasReference }))
+      .rows.find(([label]) => label.text.includes("as multiples"))
       ?.at(-1);
   expect([cellOf(true)?.text, cellOf(false)]).toEqual(["1.1 × / 1.3 ×", undefined]);
 });

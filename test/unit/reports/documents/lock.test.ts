@@ -12,16 +12,14 @@ const tonesOf = (cells: ReturnType<typeof row>) =>
   cells?.slice(0, 3).map((cell) => (typeof cell === "object" ? cell.tone : undefined));
 
 describe("the table without / with lock", () => {
-  it("has one column an arm and the article's figures beside them", () => {
+  it("has a column for each arm", () => {
     const { head, rows } = comparisonTable(lockResult());
-    expect(head.map(cellText)).toEqual(["Measure", "none-literal", "none", "set-nx", "without → with"]);
-    expect(rows.every(({ length }) => length === 5)).toBe(true);
-    expect(cellText(row("Ran twice or more")?.at(-1))).toBe("11.7% → 0 in 72 h");
-    expect(cellText(row("Done before the load ended, jobs/min")?.at(-1))).toBe("1,200 → 1,180 (−1.7%)");
+    expect(head.map(cellText)).toEqual(["In the rounds", "none-literal", "none", "set-nx"]);
+    expect(rows.every(({ length }) => length === 4)).toBe(true);
   });
 
   it("marks duplicates of a lock arm as bad, those of a control not", () => {
-    expect(tonesOf(row("Ran twice or more", lockResult({ lockDuplicates: 1 })))).toEqual(["plain", "plain", "bad"]);
+    expect(tonesOf(row("Duplicate jobs", lockResult({ lockDuplicates: 1 })))).toEqual(["plain", "plain", "bad"]);
   });
 
   it("does not mark duplicates that any lock has", () => {
@@ -29,7 +27,7 @@ describe("the table without / with lock", () => {
     const lock = result.arms.find(({ role }) => role === "lock");
     if (lock === undefined) throw new Error("no lock arm");
     lock.jobs.inherentDuplicates = lock.jobs.duplicated;
-    expect(tonesOf(row("Ran twice or more", result))).toEqual(["plain", "plain", "plain"]);
+    expect(tonesOf(row("Duplicate jobs", result))).toEqual(["plain", "plain", "plain"]);
     expect(row("that no lock prevents", result)).toBeDefined();
   });
 

@@ -86,7 +86,7 @@ test("a long pause makes the rounds longer, and the worker still stops after it"
     { name: "redis-pause", trigger: { atMs: 400 }, forMs: 20_000 },
     { name: "worker-stop", trigger: { atMs: 20_550 }, forMs: 2_400 },
   ]);
-  await expect(request({ pause: ["20s"], duration: ["15s"] })).rejects.toThrow("that fits 3 rounds is 66s");
+  await expect(request({ pause: ["20s"], duration: ["15s"] })).rejects.toThrow("that fits one round is 22s");
 });
 
 test("a size changes a profile that stands among other faults", async () => {
@@ -103,4 +103,24 @@ test.each([
   [{ pause: ["1s"], sweep: ["rate"] }, "--sweep measures only performance, without faults: remove either --pause"],
 ])("a size beside faults that it cannot change is refused: %j", async (flags, way) => {
   await expect(request(flags)).rejects.toThrow(way);
+});
+
+test.each([
+  [{ duration: ["12s"] }, 3, 4_000, 2_000, /^$/],
+  [{ duration: ["10s"] }, 2, 5_000, 2_000, /2 rounds instead of 3/],
+  [{ rounds: ["5"] }, 5, 5_000, 2_000, /--duration 25s/],
+  [{ duration: ["15s"], pause: ["5s"] }, 2, 7_500, 5_000, /2 rounds instead of 3/],
+  [{ duration: ["10s"], rounds: ["5"] }, 5, 2_000, 800, /pauses are shortened/],
+  [{ duration: ["1s"] }, 1, 1_000, 400, /1 round instead of 3.*pauses are shortened/],
+])("%j gives %d rounds of %d ms with a pause of %d ms", async (flags, rounds, roundMs, pauseMs, note) => {
+  const { plan, adjustments } = await request(flags);
+  const pause = plan.rounds[0].faults.find(({ name }) => name === "redis-pause");
+  expect([plan.rounds.length, plan.roundMs, pause.forMs]).toEqual([rounds, roundMs, pauseMs]);
+  expect(adjustments.join(" ")).toMatch(note);
+});
+
+test("a user's server is saturated only with their consent", async () => {
+  const redis = ["redis://127.0.0.1:1"];
+  expect((await request({ redis })).benchmarks).toEqual(["latency"]);
+  expect((await request({ redis, allowSaturation: ["true"] })).benchmarks).toEqual(["latency", "throughput"]);
 });

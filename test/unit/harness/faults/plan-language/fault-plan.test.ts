@@ -359,7 +359,7 @@ describe("bad plans are refused, pointing at the piece", () => {
     expect(messageOf("redis-pause(every=30s, for=2s)")).toContain("fits 3 rounds is 96s");
     expect(messageOf("worker-stop(on=grant, after=1s, for=20s)")).toContain("it needs 21s");
     expect(messageOf("worker-kill(at=20s)")).toContain("does not fit into a round of 20s");
-    expect(messageOf("article", { roundMs: 3_000 })).toContain("The shortest --duration that fits 3 rounds is 12s.");
+    expect(messageOf("article", { roundMs: 300 })).toContain("The shortest --duration that fits 3 rounds is 3s.");
   });
 
   test("overlaps: same fault, same target, intersecting windows", () => {

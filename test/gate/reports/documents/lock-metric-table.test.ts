@@ -1,12 +1,15 @@
 import { expect, test } from "vitest";
+import { histogramLog } from "../../../../harness/results/histogram-log.ts";
 import { summariseLatencies } from "../../../../harness/statistics/histogram.ts";
 import { cellText } from "../../../../reports/document.ts";
 import { lockDocument } from "../../../../reports/documents/lock.ts";
 import { writeHistogram } from "../../../../reports/summary/histogram.ts";
 import { describeConditions, describeTtl } from "../../../../reports/summary/injected.ts";
+import { reported } from "../../../fixtures/results/context.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
+import { meteredResult } from "../../../fixtures/results/metered-result.ts";
 
-const labelsOf = (table) => table.rows.map(([label]) => label.trim());
+const labelsOf = (table) => table.rows.map(([label]) => cellText(label).trim());
 
 function measured() {
   const slices = { withLock: [700, 900], withoutLock: [1_000, 1_000] };
@@ -21,7 +24,7 @@ test("duplicates, a histogram and one throughput with its interval come first, w
   const { figures } = lockDocument(measured());
   expect(figures.head).toEqual(["", "no lock", "set-nx"]);
   const rows = figures.rows.map((row) => row.map((cell) => cellText(cell).trim()));
-  expect(rows[0]).toEqual([
+  expect(rows[1]).toEqual([
     "Duplicate jobs",
     expect.stringMatching(/^\d+ of \d+ \(.*%\)$/),
     expect.stringMatching(/^0 of \d+$/),
@@ -35,23 +38,47 @@ test("duplicates, a histogram and one throughput with its interval come first, w
   expect(rows).toContainEqual(["change with the lock", "–", "−20% (95% CI −100 to +107)"]);
 });
 
-test("the table of the page has no figure that its charts have", () => {
-  const { picture, otherFigures } = lockDocument(measured()).charts;
-  expect(picture().text).toMatch(/Duplicate jobs.*Acquire outside pauses.*p50.*p90.*Peak jobs\/s.*−20%/s);
-  expect(labelsOf(otherFigures).join("\n")).not.toMatch(/Duplicate jobs|outside pauses|histogram|Peak|change/);
-  expect(labelsOf(otherFigures)).toContain("Lost jobs");
+test("each figure stands under the conditions of its own phase", () => {
+  expect(labelsOf(lockDocument(meteredResult()).figures).filter((label) => !label.startsWith("histogram"))).toEqual([
+    expect.stringMatching(/^With 1.5 ms jitter.*Redis pause/),
+    "Duplicate jobs",
+    "Lost jobs",
+    "Jobs/min",
+    expect.stringMatching(/^On free keys, .*5.0% of calls set aside/),
+    "Acquire p50 / p99",
+    "On free keys, with a 2 s Redis pause",
+    "Acquire across the pause p50 / max",
+    "At saturation, with empty jobs and no faults",
+    "Peak jobs/s",
+    "change with the lock",
+  ]);
+  expect(labelsOf(lockDocument(meteredResult({ pauseErrors: 3 })).figures)).toContain("Failed acquires");
+});
+
+test("one label has one value, and the histogram log has the first screen's histogram", () => {
+  const result = meteredResult();
+  expect(new Set(reported("markdown", result).match(/^\|\s*Acquire p50.*/gm)).size).toBe(1);
+  const line = histogramLog.write(result).match(/^Tag=set-nx\/acquire_benchmark,.*/m)[0];
+  expect(line.split(",").at(-1)).toBe(result.latency[0].acquire.hdr);
+});
+
+test("unfiltered latencies come with a warning, and a missing peak with its option", () => {
+  expect(lockDocument(meteredResult()).warnings).toEqual([]);
+  expect(lockDocument(meteredResult({ disturbedShare: 0.9 })).warnings).toEqual([expect.stringContaining("90.0%")]);
+  expect(reported("terminal", { ...meteredResult(), topology: "external", fullLoad: undefined })).toContain(
+    "--allow-saturation",
+  );
 });
 
 test.each([
-  ["lock", 17, "Acquire just after pauses p50 / max", true],
-  ["lock", 2_010, "Acquire in and after pauses p50 / max", false],
-  ["own", 17, "Acquire in and after pauses p50 / max", false],
-])("with the queue on %s and a slowest call of %d ms, the row is: %s", (queueOn, slowestMs, label, saysSo) => {
+  ["lock", 17, true],
+  ["lock", 2_010, false],
+  ["own", 17, false],
+])("with the queue on %s and a slowest call of %d ms, no call overlapped a pause: %s", (queueOn, slowestMs, saysSo) => {
   const result = lockResult();
   result.config = { ...result.config, queueOn };
   result.arms.at(-1).acquireInBursts = summariseLatencies([...Array(200).fill(5e6), slowestMs * 1e6]);
-  const { figures, figureNotes } = lockDocument(result);
-  expect(labelsOf(figures)).toContain(label);
+  const { figureNotes } = lockDocument(result);
   expect(figureNotes.some((note) => note.startsWith("No lock request overlapped a pause"))).toBe(saysSo);
 });
 
@@ -65,16 +92,20 @@ test("the conditions have the faults that happened, each kind once, and the leas
   const fault = (name, more = {}) => ({ ...result.faults[0], name, params: {}, healedAtMs: null, ...more });
   const describe = (...faults) => describeConditions({ ...result, faults });
   expect(describeConditions(result)).toBe(
-    "Faults: 1.5 ms jitter (p99), 2 s Redis pause, 2.2 s worker pause, +1 min clock offset",
+    "With 1.5 ms jitter (p99), 2 s Redis pause, 2.2 s worker pause, +1 min clock offset",
   );
-  expect(describe(fault("worker-kill", { injectedAtMs: null }), fault("failover"))).toBe("Faults: none");
+  expect(describe(fault("worker-kill", { injectedAtMs: null }), fault("failover"))).toBe("With no faults");
   expect(
     describe(...[300, 100, 200].map((plannedForMs) => fault("partition", { plannedForMs })), fault("worker-kill")),
-  ).toBe("Faults: 100 ms to 300 ms partition, worker-kill");
+  ).toBe("With 100 ms to 300 ms partition, worker-kill");
   expect(describe(...Array.from({ length: 60 }, (_, index) => fault(`f${index}`)))).toContain("f5 and 54 more");
   expect(describeTtl(result)).toBe("TTL 15 s");
   result.arms.at(-1).ttlMs = 2_000;
   expect(describeTtl(result)).toBe("TTL 2 s");
+  result.arms.at(-1).givenTtlMs = 250;
+  expect(describeTtl(result)).toBe("TTL 250 ms");
+  result.arms.at(-1).givenTtlMs = null;
+  expect(describeTtl(result)).toBeUndefined();
 });
 
 test.each([

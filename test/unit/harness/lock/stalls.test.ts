@@ -1,0 +1,47 @@
+import { expect, test } from "vitest";
+import { needsMoreSamples, summariseCycles } from "../../../../harness/lock/benchmark/latency.ts";
+import { selectUndisturbed } from "../../../../harness/lock/benchmark/stalls.ts";
+
+const cycleAt = (atMs, tookMs = 1, cpuMs = 0.5) => ({
+  dueNs: atMs * 1e6,
+  calledNs: atMs * 1e6,
+  endedNs: (atMs + tookMs + 1) * 1e6,
+  acquireNs: tookMs * 1e6,
+  releaseNs: 1e6,
+  ...(cpuMs !== null && { cpuNs: cpuMs * 1e6 }),
+});
+const usual = Array.from({ length: 1_200 }, (_, index) => cycleAt(3 * index));
+const stallAt = (atMs, forMs = 4) => ({ startNs: atMs * 1e6, endNs: (atMs + forMs) * 1e6 });
+
+test.each([
+  ["waited during a stall", cycleAt(1_000, 6), [stallAt(1_001)], false],
+  ["computed, and so may have caused the stall", cycleAt(1_000, 6, 5.5), [stallAt(1_001)], true],
+  ["has no known processor time", cycleAt(1_000, 6, null), [stallAt(1_001)], true],
+  ["computed after the stall had begun", cycleAt(1_000, 6, 5.5), [stallAt(999)], false],
+  ["slept long enough to overlap a later stall", cycleAt(1_000, 500), [stallAt(1_100)], true],
+  ["began 1 ms after a stall", cycleAt(1_000), [stallAt(995)], false],
+  ["lay between two stalls of a burst", cycleAt(1_000), [stallAt(970), stallAt(1_030)], false],
+  ["lay between two distant stalls", cycleAt(1_000), [stallAt(500), stallAt(1_500)], true],
+])("a call that %s", (_, cycle, stalls, isKept) => {
+  expect(selectUndisturbed([...usual, cycle], stalls).includes(cycle)).toBe(isKept);
+});
+
+test.each([
+  [0, 1_250, true],
+  [1_500, 5_000, false],
+  [700, 5_000, true],
+  [70, 5_000, false],
+  [1_100, 12_500, false],
+])("with %d undisturbed samples after %d ms, the measurement continues: %s", (samples, ms, expected) => {
+  expect(needsMoreSamples(samples, ms, 1)).toBe(expected);
+});
+
+test.each([
+  [1_100, true, 1_100],
+  [110, false, 1_200],
+])("%d undisturbed samples of 1,200 are enough: %s", (kept, isFiltered, count) => {
+  expect(summariseCycles(usual, 4_000, usual.slice(0, kept))).toMatchObject({
+    acquire: { count },
+    stalls: { isFiltered, unfiltered: { count: 1_200 } },
+  });
+});
