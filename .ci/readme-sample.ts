@@ -4,8 +4,12 @@ import { missingFrom } from "../test/documentation/page.ts";
 
 const sample = /^```text\n(.+?)^```$/ms.exec(readFileSync("README.md", "utf8"))![1]!;
 const output = readFileSync(process.argv[2]!, "utf8");
-// Timing decides the histogram's bars, and the signs of the throughput interval.
-const withoutTiming = (text: string) => text.replace(/[·▁-█]+/g, "▁").replace(/[−+](?=\d)/g, "");
+// Timing decides the histogram's bars, the units of times, the signs of the throughput interval, and whether calls are set aside.
+const withoutTiming = (text: string) =>
+  text
+    .replace(/(?<=\d) m?s\b| \([^(]* set aside .*\)/g, "")
+    .replace(/[·▁-█]+/g, "▁")
+    .replace(/[−+](?=\d)/g, "");
 const missing = missingFrom(withoutTiming(output), withoutTiming(sample));
 if (missing.length > 0) {
   console.error(`harness lock no longer prints these lines of README.md:\n${missing.join("\n")}`);

@@ -47,7 +47,7 @@ interface ReferencedFigure {
   metric: string;
   name: string;
   isThroughput: boolean;
-  /** As a factor, about the square of the worst that pairs of unchanged code showed in `npm run soak -- compare`. */
+  /** As a factor, about the square of the worst that pairs of unchanged code showed. */
   threshold: number;
   /** Whether this many samples, over all of the base's readings, are enough. */
   isEnough(count: number): boolean;

@@ -39,7 +39,7 @@ export const mainJob: Benchmark = {
     const againstBase = [
       compare("wall time", own.seconds, "the base", base.seconds, "s", 0.65),
       compare("processor time", own.cpuSeconds, "the base", base.cpuSeconds, "s", 0.5),
-      compare("peak memory", own.peakMb, "the base", base.peakMb, "MB", 0.5),
+      compare("peak memory (RSS)", own.peakMb, "the base", base.peakMb, "MB", 0.5),
       compare("wall time with --duration 5s", short.seconds, "the base's default", base.seconds, "s", 0.3),
     ];
     return [

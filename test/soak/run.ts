@@ -16,7 +16,7 @@
 // npm run soak -- depth [PAIR ...] [--seeds N] [--bin PATH] [--fixed] [--schedules N] [--shards N]
 // npm run soak -- node-tests [WORD ...] [--from CHECKOUT]
 // npm run soak -- schedulers [NAME ...]
-// npm run soak -- compare [--unchanged N] [--slower N] [--sleep MS] [--seed N] [--out FOLDER] [--bin PATH]
+// npm run soak -- compare [--only PATTERN] [--duration TIME] [--seed N] [--out FOLDER] [--bin PATH]
 // Long runs that look for what a test cannot: each file says what. All end with 1 when something is wrong.
 import { soakAccused } from "./accused.ts";
 import { soakAgree } from "./agree.ts";

@@ -13,7 +13,7 @@ test.each([
   [{ machine: 0.1 }, []],
   [{ machine: 10 }, []],
   [{ slower: 1.015 }, []],
-  [{ slower: 1.3 }, ["acquire.p50", "acquire.p90"]],
+  [{ slower: 1.3 }, ["acquire.p50", "acquire.p90", "acquire.p99"]],
   [{ slower: 1.3, cores: 1 }, []],
   [{ slower: 2.5, cores: 1 }, ["acquire.p50", "acquire.p90", "acquire.p99"]],
   [{ tailMs: 0.5 }, []],
