@@ -103,5 +103,5 @@ export interface Scenario {
   weight?: number;
 }
 
-/** How long a trial's outage waits for the client to give up. PHP's read timeout and the retries of redis-py 8 take about 60 s. */
+/** How long an outage waits for the client to give up. PHP's read timeout and the retries of redis-py 8 take about 60 s. */
 export const LONGEST_OUTAGE_MS = 75_000;

@@ -6,6 +6,7 @@ import { loadStartNs } from "../history/fault-windows.ts";
 import type { FaultRecord, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
 import { unreached } from "./checks/as-planned.ts";
+import { jobs } from "./checks/jobs.ts";
 import { lockRoundOf } from "./checks/round.ts";
 import { type InconclusiveReason, judgeLock, type LockCheckResults } from "./judge.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
@@ -59,7 +60,10 @@ function judgeTrial(
     { plan, armRounds: [armRound] },
     { ...options, scenario: { ...options.scenario, reach }, defect: defect?.tag },
   );
-  const { findings, limits, doubts } = judgement;
+  const { findings, limits } = judgement;
+  // A trial's load only creates its situation. A lock that polls, or has a long TTL of its own, need not get through the rest of it.
+  const unfinished = jobs.doubts!(lockRoundOf(armRound, plan));
+  const doubts = judgement.doubts.filter(({ message }) => !unfinished.includes(message));
   const round = lockRoundOf(armRound, plan);
   const faults = faultRecordsOf([armRound], plan);
   const doubt =

@@ -195,7 +195,7 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
 
 /** These notes label events in the page's picture. In a list, the event's own line says the same. */
 const RESTATES_EVENT =
-  /^worker \d+( (asks for|is granted) \S+| ends its hold \(release\)| holds the lock from here|'s key is expired)$/;
+  /^worker \d+( (asks for|is granted) \S+| ends its hold \(release\)| holds the lock from here|'s key is expired)$|^(a fault begins|and it is granted)$/;
 
 /** The steps of an example, or the events of the first finding in order. They are indented by four spaces. */
 export function proofLines(

@@ -115,10 +115,9 @@ test("a WATCH that two jobs of one worker share is found by an aimed schedule", 
   );
 });
 
-test("a timer that outlives a failed release is one defect, and a renewal that races with the expiry needs exact timing", async () => {
+test("a timer that outlives a failed release is one defect, and renewing after half of the TTL is none", async () => {
   expect(await aimedDefects("leaks-its-timer.ts")).toMatchObject([
     { tag: "orphan lock: renewed after a failed release", needsExactTiming: false },
-    { tag: "exclusion: broken promise", needsExactTiming: true },
   ]);
 });
 

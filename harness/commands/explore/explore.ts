@@ -238,10 +238,10 @@ export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
   const ranked = gravestFirst(defects.map(({ findings }) => findings[0]!));
   const group = ({ inherent, findings }: Defect) =>
     inherent ? 2 : findings.some(({ diagnosis }) => diagnosis) ? 0 : 1;
-  const rank = (defect: Defect) =>
-    ranked.indexOf(defect.findings[0]!) +
-    (3 * group(defect) + Math.sign(defect.schedule.faults.length) + Number(isUncertain(defect))) * ranked.length;
-  return defects.toSorted((a, b) => rank(a) - rank(b));
+  const setup = (defect: Defect) =>
+    Math.sign(stepsOf(defect.schedule).length) + Math.sign(defect.schedule.faults.length) + Number(isUncertain(defect));
+  const rank = ({ findings }: Defect) => ranked.indexOf(findings[0]!);
+  return defects.toSorted((a, b) => group(a) - group(b) || setup(a) - setup(b) || rank(a) - rank(b));
 }
 
 /** Writes the files of all defects. The one that a test asks for has the number 1, or else the gravest one. */

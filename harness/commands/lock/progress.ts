@@ -90,6 +90,7 @@ export function nameOfTurn(
     return `round ${round}${of}, ${role === "lock" ? title.name : title.role}`;
   }
   if (trial?.isRepeat) return `repeating the trial ${trial.scenario}, ${arm}`;
+  if (trial?.replacesSearch) return `trial ${trial.scenario}, ${arm}`;
   const index = trials.findIndex(({ plan }) => plan.rounds[0]?.round === round);
   if (index < 0) return `replaying a defect found in virtual time, ${arm}`;
   return `trial ${index + 1} of ${trials.length} (${trials[index]!.scenario}), ${arm}`;

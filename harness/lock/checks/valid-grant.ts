@@ -115,7 +115,7 @@ function missingKey(round: LockRound, hold: Hold): Case | undefined {
     .find(({ detail }) => detail.worker === execution.worker && keyChangeOf(detail).kind === "write");
   const [fault] = round.faultsDuring(asking, execution.worker);
   const ignoresReply = () => {
-    const fix = "Grant the lock only if Redis answers OK.";
+    const fix = `Grant the lock only if Redis answers OK.${fault ? " After an error or a timeout, skip the job or rethrow." : ""}`;
     if (sent && nodes === 1) return proven(`${commandOf(sent)} wrote nothing, and the lock was granted anyway.`, fix);
     return fault && likely("The lock treats a Redis error as a success.", fix);
   };

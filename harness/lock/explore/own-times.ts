@@ -1,10 +1,11 @@
 // A lock may have times of its own that outlast every other schedule: a lease of 30 s, or a waiter that gives up after 5 s.
+import { LONGEST_OUTAGE_MS } from "../../contracts/scenario.ts";
 import { duration } from "../../core/words.ts";
 import { isUnsuccessful } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
 import type { LockRound } from "../checks/round.ts";
 import { askingDuring } from "../checks/trace.ts";
-import { at } from "./faults.ts";
+import { at, nthCommand } from "./faults.ts";
 import type { Player } from "./play.ts";
 import { jobAt, LONGEST_WAIT_MS, PAST_LEASE_MS, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
@@ -71,9 +72,20 @@ function withWaiter(holdMs: number, lateAtMs?: number): Schedule {
   return { workers: jobs.length, ttlMs: roundMs, roundMs, visibilityMs: roundMs, jobs, faults: [], seed: 0 };
 }
 
+/** What a lock does with a connection error shows only after its client's last retry. The first job reveals the lock's key. */
+const LONG_OUTAGE: Schedule = {
+  workers: 1,
+  jobs: [jobAt(0, 50), jobAt(500, 50, "k2")],
+  faults: [{ name: "redis-kill", forMs: LONGEST_OUTAGE_MS, when: at(300) }],
+  visibilityMs: LONGEST_OUTAGE_MS,
+  judgesOnlyGrants: true,
+  seed: 0,
+};
+
 /** @param holder the worker that gets the first job of `usual` */
 export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule): Generator<Schedule> {
   const { leaseMs, longestWaitMs, wait } = times;
+  yield LONG_OUTAGE;
   if (wait?.hasGivenUp) {
     // The key is freed after the waiter has given up. A third job asks when a forgotten try has had the time to take it.
     const holdMs = RIVAL_AT_MS + Math.ceil(1.1 * wait.forMs) + TTL_MS;
@@ -89,7 +101,11 @@ export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule):
   if (leaseMs <= LONGEST_RENEWED_MS && usual.renewEveryMs === undefined) {
     // Only a job that outlasts the lease shows the renewals.
     const forMs = Math.ceil(2.1 * leaseMs);
-    yield { ...usual, workers: 1, jobs: [jobAt(0, forMs)], visibilityMs: forMs + ROUND_MS, roundMs: forMs };
+    const long = { ...usual, workers: 1, jobs: [jobAt(0, forMs)], visibilityMs: forMs + ROUND_MS, roundMs: forMs };
+    yield long;
+    // The first renewal gets an error.
+    const command = nthCommand(1, "EVAL|PEXPIRE|EXPIRE|SET", RIVAL_AT_MS);
+    yield { ...long, faults: [{ name: "error-reply", worker: 1, forMs: leaseMs, command }] };
   }
 }
 

@@ -11,6 +11,7 @@ import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import type { Property } from "../../verdict/property.ts";
 import { callIn } from "../call/call.ts";
 import { type LockRound, lockRoundOf } from "../checks/round.ts";
+import { validGrant } from "../checks/valid-grant.ts";
 import { hostNameOf } from "../host-name.ts";
 import { judgeLock } from "../judge.ts";
 import { loadChecks } from "../own-checks.ts";
@@ -123,7 +124,7 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     await checks;
     const { areTimersExact } = schedule;
     // The code of a shipped lock is bundled with that of the workers, so its timers cannot be told from theirs.
-    const timers = subject.lock.family === "own" ? new TimerMonitor() : undefined;
+    const timers = subject.lock.family === "own" && !schedule.judgesOnlyGrants ? new TimerMonitor() : undefined;
     const onWorld = (world: VirtualWorld) => {
       calls?.watch(world);
       timers?.watch(world);
@@ -140,11 +141,12 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     );
     const { properties, leftOut, warnings, broke } = judged;
     const round = lockRoundOf(armRounds[0]!, plan);
+    const counts = (property: string | undefined) => !schedule.judgesOnlyGrants || property === validGrant.property;
     return {
       round,
-      findings: [...findings, ...limits],
-      warnings,
-      properties,
+      findings: [...findings, ...limits].filter(({ property }) => counts(property)),
+      warnings: warnings.filter(({ property }) => counts(property)),
+      properties: properties.filter(({ name }) => counts(name)),
       leftOut,
       broke,
       checkError: checkErrors[0],

@@ -48,6 +48,8 @@ const scheduleSchema = z.strictObject({
   hasOwnHosts: z.literal(true).optional(),
   /** The schedule waits for a timer of the lock that is this long. */
   ownTimerMs: z.number().positive().optional(),
+  /** Only the grants are judged. After a long outage, an application may choose to exit or to stop reconnecting. */
+  judgesOnlyGrants: z.literal(true).optional(),
   /** Each job throws an error at its first try, after its work. */
   jobsThrow: z.literal(true).optional(),
   jobs: z

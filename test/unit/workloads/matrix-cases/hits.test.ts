@@ -55,3 +55,12 @@ test.each([
   const events = [...holder, ...attempt(2, times), ...during("refuse", "node:1", 150, 5_400)];
   expect(isReached("connection-refused", "hit an acquire", events)).toBe(expected);
 });
+
+test.each([
+  ["waits for a renewal whose reply is held back", 11_200, true],
+  ["returns although the renewal still waits", 720, false],
+])("reply-timeout and a release that %s", (_, endMs, expected) => {
+  const held = execution({ worker: 1, acquire: [0, 10], release: [710, endMs] });
+  const events = [...held, ...during("pause-between", "", 150, 11_150, { hits: [hit(1, 200)] })];
+  expect(isReached("reply-timeout", "hit a release", events)).toBe(expected);
+});

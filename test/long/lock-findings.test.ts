@@ -1,0 +1,66 @@
+import { resolve } from "node:path";
+import { expect, test } from "vitest";
+import { folderForTest, runLock, startHarness } from "../support/run-harness.ts";
+
+const lockOf = (call) => [
+  "--lock",
+  resolve("test/fixtures/locks/from-applications.mjs"),
+  "--seed",
+  "1",
+  "--call",
+  call,
+];
+
+async function explore(call) {
+  const { stdout, stderr, exitCode } = await startHarness(
+    ["explore", ...lockOf(call), "--time", "1ms"],
+    folderForTest(),
+  );
+  return { exitCode, text: (stdout || stderr).replace(/\s+/g, " ") };
+}
+
+test.each([
+  [
+    "renewing",
+    /EVAL → READONLY, at \S+from-applications.mjs:\d+.* is expired.*✗ renewal.*stopped renewing.*Fix: Catch errors/,
+  ],
+  ["twoKeys", /without any fault.*NX → OK.*NX → nil.*deadlock.*blocked all workers for.*Fix: Take all keys/],
+  [
+    "timestamp",
+    /without any fault.*GETSET \S+ \d+ → nil.*FAILED.*blocked all workers for.*Fix: Take the key in one step/,
+  ],
+  ["catching", /Redis went down for 75 s.*treats a Redis error as a success/],
+  [
+    "counting",
+    /does not support PFADD.*trials on real processes instead.*FAILED.*After an error or a timeout, skip the job/,
+  ],
+])("the broken lock %s fails with its cause", async (name, finding) => {
+  expect(await explore(`${name}(name, ttlMs, work, true)`)).toEqual({
+    exitCode: 1,
+    text: expect.stringMatching(finding),
+  });
+});
+
+test.each([
+  ["renewing", /Warning: The lock renews so rarely/],
+  ["twoKeys", /PASSED/],
+  ["needsRealClock", /the clock stands still.*PASSED.* trials on real processes/],
+])("the sound lock %s passes", async (name, said) => {
+  expect(await explore(`${name}(name, ttlMs, work)`)).toEqual({ exitCode: 0, text: expect.stringMatching(said) });
+});
+
+const SHORT_VIRTUAL_RUN = ["--virtual", "--duration", "5s", "--rounds", "1"];
+
+test("a lock that polls passes the trials, although its own TTL outlasts them", async () => {
+  const { result } = await runLock([...lockOf("polling(name, work)"), ...SHORT_VIRTUAL_RUN]);
+  expect(result.status, result.statusReason).toBe("passed");
+});
+
+test("a run in virtual time does not fail a lock that works only on real processes", async () => {
+  const { result } = await runLock([...lockOf("needsRealClock(name, ttlMs, work)"), ...SHORT_VIRTUAL_RUN]);
+  expect(result).toMatchObject({
+    status: "unknown",
+    findings: [],
+    statusReason: expect.stringContaining("without --virtual"),
+  });
+});
