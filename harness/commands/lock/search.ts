@@ -2,7 +2,7 @@ import { withBlockedTime } from "../../../reports/evidence/describe.ts";
 import { causeInSchedule } from "../../../reports/evidence/schedule-cause.ts";
 import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
-import { shellQuote } from "../../core/config/option.ts";
+import { formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltIn } from "../../core/folders.ts";
 import { type Explored, explore, letsRivalsIn } from "../../lock/explore/explore.ts";
@@ -80,7 +80,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
       mistakes: [...new Set(titles)],
       harmless,
       ...tableOf({ ...explored, defects }, io.cwd),
-      command: writeCommand(lock, seed, io),
+      command: writeCommand(lock, seed, io, plan.checks),
     });
     found.warnings.push(...warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
     if (explored.doubt) found.doubts.push(explored.doubt);
@@ -136,8 +136,8 @@ function describeHarmless({ suspicions }: Explored): string | undefined {
   return `${[...titles].join(". ")}. This alone does not fail the run.`;
 }
 
-const writeCommand = (lock: MatrixLock, seed: number, { cwd }: CommandIo): string =>
-  `npx harness explore --lock ${shellQuote(lockTextIn(lock, cwd))} --seed ${seed}`;
+const writeCommand = (lock: MatrixLock, seed: number, { cwd }: CommandIo, check?: readonly string[]): string =>
+  formatRerunCommand("explore", { lock: lockTextIn(lock, cwd), check, seed });
 
 /** Where no two workers want one key, a lock that locks nothing is the fastest of all. Its figures must not pass. */
 export async function markLocksThatDoNotExclude(

@@ -50,9 +50,11 @@ export function evidenceOf(round: LockRound, { notes, executions, kind }: Case &
 /** Keeps only the first of the commands that a polling or renewing worker repeats with the same result. */
 function withoutRepeats(round: LockRound, commands: readonly CommandEvent[]): CommandEvent[] {
   const identify = (event: CommandEvent) => {
-    const { worker, node, command, args } = event.detail;
-    // A retry may carry a new timestamp.
-    return `${worker} ${node} ${command} ${args} ${replayedReply(round, event)}`.replace(/\b\d{13}\b/g, "");
+    const { worker, node, command, args, physicalKey } = event.detail;
+    const reply = (event as HistoryEvent).detail?.reply ?? replayedReply(round, event);
+    // Each refused attempt may carry a new token.
+    const words = reply === "nil" || reply === "0" ? [physicalKey, args[0]] : args;
+    return `${worker} ${node} ${command} ${words} ${reply}`;
   };
   return [...groupBy(commands, identify).values()].map(([first]) => first!);
 }

@@ -28,8 +28,9 @@ test.each([
   [80_000, ["acquire"]],
   [600_000, ["acquire"]],
 ])("a connection trial allows for a client's read timeout of 60 s: a call of %i ms", (waitMs, expected) => {
-  const events = attempt(1, [1000, 1000 + waitMs], { outcome: "failed" });
   for (const trial of connectionTrials) {
+    const outageMs = trial.name.startsWith("long-") ? 75_000 : 0;
+    const events = attempt(1, [1000, 1000 + outageMs + waitMs], { outcome: "failed" });
     const run = runOf(events, { ownTimerMs: trial.plan({ isBridged: true }).ownTimerMs });
     expect(hang.check(run).map((finding) => finding.class)).toEqual(expected);
   }
