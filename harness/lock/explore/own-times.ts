@@ -103,9 +103,9 @@ export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule):
     const forMs = Math.ceil(2.1 * leaseMs);
     const long = { ...usual, workers: 1, jobs: [jobAt(0, forMs)], visibilityMs: forMs + ROUND_MS, roundMs: forMs };
     yield long;
-    // The first renewal gets an error.
-    const command = nthCommand(1, "EVAL|PEXPIRE|EXPIRE|SET", RIVAL_AT_MS);
-    yield { ...long, faults: [{ name: "error-reply", worker: 1, forMs: leaseMs, command }] };
+    // The first renewal shows that the lock renews, and the second gets an error.
+    const command = nthCommand(2, "EVAL|PEXPIRE|EXPIRE|SET", RIVAL_AT_MS);
+    yield { ...long, faults: [{ name: "error-reply", worker: 1, forMs: 2 * leaseMs, command }] };
   }
 }
 
