@@ -9,6 +9,7 @@ import { watchProcessors } from "../run/processors.ts";
 import type { BenchmarkPhase } from "./phase.ts";
 import { type JobSpan, type SliceSchedule, sliceAt, type TimedJobs, usesLock } from "./time-jobs.ts";
 
+/** Even a short run needs all of this, because cold workers reach only half of their peak. */
 const WARM_UP_MS = 2_000;
 /** The measurement runs in blocks until its 95% interval is this narrow on each side, within the two time limits. */
 const TARGET_MARGIN = 0.05;
@@ -54,7 +55,7 @@ async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): P
   const plan = (sliceMs: number, forMs: number): SliceSchedule => ({
     startNs: nextStartNs(),
     sliceNs: sliceMs * 1e6,
-    pairs: Math.max(MIN_PAIRS, Math.round((forMs * scale) / sliceMs / 2)),
+    pairs: Math.max(MIN_PAIRS, Math.round(forMs / sliceMs / 2)),
   });
   let schedule = plan(MIN_SLICE_MS, WARM_UP_MS);
   let timed = await workers.timeJobs(schedule);
@@ -64,7 +65,7 @@ async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): P
   let measuredMs = 0;
   do {
     // Jobs get faster as V8 optimizes them. Slices can then be shorter, which gives more pairs.
-    schedule = plan(chooseSliceMs(spansOf(timed), schedule), BLOCK_MS);
+    schedule = plan(chooseSliceMs(spansOf(timed), schedule), BLOCK_MS * scale);
     timed = await workers.timeJobs(schedule);
     const rates = ratesBySlice(spansOf(timed), schedule);
     slices.withLock.push(...rates.withLock);

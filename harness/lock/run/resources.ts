@@ -3,7 +3,6 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
-import { isBuiltIn } from "../../core/folders.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
@@ -58,13 +57,13 @@ export async function openResources(options: ResourceOptions): Promise<RunResour
 }
 
 /**
- * Three sets let both baselines and a lock run concurrently. A user's lock gets a fourth, on which its new workers start meanwhile.
+ * Three sets let both baselines and a lock run concurrently. A fourth makes room for the trials.
  * A lock in another language has many trials, which mostly wait.
  */
 function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOptions): number {
   if (externalServers.length > 0 || toxiproxyUrl !== undefined) return 1;
   if (plan.topology !== "single") return 2;
-  if (!plan.trials || plan.arms.every(({ lock }) => isBuiltIn(lock) && !isBridged(lock))) return 3;
+  if (!plan.trials) return 3;
   return plan.arms.some(({ lock }) => isBridged(lock)) ? 8 : 4;
 }
 

@@ -51,12 +51,21 @@ export interface PlayTurnsOptions extends WorkerSetup {
   finishGraceMs?: number;
 }
 
+/** The search needs as much memory and processor time as several workers, so further sets of servers wait for its end. */
+const SETS_BESIDE_SEARCH = 3;
+
 /** A set of servers. It runs one round at a time. */
 interface ServerSet {
   servers: RunServers;
   witness: EffectLogReader;
   /** Resolves when its current turn is over. Undefined: it is free. */
   playing?: Promise<void> | undefined;
+}
+
+function occupy(set: ServerSet, work: Promise<void>): void {
+  set.playing = work.then(() => {
+    set.playing = undefined;
+  });
 }
 
 /**
@@ -134,6 +143,11 @@ class TurnPlayer {
       servers,
       witness: readEffectLog(servers.witnessNode),
     }));
+    for (const set of this.serverSets.slice(SETS_BESIDE_SEARCH))
+      occupy(
+        set,
+        unlessAborted(options.signal, options.searchEnded).catch(() => {}),
+      );
   }
 
   add(turns: readonly Turn[]): void {
@@ -218,12 +232,8 @@ class TurnPlayer {
       if (index === this.next - 1) options.onProgress(progressOf(turn, index, phase, serverSet.witness));
       (phase.phase === "load" ? loadBegan : loadEnded).resolve();
     };
-    serverSet.playing = runTurn(turn, { ...options, ...serverSet, workers }, onPhase)
-      .catch(options.breakOff)
-      .then(() => {
-        serverSet.playing = undefined;
-        loadEnded.resolve();
-      });
+    const playing = runTurn(turn, { ...options, ...serverSet, workers }, onPhase).catch(options.breakOff);
+    occupy(serverSet, playing.then(loadEnded.resolve));
     return this.runsAlone(turn) ? loadEnded.promise : Promise.race([loadBegan.promise, loadEnded.promise]);
   }
 }
