@@ -72,3 +72,14 @@ test("a printed wrapper passes once its argument is corrected", async () => {
   writeFileSync(join(cwd, "holdfast-lock.mts"), all.split("\n\n")[1]!.replace('"test"', '"eu"'));
   expect((await run(`${commandIn(all)} ${SEARCH}`, cwd)).all).toMatch(/PASSED .* schedules/);
 });
+
+test("a lock that is switched off without its own variable is not blamed for that", async () => {
+  const cwd = writeProject({
+    "lock.cjs": `${CORE} const redis = process.env.SHOP_REDIS_URL && ${CLIENT};
+      exports.withLock = (key, fn) => (redis ? hold(redis, key, 9000, fn) : fn());`,
+  });
+  const command = `npx harness explore --lock ./lock.cjs --call 'withLock(name, work)' ${SEARCH}`;
+  const { all, exitCode } = await run(command, cwd);
+  expect(exitCode, all).toBe(64);
+  expect((await run(`${/export SHOP_REDIS_URL=.*/.exec(all)}; ${command}`, cwd)).all).toMatch(/PASSED .* schedules/);
+});

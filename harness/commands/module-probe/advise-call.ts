@@ -4,6 +4,7 @@ import type { Exports } from "../../lock/call/project.ts";
 import { suggestCall } from "../../lock/call/suggest/suggest-call.ts";
 import { WRAPPER_CALL, writeWrapper } from "../../lock/call/suggest/wrapper.ts";
 import { createCallTester } from "./try-call.ts";
+import { adviseOnVariables } from "./unset-variables.ts";
 
 /**
  * Says how to test a module: with a command whose call has worked, or else with a wrapper to complete.
@@ -28,9 +29,10 @@ export async function adviseCall(
     `  npx harness ${command} --lock ${shellLiteral(near(file))} --call ${shellLiteral(text)}`;
   if (problem === undefined)
     return `This call acquired and released a key in a trial run:\n\n${commandFor(path, shorten(call))}`;
+  const variables = adviseOnVariables();
   const wrapper = join(dirname(path), "holdfast-lock.mts");
   return [
-    `Holdfast tried ${shellLiteral(call)}, but ${problem}. Save this wrapper as ${near(wrapper)}, and correct its arguments:`,
+    `Holdfast tried ${shellLiteral(call)}, but ${problem}. ${variables ? `${variables}\n\nOtherwise save` : "Save"} this wrapper as ${near(wrapper)}, and correct its arguments:`,
     writeWrapper(call, module, path)
       .map((line) => `  ${line}`)
       .join("\n"),

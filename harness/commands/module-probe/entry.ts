@@ -1,6 +1,6 @@
 // Loads one module, and reports when loading has ended, even with an error. For the module of a lock, it also reports
 // what the module declares, and what createLock returns.
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { type ConfiguredModule, isBridged } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
@@ -14,6 +14,10 @@ import type { ProbeMessage } from "../module-probe.ts";
 import { describeCall, describeLock, type LockDescription, withLoadAdvice } from "./describe-lock.ts";
 import { tryMakingLock } from "./make-lock.ts";
 import { startStubRedis } from "./stub-redis.ts";
+import { adviseOnVariables, watchUnsetVariables } from "./unset-variables.ts";
+
+/** A lock may answer before its client has connected. */
+const CONNECT_WAIT_MS = 1_000;
 
 const [path = "", mark = "", waitMs, files, lockOptions, commandToAdvise] = process.argv.slice(2);
 const options: ConfiguredModule["options"] = lockOptions === undefined ? undefined : JSON.parse(lockOptions);
@@ -26,7 +30,8 @@ if (options && isBridged({ path, options })) {
   process.exit(0);
 }
 const given: { host: string; port: number }[] = [];
-const stubPort = options ? await startStubRedis() : 0;
+let connections = 0;
+const stubPort = options ? await startStubRedis(() => connections++) : 0;
 if (options) {
   redirectLock({
     to: { host: "127.0.0.1", port: stubPort },
@@ -37,6 +42,7 @@ if (options) {
   });
 }
 if (files === "memory") (await import("./files-in-memory.ts")).keepFilesInMemory();
+if (options) watchUnsetVariables();
 await say("begins");
 const module = await withinWait(
   Number(waitMs),
@@ -54,6 +60,10 @@ if (module && module !== LATE && options) {
   } else if (call !== undefined) {
     const onSetUp = (description: LockDescription) => say({ description, isAcquiring: true });
     await say({ description: await describeCall(module, path, options, stubPort, onSetUp) });
+    const advice = adviseOnVariables();
+    if (advice && connections === 0) await sleep(CONNECT_WAIT_MS);
+    if (advice && connections === 0)
+      await say({ description: { refusal: `--lock: ${path} did not connect to Redis. ${advice}` } });
   } else {
     const description = describeLock(module, path);
     await say({ description });

@@ -22,12 +22,12 @@ import { redirectInNetwork } from "../call/redirect-virtual.ts";
 import type { Workloads } from "../worker/connected-worker.ts";
 import { createLockOf, jobOf } from "../worker/lock-worker.ts";
 import { endListenersWithProcess, HostedProcess } from "./hosted-process.ts";
-import { isInLargePackage } from "./large-packages.ts";
+import { isLasting } from "./lasting-modules.ts";
 
 // Real processes share no variables, so simulated ones get copies of their modules. Each copy takes time, so there are as few as possible:
 //
 //   built-in workloads, slow packages   one for all workers. They keep no state
-//   large packages of the user          one for each worker, unless they concern Redis or locks
+//   large packages, settings schemas    one for each worker, unless they concern Redis or locks
 //   other modules of the user           one for each process, because many keep their client in a variable or on `globalThis`
 //   libraries of built-in workloads     one for each process. For example, simple-redis-mutex keeps a connection in a variable
 
@@ -64,7 +64,7 @@ let ownHost: LoaderHost;
 
 function createOwnHost(): LoaderHost {
   endListenersWithProcess();
-  return withTransports({ ...host, global: ownGlobals, isLasting: isInLargePackage });
+  return withTransports({ ...host, global: ownGlobals, isLasting });
 }
 
 const builtIns = new Map<string, Exports>();

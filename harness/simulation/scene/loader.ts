@@ -29,7 +29,7 @@ export interface LoaderHost {
   provided: Readonly<Record<string, unknown>>;
   /** What the user's own files see as `globalThis`. With `isLasting`, so do the packages that do not last. */
   global: object;
-  /** True: later processes may inherit this file, and what it imports. */
+  /** True: later processes may inherit this file, and the packages that it imports. */
   isLasting?(file: string): boolean;
   /** Called with each file that is asked for, even if it is not found. It throws to refuse the file. */
   willLoad?(file: string): void;
@@ -353,7 +353,8 @@ export class Loader {
     });
     const path = dirname(file);
     const importing = parent ?? this.modules.get(chain.at(-1)!);
-    const isLasting = IN_PACKAGE.test(file) && (importing?.isLasting || (this.host.isLasting?.(file) ?? true));
+    const isInPackage = IN_PACKAGE.test(file);
+    const isLasting = (isInPackage && importing?.isLasting) || (this.host.isLasting?.(file) ?? isInPackage);
     // Programs reach the class of modules through `module.constructor`.
     const module = {
       constructor: Module,

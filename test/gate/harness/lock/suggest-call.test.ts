@@ -4,7 +4,7 @@ import { startStubRedis } from "../../../../harness/commands/module-probe/stub-r
 import { createCallTester } from "../../../../harness/commands/module-probe/try-call.ts";
 import { loadWorkload } from "../../../../harness/lock/call/project.ts";
 import { suggestCall } from "../../../../harness/lock/call/suggest/suggest-call.ts";
-import { isInLargePackage } from "../../../../harness/lock/virtual/large-packages.ts";
+import { isLasting } from "../../../../harness/lock/virtual/lasting-modules.ts";
 import { CORE, writeProject } from "../../../fixtures/locks/application/project.ts";
 
 const STORE = "export class RedisStore { constructor(private redis) {} onModuleInit() { this.ready = this.redis; } }";
@@ -87,5 +87,14 @@ test.each([
     "node_modules/some/package.json": JSON.stringify({ peerDependencies }),
     "node_modules/some/lib/index.js": " ".repeat(bytes),
   });
-  expect(isInLargePackage(join(folder, "node_modules/some/lib/index.js"))).toBe(lasts);
+  expect(isLasting(join(folder, "node_modules/some/lib/index.js"))).toBe(lasts);
+});
+
+test.each([
+  ["", true],
+  ['import Redis from "ioredis";', false],
+  ["export const instanceId = crypto.randomUUID();", false],
+])("a settings schema with %j outlasts its process: %s", (more, lasts) => {
+  const folder = writeProject({ "env.ts": `import { z } from "zod"; ${more}` });
+  expect(isLasting(join(folder, "env.ts"))).toBe(lasts);
 });

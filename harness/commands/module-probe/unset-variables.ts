@@ -1,0 +1,30 @@
+import { ENVIRONMENT } from "../../redis/default-address.ts";
+
+// Many applications fall back to a lock in memory, or to none, unless a variable of their own names a Redis.
+
+const VALUES: readonly (readonly [RegExp, string])[] = [
+  [/^(?!.*(REST|SENTINEL|CLUSTER)).*(REDIS|VALKEY).*_(UR[LI]|DSN|STRING)$/, ENVIRONMENT.REDIS_URL],
+  [/^(?!.*(SENTINEL|CLUSTER)).*(REDIS|VALKEY).*_HOST$/, ENVIRONMENT.REDIS_HOST],
+  [/(REDIS|VALKEY)_ENABLED?$|(USE|ENABLE)_(REDIS|VALKEY)$/, "true"],
+];
+
+const assignments = new Set<string>();
+
+/** From now on, notes each Redis setting that the module looks for in vain. */
+export function watchUnsetVariables(): void {
+  process.env = new Proxy(process.env, {
+    get(env, name) {
+      const found: unknown = Reflect.get(env, name);
+      const value = found === undefined && VALUES.find(([pattern]) => pattern.test(String(name)))?.[1];
+      if (value) assignments.add(`${String(name)}=${value}`);
+      return found;
+    },
+    set: (env, name, value) => Reflect.set(env, name, value),
+  });
+}
+
+/** Undefined: the module has missed no setting. */
+export function adviseOnVariables(): string | undefined {
+  if (assignments.size === 0) return undefined;
+  return `It reads Redis settings that are not set. Set them, and run the command again:\n\n  export ${[...assignments].join(" ")}`;
+}

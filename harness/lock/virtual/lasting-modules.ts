@@ -1,0 +1,58 @@
+import { statSync } from "node:fs";
+import { basename, join } from "node:path";
+import { onDisk } from "../../core/disk.ts";
+import { listFolder } from "../../core/env-files.ts";
+import { remembered } from "../../core/remembered.ts";
+import { peekJson } from "../../core/text-file.ts";
+import { listImports, readSource } from "../call/imports.ts";
+
+/** With more JavaScript than this, evaluating a package for each process takes longer than playing a schedule. */
+const LARGE_BYTES = 100_000;
+const PACKAGE_FOLDER = /^.*\/node_modules\/(@[^/]+\/)?[^/]+/;
+const OF_LOCKS = /redis|valkey|redlock|mutex|semaphore|\block/i;
+
+const byFolder = new Map<string, boolean>();
+const byFile = new Map<string, boolean>();
+
+/** True: the file is slow to evaluate and holds no state of a lock, so the processes of one worker may share it. */
+export const isLasting = (file: string): boolean =>
+  remembered(byFile, file, () => {
+    const folder = PACKAGE_FOLDER.exec(file)?.[0];
+    if (folder === undefined) return validatesSettings(file);
+    return remembered(byFolder, folder, () => onDisk(() => !concernsLocks(folder) && isLarge(folder)));
+  });
+
+const SETTINGS_FILE = /\b(env|environment|config|settings)\b[^/]*(\/[^/]+)?$/;
+const VALIDATOR = /^(zod|joi|yup|valibot|envalid|convict|class-validator|@t3-oss)\b/;
+/** Each process would get another value from these. */
+const OF_ONE_PROCESS = /(random\w*|nanoid|(?<!\.)uuid\w*|v4|Date\.now)\(|process\.pid/;
+
+/** Building the schema of an application's settings can take three quarters of a search. */
+function validatesSettings(file: string): boolean {
+  if (!SETTINGS_FILE.test(file) || OF_LOCKS.test(basename(file)) || OF_ONE_PROCESS.test(readSource(file))) return false;
+  const imports = [...listImports(file).values()];
+  return (
+    imports.some(({ specifier, from }) => from === file && VALIDATOR.test(specifier)) &&
+    !imports.some(({ specifier }) => OF_LOCKS.test(specifier))
+  );
+}
+
+function concernsLocks(folder: string): boolean {
+  const { name, keywords, dependencies, peerDependencies } = Object(peekJson(join(folder, "package.json")));
+  const clients = Object.keys({ ...dependencies, ...peerDependencies }).filter((other) => !other.includes("/"));
+  return OF_LOCKS.test([name, keywords, clients].join());
+}
+
+function isLarge(root: string): boolean {
+  let bytes = 0;
+  const folders = [root];
+  for (const folder of folders) {
+    for (const entry of listFolder(folder)) {
+      const path = join(folder, entry.name);
+      if (entry.isDirectory()) folders.push(path);
+      else if (entry.isFile() && /\.[cm]?js$/.test(path)) bytes += statSync(path).size;
+      if (bytes > LARGE_BYTES) return true;
+    }
+  }
+  return false;
+}
