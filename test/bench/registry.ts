@@ -16,6 +16,7 @@ import { largeService } from "./large-service.ts";
 import { loadGenerator } from "./load-generator.ts";
 import { acquireTail, mainJob, observerEffect, pythonLock, pythonVerdict, saturation } from "./lock.ts";
 import { modelScripts } from "./model.ts";
+import { ownLock } from "./own-lock.ts";
 import { postgres } from "./postgres.ts";
 import { proxyAccuracy } from "./proxy-accuracy.ts";
 import { proxyOverhead } from "./proxy-overhead.ts";
@@ -49,6 +50,7 @@ export const benchmarks: readonly Benchmark[] = [
   testRedisReady,
   checks,
   simulation,
+  ownLock,
   simulations,
   postgres,
   due,

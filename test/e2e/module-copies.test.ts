@@ -22,7 +22,7 @@ const helpers = {
   "node_modules/ticks/index.js":
     "let calls = 0; exports.createLock = () => calls; for (const ms of [500, 1500]) setTimeout(() => ++calls, ms);",
   "program.cjs": `if (!module.parent) throw new Error("runs as a program"); ${COUNTER}`,
-  "node_modules/id/index.js": "exports.id = Math.random();",
+  "node_modules/id/index.js": "exports.id = Math.random();".padEnd(1_000_000),
   "id-of-package.cjs": 'const { id } = require("id"); exports.createLock = () => id;',
   "decorator.ts": `type Context = ClassMethodDecoratorContext; ${ES_COUNTER}`,
   "syntax.ts": "export const = 1;",
@@ -84,7 +84,7 @@ test.each(Object.keys(locks))("each simulated process has one copy of its own: %
   expect(resultOf(name)).toEqual({ counts: [1, 1, 1, 1, 2, 2, 2, 2], isRestored: true });
 });
 
-test("a package is evaluated once for each worker, so it draws no random numbers from a schedule", () => {
+test("a large package is evaluated once for each worker, so it draws no random numbers from a schedule", () => {
   const [first, second, ...later] = (resultOf("id-of-package.cjs") as { counts: number[] }).counts;
   expect(first).not.toBe(second);
   expect(later).toEqual([first, second, first, second, first, second]);

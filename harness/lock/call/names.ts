@@ -34,12 +34,14 @@ export function findNames(
   file: string,
   project: Project,
 ): (context: LockContext) => Promise<Exports> {
-  const inner = Object(module.default) as Exports;
+  // Node gives `module.exports` as the default export, and the loader gives only its members.
+  const inner = Object(module.default ?? module) as Exports;
   const found: Exports = {};
   const others = new Set<string>();
   for (const { path, isCalled } of references) {
     const [name = "", ...members] = path;
-    const defaultByName = typeof module.default === "function" && module.default.name === name ? inner : undefined;
+    const defaultByName =
+      name === "default" || (typeof module.default === "function" && module.default.name === name) ? inner : undefined;
     const value = module[name] ?? inner[name] ?? defaultByName ?? GLOBALS[name] ?? SUPPLIED[name];
     if (value === undefined) {
       others.add(name);
@@ -50,7 +52,8 @@ export function findNames(
       throw new Error(
         `\`${path.join(".")}\` in ${file} is not a function. Call a function or a method that the file exports`,
       );
-    const isMethod = members.length === 0 && typeof value === "function" && value === inner[name];
+    const isMethod =
+      members.length === 0 && !/^[A-Z]/.test(name) && typeof value === "function" && value === inner[name];
     found[name] = isMethod ? value.bind(inner) : value;
   }
 

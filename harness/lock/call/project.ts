@@ -53,7 +53,9 @@ async function importFile(file: string): Promise<unknown> {
       if (isOfHoldfast(file) || !NEEDS_LOADER.test(`${code} ${message}`)) throw error;
     }
   }
-  return await (await findLoader(file)).load(realpathSync(file));
+  const module = await (await findLoader(file)).load(realpathSync(file));
+  if (Object(module).default === null) throw new Error("its default export is null");
+  return module;
 }
 
 /** Loads a lock, a job or a queue in a real process. What Node cannot load by itself goes through the loader of simulated processes. */

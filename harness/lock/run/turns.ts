@@ -5,10 +5,11 @@ import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
-import { exportedFunction, loadModule } from "../../core/load-module.ts";
+import { exportedFunction } from "../../core/load-module.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { journalPath } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
+import { loadWorkload } from "../call/project.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import type { RunServers } from "./run-servers.ts";
@@ -59,7 +60,7 @@ export async function loadProducer({
   queue: { path, options = {} },
   visibilityMs,
 }: LockPlan): Promise<ConnectProducer> {
-  const create = exportedFunction<QueueModule["createProducer"]>(await loadModule(path), "createProducer", path);
+  const create = exportedFunction<QueueModule["createProducer"]>(await loadWorkload(path), "createProducer", path);
   return (node, keyPrefix) => create({ node, keyPrefix, visibilityMs, options });
 }
 

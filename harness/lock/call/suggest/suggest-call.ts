@@ -44,6 +44,7 @@ export async function suggestCall(module: Exports, file: string, tryCall: TryCal
   for await (const owner of listOwners({ file, module, project: projectOf(file), evaluate })) {
     for await (const statements of guessStatements(owner, readSource(file), tryCall)) {
       const call = [...owner.setup, ...statements].join("; ");
+      if (!/\bname\b/.test(call)) continue;
       const { problem, isReleased } = await tryCall(call);
       if (problem === undefined && isReleased) return { call };
       likeliest ??= { call, problem: problem ?? "it did not release its key" };

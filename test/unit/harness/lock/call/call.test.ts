@@ -79,6 +79,16 @@ test.each([
   expect(instances).toBe(expected);
 });
 
+test("a method of module.exports keeps its this", async () => {
+  const module = {
+    isFree: true,
+    withLock(_: string, work: () => unknown) {
+      return this.isFree && work();
+    },
+  };
+  expect(await cycle(module, "withLock(name, work)")).toBe("released");
+});
+
 test("an export named redis keeps its meaning", async () => {
   const withLock = (client: unknown, _: string, work: () => unknown) => client === "mine" && work();
   expect(await cycle({ withLock, redis: "mine" }, "withLock(redis, name, work)")).toBe("released");
