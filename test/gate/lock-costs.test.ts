@@ -11,9 +11,9 @@ const LOCK = `${resolve("test/fixtures/locks/changed-lock.mjs")}(call="withLock(
 afterEach(() => vi.unstubAllEnvs());
 
 test.each([
-  ["round-trip", { commands: 2, roundTrips: 2, sleepMs: 0 }, 25],
-  ["tail", { commands: 1, roundTrips: 1, sleepMs: 0.2 }, 25],
-  ["retry", { commands: 1, roundTrips: 1, sleepMs: 0 }, 100],
+  ["round-trip", { commands: 2, roundTrips: 2, sleepMs: 0 }, 5],
+  ["tail", { commands: 1, roundTrips: 1, sleepMs: 0.2 }, 5],
+  ["retry", { commands: 1, roundTrips: 1, sleepMs: 0 }, 20],
 ])("virtual time counts the costs of the change %s", async (change, acquire, halfRetryMs) => {
   vi.stubEnv("LOCK_CHANGE", change);
   const supervisor = await startSupervisor({ runId: `costs-${process.pid}-${change}` });

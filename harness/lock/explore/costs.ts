@@ -13,7 +13,7 @@ const WARM_UP_CALLS = 2;
 const MEASURED_CALLS = 50;
 /** With every reply delayed by this much, a call takes that much longer for each round trip that it awaits. */
 const DELAY_MS = 20;
-const COMMON = { ttlMs: 15_000, roundMs: 60_000, faults: [], seed: 0, areTimersExact: true } as const;
+const COMMON = { ttlMs: 15_000, roundMs: 60_000, faults: [], seed: 0, areTimersExact: true, isMeasured: true } as const;
 
 const FREE_KEYS: Schedule = {
   ...COMMON,

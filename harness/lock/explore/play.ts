@@ -43,7 +43,7 @@ export function planOf(schedule: Schedule, subject: Subject): LockPlan {
   return {
     ...planOfCell(cellOf(schedule, subject), workloadsOf(subject)),
     proxied,
-    slowsFloods: true,
+    slowsFloods: !schedule.isMeasured,
     excusesLimits: true,
     hasOwnHosts: schedule.hasOwnHosts,
     ownTimerMs: schedule.ownTimerMs,

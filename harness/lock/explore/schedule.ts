@@ -12,6 +12,8 @@ export type Schedule = Omit<WrittenSchedule, "faults"> & {
   readonly faults: readonly Fault[];
   /** Only the test whether a schedule is reliable sets it. So no stored schedule has it. */
   readonly areTimersExact?: boolean;
+  /** True: its times are reported, so a lock that polls quickly is not slowed down. No stored schedule has it. */
+  readonly isMeasured?: boolean;
 };
 
 /** No whole number of seconds, so that a lock that rounds it is found. */
