@@ -221,7 +221,8 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
         event.detail.worker === hold.execution.worker &&
         round.timeOf(event) <= end.atNs + round.errorNs,
     );
-  const threw = hold.execution.skips.find(({ error }) => error !== undefined);
+  // A job that turns out to be redelivered also ends with an error, so that the lock does not count it as done.
+  const threw = hold.execution.skips.find(({ error, outcome }) => error !== undefined || outcome === "stale");
   const diagnosis = () => {
     if (sent)
       return likely(

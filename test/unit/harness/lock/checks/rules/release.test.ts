@@ -238,6 +238,10 @@ describe("a key that a release leaves", () => {
     [wrong(1, 199), NONE],
     [wrong(2, 200), NONE],
     [skip("boom"), has("proven: After the job had thrown")],
+    [
+      [skip(undefined)].flat().map((event) => ({ ...event, outcome: "stale" })),
+      has("proven: After the job had thrown"),
+    ],
     [skip(undefined), NONE],
   );
   test("the stories", () =>
