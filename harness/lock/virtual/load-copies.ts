@@ -8,6 +8,7 @@ import { exportedFunction, loadModule } from "../../core/load-module.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { remembered } from "../../core/remembered.ts";
 import { VirtualNetwork } from "../../simulation/net/network.ts";
+import { reportProgress } from "../../simulation/process/progress.ts";
 import { Loader, type LoaderHost, prepareLoader, SLOW_TO_LOAD } from "../../simulation/scene/loader.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
 import { withTransports } from "../../simulation/scene/transports.ts";
@@ -64,7 +65,12 @@ let ownHost: LoaderHost;
 
 function createOwnHost(): LoaderHost {
   endListenersWithProcess();
-  return withTransports({ ...host, global: ownGlobals, isLasting });
+  const outside: LoaderHost["outside"] = (work) => {
+    // The first translation of a large application takes longer than the watchdog allows a loop.
+    reportProgress();
+    return onDisk(work);
+  };
+  return withTransports({ ...host, outside, global: ownGlobals, isLasting });
 }
 
 const builtIns = new Map<string, Exports>();

@@ -4,6 +4,7 @@ import { prepareThread } from "../node/replace-globals.ts";
 import { setPulse } from "../time/virtual-time.ts";
 import { simulateFiles } from "../virtual/files.ts";
 import { oneAtATime } from "./one-at-a-time.ts";
+import { onProgress } from "./progress.ts";
 import { describePulse } from "./pulse-text.ts";
 
 /** What the child process tells its parent, beside the results of calls. */
@@ -49,6 +50,7 @@ export async function serve({ escapes, watches }: ServeOptions, load: () => Prom
     nextPulseMs = isRunning ? trueNowMs() + PULSE_EVERY_MS : 0;
     channel.notify("pulse", isRunning, describePulse());
   };
+  onProgress(() => pulse(true));
   if (watches !== "call") setPulse(pulse);
   return { crashed: (error: unknown) => channel.notify("crashed", messageOf(error)) };
 }
