@@ -95,7 +95,9 @@ function describeCrash(steps: readonly CrashStep[], same: readonly (CrashStep & 
     return "only the child process that runs it is killed, as by an out-of-memory kill";
   if (first.kind === "several jobs") return `its worker is killed after ${first.after}`;
   const end = steps.slice(steps.indexOf(first)).find((step) => !same.includes(step));
-  const quote = ({ statement, after }: CrashStep) => (statement && !first.excuse ? `\`${statement}\`` : after);
+  // A script's hash says less than the step's label, which names the keys that it changed.
+  const quote = ({ statement, after }: CrashStep) =>
+    statement && !first.excuse && !statement.startsWith("EVAL") ? `\`${statement}\`` : after;
   return `its worker is killed ${end ? `between ${quote(first)} and ${quote(end)}` : `after ${quote(first)}`}`;
 }
 
