@@ -2,6 +2,7 @@ import { availableParallelism } from "node:os";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { Budget } from "../../search/pool.ts";
 import {
+  isStuck,
   type ProcessOwner,
   startWatchedProcess,
   type WatchedProcess,
@@ -63,10 +64,12 @@ export async function explore(subject: Subject, options: ExploreOptions, start =
     });
   } catch (error) {
     if (!isBeyondSimulation(error)) throw error;
-    if (!isGap(error) && sofar.defects.every(({ inherent }) => inherent)) throw error;
-    const properties = unfinishedTable(subject.lock.name, sofar.defects, error.message);
+    const hasDefect = sofar.defects.some(({ inherent }) => !inherent);
+    const { message } = error;
+    if (isStuck(error) && !hasDefect) throw error;
+    const properties = unfinishedTable(subject.lock.name, sofar.defects, message);
     const nothing = { leftOut: [], further: [], limits: [], suspicions: [], margins: [], warnings: [] };
-    return { ...sofar, ...nothing, properties, doubt: undefined, gap: error.message };
+    return { ...sofar, ...nothing, properties, doubt: undefined, gap: message };
   }
 }
 
@@ -142,7 +145,7 @@ async function requirePlainUse(
   if (!failsOnRealProcesses) return void (await loading);
   const trying = loading.then(() => call("tryPlainUse"));
   const failure = await trying.catch((error: unknown) => {
-    if (signal.aborted || isBeyondSimulation(error)) throw error;
+    if (signal.aborted || isGap(error) || isStuck(error)) throw error;
     return messageOf(error).replace(/\.$/, "");
   });
   if (failure === undefined || (await failsOnRealProcesses())) return void (await trying);

@@ -1,13 +1,13 @@
 // Tells a limit of the simulation from a defect of the lock.
-import type { HarnessError } from "../../core/errors.ts";
+import { HarnessError } from "../../core/errors.ts";
 import { isRequest } from "../../history/trace-events.ts";
 import { isStuck } from "../../simulation/process/simulation-process.ts";
-import { isGap } from "../../simulation/redis/gaps.ts";
 import type { LockRound } from "../checks/round.ts";
 import { jobAt, MAX_WORKERS, type Schedule } from "./schedule.ts";
 
-/** True if the lock used something that the Redis model lacks, or kept virtual time from advancing. */
-export const isBeyondSimulation = (error: unknown): error is HarnessError => isGap(error) || isStuck(error);
+/** True if the lock used something that the simulation lacks, such as a Redis command or UDP, or kept virtual time from advancing. */
+export const isBeyondSimulation = (error: unknown): error is HarnessError =>
+  (error instanceof HarnessError && error.exitCode === 69) || isStuck(error);
 
 /** Each worker takes a lock that nobody else wants, without any fault. */
 export const PLAIN_USE: Schedule = {
@@ -37,4 +37,4 @@ export function findPlainFailure({ index, trace, holds, capabilities }: LockRoun
 
 /** @param reason the sentences of the error that ended the search. Their advice to use real processes has been followed */
 export const explainRealTrials = (reason: string): string =>
-  `${reason.replace(/ (Use a real Redis|Virtual time cannot advance).*$/, "")} The lock got trials on real processes instead.`;
+  `${reason.replace(/ (Use a real Redis|Run it on real processes|Virtual time cannot advance).*$/, "")} The lock got trials on real processes instead.`;

@@ -1,5 +1,6 @@
 import { availableParallelism } from "node:os";
 import { expect, test } from "vitest";
+import { UnavailableError } from "../../../../../harness/core/errors.ts";
 import { explore } from "../../../../../harness/lock/explore/explore.ts";
 import { NotSimulatedError } from "../../../../../harness/simulation/redis/gaps.ts";
 import { verdictOf } from "../../../../../harness/verdict/verdict.ts";
@@ -116,6 +117,9 @@ test("what the model lacks ends the search as unknown, or as failed after a defe
   expect(unknown.tried.schedules).toBeGreaterThan(1);
   const reentered = { findings: [finding("exclusion", "same holder")] };
   expect((await explored(throwing(gap, reentered))).verdict).toBe("failed");
+  const udp = new UnavailableError("The package statsd calls dgram.Socket.send, which cannot be simulated.");
+  expect((await explored(throwing(udp, reentered))).verdict).toBe("failed");
+  expect((await explored(throwing(udp))).gap).toBe(udp.message);
   await expect(explored(throwing(new Error("a bug")))).rejects.toThrow("a bug");
   await expect(explored(undefined, { signal: AbortSignal.abort(new Error("stopped")) })).rejects.toThrow("stopped");
 });
