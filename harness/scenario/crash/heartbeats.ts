@@ -9,14 +9,17 @@ import { listChangedData } from "./snapshot.ts";
 export function removeHeartbeats(recording: JobRecording, judge: RecoveryChecker): void {
   const { empty, queued, states, library } = recording;
   const dequeue = findDequeue(recording);
+  const produced = listChangedData(empty, queued);
   const jobPlaces = [
-    ...listChangedData(empty, queued),
+    ...produced,
     ...states.flatMap((state) => (state === dequeue || !state.isBackground ? state.changed : [])),
   ];
   const heartbeats = states.filter((state, index) => {
     const before = states[index - 1]?.snapshot;
     if (!before || state === dequeue) return false;
-    const isRegistration = state.changed.every((place) => library?.owns(place) && hasRole("noJobs", place));
+    const isRegistration = state.changed.every(
+      (place) => library?.owns(place) && hasRole("noJobs", place) && !produced.includes(place),
+    );
     if (isRegistration && dequeue && index < states.indexOf(dequeue)) return true;
     const isApart = state.isBackground && !state.changed.some((place) => jobPlaces.includes(place));
     const isRefresh = state.isPeriodic || (isApart && before.keys.size === state.snapshot.keys.size);

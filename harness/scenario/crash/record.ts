@@ -3,7 +3,7 @@
 import { groupBy } from "../../core/collections.ts";
 import { cut } from "../../core/secrets.ts";
 import { CRASH_IDS, isReadFromData } from "../../program/plan.ts";
-import { findLibrary } from "../../program/queues.ts";
+import { findLibrary, hasRole } from "../../program/queues.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { addJob } from "../jobs/producer.ts";
 import { UntestableJob } from "../jobs/source.ts";
@@ -123,9 +123,11 @@ export function numberRepeatedCommands(states: readonly CrashState[]): void {
 
 const identifyWrite = ({ writeKinds, changed }: CrashState): string => `${writeKinds} ${changed.map(keyPattern)}`;
 
-/** The first step that changed what the producer had stored. */
-export function findDequeue({ empty, queued, states }: JobRecording): CrashState | undefined {
-  const produced = listChangedData(empty, queued);
+/** The first step that changed what the producer had stored. A library's wake-up signal, such as BullMQ's marker, is not the job. */
+export function findDequeue({ empty, queued, states, library }: JobRecording): CrashState | undefined {
+  const produced = listChangedData(empty, queued).filter(
+    (place) => !(library?.owns(place) && hasRole("noJobs", place)),
+  );
   return states.find(({ changed }) => changed.some((place) => produced.includes(place)));
 }
 

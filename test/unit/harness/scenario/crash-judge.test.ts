@@ -3,6 +3,7 @@ import { planRecovery } from "../../../../harness/program/clock-jumps.ts";
 import { findLibrary, hasRole } from "../../../../harness/program/queues.ts";
 import { removeHeartbeats } from "../../../../harness/scenario/crash/heartbeats.ts";
 import { RecoveryChecker } from "../../../../harness/scenario/crash/judge.ts";
+import { findDequeue } from "../../../../harness/scenario/crash/record.ts";
 import {
   isLossCausedByQueueLibrary,
   listCrashLeftovers,
@@ -199,4 +200,11 @@ test("prefixed keys, metrics and scheduled jobs are recognised", () => {
 test("workers run just before each TTL ends, and at each jump", () => {
   const periods = planRecovery([0, 100], [-1, 60, 62, 30, 500], 5);
   expect(periods.map(({ fromMs, untilMs }) => `${fromMs}-${untilMs}`)).toEqual(["0-0", "25-30", "55-60", "100-100"]);
+});
+
+test("taking BullMQ's marker is not the dequeue", () => {
+  const keys = ["bull:mail:marker", "bull:mail:wait"];
+  const steps = keys.map((key) => ({ changed: [key] }));
+  const produced = snapshot({ [keys[0]]: [], [keys[1]]: [] });
+  expect(findDequeue({ empty, queued: produced, states: steps, library: findLibrary(keys) })).toBe(steps[1]);
 });
