@@ -75,7 +75,8 @@ function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: Cl
   // If two workers held one lock, their evidence explains more than the evidence of the reason, which may be a single command.
   const shown = find("exclusion") ?? root;
   const reason = told === root || root.check === "exclusion" ? "" : `${text?.title ?? tagOf(root)}. `;
-  const diagnosis = told.diagnosis ?? root.diagnosis;
+  // The example of a harm may come from another incident than the overlap that is shown, and have another cause.
+  const diagnosis = (HARM.includes(tagOf(told)) ? shown : told).diagnosis ?? told.diagnosis ?? root.diagnosis;
   const hedge = diagnosis?.certainty === "likely" ? "Likely cause: " : "";
   const why = diagnosis?.cause ?? text?.why;
   return {
