@@ -1,6 +1,6 @@
 // What a workflow must know of the project that it tests.
 import { existsSync, realpathSync } from "node:fs";
-import { dirname, join, relative, sep } from "node:path";
+import { dirname, join, relative, resolve, sep } from "node:path";
 import { z } from "zod";
 import { git } from "../../commands/version.ts";
 import { peekJson } from "../../core/text-file.ts";
@@ -15,12 +15,23 @@ export interface Project {
   node: Record<string, string>;
   install: { command: string; folder: string };
   build: string | undefined;
+  /** Dependencies on local files that a fresh clone will not have. */
+  missingPackages: MissingPackage[];
 }
 
+export interface MissingPackage {
+  name: string;
+  path: string;
+  reason: "outside the repository" | "ignored by git";
+}
+
+const dependencyList = z.record(z.string(), z.string()).optional().catch(undefined);
 const withNode = z.object({ node: z.string() }).optional().catch(undefined);
 const manifestSchema = z
   .object({
     packageManager: z.string().optional(),
+    dependencies: dependencyList,
+    devDependencies: dependencyList,
     engines: withNode,
     volta: withNode,
     scripts: z.object({ build: z.string().optional() }).optional(),
@@ -59,7 +70,19 @@ export function readProject(cwd: string): Project {
       : { "node-version": process.versions.node.split(".")[0]! },
     install: { command: install, folder: fromRoot(folder) },
     build: readManifest(here).scripts?.build && `${name} run build`,
+    missingPackages: [...new Set([here, folder])].flatMap((one) => findMissingPackages(one, root)),
   };
+}
+
+function findMissingPackages(folder: string, root: string): MissingPackage[] {
+  const { dependencies, devDependencies } = readManifest(folder);
+  return Object.entries({ ...dependencies, ...devDependencies }).flatMap(([name, source]): MissingPackage[] => {
+    const path = /^(?:(?:git\+)?file:(?:\/\/)?|link:|(?=\.{0,2}\/|~\/))([^#]+)/.exec(source)?.[1];
+    if (path === undefined) return [];
+    const isOutside = path.startsWith("~/") || relative(root, resolve(folder, path)).split(sep)[0] === "..";
+    if (isOutside) return [{ name, path, reason: "outside the repository" }];
+    return git(folder, "check-ignore", "--", path) ? [{ name, path, reason: "ignored by git" }] : [];
+  });
 }
 
 const listFoldersUpTo = (root: string, folder: string): string[] =>

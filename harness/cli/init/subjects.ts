@@ -10,6 +10,7 @@ import { SERVICE_OPTIONS } from "../../commands/app/virtual/read-options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
 import { newestOf } from "../../commands/stored-run.ts";
 import { parseLockPlan } from "../../contracts/lock-plan.ts";
+import { BRIDGED_LANGUAGES, type BridgedLanguage } from "../../contracts/module-ref.ts";
 import { flagName, shellCommand } from "../../core/config/option.ts";
 import { onlyReal } from "../../lock/options.ts";
 import type { Result } from "../../results/result-schema.ts";
@@ -30,6 +31,8 @@ export interface Subject {
   nightly: { name: string; command: string }[];
   /** What follows all options: `-- node server.js`. */
   program: string;
+  /** The languages of its locks, other than JavaScript. */
+  languages?: BridgedLanguage["name"][];
   needsPrivateNetwork?: boolean;
   /** What the user should know about it. */
   note?: string | undefined;
@@ -47,9 +50,15 @@ export async function findSubjects(cwd: string): Promise<Subject[]> {
     return result?.replay.startsWith(`npx harness ${id} `) ? [{ id, name, folder: folder!, result }] : [];
   });
   const app = await describeService(cwd);
-  const own = runs.filter(({ result: { config } }) => /\.[cm]?[jt]s\b/.test(`${config.lock ?? config.crdt}`));
+  const own = runs.filter(
+    ({ result: { config } }) =>
+      /\.[cm]?[jt]s\b/.test(`${config.lock ?? config.crdt}`) || listLanguages(config).length > 0,
+  );
   return [...(app ? [app] : []), ...(app || own.length > 0 ? own : runs).map((run) => describeRun(run, cwd))];
 }
+
+const listLanguages = ({ lock }: Result["config"]): BridgedLanguage["name"][] =>
+  BRIDGED_LANGUAGES.filter(({ ending }) => new RegExp(`\\${ending}($|[,(#])`).test(`${lock}`)).map(({ name }) => name);
 
 /** One word of a line for a shell. */
 const WORD = /(?:'[^']*'|"(?:[^"\\]|\\.)*"|\\.|[^\s'"\\])+/gs;
@@ -73,7 +82,7 @@ function describeRun(
   const given = result.replay.replaceAll(`${cwd}/`, "./").match(WORD)!.slice(2);
   const words = withoutOptions(given, [...onlyReal, "shard"]).filter((word) => word !== "--allow-faults-on-external");
   const nightly = [{ name: `A new seed for ${name}`, command: withoutOptions(words, ["seed"]).join(" ") }];
-  const subject = { id, name, gate: words.join(" "), nightly, program: "" };
+  const subject = { id, name, gate: words.join(" "), nightly, program: "", languages: listLanguages(result.config) };
   if (result.kind !== "lock" || result.simulated) return subject;
   // Real runs also see processor time. Their references make them comparable, but only at a steady load.
   const compared = hasSteadyLoad(result) ? { compared: subject.gate } : undefined;

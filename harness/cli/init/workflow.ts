@@ -3,7 +3,8 @@ import { posix } from "node:path";
 import { stringify } from "yaml";
 import { enumerate } from "../../../reports/format.ts";
 import { shellLiteral } from "../../core/config/option.ts";
-import type { Project } from "./project.ts";
+import { planLanguageSetup } from "./lock-languages.ts";
+import type { MissingPackage, Project } from "./project.ts";
 import { listVariables, type Subject } from "./subjects.ts";
 import type { Template } from "./templates.ts";
 
@@ -29,7 +30,12 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
   const { folder, branch } = project;
   const variables = [...new Set(subjects.flatMap(({ gate, program }) => listVariables(`${gate} ${program}`)))];
   const env = Object.fromEntries(variables.map((name) => [name, expression(`secrets.${nameSecret(name)}`)]));
-  const first = subjects.some(({ needsPrivateNetwork }) => needsPrivateNetwork) ? [ALLOW_NAMESPACES] : [];
+  const languages = new Set(subjects.flatMap((subject) => subject.languages ?? []));
+  const setups = [...languages].map((language) => planLanguageSetup(language, project));
+  const first = [
+    ...setups.flatMap(({ steps }) => steps),
+    ...(subjects.some(({ needsPrivateNetwork }) => needsPrivateNetwork) ? [ALLOW_NAMESPACES] : []),
+  ];
   const workflow = {
     name: folder === "." ? "Holdfast" : `Holdfast (${folder})`,
     on: { pull_request: {}, push: { branches: [branch] }, schedule: [{ cron: "17 3 * * *" }], workflow_dispatch: {} },
@@ -53,9 +59,18 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
     contents: stringify(workflow, { lineWidth: 0, aliasDuplicateObjects: false }),
     notes: [
       ...(variables.length > 0 ? [`Add these secrets to the repository: ${variables.map(nameSecret).join(", ")}`] : []),
-      ...subjects.flatMap(({ note }) => note ?? []),
+      ...[...subjects, ...setups].flatMap(({ note }) => note ?? []),
+      ...project.missingPackages.map(describeMissingPackage),
     ],
   };
+}
+
+function describeMissingPackage({ name, path, reason }: MissingPackage): string {
+  const fix =
+    reason === "ignored by git"
+      ? `Commit it: git add --force ${shellLiteral(path)}`
+      : "Copy its tarball (from `npm pack`) into vendor/, install it from there, and commit it.";
+  return `Warning: the workflow cannot install ${name}, because ${path} is ${reason}. ${fix}`;
 }
 
 function makeJob(artifact: string, events: readonly string[], steps: readonly object[], project: Project): object {

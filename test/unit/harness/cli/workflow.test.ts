@@ -53,3 +53,30 @@ test("each variable of a command gets a secret that GitHub accepts", () => {
   expect(contents.match(/secrets\.\w+/g)).toEqual(["secrets.APP_GITHUB_KEY", "secrets.TOKEN"]);
   expect(notes).toEqual([expect.stringContaining("APP_GITHUB_KEY, TOKEN")]);
 });
+
+const lock = { id: "lock", name: "the lock", gate: "lock", nightly: [], program: "" };
+
+test.each([
+  ["file:../holdfast.tgz", "outside the repository"],
+  ["/opt/holdfast.tgz", "outside the repository"],
+  ["git+file:///opt/holdfast#main", "outside the repository"],
+  ["file:ignored/holdfast.tgz", "git add --force ignored/holdfast.tgz"],
+  ["file:vendor/holdfast.tgz", undefined],
+  ["git+https://example.com/holdfast.git", undefined],
+  ["~0.7.0", undefined],
+])("the warning about a dependency on %s: %s", async (holdfast, warning) => {
+  const { root } = projectWith({ "package.json": { devDependencies: { holdfast } } });
+  writeFileSync(join(root, ".gitignore"), "ignored");
+  await execa("git", ["init"], { cwd: root });
+  expect(makeWorkflow([lock], readProject(root)).notes).toEqual(warning ? [expect.stringContaining(warning)] : []);
+});
+
+test.each([
+  ["python", "requirements.txt", /setup-python.*pip install -r.*harness lock/],
+  ["ruby", "Gemfile", /setup-ruby.*bundle install.*harness lock/],
+])("the workflow installs what a %s lock needs, or says what to add", (language, manifest, steps) => {
+  const subjects = [{ ...lock, languages: [language] }];
+  const { gate, compare } = parse(makeWorkflow(subjects, projectWith({ [manifest]: 1 })).contents).jobs;
+  for (const job of [gate, compare]) expect(JSON.stringify(job)).toMatch(steps);
+  expect(makeWorkflow(subjects, projectWith({})).notes).toEqual([expect.stringContaining("install redis")]);
+});
