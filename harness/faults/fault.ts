@@ -92,6 +92,10 @@ export interface Injection {
 
 /** A fault of a server or a worker. */
 export interface ProcessFaultDefinition extends FaultWithEffects {
+  /** A command that the fault needs and that hosting providers disable, in a form that changes nothing. It is tried before a run on `--redis`. */
+  needsCommand?: readonly [string, ...string[]];
+  /** True: Holdfast's own connection can still change TTLs while this server fault lasts. */
+  leavesTtlsWritable?: boolean;
   inject(system: SystemUnderTest, fault: PlannedFault): Promise<Injection>;
 }
 

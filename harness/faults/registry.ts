@@ -1,3 +1,4 @@
+import type { NeededCommand } from "../redis/topologies/external.ts";
 import type { FaultDefinition } from "./fault.ts";
 import { networkFaults } from "./proxy/network/registry.ts";
 import { redisClock, redisFaketime } from "./redis/clocks.ts";
@@ -58,3 +59,9 @@ export function definitionOf(name: string): FaultDefinition {
   if (!fault) throw new Error(`there is no fault named ${name}`);
   return fault;
 }
+
+/** The commands that a user's server must allow for these faults. */
+export const commandsOfFaults = (faults: readonly { name: string }[]): NeededCommand[] =>
+  Object.values(serverFaults).flatMap(({ name, needsCommand: words }) =>
+    words && faults.some((fault) => fault.name === name) ? { by: `the fault ${name}`, words } : [],
+  );

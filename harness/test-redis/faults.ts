@@ -1,7 +1,6 @@
 import { driveFaults, type FaultDriver } from "../faults/driver.ts";
 import type { FaultDefinition, FaultNetwork, SystemUnderTest } from "../faults/fault.ts";
 import type { ProxyCore } from "../faults/proxy/proxy-core.ts";
-import type { ServerFaultName } from "../faults/registry.ts";
 import type { RunningTopology } from "../redis/topologies/topology.ts";
 import { type FaultContext, LONGEST_MS, readFaults, type TestedFault } from "./read-faults.ts";
 import { refusal } from "./refusal.ts";
@@ -25,13 +24,8 @@ interface Started extends TestedFault {
 /** Some faults of servers must know their duration in advance. Without `for=`, they hold this long at least. */
 const UNTIL_HEALED_MS = 120_000;
 
-/** During every other lasting fault of a server, Holdfast's own connection cannot write either. */
-const LEAVE_TTLS_WRITABLE: ReadonlySet<string> = new Set<ServerFaultName>([
-  "redis-oom",
-  "redis-eviction",
-  "redis-slow",
-  "redis-failover",
-]);
+const leavesTtlsWritable = ({ definition }: Started): boolean =>
+  "inject" in definition && definition.leavesTtlsWritable === true;
 
 /** The faults of one `testRedis`. Each has a driver, so that it can be healed by itself. */
 export class Faults {
@@ -112,8 +106,7 @@ export class Faults {
   async blockingTtls(): Promise<string | undefined> {
     await this.#endings();
     return [...this.#unhealed.values()].find(
-      (fault) =>
-        holdsServer(fault) && hasBegun(fault) && !endOf(fault) && !LEAVE_TTLS_WRITABLE.has(fault.definition.name),
+      (fault) => holdsServer(fault) && hasBegun(fault) && !endOf(fault) && !leavesTtlsWritable(fault),
     )?.definition.name;
   }
 

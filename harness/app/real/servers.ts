@@ -9,7 +9,7 @@ import type { Exchange } from "../../faults/proxy/connection/connection.ts";
 import { type FaultProxy, startFaultProxy } from "../../faults/proxy/fault-proxy.ts";
 import { sourceEnvironment } from "../../faults/proxy/owners.ts";
 import { canComeFrom, sourceAddress } from "../../faults/proxy/sources.ts";
-import { commandsOfFaults } from "../../faults/redis/needed-commands.ts";
+import { commandsOfFaults } from "../../faults/registry.ts";
 import { namePostgresNode } from "../../postgres/faults.ts";
 import type { Gateway } from "../../postgres/gateway.ts";
 import type { MovedClock } from "../../program/moved-clock.ts";

@@ -1,5 +1,5 @@
 import { nowNs } from "../fault.ts";
-import { adminsOf, changeConfig, redisFault, whileWritable } from "./servers.ts";
+import { adminsOf, CONFIG, changeConfig, redisFault, whileWritable } from "./servers.ts";
 
 // Faults by which a running server loses keys or scripts.
 
@@ -52,6 +52,8 @@ export const redisEviction = redisFault({
   },
   lasts: true,
   needsOwnServer: "unless allowed",
+  needsCommand: CONFIG,
+  leavesTtlsWritable: true,
   harmsQueue: true,
   effects: () => ({ server: "out of service", takesKeys: "eviction" }),
   style: { colour: "redis", pattern: "cross" },

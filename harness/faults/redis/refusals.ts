@@ -7,6 +7,7 @@ import type { RedisServer } from "../../redis/server.ts";
 import { nowNs } from "../fault.ts";
 import {
   adminsOf,
+  CONFIG,
   changeConfig,
   ownServers,
   readDirective,
@@ -26,6 +27,8 @@ export const redisOom = redisFault({
   summary: "The server is out of memory, cannot evict keys, and refuses writes with -OOM",
   lasts: true,
   needsOwnServer: "unless allowed",
+  needsCommand: CONFIG,
+  leavesTtlsWritable: true,
   harmsQueue: true,
   effects: () => ({ server: "out of service" }),
   style: { colour: "redis", pattern: "cross" },
@@ -197,6 +200,7 @@ export const redisMaxclients = redisFault({
   },
   lasts: true,
   needsOwnServer: "unless allowed",
+  needsCommand: CONFIG,
   effects: () => ({ server: "out of service" }),
   style: { colour: "redis", pattern: "dots" },
   async inject(system, fault) {

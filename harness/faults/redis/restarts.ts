@@ -237,6 +237,7 @@ export const redisFailover = redisFault({
   topologies: ["replicated", "sentinel", "cluster"],
   lasts: true,
   needsOwnServer: "always",
+  leavesTtlsWritable: true,
   harmsQueue: true,
   effects: () => ({ server: "gone", takesKeys: "failover" }),
   style: { colour: "redis", pattern: "solid" },

@@ -9,6 +9,9 @@ import { type ProcessFaultDefinition, type SystemUnderTest, targetsIn } from "..
 /** For faults that a cluster does not allow: they write keys of any slot, or change a node's role. */
 export const WITHOUT_CLUSTER: readonly TopologyName[] = ["single", "replicated", "sentinel", "redlock", "external"];
 
+/** The `needsCommand` of a fault that calls `changeConfig`. */
+export const CONFIG = ["CONFIG", "GET", "maxmemory"] as const;
+
 /** Completes the definition of a fault of a Redis server with what all of them have in common. */
 export function redisFault(
   definition: Omit<ProcessFaultDefinition, "group" | "targets" | "parameters"> &

@@ -1,5 +1,5 @@
 import { nowNs, targetsIn } from "../fault.ts";
-import { adminsOf, changeConfig, redisFault } from "./servers.ts";
+import { adminsOf, CONFIG, changeConfig, redisFault } from "./servers.ts";
 
 // Faults that make a server slow, or silent for a time. It keeps its keys, and their TTLs run on.
 
@@ -77,6 +77,7 @@ export const redisSleep = redisFault({
   summary: "DEBUG SLEEP: the server is busy with one long command, and every client waits for it to end",
   lasts: true,
   needsOwnServer: "unless allowed",
+  needsCommand: ["DEBUG", "SLEEP", "0"],
   effects: () => ({ server: "out of service" }),
   style: { colour: "redis", pattern: "hatch" },
   async inject(system, fault) {
@@ -119,6 +120,8 @@ export const redisSlow = redisFault({
   },
   lasts: true,
   needsOwnServer: "unless allowed",
+  needsCommand: CONFIG,
+  leavesTtlsWritable: true,
   effects: () => ({ server: "out of service" }),
   style: { colour: "redis", pattern: "dots" },
   async inject(system, fault) {
@@ -161,6 +164,7 @@ export const redisBusy = redisFault({
   summary: "A Lua script keeps running, and the server answers every command with -BUSY",
   lasts: true,
   needsOwnServer: "unless allowed",
+  needsCommand: CONFIG,
   harmsQueue: true,
   effects: () => ({ server: "out of service" }),
   style: { colour: "redis", pattern: "hatch" },
