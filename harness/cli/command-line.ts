@@ -110,15 +110,16 @@ async function informationFor([name = "", ...rest]: readonly string[], width: nu
   if (["", "--help", "--help-all", "-h", "help"].includes(name)) {
     const topic = name === "help" ? rest.find((word) => word !== "--help-all") : undefined;
     const isFull = [name, ...rest].includes("--help-all");
-    const { formatStartPage } = await import("./help.ts");
-    return topic === undefined ? formatStartPage(width, isFull) : await helpOf(topic, width, isFull);
+    if (topic !== undefined) return await helpOf(topic, width, isFull);
+    const { formatStartPage } = await import("./start-page.ts");
+    return formatStartPage(width, isFull);
   }
   if (name === "--version" || name === "-V") {
     const { version } = await import("../commands/version.ts");
     return `${version()}\n`;
   }
   if (name === "--complete") {
-    const { complete } = await import("./help.ts");
+    const { complete } = await import("./complete.ts");
     const [current = "", ...words] = rest;
     return (await complete(words, current)).map((word) => `${word}\n`).join("");
   }
@@ -128,6 +129,7 @@ async function informationFor([name = "", ...rest]: readonly string[], width: nu
   return isFull || own.includes("--help") || own.includes("-h") ? await helpOf(name, width, isFull) : undefined;
 }
 
+/** Commands are not registered with yargs, because loading more than its parser slows every start (see start-page.ts). */
 function entryNamed(name: string): (typeof commandIndex)[number] {
   const entry = commandIndex.find((candidate) => candidate.name === name);
   if (entry) return entry;
@@ -190,14 +192,14 @@ async function unknownVariables(
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<string[]> {
   const listRead = ({ options }: Command) => Object.entries(options).flatMap((entry) => listVariableNames(...entry));
-  const own = new Set(listRead(command));
+  const own = new Set([...listRead(command), "HARNESS_POSTGRES_BIN"]);
   const strange = Object.keys(environment).filter(
     (name) => name.startsWith("HARNESS_") && !own.has(name) && environment[name]?.trim() !== "",
   );
   // The other commands are loaded only if there is an unknown variable.
   if (strange.length === 0) return [];
   const commands = await Promise.all(commandIndex.map((entry) => entry.load()));
-  const known = new Set(commands.flatMap(listRead));
+  const known = new Set([...own, ...commands.flatMap(listRead)]);
   const unknown = strange.filter((name) => !known.has(name)).sort();
   const warnings = unknown.slice(0, MAX_VARIABLES).map((name) => {
     const nearest = nearestName(
@@ -270,12 +272,16 @@ const unshield = (word: unknown): string => String(word).replace(QUOTED, "");
 /** No argument of a process can contain this character. */
 const QUOTED = "\0";
 
+/** Options that have another name in some commands. */
+const SYNONYMS: Readonly<Record<string, string>> = { "--duration": "--time", "--time": "--duration" };
+
 /** Refuses words that look like an option. The options of the command are already removed from `words`. */
 function refuseUnknown(command: Command, words: readonly string[]): void {
   const unknown = words.find((word) => /^--?[a-z][^\s=]*(=|$)/i.test(word))?.replace(/=.*$/s, "");
   if (unknown === undefined) return;
   const known = Object.keys(command.options).map((key) => `--${flagName(key)}`);
-  const nearest = nearestName(unknown.replace(/^--?(no-)?/, "--"), known);
+  const synonym = known.find((flag) => flag === SYNONYMS[unknown]);
+  const nearest = synonym ?? nearestName(unknown.replace(/^--?(no-)?/, "--"), known);
   const hint =
     nearest === undefined ? `\`harness ${command.name} --help-all\` lists the options.` : `Did you mean "${nearest}"?`;
   throw new UsageError(`There is no option ${unknown} for harness ${command.name}. ${hint}`, {

@@ -30,6 +30,8 @@ export interface Command<Table extends OptionTable = OptionTable> {
   /** The options that `--help` shows, of a command that has many. `--help-all` shows the rest. */
   firstOptions?: readonly (keyof Table & string)[];
   examples: readonly CommandExample[];
+  /** How many examples `--help` shows. Default: all. */
+  firstExampleCount?: number;
   /** True: a signal is the normal way to end the command. */
   untilSignal?: boolean;
   /** Runs the command, and returns the exit code. */

@@ -36,6 +36,10 @@ describe("first contact", () => {
     expect(stderr).toBe("");
   });
 
+  test("HARNESS_POSTGRES_BIN is recognized", async () => {
+    expect((await harness(["completion", "bash"], { HARNESS_POSTGRES_BIN: "/opt/postgres" })).stderr).toBe("");
+  });
+
   test("the version", async () => {
     expect((await harness(["--version"])).stdout).toMatch(/^\d+\.\d+\.\d+/);
   });
@@ -58,6 +62,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
   test.each([
     [["lokc"], 'There is no command "lokc". Did you mean "lock"?'],
     [["--seed", "7"], "Put the command first, and --seed after it."],
+    [["converge", "--duration", "3s"], 'Did you mean "--time"?'],
     [["lock", "--tll", "3s"], 'Did you mean "--ttl"?'],
     [["lock", "--ttl", "15"], '--ttl 15: "15" has no unit; write 15s or 15ms.'],
     [["lock", "--ttl", "0s"], "--ttl 0s: 0s is too short"],

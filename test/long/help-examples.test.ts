@@ -50,7 +50,7 @@ test("every example in the help works as pasted", async () => {
   const commands = [...stdout.matchAll(/^ {2}([a-z]+) {2,}\S/gm)].map(([, name = ""]) => name);
   expect(commands).toContain("completion");
   for (const name of commands) {
-    const help = (await harness([name, "--help"])).stdout;
+    const help = (await harness([name, "--help-all"])).stdout;
     const examples = [...help.split("\nExamples:\n")[1]!.matchAll(/^ {2}(harness .*)$/gm)].map(([, line = ""]) => line);
     expect(examples.length).toBeGreaterThanOrEqual(2);
     // Examples of runs are followed as far as their plan; runs have tests of their own.

@@ -1,6 +1,9 @@
 import { defineCommand } from "../command.ts";
 
-/** Each script asks `harness` itself what can come next. So new options are completed at once. */
+/**
+ * Each script asks `harness` itself what can come next, so it also completes the options of later releases. yargs picks
+ * its script by $SHELL instead of an argument, and its bash script needs `mapfile`, which macOS's bash lacks.
+ */
 const scripts: Readonly<Record<string, string>> = {
   bash: `_harness() {
   local IFS=$'\\n'

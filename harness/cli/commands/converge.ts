@@ -6,6 +6,7 @@ import { printPlan } from "../dry-run.ts";
 export const command = defineCommand({
   name: "converge",
   options: convergeTable,
+  firstOptions: ["crdt", "regions", "time", "schedules", "seed", "exhaustive", "emitTest", "out", "dryRun"],
   examples: [
     { command: "converge --regions 3", does: "tests the CRDT that comes with Holdfast, for ten seconds" },
     {

@@ -9,6 +9,21 @@ import { defineCommand } from "../command.ts";
 export const command = defineCommand({
   name: "lock",
   options: lockTable,
+  // Earlier releases of `compare --run` look for --no-control and --dry-run in this help.
+  firstOptions: [
+    "workers",
+    "rate",
+    "duration",
+    "jobTime",
+    "lock",
+    "call",
+    "ttl",
+    "jitter",
+    "pause",
+    "control",
+    "dryRun",
+  ],
+  firstExampleCount: 2,
   examples: [
     { command: "lock --workers 4 --rate 1200", does: "tests the default lock, in about a minute" },
     {

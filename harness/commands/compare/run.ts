@@ -398,7 +398,8 @@ async function runSide(order: RoundOrder, context: ProcessContext): Promise<Resu
 
 /** Whether a build has an option. So an older version can be compared with a newer one. */
 async function hasOption(side: Side, flag: string, context: ProcessContext): Promise<boolean> {
-  const { stdout } = await run([side.bin, side.kind, "--help"], context);
+  // A release without --help-all shows all options for --help.
+  const { stdout } = await run([side.bin, side.kind, "--help", "--help-all"], context);
   return stdout.includes(flag);
 }
 

@@ -1,6 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { commandIndex } from "../../../../harness/cli/commands/index.ts";
-import { complete, formatHelp, formatStartPage } from "../../../../harness/cli/help.ts";
+import { complete } from "../../../../harness/cli/complete.ts";
+import { formatHelp } from "../../../../harness/cli/help.ts";
+import { formatStartPage } from "../../../../harness/cli/start-page.ts";
 
 describe.each(commandIndex.map((entry) => [entry.name, entry] as const))("the help of %s", (name, entry) => {
   test("names every option, keeps to the width, and has at least two examples", async () => {
@@ -18,6 +20,17 @@ describe.each(commandIndex.map((entry) => [entry.name, entry] as const))("the he
     const body = help.replace(/\nExamples:\n(?: .*\n)+/, "");
     for (const line of body.split("\n")) expect(line.length, line).toBeLessThanOrEqual(80);
   });
+});
+
+test.each([
+  ["lock", /--no-control.*--dry-run/s],
+  ["converge", /--dry-run/],
+])("%s --help fits 40 lines of 80 columns, and has the flags that compare --run looks for", async (name, flags) => {
+  const { load, summary } = commandIndex.find((entry) => entry.name === name);
+  const help = formatHelp(await load(), summary, 80, false);
+  expect(help.trimEnd().split("\n").length).toBeLessThanOrEqual(40);
+  expect(help).toMatch(flags);
+  expect(help).toContain(`harness ${name} --help-all`);
 });
 
 test("the start page fits 24 lines of 80 columns, and names only commands that exist", () => {
