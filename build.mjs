@@ -19,6 +19,7 @@ import {
 import { createRequire } from "node:module";
 import { basename, dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
+import { bundleBrowserScripts } from "./build/browser-scripts.mjs";
 import { bundleForJest, writeCommonJs } from "./build/commonjs.mjs";
 import { refuseDynamicCommonJs } from "./build/dynamic-imports.mjs";
 import { pruneTypes } from "./build/prune-types.mjs";
@@ -30,8 +31,8 @@ const flags = new Set(process.argv.slice(2));
 // For an installation from a git URL, npm prepares a clone and packs it without `prepack`.
 if (flags.has("--prepare") && process.env._PACOTE_NO_PREPARE_ && !existsSync(join(root, "dist"))) flags.add("--types");
 
-// Small packages that every start needs, or that only a report needs: bundled, since loading them one file at a time
-// more than doubles the start-up time. All else stays an import, resolved where the package is installed.
+// These dependencies are bundled, because loading them one file at a time more than doubles the start-up time. They stay
+// in `dependencies`, at the same exact versions, so that a user's `npm audit` sees them.
 const bundledPackages = new Set([
   "yargs",
   "zod",
@@ -43,7 +44,6 @@ const bundledPackages = new Set([
   "get-tsconfig",
   "pure-rand",
   "fastest-levenshtein",
-  "tinybench",
   "tinyglobby",
   "tinyqueue",
   "cron-parser",
@@ -132,7 +132,7 @@ async function bundle(esbuild, outdir) {
   return Object.fromEntries(Object.values(metafile.outputs).map(({ entryPoint, exports }) => [entryPoint, exports]));
 }
 
-/** The Lua interpreter of the simulated Redis. The model needs only its WebAssembly. */
+/** The Lua interpreter of the simulated Redis. The model needs only its WebAssembly. As a dependency, the package would demand Node 22. */
 function copyLua(outdir) {
   const folder = join(root, "node_modules", "lua-redis-wasm");
   const files = ["dist/redis_lua.wasm", "LICENSE", "THIRD_PARTY_NOTICES.md"];
@@ -189,6 +189,7 @@ chmodSync(fresh, 0o755);
 try {
   const types = flags.has("--types");
   const [exportsOf] = await Promise.all([bundle(esbuild, fresh), types ? declareTypes(fresh) : undefined]);
+  await bundleBrowserScripts(esbuild, { root, outdir: fresh });
   await bundleForJest(esbuild, { root, outdir: fresh });
   for (const entry of alsoByRequire) {
     await writeCommonJs({ outdir: fresh, entry, names: exportsOf[`${entry}.ts`], types });

@@ -81,8 +81,8 @@ describe("what is packed", () => {
     expect(paths).toContain("dist/types/harness/api/library.d.cts");
     expect(paths.filter((path) => /^dist\/types\/(reports\/html|workloads\/locks)/.test(path))).toEqual([]);
     // Megabytes: of the tarball, and of what it unpacks to.
-    expect(packed.size / 1e6).toBeLessThan(2.7);
-    expect(packed.unpackedSize / 1e6).toBeLessThan(10.2);
+    expect(packed.size / 1e6).toBeLessThan(3.5);
+    expect(packed.unpackedSize / 1e6).toBeLessThan(13);
   });
 
   test("the licences of what is bundled are told", () => {

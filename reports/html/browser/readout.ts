@@ -1,0 +1,28 @@
+// Shows the values under the pointer, from a chart's table.
+import { all, enhance, rowText, setAttributes } from "./dom.ts";
+
+enhance("figure[data-rows]", (figure) => {
+  const table = document.getElementById(figure.dataset.rows!);
+  const line = figure.querySelector(".readout");
+  if (!table || !line) return;
+  const rows = all("tbody tr", table);
+  for (const svg of all<SVGSVGElement>("svg[data-x]", figure)) {
+    const xs = svg.dataset.x!.split(" ").map(Number);
+    const cursor = svg.querySelector<SVGElement>(".cursor");
+    svg.addEventListener("pointermove", ({ clientX }) => {
+      const { left, width } = svg.getBoundingClientRect();
+      const pointerX = ((clientX - left) * svg.viewBox.baseVal.width) / width;
+      const x = xs.reduce((best, next) => (Math.abs(next - pointerX) < Math.abs(best - pointerX) ? next : best));
+      const row = rows[xs.indexOf(x)];
+      if (!row) return;
+      line.textContent = rowText(row);
+      if (!cursor) return;
+      setAttributes(cursor, { x1: x, x2: x });
+      cursor.style.visibility = "visible";
+    });
+    svg.addEventListener("pointerleave", () => {
+      line.textContent = "";
+      if (cursor) cursor.style.visibility = "hidden";
+    });
+  }
+});

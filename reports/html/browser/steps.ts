@@ -1,0 +1,21 @@
+// Highlights a counterexample's step in both the drawing and the text.
+import { all, clamp, enhance, highlightOnly, setAttributes } from "./dom.ts";
+
+enhance(".steps", (box) => {
+  const items = all("li", box);
+  let chosen = 0;
+  setAttributes(box, { tabindex: 0, role: "group", "aria-label": "Steps. Arrow keys go from one to the next." });
+  function choose(number: number): void {
+    chosen = clamp(number, 1, items.length);
+    const item = items[chosen - 1]!;
+    highlightOnly([item, ...all(`svg [data-n="${chosen}"]`, box)], box);
+    item.scrollIntoView({ block: "nearest" });
+  }
+  for (const [index, item] of items.entries()) item.addEventListener("pointerenter", () => choose(index + 1));
+  box.addEventListener("keydown", (event) => {
+    const by = { ArrowDown: 1, ArrowRight: 1, ArrowUp: -1, ArrowLeft: -1 }[event.key];
+    if (!by) return;
+    event.preventDefault();
+    choose(chosen + by);
+  });
+});

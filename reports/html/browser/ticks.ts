@@ -1,0 +1,22 @@
+type Tick = [atMs: number, label: string];
+
+/** About `count` ticks for a time range. With `roundMs`, time restarts at zero in each round. */
+export function listTicks(firstMs: number, lastMs: number, count: number, roundMs: number | undefined): Tick[] {
+  const roughMs = (lastMs - firstMs) / count;
+  const decade = 10 ** Math.floor(Math.log10(roughMs));
+  const stepMs = decade * ([1, 2, 5].find((factor) => roughMs / decade <= factor) ?? 10);
+  const label = (ms: number) =>
+    lastMs - firstMs >= 1000 ? `${Number((ms / 1000).toPrecision(6))} s` : `${Number(ms.toPrecision(6))} ms`;
+  const ticks: Tick[] = [];
+  if (!roundMs) {
+    for (let n = 0; n * stepMs < lastMs + stepMs / 1e6; n++) ticks.push([n * stepMs, label(n * stepMs)]);
+    return ticks;
+  }
+  // Where rounds are narrow, only some of them have a label.
+  const labelEvery = Math.ceil(roughMs / roundMs);
+  for (let round = Math.floor(firstMs / roundMs); round * roundMs < lastMs; round++) {
+    for (let n = round % labelEvery ? 1 : 0; n * stepMs < roundMs - stepMs / 2; n++)
+      ticks.push([round * roundMs + n * stepMs, n ? label(n * stepMs) : `round ${round + 1}`]);
+  }
+  return ticks;
+}
