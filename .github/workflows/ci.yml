@@ -22,7 +22,24 @@ jobs:
           node-version: ${{ matrix.node }}
           cache: npm
           cache-dependency-path: "**/package-lock.json"
+      # The newest Redis and PostgreSQL come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+      # The tests of the private network need user namespaces.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
+  # The README's two commands.
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+          cache: npm
+      - run: brew install redis
+      - run: npm ci && npx harness lock --workers 4 --rate 1200
+      - run: npm test
   # The long tier, which .ci/run does not run: real clocks and exhaustive searches.
   long:
     runs-on: ubuntu-latest
@@ -40,6 +57,7 @@ jobs:
           cache-dependency-path: "**/package-lock.json"
       - run: npm ci
       - run: npm run install:tools
+      - run: .ci/install-packages
       # The tests of the private network need user namespaces.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: npm run test:long -- --shard ${{ matrix.shard }}/${{ strategy.job-total }}

@@ -1,7 +1,7 @@
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { execa } from "execa";
+import { execa, execaSync } from "execa";
 import { onTestFinished } from "vitest";
 import { type LockResult, lockResultSchema } from "../../harness/results/lock-schema.ts";
 
@@ -51,7 +51,11 @@ export function leftovers(harnessPid: number): string[] {
 
 /** The same of any run whose id begins so. */
 export function leftoversOf(runIdStart: string): string[] {
-  if (!existsSync("/proc")) return [];
+  if (!existsSync("/proc")) {
+    // On macOS, -E appends each process's environment to its command.
+    const { stdout } = execaSync("ps", ["-AEww", "-o", "command="], { lines: true });
+    return stdout.filter((line) => line.includes(`HOLDFAST_RUN_ID=${runIdStart}`));
+  }
   return readdirSync("/proc")
     .filter((name) => /^\d+$/.test(name))
     .flatMap((pid) => {
