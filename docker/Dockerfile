@@ -11,9 +11,9 @@ RUN npm run build && npm pack --ignore-scripts --pack-destination /tmp
 
 FROM ${NODE_IMAGE}
 # tini passes signals on and takes in the processes that a killed run leaves behind.
-# The private network needs `ip` of iproute2.
+# The private network needs `ip` of iproute2. PostgreSQL needs libnss-wrapper under a --user that the image does not know.
 RUN apt-get update \
-  && apt-get install --yes --no-install-recommends redis-server postgresql libfaketime iproute2 tini \
+  && apt-get install --yes --no-install-recommends redis-server postgresql libfaketime iproute2 libnss-wrapper tini \
   && rm -rf /var/lib/apt/lists/*
 COPY --from=build /tmp/holdfast-*.tgz /tmp/
 # Libraries under test are loaded when they are asked for: name those that are wanted, with their versions.

@@ -48,3 +48,10 @@ export async function runCommand(file: string, args: readonly string[], options:
   supervisor?.disown(pid);
   return { exitCode: timedOut ? 124 : exitCode, stdout, stderr };
 }
+
+/** Like `runCommand`, but returns the standard output, and throws if the program fails. */
+export async function runOrThrow(file: string, args: readonly string[], options?: CommandOptions): Promise<string> {
+  const { exitCode, stdout, stderr } = await runCommand(file, args, options);
+  if (exitCode !== 0) throw new Error(`${[file, ...args].join(" ")} exited with ${exitCode}: ${stderr.trim()}`);
+  return stdout;
+}

@@ -1,10 +1,12 @@
 import { createHash, randomBytes } from "node:crypto";
 import { chownSync, existsSync, mkdirSync, renameSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
+import { userInfo } from "node:os";
 import { join, relative } from "node:path";
 import { UnavailableError } from "../core/errors.ts";
 import { cacheFolder } from "../core/folders.ts";
 import { type CommandOptions, runCommand } from "../core/run-command.ts";
 import { makeOwnedFolder, type Supervisor } from "../core/supervisor/parent.ts";
+import { tryOr } from "../core/try-or.ts";
 import { MAIN_DATABASE, OWN_DATABASE, SUPERUSER } from "./address.ts";
 import type { PostgresInstallation } from "./find.ts";
 
@@ -46,7 +48,7 @@ export async function makeRunnable(found: PostgresInstallation, supervisor: Supe
     identity: `${found.bin} ${size} ${mtimeMs} ${user?.uid}`,
     supervisor,
   });
-  if (process.getuid?.() !== 0) return at(String, undefined);
+  if (process.getuid?.() !== 0) return withUserName(at(String, undefined));
   const [uid, gid] = await Promise.all(["-u", "-g"].map((flag) => run("id", [flag, "nobody"])));
   const user = { uid: Number(uid), gid: Number(gid) };
   const inPlace = at(String, user);
@@ -57,6 +59,15 @@ export async function makeRunnable(found: PostgresInstallation, supervisor: Supe
   const parts = ["bin", "lib", "lib64", "share", "usr"].map((part) => join(found.root, part)).filter(existsSync);
   await run("cp", ["-a", ...parts, folder], { supervisor });
   return at((path) => join(folder, relative(found.root, path)), user);
+}
+
+/** `initdb` refuses a uid without a name, as under `docker run --user`. If nss_wrapper is installed, it supplies one. */
+function withUserName(programs: Runnable): Runnable {
+  if (process.platform !== "linux" || tryOr(() => userInfo().username, "")) return programs;
+  const passwd = join(makeOwnedFolder(programs.supervisor), "passwd");
+  writeFileSync(passwd, `holdfast:x:${process.getuid!()}:${process.getgid!()}::/:/bin/false\n`);
+  const wrapper = { LD_PRELOAD: "libnss_wrapper.so", NSS_WRAPPER_PASSWD: passwd, NSS_WRAPPER_GROUP: "/etc/group" };
+  return { ...programs, env: { ...programs.env, ...wrapper } };
 }
 
 const MEMORY = "/dev/shm";

@@ -104,8 +104,9 @@ interface ServerVersion {
 
 /** Reads the output of `redis-server --version`: `Redis server v=7.0.15 sha=...`; undefined if it is something else. */
 export function parseVersionOutput(output: string): ServerVersion | undefined {
-  const [, name, version] = /^\s*(\w+) server v=(\d+\.\d+\.\d+)/m.exec(output) ?? [];
-  if (!name || !version) return undefined;
+  // Valkey 7.2 prints no product name: `Server v=7.2.8`.
+  const [, name = "valkey", version] = /^\s*(?:(\w+) server|Server) v=(\d+\.\d+\.\d+)/m.exec(output) ?? [];
+  if (!version) return undefined;
   return { flavour: name.toLowerCase() === "valkey" ? "valkey" : "redis", version };
 }
 

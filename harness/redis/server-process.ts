@@ -1,9 +1,9 @@
-import { type ChildProcess, execFile } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { closeSync, openSync } from "node:fs";
-import { promisify } from "node:util";
 import { messageOf } from "../core/errors.ts";
 import { processState, untilProcess } from "../core/process-state.ts";
+import { runOrThrow } from "../core/run-command.ts";
 import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
 import { containerArguments, userOf } from "./container.ts";
 import { atLeast, type RedisContainer, type RedisInstallation } from "./find-system.ts";
@@ -66,7 +66,7 @@ function startLocal(start: ServerStart): ServerProcess {
 function startContainer(start: ServerStart, container: RedisContainer): ServerProcess {
   const { supervisor, args, folder, port, env } = start;
   const name = `holdfast-${supervisor.runId}-${randomBytes(4).toString("hex")}`;
-  const engine = (...args: string[]) => promisify(execFile)(container.engine, args);
+  const engine = (...args: string[]) => runOrThrow(container.engine, args);
   const removal = ["sh", "-c", REMOVE, "sh", container.engine, name];
   supervisor.ownCommand(removal);
   const user = userOf({ platform: process.platform, uid: process.getuid?.(), gid: process.getgid?.() });
@@ -88,8 +88,9 @@ function startContainer(start: ServerStart, container: RedisContainer): ServerPr
       if (!life.alive) throw new Error(`the server (container ${name}) is not running`);
       await engine("kill", "--signal", signal.slice("SIG".length), name);
       if (signal === "SIGKILL") return void (await life.exited);
-      // If the engine runs in a virtual machine, its processes cannot be seen from here.
-      const pid = Number((await engine("inspect", "--format", "{{.State.Pid}}", name)).stdout);
+      // If the engine runs in a virtual machine, the same pid may belong to an unrelated process here.
+      if (container.network === "published") return;
+      const pid = Number(await engine("inspect", "--format", "{{.State.Pid}}", name));
       if ((await processState(pid)) !== "gone") await untilProcess(pid, signal === "SIGSTOP" ? "stopped" : "running");
     },
   };

@@ -183,7 +183,9 @@ describe("a server that cannot be used", () => {
 
   it("answers nothing: the time to connect is limited", async () => {
     const silent = await listening(createServer(() => {}));
-    expect((await failure(`redis://127.0.0.1:${silent}`)).message).toContain("no answer within 2 s");
+    expect((await failure(`redis://127.0.0.1:${silent}`)).message).toContain(
+      "no answer within 2 s; if the server requires TLS, use rediss://",
+    );
   });
 
   it("is named twice", async () => {

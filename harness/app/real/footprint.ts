@@ -1,7 +1,8 @@
 // Detects files, ports and sockets that the workers use besides the test's own servers. Parallel copies of the program would conflict over them.
-import { execFile } from "node:child_process";
+
 import { listOpenFiles, listTcpSockets, readProcFile } from "../../core/open-files.ts";
 import { processorTimeMs } from "../../core/process-state.ts";
+import { runCommand } from "../../core/run-command.ts";
 import { sum } from "../trial/progress.ts";
 import { listProcessTree, readResidentKb } from "./machine.ts";
 
@@ -107,7 +108,7 @@ function findSharedPort(
 
 /** Finds a named Unix socket that the workers use. It needs `ss` from iproute2, because /proc does not show a socket's peer. */
 async function findSharedUnixSocket(ofWorkers: ReadonlySet<string>): Promise<string | undefined> {
-  const table = await new Promise<string>((resolve) => execFile("ss", ["--unix", "--all"], (_, text) => resolve(text)));
+  const { stdout: table } = await runCommand("ss", ["--unix", "--all"]);
   const named = [...table.matchAll(/^u_\S+ +\S+ +\d+ +\d+ +([^*\s].*?) (\d+) +\* (\d+)/gm)];
   const used = named.find(([, , ...inodes]) => inodes.some((inode) => ofWorkers.has(`socket:[${inode}]`)));
   return used && `uses the socket ${used[1]}`;

@@ -1,14 +1,13 @@
-import { execFile } from "node:child_process";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { promisify } from "node:util";
 import { Redis } from "ioredis";
 import type { MachineNeed } from "../../contracts/fault.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
+import { runOrThrow } from "../../core/run-command.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { FaultNetwork } from "../../faults/fault.ts";
 import { commandsOfFaults, faultNamed } from "../../faults/registry.ts";
@@ -291,15 +290,14 @@ function mayMount(): boolean {
 
 /** Mounts a small disk at a new folder. The supervisor unmounts it if this process is killed. */
 export async function mountSmallDisk(folder: string, supervisor: Supervisor): Promise<{ unmount(): Promise<void> }> {
-  const run = promisify(execFile);
   const unmount = ["umount", "-l", folder];
   mkdirSync(folder, { mode: 0o700 });
-  await run("mount", ["-t", "tmpfs", "-o", `size=${SMALL_DISK_SIZE},mode=700`, "holdfast", folder]);
+  await runOrThrow("mount", ["-t", "tmpfs", "-o", `size=${SMALL_DISK_SIZE},mode=700`, "holdfast", folder]);
   supervisor.ownCommand(unmount);
   return {
     async unmount() {
       supervisor.disownCommand(unmount);
-      await run("umount", unmount.slice(1));
+      await runOrThrow("umount", unmount.slice(1));
     },
   };
 }

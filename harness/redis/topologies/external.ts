@@ -182,6 +182,8 @@ function explained(message: string, { tls, db }: NodeAddress): string {
   if (tls && /certificate|self.signed/i.test(message)) {
     return `${message}; give the CA certificate with NODE_EXTRA_CA_CERTS=FILE, or skip verification with ?ssl_cert_reqs=none`;
   }
+  if (!tls && /ECONNRESET|EPIPE|Connection is closed|Protocol error|no answer/.test(message))
+    return `${message.replace(/\.$/, "")}; if the server requires TLS, use rediss://`;
   return message;
 }
 

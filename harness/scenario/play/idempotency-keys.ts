@@ -6,18 +6,27 @@ import { isDeepStrictEqual } from "node:util";
 import type { ReceivedCall, StubOptions } from "../../contracts/app-scenario.ts";
 import { readIdempotencyKey } from "../../core/idempotency.ts";
 import { withoutIds } from "../../core/words.ts";
+import type { Assumption } from "../../verdict/property.ts";
 import { parseBody } from "../outcome.ts";
 
 export interface IdempotencyKey {
   /** The key, prefixed with the host or endpoint within which it must be unique. */
   id: string;
+  /** True: the stub's own function found the key. */
+  isDeclared: boolean;
   rejectsChangedParameters: boolean;
-  /** Whether a retry gets a response with this status again, instead of being executed. */
-  replays(status: number): boolean;
+  /** Whether a retry gets this response again, instead of being executed. */
+  replays(response: Response): Promise<boolean>;
 }
 
 /** HTTP statuses that reject a request before it executes. A stub does not cache these for an idempotency key, so a retry is executed. */
-const UNCACHED_HTTP_STATUSES = [400, 401, 409, 429, 502, 503, 504];
+const UNCACHED_HTTP_STATUSES = [401, 409, 429, 502, 503, 504];
+
+/** Stripe also saves a 400, unless parameter validation caused it. Those errors have codes such as `parameter_missing`. */
+async function hasBegunExecution(response: Response): Promise<boolean> {
+  if (response.status === 400) return !/"code":\s*"parameters?_/.test(await response.clone().text());
+  return !UNCACHED_HTTP_STATUSES.includes(response.status);
+}
 
 export const isReadOnly = ({ method }: ReceivedCall): boolean => /^(GET|HEAD|OPTIONS)$/.test(method);
 
@@ -32,8 +41,9 @@ export function findIdempotencyKey(call: ReceivedCall, stub: StubOptions): Idemp
   const followsStripe = !stub.idempotencyKey && "idempotency-key" in call.headers;
   return {
     id: `${followsStripe ? new URL(call.url).host : formatRoute(call)} ${value}`,
+    isDeclared: stub.idempotencyKey !== undefined,
     rejectsChangedParameters: stub.rejectsChangedParameters ?? (followsStripe || stub.idempotencyKey !== undefined),
-    replays: (status) => (followsStripe ? !UNCACHED_HTTP_STATUSES.includes(status) : status < 400),
+    replays: async (response) => (followsStripe ? await hasBegunExecution(response) : response.status < 400),
   };
 }
 
@@ -66,3 +76,9 @@ export function rejectReusedKey(): Response {
 
 export const describeReusedKey = (endpoint: string): string =>
   `${endpoint} got status 400, because its idempotency key had been used with different parameters. Send the same parameters with every retry, and use a new key for each new operation.`;
+
+export const assumeIdempotent = (host: string): Assumption => ({
+  name: `idempotency keys of ${host}`,
+  message: `${host} honours idempotency keys, so a repeated call counted once. Many providers ignore them.`,
+  override: "give the stub an idempotencyKey(call) function, which returns undefined if the provider ignores keys",
+});

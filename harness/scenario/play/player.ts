@@ -115,6 +115,7 @@ export class ScenarioExecutor {
       answers,
       tables,
       reusedKeys: this.stubs.listReusedKeys(),
+      assumedIdempotent: this.stubs.listAssumedIdempotent(),
       clock: { fromMs: this.testbed.startedAtMs, untilMs: Date.now() },
       tookMs: this.testbed.nowMs(),
     };

@@ -19,7 +19,7 @@ type WebhookArguments = Parameters<StandInTools["callBack"]>;
 /** A call to a stub that carried an idempotency key. Duplicates and rejected calls are recorded, but do not count as side effects. */
 interface IdempotentCall {
   call: ReceivedCall;
-  keyId: string;
+  key: IdempotencyKey;
   state: "executed" | "duplicate" | "rejected";
   response: Promise<Response>;
 }
@@ -99,12 +99,14 @@ export class Stubs {
     key: IdempotencyKey,
     execute: () => Promise<Response>,
   ): Promise<Response> {
-    const earlier = this.received.map((other) => this.keyedCalls.get(other)).filter((other) => other?.keyId === key.id);
+    const earlier = this.received
+      .map((other) => this.keyedCalls.get(other))
+      .filter((other) => other?.key.id === key.id);
     const respond = async (): Promise<Response> => {
       await earlier.at(-1)?.response;
       const first = earlier.find((other) => other?.state === "executed");
       const saved = await first?.response;
-      if (first && saved && key.replays(saved.status)) {
+      if (first && saved && (await key.replays(saved))) {
         if (!key.rejectsChangedParameters || haveSameParameters(first.call, call)) return saved.clone();
         own.state = "rejected";
         return rejectReusedKey();
@@ -114,7 +116,7 @@ export class Stubs {
       own.state = "executed";
       return await execute();
     };
-    const own: IdempotentCall = { call, keyId: key.id, state: "duplicate", response: respond() };
+    const own: IdempotentCall = { call, key, state: "duplicate", response: respond() };
     this.keyedCalls.set(call, own);
     return (await own.response).clone();
   }
@@ -124,6 +126,15 @@ export class Stubs {
     return [
       ...new Set(this.received.filter((call) => this.keyedCalls.get(call)?.state === "rejected").map(formatRoute)),
     ];
+  }
+
+  /** The hosts that deduplicated a call by its header, although their stubs do not declare that the provider does so. */
+  listAssumedIdempotent(): string[] {
+    const hosts = this.received.flatMap((call) => {
+      const keyed = this.keyedCalls.get(call);
+      return keyed?.state === "duplicate" && !keyed.key.isDeclared ? new URL(call.url).host : [];
+    });
+    return [...new Set(hosts)];
   }
 
   isMailHost(host: string): boolean {

@@ -8,7 +8,7 @@ import { diffResponseBodies, isViolation } from "../judge/judge.ts";
 import { findDuplicateTokens, findTimestampFields } from "../judge/noise.ts";
 import { formatDuration } from "../judge/times.ts";
 import { formatStatus, isAccepted, isSuccess } from "../outcome.ts";
-import { describeReusedKey } from "../play/idempotency-keys.ts";
+import { assumeIdempotent, describeReusedKey } from "../play/idempotency-keys.ts";
 import { type ScenarioOutline, testsClientRetry } from "../trial.ts";
 import { ANY_KEY, shareAnyResource, writesRows } from "./access.ts";
 import { describeFailure, listFailedReadStatuses } from "./coverage.ts";
@@ -49,6 +49,7 @@ export function collectWarnings({ outline, idle }: Profiler, { schedule: { trial
   if (run.deadlock && !isViolation(ruling)) warn(`${played} deadlock`, `${played} ran concurrently. ${run.deadlock}`);
   if (grade === "repeated call") noteLimit(`repeats ${nearest.data[0]!.table}, as --guarantee at-least-once allows`);
   if (grade !== "held") return blankSecretsIn(remarks);
+  remarks.assumptions = (run.outcome!.assumedIdempotent ?? []).map(assumeIdempotent);
   if (probe && probe.waitedMs > 0)
     noteLimit(`is refused until its lock expires. It worked again ${formatDuration(probe.waitedMs)} later`);
   const equal = ruling.comparisons.filter(({ data }) => data.length === 0);

@@ -3,6 +3,7 @@ import { atLeast, isAccepted, parseVersionOutput, versionOfPackage } from "../..
 
 describe("parseVersionOutput", () => {
   it.each([
+    ["Server v=7.2.8 sha=00000000:0 malloc=jemalloc-5.3.0 bits=64", "valkey", "7.2.8"],
     ["Redis server v=7.0.15 sha=00000000:0 malloc=jemalloc-5.3.0 bits=64 build=d81b8ff71cfb150e\n", "redis", "7.0.15"],
     ["Valkey server v=8.1.1 sha=00000000:0 malloc=libc bits=64 build=1\n", "valkey", "8.1.1"],
     ["WARNING: something\nRedis server v=6.2.14 sha=0\n", "redis", "6.2.14"],

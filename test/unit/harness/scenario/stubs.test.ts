@@ -50,6 +50,7 @@ test.each([
 });
 
 test.each([
+  [STRIPE, 400, "400 1"],
   [STRIPE, 402, "402 1"],
   [STRIPE, 500, "500 1"],
   [STRIPE, 429, "200 2"],
@@ -67,4 +68,25 @@ test("keys are forgotten between schedules, and ignored while tests are recorded
   expect(await post(STRIPE)).toBe("200 2");
   stubs.isRecordingTests = true;
   expect(await post(STRIPE, "other")).toBe("200 3");
+});
+
+test("a key can be used again after a validation error", async () => {
+  const responses = [
+    Response.json({ error: { code: "parameter_missing" } }, { status: 400 }),
+    Response.json({ id: 2 }),
+  ];
+  const { post } = openStub({ answer: () => responses.shift() });
+  await post(STRIPE);
+  expect(await post(STRIPE, '{"amount":1}')).toBe("200 2");
+});
+
+test.each([
+  [{}, ["pay"]],
+  [{ idempotencyKey: () => "k" }, []],
+])("with %o, a repeated call assumes idempotency of %j", async (options, hosts) => {
+  const { post, stubs } = openStub(options);
+  await post(STRIPE);
+  expect(stubs.listAssumedIdempotent()).toEqual([]);
+  await post(STRIPE);
+  expect(stubs.listAssumedIdempotent()).toEqual(hosts);
 });
