@@ -14,7 +14,7 @@ export interface BenchmarkFigures extends Pick<Benchmark, "name" | "method"> {
 
 const head = `# Benchmarks
 
-Each figure is measured together with a point of comparison, its _peer_, in the same run. **Cost** is Holdfast's time or memory per operation divided by the peer's, so **lower is always better**: 0.50 means twice as fast. It depends less on the machine than the figures do. For benchmarks with several rounds, it is the median of the rounds' ratios.
+Most figures are measured together with a point of comparison, their _peer_, in the same run. Compare figures only within a row, because the rows come from different runs and machines. **Cost** is Holdfast's time or memory per operation divided by the peer's, so **lower is always better**: 0.50 means twice as fast. It depends less on the machine than the figures do. For benchmarks with several rounds, it is the median of the rounds' ratios.
 
 The main results come first. In a clone, \`npm run bench -- [NAME] [--write]\` repeats the measurements and updates this page. \`harness bench\` measures individual operations without a clone:
 

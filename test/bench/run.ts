@@ -11,6 +11,18 @@ import { benchmarks } from "./registry.ts";
 import { isShort } from "./size.ts";
 
 const PAGE = "docs/benchmarks.md";
+/** These benchmarks track Holdfast's internals. They help no user decide anything, so the page omits them. */
+const INTERNAL = [
+  "app",
+  "redeliver",
+  "proxy delays",
+  "checks",
+  "due",
+  "converge: events",
+  "converge: shrinking",
+  "converge: zoo",
+  "converge: memory",
+];
 
 const names = benchmarks.map(({ name }) => name);
 const words = process.argv.slice(2);
@@ -58,7 +70,7 @@ async function measure(benchmark: Benchmark): Promise<void> {
   assertMeasured(figures);
   for (const [index, row] of rowsOf(benchmark.name, figures).entries())
     console.log(`${row} ${isShort ? "" : describeGoal(figures[index]!)} |`);
-  if (words.includes("--write"))
+  if (words.includes("--write") && !INTERNAL.includes(benchmark.name))
     writeFileSync(PAGE, pageText(readFileSync(PAGE, "utf8"), { ...benchmark, figures, machine }, names));
 }
 
