@@ -45,6 +45,7 @@ test("an error of an outside service that nobody reads is found, but not with --
   expect(exitCode).toBe(1);
   const calm = await run(files, ["--faults", "none"]);
   expect(calm.text).toContain("✓ serializable");
+  expect(calm.text).toContain("Assumed: pay.example honours idempotency keys");
   expect(calm.text).not.toContain("✓ atomic");
   expect(calm.exitCode).toBe(0);
 });

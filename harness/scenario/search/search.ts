@@ -427,6 +427,7 @@ export class ScenarioSearch {
         .filter(({ state }) => !isCutOff || state === "violated"),
       leftOut: [...(isCutOff ? tally.nameUnfinished(confirmed.violation) : this.listLeftOut()), ...otherShards],
       limits: [...tally.limits],
+      ...(tally.assumptions.length > 0 && { assumptions: tally.assumptions }),
       warnings: [
         ...new Set([
           ...profilers.flatMap(listScenarioWarnings),
