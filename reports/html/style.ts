@@ -254,7 +254,7 @@ li.lit{filter:none;background:var(--sunken);box-shadow:-3px 0 0 var(--accent)}
 .narrow{display:block}
 .verdict-say{padding:1.1rem 1.1rem}
 .verdict-do{padding:1rem .9rem}
-.figures thead .num{white-space:normal}
+.figures .num{white-space:normal;padding-inline:.2rem}
 .grid-table tbody th{white-space:normal}
 .picture thead{display:none}
 .picture .scroll{width:auto}
