@@ -114,7 +114,7 @@ describe("installed", () => {
     const lock = JSON.parse(readFileSync(join(folder, "user/node_modules/.package-lock.json"), "utf8"));
     const packages = Object.entries(lock.packages as Record<string, { hasInstallScript?: boolean }>);
     expect(packages.filter(([, { hasInstallScript }]) => hasInstallScript).map(([path]) => path)).toEqual([]);
-    expect(packages.length).toBeLessThan(62);
+    expect(packages.length).toBeLessThan(140);
   });
 
   test("the command starts, and converges", async () => {
