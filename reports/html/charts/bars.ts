@@ -1,6 +1,6 @@
-import { lockMetrics } from "../../../harness/results/lock-metrics.ts";
 import { scaleLinear } from "d3-scale";
 import type { Benchmark } from "../../../harness/results/bench-schema.ts";
+import { lockMetrics } from "../../../harness/results/lock-metrics.ts";
 import { formatFigure, formatNumber } from "../../format.ts";
 import { type Duplicates, describeDuplicates, shareOfDuplicates } from "../../summary/lock-figures.ts";
 import { describeThroughputChange, formatJobsPerSecond, type Throughput } from "../../summary/throughput.ts";
