@@ -180,6 +180,7 @@ export function testContract(isWanted: (family: string) => boolean): void {
         ({ outcome }) => outcome === "granted",
       );
       for (const server of servers) server.pause();
+      for (const server of servers) await server.untilPaused();
       const pending = lock.acquire("order-1", 600_000, unaborted);
       if ((lock.capabilities.commandTimeout ?? "full") !== "full") {
         const first = await Promise.race([
