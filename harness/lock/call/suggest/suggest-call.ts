@@ -27,7 +27,8 @@ const ROUTINE = /(?<!b)lock|mutex|lease|exclusiv|synchroni[sz]|critical|guard|^(
 const ACQUIRE =
   /acquire|obtain|^(try|get|take|set|add|create|claim|wait)\w*(lock|lease|mutex)(?!ing|er)|^lock|^default$/i;
 const RELEASE = /release|unlock|dispose|^(free|remove|del|clear)\w*lock/i;
-const OTHER_JOB = /(^r|R)ead(?!y)|[sS]hared|[fF]orce|All|Many|Multi|[eE]xtend|[rR]enew|[kK]eepAlive|[hH]eartbeat|_$/;
+const OTHER_JOB =
+  /(^r|R)ead(?!y)|[sS]hared|[fF]orce|All|Many|Multi|[eE]xtend|[rR]enew|[kK]eepAlive|[hH]eartbeat|^get\w*(TTL|Ttl|Info|Status|Owner)$|_$/;
 
 interface Method {
   name: string;
