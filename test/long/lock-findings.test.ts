@@ -29,6 +29,7 @@ test.each([
     "timestamp",
     /without any fault.*GETSET \S+ \d+ → nil.*FAILED.*blocked all workers for.*Fix: Take the key in one step/,
   ],
+  ["timesOut", /A self-renewing lock expired/],
   ["catching", /Redis went down for 75 s.*treats a Redis error as a success/],
   [
     "counting",
@@ -44,6 +45,7 @@ test.each([
 test.each([
   ["renewing", /Warning: The lock renews so rarely/],
   ["twoKeys", /PASSED/],
+  ["timesOut", /the lock is not renewed.*PASSED/],
   ["needsRealClock", /the clock stands still.*PASSED.* trials on real processes/],
 ])("the sound lock %s passes", async (name, said) => {
   expect(await explore(`${name}(name, ttlMs, work)`)).toEqual({ exitCode: 0, text: expect.stringMatching(said) });

@@ -92,7 +92,7 @@ export class LockRound {
     for (const hold of this.holds) this.claimEntries(hold);
     this.isFollowed = this.holders.size > 0;
     const { renewal, choosesTtl } = this.capabilities;
-    this.renewal = renewal === "none" && this.holds.some((hold) => this.renewalsOf(hold).length > 0) ? "auto" : renewal;
+    this.renewal = renewal === "none" && this.holds.some((hold) => this.triesToRenew(hold)) ? "auto" : renewal;
     this.chosenTtlMs = choosesTtl ? this.longestTtlMs() : undefined;
     this.ttlMs = this.chosenTtlMs ?? arm?.ttlMs ?? plan.ttlMs;
   }
@@ -167,6 +167,24 @@ export class LockRound {
         return false;
       return !this.hasOtherCall(execution, this.timeOf(event));
     });
+  }
+
+  /**
+   * Some locks stop waiting for the job when the lease ends, and release then. So a command that came only as the key ended
+   * is a late renewal only if a release followed it.
+   */
+  private triesToRenew(hold: Hold): boolean {
+    const [first] = this.renewalsOf(hold);
+    if (!first) return false;
+    const [key] = this.keysOf(hold);
+    if (!key || this.timeOf(first) < key.endNs - SAME_CALL_NS) return true;
+    const { invoke, end } = hold.execution.releases[0] ?? {};
+    if (!invoke) return false;
+    const release = {
+      startNs: invoke.atNs - this.errorNs,
+      endNs: (end?.atNs ?? Number.POSITIVE_INFINITY) + this.errorNs,
+    };
+    return this.commandsOn(hold.key, release).some(({ detail }) => detail.worker === hold.execution.worker);
   }
 
   /** A command of the holder that was to change its key after the last TTL was set, and before the key expired. So it set none. */

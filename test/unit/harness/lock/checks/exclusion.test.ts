@@ -193,7 +193,10 @@ test("a lock that renews only when the key has expired is blamed for what follow
     ...more,
   ];
   expect(classes(history([]))).toEqual(["expired hold"]);
-  expect(classes(history([command(1_010, "EVAL renew 1 k1 t1 1000")]))).toEqual(["broken promise"]);
+  const releaseAt = (atMs) => command(atMs, "EVAL release 1 k1 t1");
+  expect(classes(history([command(1_010, "EVAL renew 1 k1 t1 1000"), releaseAt(2_500.5)]))).toEqual(["broken promise"]);
+  // A lock that gives up on its job at the end of the lease has promised no renewal.
+  expect(classes(history([releaseAt(1_010)]))).toEqual(["expired hold"]);
 });
 
 test("a lock tells its job by a timer that the lease has ended: a few milliseconds are no overlap", () => {
