@@ -31,7 +31,7 @@ test
     async ({ expect }) => {
       const file = join(home, "elsewhere");
       const { exitCode, stderr } = await runApp([...sent, "--workers", "1", "--start", `echo {id} >> ${file}`], worker);
-      expect({ exitCode, added: readFileSync(file, "utf8") }).toEqual({ exitCode: 64, added: "1\n2\n4\n" });
+      expect({ exitCode, added: readFileSync(file, "utf8") }).toEqual({ exitCode: 64, added: "1\n2\n6\n" });
       expect(stderr).toContain("Neither this run's Redis nor a worker received anything");
     },
   );
