@@ -1,5 +1,18 @@
-import { join } from "node:path";
+import { readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
 import { build } from "esbuild";
+
+/** The subpath imports of package.json do not apply below node_modules, where the bundle is written. */
+const browserScripts = {
+  name: "browser-scripts",
+  setup({ onLoad }) {
+    const built = JSON.stringify(resolve("dist/browser-scripts.json"));
+    onLoad({ filter: /reports\/html\/script\.ts$/ }, ({ path }) => ({
+      contents: readFileSync(path, "utf8").replace('"#browser-scripts"', built),
+      loader: "ts",
+    }));
+  },
+};
 
 /** Bundles a program of a benchmark or a soak, and returns its path. The path is inside the checkout, so that the program finds its packages. */
 export async function bundleProgram(entryPoint: string): Promise<string> {
@@ -9,6 +22,7 @@ export async function bundleProgram(entryPoint: string): Promise<string> {
     entryPoints: [entryPoint],
     outfile,
     bundle: true,
+    plugins: [browserScripts],
     packages: "external",
     logLevel: "warning",
     platform: "node",
