@@ -37,6 +37,8 @@ interface Metric<Value> {
   phase: Phase;
   /** Undefined: it was not measured. */
   read(from: Measurements): Value | undefined;
+  /** The relative change from which a rate or an exact cost fails, if that is not the usual one. */
+  threshold?: number;
   /** True: even a complete run may lack it, so a comparison can pass without it. */
   isOptional?: boolean;
   /** Whether a passing run prints it. The report always has it. */
@@ -72,8 +74,6 @@ export interface ExactMetric extends Metric<number> {
   unit: "ms" | "";
   /** A smaller rise is ignored, in the metric's unit. */
   floor: number;
-  /** The relative rise from which it fails, if that is not the usual one. */
-  threshold?: number;
   /** The timing that it explains. A user who raises that threshold accepts this cost too. */
   explains?: string;
   describeChange(head: string, base: string): string;
@@ -261,6 +261,8 @@ export const lockMetrics = {
     label: "Peak jobs/s",
     unit: "jobs/s",
     phase: "saturation",
+    // Its interval is wide, and its reference is measured in the same seconds, so little drift remains to allow for.
+    threshold: 0.05,
     read: ({ fullLoad }) => fullLoad?.jobsPerSecond,
     isOnScreen: always,
   },

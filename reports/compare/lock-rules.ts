@@ -54,6 +54,7 @@ export function nameRows(rows: readonly LockRow[], sides: Sides): ComparedMetric
 
 interface Change extends Pick<LockRow, "metric" | "name" | "unit"> {
   better?: "higher";
+  threshold?: number | undefined;
   base: number;
   head: number;
   /** head / base, if the change is measured in another way than that. */
@@ -153,7 +154,10 @@ function judgeTiming(change: Change, sides: Sides, thresholds: Thresholds): Lock
   const wasDisturbed = sides.some(isDisturbed);
   const margin = wasDisturbed || change.isUnmetered ? MARGINS.disturbed : before === after ? 1 : MARGINS.otherMachine;
   // A slowdown that the user allows for the median also moves the tail.
-  const inherited = Math.max(DEFAULT_THRESHOLD, ownThresholdOf(change.metric.replace(/p9\d$/, "p50"), thresholds) ?? 0);
+  const inherited = Math.max(
+    change.threshold ?? DEFAULT_THRESHOLD,
+    ownThresholdOf(change.metric.replace(/p9\d$/, "p50"), thresholds) ?? 0,
+  );
   const row: LockRow = {
     ...judgeChange(change, margin * (1 + (ownThresholdOf(change.metric, thresholds) ?? inherited)) - 1),
     rule: "timing",
@@ -184,10 +188,10 @@ function compareLatency(metric: LatencyMetric, sides: Sides): Change[] {
 }
 
 /** Peak throughput is compared as a share of the throughput without the lock, which the same workers measured at the same time. */
-function compareRate({ name, label, unit, phase, read }: RateMetric, sides: Sides): Change[] {
+function compareRate({ name, label, unit, phase, threshold, read }: RateMetric, sides: Sides): Change[] {
   const [base, head] = sides.map(read);
   if (!base || head === undefined) return [];
-  const change = { metric: name, name: label, unit, better: "higher", base, head } as const;
+  const change = { metric: name, name: label, unit, better: "higher", threshold, base, head } as const;
   const [before, after] = sides.map(({ fullLoad }) => {
     const { change: cost = 0, interval } = (fullLoad?.slices && summariseThroughput(fullLoad.slices)) ?? {};
     return interval && { share: 1 + cost, error: (interval[1] - cost) / (1 + cost) || 0 };
