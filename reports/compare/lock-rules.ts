@@ -1,4 +1,5 @@
 // Applies the comparison rule of each metric in harness/results/lock-metrics.ts.
+
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import {
   allLockMetrics,
@@ -12,6 +13,7 @@ import {
 import { COUNT_THRESHOLD, rateRatio95 } from "../../harness/statistics/intervals.ts";
 import { formatNumber } from "../format.ts";
 import { findSaturation } from "../summary/bottleneck.ts";
+import { isDisturbed } from "../summary/lock-benchmarks.ts";
 import { summariseThroughput } from "../summary/throughput.ts";
 import { ownThresholdOf, type Thresholds } from "./judge.ts";
 import { hasSameNetwork } from "./seeds.ts";
@@ -20,8 +22,6 @@ import { compareQuantile, listBenchmarkSlices } from "./stored-tail.ts";
 export const DEFAULT_THRESHOLD = 0.15;
 /** The limit of a timing is multiplied by one of these. */
 export const MARGINS = { otherMachine: 1.5, disturbed: 2.5 } as const;
-/** A machine that stalled during more of the latency benchmark than this was busy with other work. */
-const MAX_DISTURBED_SHARE = 0.4;
 export const DISTURBED = "the machine disturbed a run";
 
 export type Sides = readonly [base: Measurements, head: Measurements];
@@ -29,9 +29,6 @@ export type LockRow = Omit<ComparedMetric, "group">;
 
 /** Whether both runs recorded the stalls of their machines. Runs from before 0.7 did not. */
 export const areMetered = (sides: Sides): boolean => sides.every(({ latency }) => latency?.stalls !== undefined);
-
-const isDisturbed = ({ latency }: Measurements): boolean =>
-  latency?.stalls?.isFiltered === false || (latency?.stalls?.disturbedShare ?? 0) > MAX_DISTURBED_SHARE;
 
 export const judgeCounts = (sides: Sides, thresholds: Thresholds = {}): LockRow[] =>
   allLockMetrics.flatMap((metric) => {

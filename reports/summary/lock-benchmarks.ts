@@ -30,12 +30,19 @@ export function describePhase(phase: Phase, result: LockResult): string {
   }
 }
 
-export const warnOfStalls = ({ latency = [] }: LockResult): string[] =>
-  latency.flatMap(({ arm, stalls }) =>
-    stalls?.isFiltered === false
-      ? `The machine stalled during ${formatShare(stalls.disturbedShare)} of the calls, so the latency of ${visible(arm, 60)} includes those stalls. Rerun on a quieter machine.`
-      : [],
-  );
+/** A machine that stalled during more of the latency benchmark than this was busy with other work. */
+const MAX_DISTURBED_SHARE = 0.4;
+
+export const isDisturbed = ({ latency }: { latency: LatencyBenchmark | undefined }): boolean =>
+  latency?.stalls?.isFiltered === false || (latency?.stalls?.disturbedShare ?? 0) > MAX_DISTURBED_SHARE;
+
+export const warnOfStalls = (result: LockResult): string[] =>
+  (result.latency ?? [])
+    .filter((latency) => isDisturbed({ latency }))
+    .map(
+      ({ arm, stalls }) =>
+        `The machine stalled during ${formatShare(stalls?.disturbedShare)} of the calls, so the latency of ${visible(arm, 60)} ${stalls?.isFiltered ? "is unreliable" : "includes those stalls"}. Rerun on a quieter machine.`,
+    );
 
 export const explainMissingPeak = ({ topology, latency, config }: LockResult): string[] =>
   topology === "external" && latency && !config.allowSaturation

@@ -64,6 +64,9 @@ test("one label has one value, and the histogram log has the first screen's hist
 
 test("unfiltered latencies come with a warning, and a missing peak with its option", () => {
   expect(lockDocument(meteredResult()).warnings).toEqual([]);
+  expect(lockDocument(meteredResult({ disturbedShare: 0.5 })).warnings).toEqual([
+    expect.stringContaining("unreliable"),
+  ]);
   expect(lockDocument(meteredResult({ disturbedShare: 0.9 })).warnings).toEqual([expect.stringContaining("90.0%")]);
   expect(reported("terminal", { ...meteredResult(), topology: "external", fullLoad: undefined })).toContain(
     "--allow-saturation",
