@@ -9,6 +9,7 @@ import type { ArmResult, FaultRecord, LockResult, TrialResult } from "../results
 import { sum } from "../statistics/sums.ts";
 import { mergeProperties } from "../verdict/verdict.ts";
 import { judgeBenchmarkCrashes } from "./benchmark/crashes.ts";
+import { warnOfSharedModules } from "./bridge/shared-module.ts";
 import { withPlacesFrom } from "./checks/places.ts";
 import { checkRegistry, gravestFirst } from "./checks/registry.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
@@ -61,10 +62,11 @@ interface RunOptions extends OtherPhases {
 
 /** Judges a run that has just ended, and makes its result. */
 export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOptions): LockResult {
-  const warnings = [...(meta.warnings ?? []), ...traceWarnings(run)];
+  const judged = judgeRun(run, options);
+  const warnings = [...(meta.warnings ?? []), ...traceWarnings(run), ...warnOfSharedModules(run.plan, judged.findings)];
   const unknown = [...(meta.unknown ?? []), ...unansweredServers(run.armRounds)];
   return {
-    ...assembleLockResult(run, judgeRun(run, options), { ...meta, unknown, warnings }),
+    ...assembleLockResult(run, judged, { ...meta, unknown, warnings }),
     ...pickOtherPhases(options),
   };
 }

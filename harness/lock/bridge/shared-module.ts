@@ -1,0 +1,18 @@
+import type { Finding } from "../../contracts/check.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { findLanguage } from "./languages.ts";
+
+/** A lock that is not thread-safe fails in a bridge, but works in an application that runs one job per process. Only its user knows which applies. */
+export function warnOfSharedModules(
+  { arms, concurrency }: Pick<LockPlan, "arms" | "concurrency">,
+  findings: readonly Pick<Finding, "arm" | "inherent">[],
+): string[] {
+  if (concurrency === 1) return [];
+  return arms
+    .filter(({ name, lock }) => findLanguage(lock) && findings.some(({ arm, inherent }) => arm === name && !inherent))
+    .map(
+      ({ name }) =>
+        `${name} failed in workers that run up to ${concurrency} jobs concurrently, in threads or fibers that share the module and its Redis client. ` +
+        "If your application runs one job per process, test that instead: add `--concurrency 1 --workers 8 --rate 240 --duration 30s`.",
+    );
+}
