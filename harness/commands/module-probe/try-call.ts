@@ -10,12 +10,22 @@ import type { CallTrial, TryCall } from "../../lock/call/suggest/suggest-call.ts
 const TTL_MS = 47_000;
 /** A lock may add a margin to its TTL, and a busy machine reads the TTL late. */
 const TTL_TOLERANCE_MS = 11_000;
-const WAIT_MS = 1_000;
+/** How long each of a call's setup, acquire and release may wait. */
+const WAIT_MS = 2_000;
 /** After this many calls that never return, or this many in all, no more are tried. */
-const LIMITS = { hanging: 12, calls: 400 };
+const LIMITS = { hanging: 10, calls: 400 };
 /** The time for a client to connect, or for a release that the lock does not await. */
 const SETTLE_MS = 15;
 const DATABASES = 16;
+
+class Hang extends Error {}
+
+/** @throws Hang, so that a late trial does not go on to delete the keys of the next one */
+async function inTime<Value>(step: Value | Promise<Value>): Promise<Value> {
+  const value = await withinWait(WAIT_MS, Promise.resolve(step));
+  if (value === LATE) throw new Hang();
+  return value;
+}
 
 /** Returns the function that runs a call once against the stub at this port, and looks at the keys that it writes. */
 export function createCallTester(module: Exports, path: string, port: number): TryCall {
@@ -39,15 +49,15 @@ export function createCallTester(module: Exports, path: string, port: number): T
       return work();
     };
     const adapter = adaptByCall({ ...module, $inspect }, call, path);
-    const lock = await adapter.createLock({ nodes: [node], keyPrefix: "", clock: Date, options: {} });
+    const lock = await inTime(adapter.createLock({ nodes: [node], keyPrefix: "", clock: Date, options: {} }));
     await observer.flushall();
     await sleep(SETTLE_MS);
-    const grant = await lock.acquire(name, TTL_MS, { signal: new AbortController().signal });
+    const grant = await inTime(lock.acquire(name, TTL_MS, { signal: new AbortController().signal }));
     if ("error" in grant) throw grant.error;
     if (grant.outcome !== "granted") return "it did not acquire a free key";
     // A key has the name, or a hash of it.
     const held = [...(await readTtls())].filter(([key]) => key.includes(name) || /[\da-f]{8}/.test(key));
-    const release = await lock.release(name, grant.token);
+    const release = await inTime(lock.release(name, grant.token));
     if ("error" in release) throw release.error;
     if (held.length === 0) return "it wrote no key for the lock's name";
     if (lock.capabilities.keepsTtl && !held.some(([, ttlMs]) => Math.abs(ttlMs - TTL_MS) < TTL_TOLERANCE_MS))
@@ -61,12 +71,12 @@ export function createCallTester(module: Exports, path: string, port: number): T
   async function tryOnce(call: string): Promise<CallTrial> {
     if (counts.hanging >= LIMITS.hanging || counts.calls >= LIMITS.calls) return { problem: "it was not tried" };
     const trial: CallTrial = {};
-    const problem = await withinWait(
-      WAIT_MS,
-      cycle(call, trial).catch((error: unknown) => `it threw "${messageOf(error)}"`),
-    );
-    if (problem === LATE) counts.hanging += 1;
-    return { ...trial, problem: problem === LATE ? "it did not return" : problem };
+    const problem = await cycle(call, trial).catch((error: unknown) => {
+      if (!(error instanceof Hang)) return `it threw "${messageOf(error)}"`;
+      counts.hanging += 1;
+      return "it did not return";
+    });
+    return { ...trial, problem };
   }
 
   // A lock that connects on its first use may fail that use.

@@ -14,7 +14,7 @@ export type Exports = Record<string, unknown>;
 
 /** The project around a lock's file, as one process sees it. */
 export interface Project {
-  /** The value of a name in `listImports`. Undefined: there is no such name. */
+  /** The value of a name in `listImports`. Undefined: there is no such name, or Holdfast supplies it. */
   importName(name: string): Promise<unknown>;
   /** The exports of the project's Redis library. */
   importClientLibrary(): Promise<Exports>;
@@ -26,6 +26,8 @@ export interface Binding {
   from: string;
   /** `*` is the whole module. */
   exported: string;
+  /** True: the lock's file itself imports the name. */
+  isDirect?: boolean;
 }
 
 const IMPORT =
@@ -69,7 +71,7 @@ export function listImports(file: string): ReadonlyMap<string, Binding> {
       const imports = [...readSource(from).matchAll(IMPORT)];
       for (const [, clause = "", specifier = ""] of imports)
         for (const [local, exported] of readClause(clause))
-          remembered(bindings, local, () => ({ specifier, from, exported }));
+          remembered(bindings, local, () => ({ specifier, from, exported, isDirect: depth === 1 }));
       for (const [, , specifier = ""] of depth < DEPTH ? imports : []) {
         const own = findOwnFile({ specifier, from });
         if (own === undefined || depths.has(own)) continue;
@@ -80,6 +82,13 @@ export function listImports(file: string): ReadonlyMap<string, Binding> {
     }
     return bindings;
   });
+}
+
+/** In `--call`, `redis` is a new client, unless the lock's file imports a `redis` of its own project. */
+export function isSuppliedClient(name: string, file: string): boolean {
+  if (name !== "redis") return false;
+  const binding = listImports(file).get(name);
+  return !binding?.isDirect || onDisk(() => findOwnFile(binding)) === undefined;
 }
 
 const toRealPath = (file: string): string => onDisk(() => tryOr(() => realpathSync(file), file));
@@ -114,7 +123,7 @@ export function openProject(file: string, loader: Loader): Project {
   return {
     async importName(name) {
       const binding = listImports(file).get(name);
-      if (!binding) return undefined;
+      if (!binding || isSuppliedClient(name, file)) return undefined;
       const module = (await loader.importFrom(binding.specifier, binding.from)) as Exports;
       return binding.exported === "*" ? module : module[binding.exported];
     },

@@ -57,9 +57,10 @@ export function findNames(
     found[name] = isMethod ? value.bind(inner) : value;
   }
 
-  async function importName(name: string): Promise<unknown> {
+  async function importName(name: string, context: LockContext): Promise<unknown> {
     const imported = await project.importName(name);
     if (imported !== undefined) return imported;
+    if (name === "redis") return await connectClient(context, project);
     const exported = Object.keys(module);
     const given = [...PLACEHOLDERS, "redis", ...Object.keys(SUPPLIED)];
     throw new Error(
@@ -69,8 +70,7 @@ export function findNames(
   }
   return async (context) => {
     const values = { ...found };
-    for (const name of others)
-      values[name] = await (name === "redis" ? connectClient(context, project) : importName(name));
+    for (const name of others) values[name] = await importName(name, context);
     return values;
   };
 }

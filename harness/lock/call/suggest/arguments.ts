@@ -10,6 +10,8 @@ export interface Situation {
   tokens: readonly string[];
   /** Expressions that build a parameter's value from the project's own classes, by the parameter's name. */
   dependencies?: ReadonlyMap<string, string[]>;
+  /** For a release: the fields of the acquire's result, which is in `lock`. A parameter with a field's name gets that field. */
+  grantFields?: readonly string[];
 }
 
 /** What a parameter means, by its name in snake case. The first match counts. */
@@ -73,24 +75,26 @@ export const flatten = (parameters: readonly Parameter[]): Parameter[] =>
 
 /** Lists of arguments, such as `redis, name, ttlMs, work`, the likeliest first. */
 export function guessArguments(given: readonly Parameter[], situation: Situation): string[] {
-  const { source, offers, tokens, dependencies } = situation;
+  const { source, offers, tokens, dependencies, grantFields = [] } = situation;
   const parameters = given.map((parameter) => withDeclaredMembers(parameter, source));
   const all = flatten(parameters);
   const isOptional = ({ name, hasDefault }: Parameter) =>
     hasDefault || new RegExp(String.raw`\b${name}\?:`).test(source);
-  const find = (meaning: Meaning | undefined) => all.find((one) => meaningOf(one) === meaning);
+  const find = (meaning: Meaning | undefined) =>
+    all.find((one) => meaningOf(one) === meaning && !grantFields.includes(one.name));
   const work =
     offers.includes("work") && (all.find((one) => one.isCalled && meaningOf(one) === "work") ?? find("work"));
   const name = offers.includes("name") && (find("name") ?? find(undefined) ?? find("prefix") ?? find("token"));
 
   function guess(parameter: Parameter): string[] {
     if (parameter === work) return ["work"];
+    if (grantFields.includes(parameter.name)) return [`lock.${parameter.name}`];
     const meaning = meaningOf(parameter);
     if (parameter === name) {
       const fields = [...parameter.members.map((member) => member.name), "id", "path"].map(
         (field) => `{ ${field}: name }`,
       );
-      const shapes = /s$/.test(parameter.name) ? ["[name]", "name"] : ["name", "[name]"];
+      const shapes = /[^s]s$/.test(parameter.name) ? ["[name]", "name"] : ["name", "[name]"];
       const isHandle = meaning !== "name" && !offers.includes("ttl");
       return [...(isHandle ? tokens : []), ...shapes, ...fields];
     }
@@ -128,8 +132,11 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
         return [NOTHING, SOME_TEXT];
       case "stub":
         return required("stub");
-      default:
-        return [...built, ...required(dependencies && meaning === undefined ? "stub" : SOME_TEXT).slice(0, 1)];
+      default: {
+        const [filler] = required(dependencies && meaning === undefined ? "stub" : SOME_TEXT);
+        // A release may have any name for its token, such as `session`.
+        return [...built, filler!, ...(situation.grantFields ? tokens : [])];
+      }
     }
   }
 
@@ -181,7 +188,7 @@ function guessClient({ name, isCalled, members }: Parameter, isOwnClass: boolean
     .filter((member) => meaningOf(member) === "client" || /^get(OrThrow|OrNil|Instance)$/.test(member.name))
     .filter((member) => !/^(is|(dis)?connect$)/.test(member.name))
     .map((member) => `${member.name}: ${member.isCalled ? "() => " : ""}redis`);
-  if (isCalled || /^(get|create)/.test(name)) return ["() => redis", "redis"];
+  if (isCalled || /^(get|create)/.test(name)) return ["() => redis", "async () => redis", "redis"];
   const shapes = /(clients|array|nodes)$/i.test(name) ? ["[redis]", "redis"] : ["redis", "[redis]"];
   return [...(accessors.length > 0 ? [`{ ${accessors.join(", ")} }`] : []), ...(isOwnClass ? [] : shapes)];
 }

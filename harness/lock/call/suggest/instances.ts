@@ -14,6 +14,8 @@ export interface Construction {
 
 /** NestJS calls these on each provider. */
 const HOOKS = ["onModuleInit", "onApplicationBootstrap"];
+/** Without a framework, the application calls one of these on its Redis service. */
+const STARTERS = ["connect", "init", "initialize"];
 const MAX_DEPTH = 2;
 const MAX_CONSTRUCTIONS = 4;
 
@@ -58,15 +60,17 @@ export async function guessConstructions(
     ),
     ...HOOKS.filter((hook) => hook in prototype).map((hook) => `${hook}()`),
   ];
+  const starter = depth > 0 && after.length === 0 && STARTERS.find((method) => Object.hasOwn(prototype, method));
   return guessArguments(parameters, withServices)
     .slice(0, situation.offers.length > 0 ? undefined : MAX_CONSTRUCTIONS)
-    .map((args) => {
+    .flatMap((args) => {
       const words = `${args} ${after}`.match(/\w+/g) ?? [];
-      return {
+      const construction = {
         before: words.flatMap((word) => statementsByVariable.get(word) ?? []),
         code: `new ${name}(${args})`,
         after,
       };
+      return starter ? [{ ...construction, after: [`${starter}()`] }, construction] : [construction];
     });
 }
 

@@ -1,5 +1,5 @@
 // Lists the objects that may have a lock's functions: the module, its exports, their instances, and what its factories return.
-import { type Exports, listImports, type Project, readSource } from "../imports.ts";
+import { type Exports, isSuppliedClient, listImports, type Project, readSource } from "../imports.ts";
 import { flatten, guessArguments, meaningOf, type Situation } from "./arguments.ts";
 import { guessConstructions, toStatements } from "./instances.ts";
 import { isClass, readParameters } from "./parameters.ts";
@@ -23,9 +23,10 @@ export interface LockFile {
   evaluate(statements: readonly string[], variable: string): Promise<unknown>;
 }
 
-const FACTORY = /^(create|make|build|get|use|init)\w*(lock|mutex|lease)|factory$|^(getInstance|create|default)$/i;
+const FACTORY =
+  /^(create|make|build|get|use|init|new|setup|redis)\w*(lock|mutex|lease)|factory$|^(getInstance|create|default)$/i;
 const STARTER =
-  /^(init|initiali[sz]e|connect)$|^(init|connect|set|configure|create|ensure|start)\w*(redis|client|lock(er|s|Manager|Service)|redlock)/i;
+  /^(init|initiali[sz]e|connect|setup|configure)$|^(init|connect|set|configure|create|ensure|start)\w*(redis|client|lock(er|s|Manager|Service)|redlock)/i;
 /** A holder's id that is made once for a worker. */
 const WORKER_ID = "String(Math.random())";
 
@@ -52,11 +53,18 @@ export async function* listOwners(lock: LockFile): AsyncGenerator<Owner> {
     for (const start of listStarters(listMembers(owner.value), owner.prefix, situation))
       yield { ...owner, setup: [...owner.setup, start] };
   for (const name of listImports(lock.file).keys()) {
-    if (name === "redis" || name === "createClient" || !(STARTER.test(name) || /redis|client/i.test(name))) continue;
+    if (isSuppliedClient(name, lock.file) || name === "createClient") continue;
+    if (!STARTER.test(name) && !/redis|valkey|client|cache/i.test(name)) continue;
     const value = await lock.project.importName(name).catch(() => undefined);
-    const connects = typeof Object(value).connect === "function";
-    for (const start of connects ? [`${name}.connect()`] : listStarters([[name, value]], "", situation))
-      yield* owners.map((owner) => ({ ...owner, setup: [start, ...owner.setup] }));
+    const starters = [
+      ...(typeof Object(value).connect === "function" ? [`${name}.connect()`] : []),
+      ...listStarters([[name, value]], "", situation),
+      ...listStarters(listMembers(value), `${name}.`, situation),
+      ...(Object(value).getInstance
+        ? listStarters(listMembers(Object(value).prototype), `${name}.getInstance().`, situation)
+        : []),
+    ];
+    for (const start of new Set(starters)) yield* owners.map((owner) => ({ ...owner, setup: [start, ...owner.setup] }));
   }
 }
 

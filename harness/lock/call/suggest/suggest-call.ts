@@ -23,12 +23,13 @@ export interface Suggestion {
   problem?: string;
 }
 
-const ROUTINE = /(?<!b)lock|mutex|lease|exclusiv|synchroni[sz]|critical|guard|^(using|use|run|execute|default)$/i;
+const ROUTINE =
+  /(?<!b)lock|mutex|lease|exclusiv|synchroni[sz]|critical|guard|acquire|leader|^(using|use|with|wrap|run|exec|execute|default)$/i;
 const ACQUIRE =
-  /acquire|obtain|^(try|get|take|set|add|create|claim|wait)\w*(lock|lease|mutex)(?!ing|er)|^lock|^default$/i;
-const RELEASE = /release|unlock|dispose|^(free|remove|del|clear)\w*lock/i;
+  /ac?quire|obtain|^(try|get|take|set|add|create|claim|wait|request|attempt|hold)\w*(lock|lease|mutex)(?!ing|er)|^lock|^(default|take|(try)?claim|(redis|distributed)lock)$/i;
+const RELEASE = /release|unlock|dispose|^free$|^(free|remove|del|clear|drop)\w*(lock|lease|mutex)/i;
 const OTHER_JOB =
-  /(^r|R)ead(?!y)|[sS]hared|[fF]orce|All|Many|Multi|[eE]xtend|[rR]enew|[kK]eepAlive|[hH]eartbeat|^get\w*(TTL|Ttl|Info|Status|Owner)$|_$/;
+  /(^r|R)ead(?!y)|[sS]hared|[fF]orce|All(?![a-z])|Many|Multi|[eE]xtend|[rR]enew|[kK]eepAlive|[hH]eartbeat|^get\w*(TTL|Ttl|Info|Status|Owner|Key|Name)$|_$/;
 
 interface Method {
   name: string;
@@ -42,16 +43,18 @@ export async function suggestCall(module: Exports, file: string, tryCall: TryCal
   const evaluate = async (statements: readonly string[], variable: string) =>
     (await tryCall([...statements, `$inspect(${variable}, name, work)`].join("; "))).inspected;
   let likeliest: Suggestion | undefined;
+  let unreleased: Suggestion | undefined;
   for await (const owner of listOwners({ file, module, project: projectOf(file), evaluate })) {
     for await (const statements of guessStatements(owner, readSource(file), tryCall)) {
       const call = [...owner.setup, ...statements].join("; ");
       if (!/\bname\b/.test(call)) continue;
       const { problem, isReleased } = await tryCall(call);
       if (problem === undefined && isReleased) return { call };
-      likeliest ??= { call, problem: problem ?? "it did not release its key" };
+      if (problem === undefined) unreleased ??= { call, problem: "it did not release its key" };
+      else likeliest ??= { call, problem };
     }
   }
-  return likeliest;
+  return unreleased ?? likeliest;
 }
 
 async function* guessStatements(owner: Owner, source: string, tryCall: TryCall): AsyncGenerator<string[]> {
@@ -61,9 +64,11 @@ async function* guessStatements(owner: Owner, source: string, tryCall: TryCall):
     .map(([name, value]): Method => ({ name, path: owner.prefix + name, parameters: readParameters(value) }))
     // The general function has a shorter name than those that apply it to one resource.
     .sort((a, b) => Number(takes(b, "time")) - Number(takes(a, "time")) || a.name.length - b.name.length);
-  const callsOf = ({ path, parameters }: Method, usual: string[], { offers, tokens }: Omit<Situation, "source">) =>
+  const callsOf = ({ path, parameters }: Method, usual: string[], { offers, ...more }: Omit<Situation, "source">) =>
     (parameters ? [parameters] : usual.map((names) => names.split(" ").map(plain)))
-      .flatMap((list) => guessArguments(list, { source, offers: owner.hasName ? offers : ["name", ...offers], tokens }))
+      .flatMap((list) =>
+        guessArguments(list, { source, offers: owner.hasName ? offers : ["name", ...offers], ...more }),
+      )
       .map((args) => `${path}(${args})`);
 
   const releases = methods.filter(({ name }) => RELEASE.test(name) && !/run_?lock/i.test(name));
@@ -83,9 +88,10 @@ async function* guessStatements(owner: Owner, source: string, tryCall: TryCall):
       );
       const acquire = problem === undefined ? call + toGrant(inspected) : call;
       const tokens = [...(/\btoken\b/.test(call) ? ["token"] : []), ...listTokens(inspected)];
+      const grantFields = typeof inspected === "object" ? Object.keys(inspected ?? {}) : [];
       const ways = [
         ...(typeof inspected === "function" ? ["lock()"] : []),
-        ...releases.flatMap((release) => callsOf(release, ["key token", "key"], { offers: [], tokens })),
+        ...releases.flatMap((release) => callsOf(release, ["key token", "key"], { offers: [], tokens, grantFields })),
         ...listMembers(inspected).flatMap(([name]) =>
           RELEASE.test(name) && !OTHER_JOB.test(name) ? [`lock.${name}()`] : [],
         ),

@@ -1,6 +1,6 @@
 import { dirname, relative, resolve } from "node:path";
 import { DEFAULT, readSteps } from "../call-syntax.ts";
-import { type Exports, listImports } from "../imports.ts";
+import { type Exports, isSuppliedClient, listImports } from "../imports.ts";
 import { PLACEHOLDERS } from "../parse-call.ts";
 
 export const WRAPPER_CALL = "withLock = setUp(redis, config, stub); withLock(name, ttlMs, work)";
@@ -15,7 +15,7 @@ export function writeWrapper(call: string, module: Exports, file: string): strin
     if (name === "default") return [`import ${DEFAULT} from "${near(file)}";`];
     if (name in module) return [`import { ${name} } from "${near(file)}";`];
     if (name === Object(module.default).name) return [`import ${name} from "${near(file)}";`];
-    const binding = ["redis", "config"].includes(name) ? undefined : listImports(file).get(name);
+    const binding = name === "config" || isSuppliedClient(name, file) ? undefined : listImports(file).get(name);
     if (!binding) return [];
     const { specifier, from, exported } = binding;
     const source = specifier.startsWith(".") ? near(resolve(dirname(from), specifier)) : specifier;
@@ -37,7 +37,7 @@ export function writeWrapper(call: string, module: Exports, file: string): strin
   if (names.has("ttlSeconds")) job.unshift("const ttlSeconds = Math.ceil(ttlMs / 1000);");
   return [
     ...imports,
-    "export async function setUp(redis, config, stub) {",
+    `export async function setUp(${isSuppliedClient("redis", file) ? "redis" : "_redis"}, config, stub) {`,
     ...lines.map((line) => `  ${line}`),
     "  return async (name, ttlMs, work) => {",
     ...job.map((line) => `    ${line}`),

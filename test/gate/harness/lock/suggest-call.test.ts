@@ -2,15 +2,19 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { startStubRedis } from "../../../../harness/commands/module-probe/stub-redis.ts";
 import { createCallTester } from "../../../../harness/commands/module-probe/try-call.ts";
-import { loadWorkload } from "../../../../harness/lock/call/project.ts";
+import { loadWorkload, projectOf } from "../../../../harness/lock/call/project.ts";
 import { suggestCall } from "../../../../harness/lock/call/suggest/suggest-call.ts";
 import { isLasting } from "../../../../harness/lock/virtual/lasting-modules.ts";
 import { CORE, writeProject } from "../../../fixtures/locks/application/project.ts";
 
 const STORE = "export class RedisStore { constructor(private redis) {} onModuleInit() { this.ready = this.redis; } }";
+const CONNECTION = "export default { init(client) { this.client = client; } };";
 
 async function suggest(source: string) {
-  const file = join(writeProject({ "lock.ts": source + CORE, "store.ts": STORE }), "lock.ts");
+  const file = join(
+    writeProject({ "lock.ts": source + CORE, "store.ts": STORE, "connection.ts": CONNECTION }),
+    "lock.ts",
+  );
   const module = await loadWorkload(file);
   return await suggestCall(module, file, createCallTester(module, file, await startStubRedis()));
 }
@@ -70,8 +74,35 @@ test.each([
     `import type { RedisClientType } from "redis";
     export const tryLock = async (client, key, ms) => (await client.set(key, "1", { NX: true, PX: ms })) && (() => client.del(key));`,
   ],
+  [
+    "locks = createLockClient({ getRedis: () => redis }); locks.acquire([name], work)",
+    "export const createLockClient = (options) => ({ acquire: (key, task) => hold(options.getRedis(), key.join(), 9000, task) });",
+  ],
+  [
+    "lock = acquire(redis, name); release(redis, name, lock.sessionKey, lock.since)",
+    `export const acquire = async (redis, address) => (await take(redis, address, "me", 9000)) && { since: 1, sessionKey: "me" };
+    export const release = (redis, address, sessionKey, since) => free(redis, address, sessionKey);`,
+  ],
+  [
+    "lock = acquire(redis, name); release(redis, name, lock)",
+    `export const acquire = async (redis, key) => (await take(redis, key, "me", 9000)) && "me";
+    export const release = (redis, key, receipt) => free(redis, key, receipt);`,
+  ],
+  [
+    "cache.init(redis); withLock(name, work)",
+    'import cache from "./connection"; export const withLock = (key, fn) => hold(cache.client, key, 9000, fn);',
+  ],
 ])("suggests %s", async (call, source) => {
   expect(await suggest(source)).toEqual({ call });
+});
+
+test.each([
+  ["./connection", true],
+  ["redis", false],
+])("`redis` from %s keeps its meaning in a call: %s", async (specifier, isKept) => {
+  const source = `import redis from "${specifier}";`;
+  const file = join(writeProject({ "lock.ts": source, "connection.ts": CONNECTION }), "lock.ts");
+  expect(await projectOf(file).importName("redis")).toEqual(isKept ? { init: expect.any(Function) } : undefined);
 });
 
 test("a module without a lock gets no suggestion", async () => {
