@@ -1,5 +1,5 @@
 // Guesses what to pass for each parameter. The guesses only decide what is tried first: a call is suggested after it has worked.
-import { type Parameter, plain } from "./parameters.ts";
+import { type Parameter, plain, readUses } from "./parameters.ts";
 
 export interface Situation {
   /** The file's text, which still has the types. */
@@ -16,7 +16,7 @@ export interface Situation {
 
 /** What a parameter means, by its name in snake case. The first match counts. */
 const MEANINGS = [
-  ["listener", /^on_|error|signal$/],
+  ["listener", /^on_(?!(lock_)?acquired?$|locked$)|error|signal$/],
   ["keyBuilder", /^(get|make|build|to)_\w*key$|key_(fn|builder)$/],
   ["url", /(^|_)(redis|connection)_(url|uri|string)$/],
   [
@@ -41,13 +41,16 @@ const MEANINGS = [
 
 type Meaning = (typeof MEANINGS)[number][0];
 
-export function meaningOf({ name, isCalled }: Parameter): Meaning | undefined {
+export function meaningOf({ name, isCalled, members }: Parameter): Meaning | undefined {
   const words = name
     .replace(/(?<=[a-z])(?=[A-Z])/g, "_")
     .replace(/^_+/, "")
     .toLowerCase();
   if (name === "") return "options";
-  return MEANINGS.find(([, pattern]) => pattern.test(words))?.[0] ?? (isCalled ? "work" : undefined);
+  const byName = MEANINGS.find(([, pattern]) => pattern.test(words))?.[0];
+  if (byName || isCalled) return byName ?? "work";
+  // A context or an application object carries the client, as in `ctx.redis`.
+  return members.some((member) => meaningOf(member) === "client") ? "options" : undefined;
 }
 
 const NOTHING = "undefined";
@@ -84,11 +87,15 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
     all.find((one) => meaningOf(one) === meaning && !grantFields.includes(one.name));
   const work =
     offers.includes("work") && (all.find((one) => one.isCalled && meaningOf(one) === "work") ?? find("work"));
-  const name = offers.includes("name") && (find("name") ?? find(undefined) ?? find("prefix") ?? find("token"));
+  // A `job` or a `task` that is not the work is the job's name.
+  const job = all.find((one) => meaningOf(one) === "work" && one !== work && !one.isCalled);
+  const name = offers.includes("name") && (find("name") ?? find(undefined) ?? job ?? find("prefix") ?? find("token"));
+  // A release may have any name for its token, such as `session` or `lease`.
+  const handles = situation.grantFields ? tokens : [];
 
   function guess(parameter: Parameter): string[] {
     if (parameter === work) return ["work"];
-    if (grantFields.includes(parameter.name)) return [`lock.${parameter.name}`];
+    if (grantFields.includes(parameter.name)) return [`lock.${parameter.name}`, "name"];
     const meaning = meaningOf(parameter);
     if (parameter === name) {
       const fields = [...parameter.members.map((member) => member.name), "id", "path"].map(
@@ -102,14 +109,18 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
     const built = dependencies?.get(parameter.name) ?? [];
     switch (meaning) {
       case "time":
-        return guessTime(parameter.name, offers.includes("ttl"), isOptional(parameter));
+        return [...guessTime(parameter.name, offers.includes("ttl"), isOptional(parameter)), ...handles];
       case "token":
         // A lock that makes its own token must be tested with it.
         return isOptional(parameter) && tokens[0] === "token" && offers.includes("ttl")
           ? [NOTHING, ...tokens]
           : [...tokens];
       case "client":
-        return [...(isOptional(parameter) ? [NOTHING] : []), ...built, ...guessClient(parameter, built.length > 0)];
+        return [
+          ...(isOptional(parameter) ? [NOTHING] : []),
+          ...built,
+          ...guessClient(parameter, source, built.length > 0),
+        ];
       case "redlock":
         return [...built, "new Redlock([redis])"];
       case "config":
@@ -134,8 +145,7 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
         return required("stub");
       default: {
         const [filler] = required(dependencies && meaning === undefined ? "stub" : SOME_TEXT);
-        // A release may have any name for its token, such as `session`.
-        return [...built, filler!, ...(situation.grantFields ? tokens : [])];
+        return [...built, filler!, ...handles];
       }
     }
   }
@@ -176,6 +186,7 @@ export const findTypeName = (variable: string, source: string): string | undefin
 
 /** A time may be the TTL in either unit, or the longest wait. */
 function guessTime(name: string, mayBeTtl: boolean, isOptional: boolean): string[] {
+  if (/min(ute)?s$/i.test(name)) return [isOptional ? NOTHING : "1"];
   const isInSeconds = /sec(ond)?s?$/i.test(name);
   const ttls = isInSeconds ? ["ttlSeconds", "ttlMs"] : ["ttlMs", "ttlSeconds"];
   const fixed = isInSeconds ? "30" : "30000";
@@ -183,12 +194,23 @@ function guessTime(name: string, mayBeTtl: boolean, isOptional: boolean): string
 }
 
 /** A client, or a service that hands one out. @param isOwnClass true: a client would only seem to fit, since its `set` takes other options */
-function guessClient({ name, isCalled, members }: Parameter, isOwnClass: boolean): string[] {
+function guessClient(parameter: Parameter, source: string, isOwnClass: boolean): string[] {
+  const { name, isCalled } = parameter;
+  const services = [
+    writeService(parameter, () => "redis"),
+    // The client may be one level deeper, as in `cache.store.client`.
+    writeService(parameter, (member) => writeService(readUses(member, source), () => "redis") ?? "redis"),
+  ].filter((service) => service !== undefined);
+  if (isCalled || /^(get|create)/.test(name)) return ["() => redis", "async () => redis", "redis"];
+  const shapes = /(clients|array|nodes)$/i.test(name) ? ["[redis]", "redis"] : ["redis", "[redis]"];
+  return [...services, ...(isOwnClass ? [] : shapes)];
+}
+
+/** An object with the members from which the code takes a client, such as `{ getClient: () => redis }`. Undefined: there are none. */
+function writeService({ members }: Parameter, writeValue: (member: string) => string): string | undefined {
   const accessors = members
     .filter((member) => meaningOf(member) === "client" || /^get(OrThrow|OrNil|Instance)$/.test(member.name))
     .filter((member) => !/^(is|(dis)?connect$)/.test(member.name))
-    .map((member) => `${member.name}: ${member.isCalled ? "() => " : ""}redis`);
-  if (isCalled || /^(get|create)/.test(name)) return ["() => redis", "async () => redis", "redis"];
-  const shapes = /(clients|array|nodes)$/i.test(name) ? ["[redis]", "redis"] : ["redis", "[redis]"];
-  return [...(accessors.length > 0 ? [`{ ${accessors.join(", ")} }`] : []), ...(isOwnClass ? [] : shapes)];
+    .map(({ name, isCalled }) => `${name}: ${isCalled ? "() => redis" : writeValue(name)}`);
+  return accessors.length > 0 ? `{ ${accessors.join(", ")} }` : undefined;
 }

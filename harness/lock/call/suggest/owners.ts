@@ -24,7 +24,7 @@ export interface LockFile {
 }
 
 const FACTORY =
-  /^(create|make|build|get|use|init|new|setup|redis)\w*(lock|mutex|lease)|factory$|^(getInstance|create|default)$/i;
+  /^(create|make|build|get|use|init|new|setup|redis)\w*(lock|mutex|lease)|factory$|lock(er|service|manager|provider)$|^(getInstance|create|default)$/i;
 const STARTER =
   /^(init|initiali[sz]e|connect|setup|configure)$|^(init|connect|set|configure|create|ensure|start)\w*(redis|client|lock(er|s|Manager|Service)|redlock)/i;
 /** A holder's id that is made once for a worker. */

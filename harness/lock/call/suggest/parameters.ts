@@ -60,7 +60,7 @@ export function readUses(name: string, source: string): Parameter {
       isCalled: !!call,
     }),
   );
-  const destructured = findAll(String.raw`(\{[^{};]*\})\s*=\s*(\{[^{};]*\.\.\.)?${variable}(?!\.)`).flatMap(
+  const destructured = findAll(String.raw`(\{[^{};]*\})\s*=\s*(\{[^{};]*\.\.\.)?(?:this\.)?${variable}(?!\.)`).flatMap(
     ([, pattern, defaults]) => {
       const [first] = (parse(`(${pattern}) => 0`) as Acorn.ArrowFunctionExpression | undefined)?.params ?? [];
       // A pattern may bind the variable's own name again.

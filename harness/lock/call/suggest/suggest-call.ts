@@ -24,7 +24,7 @@ export interface Suggestion {
 }
 
 const ROUTINE =
-  /(?<!b)lock|mutex|lease|exclusiv|synchroni[sz]|critical|guard|acquire|leader|^(using|use|with|wrap|run|exec|execute|default)$/i;
+  /(?<!b)lock|mutex|lease|exclusiv|synchroni[sz]|critical|guard|acquire|leader|^runOnce|^(using|use|with|wrap|run|exec|execute|default)$/i;
 const ACQUIRE =
   /ac?quire|obtain|^(try|get|take|set|add|create|claim|wait|request|attempt|hold)\w*(lock|lease|mutex)(?!ing|er)|^lock|^(default|take|(try)?claim|(redis|distributed)lock)$/i;
 const RELEASE = /release|unlock|dispose|^free$|^(free|remove|del|clear|drop)\w*(lock|lease|mutex)/i;
@@ -81,7 +81,7 @@ async function* guessStatements(owner: Owner, source: string, tryCall: TryCall):
     const usual = ["key fn", "key ttl fn", "fn key"];
     yield* callsOf(method, usual, { offers: ["work", "ttl"], tokens: ["token"] }).map((call) => [call]);
   }
-  for (const method of others.filter((one) => ACQUIRE.test(one.name) && !takes(one, "work"))) {
+  for (const method of others.filter((one) => ACQUIRE.test(one.name) && !callsWork(one))) {
     for (const call of callsOf(method, ["key", "key ttl"], { offers: ["ttl"], tokens: ["token"] })) {
       const { problem, inspected } = await tryCall(
         [...owner.setup, `lock = ${call}`, "$inspect(lock, name, work)"].join("; "),
@@ -106,6 +106,9 @@ async function* guessStatements(owner: Owner, source: string, tryCall: TryCall):
 
 const takes = ({ parameters = [] }: Method, meaning: ReturnType<typeof meaningOf>): boolean =>
   flatten(parameters).some((parameter) => meaningOf(parameter) === meaning);
+
+const callsWork = ({ parameters = [] }: Method): boolean =>
+  flatten(parameters).some((parameter) => parameter.isCalled && meaningOf(parameter) === "work");
 
 /** True: the last parameter gets an error or a result, and is not the work. */
 const hasNodeCallback = ({ parameters }: Method, source: string): boolean =>

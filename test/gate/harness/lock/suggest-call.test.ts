@@ -92,6 +92,17 @@ test.each([
     "cache.init(redis); withLock(name, work)",
     'import cache from "./connection"; export const withLock = (key, fn) => hold(cache.client, key, 9000, fn);',
   ],
+  [
+    "locks = new Locks({ redis }); locks.run(name, 1, work)",
+    `export class Locks {
+      constructor(private app) {}
+      run(job, ttlMinutes, onAcquired) { const { redis } = this.app; return hold(redis, job, ttlMinutes * 60000, () => onAcquired()); }
+    }`,
+  ],
+  [
+    "withLock({ store: { client: redis } }, name, work)",
+    "export const withLock = (cache, key, fn) => hold(cache.store.client, key, 9000, fn);",
+  ],
 ])("suggests %s", async (call, source) => {
   expect(await suggest(source)).toEqual({ call });
 });
