@@ -30,16 +30,16 @@ export const mainJob: Benchmark = {
   findMissing: () => (BASE ? undefined : "HOLDFAST_BENCH_BASE"),
   async run() {
     const run = async (options: string[], clone?: string) => {
-      const { result, seconds, cpuMs, memoryMb } = await harness(".", ["lock", ...options], 0, clone);
+      const { result, seconds, cpuMs, peakPssMb } = await harness(".", ["lock", ...options], 0, clone);
       strictEqual(result.status, "passed");
-      return { seconds, cpuSeconds: cpuMs / 1e3, peakMb: Math.max(...memoryMb) };
+      return { seconds, cpuSeconds: cpuMs / 1e3, peakMb: peakPssMb };
     };
     const [own, base] = [await run([]), await run([], BASE)];
     const [short, wide] = [await run(["--duration", "5s"]), await run(["--workers", "40"])];
     const againstBase = [
       compare("wall time", own.seconds, "the base", base.seconds, "s", 0.65),
       compare("processor time", own.cpuSeconds, "the base", base.cpuSeconds, "s", 0.5),
-      compare("peak memory (RSS)", own.peakMb, "the base", base.peakMb, "MB", 0.5),
+      compare("peak memory (PSS)", own.peakMb, "the base", base.peakMb, "MB", 0.5),
       compare("wall time with --duration 5s", short.seconds, "the base's default", base.seconds, "s", 0.3),
     ];
     return [

@@ -5,6 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { availableParallelism, tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { execa } from "execa";
+import { tryOr } from "../../harness/core/try-or.ts";
 import { FOR_SHORT_RUNS } from "../../harness/simulation/process/simulation-process.ts";
 import { sum } from "../../harness/statistics/sums.ts";
 import { bundleProgram } from "../bundle.ts";
@@ -127,12 +128,13 @@ export async function harness(cwd: string, [command, ...args]: string[], limitS 
     timeout: Math.ceil(limitS * 1e3),
   });
   const memoryMb: number[] = [];
-  let [largestMb, ownMb] = [0, 0];
+  let [largestMb, ownMb, peakPssMb] = [0, 0, 0];
   const seenMs = new Map<number, number>();
   const sampling = setInterval(
     () => {
       const stats = treeOf(running.pid!);
       memoryMb.push(sum(stats, readResidentMb));
+      peakPssMb = Math.max(peakPssMb, sum(stats, readPssMb));
       largestMb = Math.max(largestMb, ...stats.map(readResidentMb));
       ownMb = Math.max(ownMb, sum(stats.filter(isHoldfast), readResidentMb));
       for (const stat of stats) seenMs.set(stat[1]!, (stat[14]! + stat[15]!) * 10);
@@ -153,12 +155,19 @@ export async function harness(cwd: string, [command, ...args]: string[], limitS 
     seconds: timedOut ? limitS : durationMs / 1e3,
     cpuMs,
     memoryMb,
+    peakPssMb,
     largestMb,
     ownMb,
   };
 }
 
 const readResidentMb = (stat: number[]): number => (stat[24]! * 4_096) / 1e6;
+
+/** PSS divides shared pages among their processes. A sum of RSS counts Node's executable once for each process. */
+function readPssMb(stat: number[]): number {
+  const text = tryOr(() => readFileSync(`/proc/${stat[1]}/smaps_rollup`, "utf8"), "");
+  return (Number(/^Pss: +(\d+)/m.exec(text)?.[1] ?? 0) * 1_024) / 1e6;
+}
 
 function isHoldfast(stat: number[]): boolean {
   try {
