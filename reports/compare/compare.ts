@@ -22,7 +22,6 @@ import {
 } from "./losses.ts";
 import { searchWarnings } from "./searches.ts";
 import { differsOnlyByDraw, leaveOutDrawn, listSeedDependent } from "./seeds.ts";
-import { comparedArms } from "./series.ts";
 import { hasSameThroughputMethod, judgeStoredSpeed } from "./stored-speed.ts";
 import { conclude, isAdjustedForMachine } from "./verdict.ts";
 
@@ -171,16 +170,12 @@ const sweepsOf = ({ sweep: base }: LockResult, { sweep: head }: LockResult): Com
   base && head && base.of === head.of ? { base, head } : undefined;
 
 function spectraOf(base: LockResult, head: LockResult): CompareResult["spectra"] {
-  if (base.sweep || head.sweep) return [];
-  const [before, after] = [comparedArms(base), comparedArms(head)];
-  return before.flatMap((arm) => {
-    const other = before.length === 1 && after.length === 1 ? after[0] : after.find(({ name }) => name === arm.name);
-    if (other === undefined) return [];
-    return [
+  return matchLocks(base, head)
+    .flatMap(([{ arm }, { arm: other }]) => [
       { name: `${arm.name}: acquire`, base: arm.acquire, head: other.acquire },
       { name: `${arm.name}: response`, base: arm.response, head: other.response },
-    ].filter((spectrum) => spectrum.base.count > 0 && spectrum.head.count > 0);
-  });
+    ])
+    .filter((spectrum) => spectrum.base.count > 0 && spectrum.head.count > 0);
 }
 
 function appearedFindings(base: RunResult, head: RunResult): CompareResult["findings"] {
