@@ -25,6 +25,11 @@ export const WARM = "warm";
 /** In the files of a release: has a run folder for each failing application of `defineReplicas`. */
 export const REPLICAS = "replicas";
 
+/** In the files of a release: the run folders of a job that is delivered twice, of a crash at each step, and of a lock's benchmarks. */
+export const REDELIVERY = "redelivery";
+export const CRASH_STEPS = "app-crash-steps";
+export const LOCK_BENCHMARKS = "lock-benchmarks";
+
 /** In the files of a release: what `harness accept` wrote, and the arguments of the run that it accepts. */
 export const KNOWN_FINDINGS = "known/harness.known.yaml";
 export const KNOWN_RUN = "known/arguments.json";

@@ -2,7 +2,8 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, w
 import { cpus, homedir, hostname, release, tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { execa } from "execa";
-import { commandOf, linkPackage, manifestOf, PAGES, thisPackage } from "./package.ts";
+import { commandOf, LOCK_BENCHMARKS, linkPackage, manifestOf, PAGES, thisPackage } from "./package.ts";
+import { recordCrashSteps, recordRedelivery } from "./record-jobs.ts";
 import { recordReplicas } from "./record-replicas.ts";
 import { recordScenarios, recordWarmSearches } from "./record-scenarios.ts";
 import { recordScheduledJobs, recordServices } from "./record-services.ts";
@@ -17,6 +18,7 @@ const queue = [...smallApp, "--start", "node apps/enqueue.mjs 6"];
 const service = [...smallApp, "--request", "POST /orders/{id}", "--jobs", "20", "--rate", "10/s"];
 const during = (faults: string) => ["--faults", faults, "--duration", "5s"];
 const sweep = ["lock", "--virtual", "--sweep", "workers=1,2", "--rate", "20/s", "--duration", "2s", "--seed", "7"];
+const benchmarks = ["lock", "--workers", "2", "--duration", "2s", "--rounds", "1", "--seed", "7"];
 const programs = ["enqueue.mjs", "pops.mjs", "service.mjs", "worker.mjs"];
 
 /** For each stored folder, the command that makes it. A release that lacks the command has no such folder. */
@@ -35,6 +37,9 @@ const runs: Readonly<Record<string, readonly string[]>> = {
   compare: ["compare", "converge-default", "converge-default"],
   explore: ["explore", "--lock", "broken-release-without-owner", "--time", "1s", "--seed", "7"],
   app: [...queue, ...during("redis-pause(at=200ms, for=200ms)"), "--", "node", "apps/pops.mjs"],
+};
+
+const timedFaultRuns: typeof runs = {
   "app-paused": [
     ...[...queue, "--env", "JOB_MS=500", ...during("worker-stop(at=250ms, for=4s, target=worker:1)")],
     ...["--", "node", "apps/worker.mjs"],
@@ -64,8 +69,24 @@ export interface Recorder {
   find(name: string, args: readonly string[]): Promise<void>;
 }
 
-/** Lets a built release store small runs of each kind, and packs the files, without the names of the machine. */
-export async function recordFiles(root: string, surface: readonly string[], archive: string): Promise<void> {
+/** The optional parts of a recording. `warm` needs the files of `scenarios`, and `cron` those of `services`. */
+export const PARTS: Readonly<Record<string, (recorder: Recorder) => Promise<unknown>>> = {
+  redelivery: recordRedelivery,
+  "crash-steps": recordCrashSteps,
+  "lock-benchmarks": ({ store }) => store(LOCK_BENCHMARKS, benchmarks),
+  replicas: recordReplicas,
+  scenarios: recordScenarios,
+  warm: recordWarmSearches,
+  services: recordServices,
+  cron: recordScheduledJobs,
+  simulations: recordSimulations,
+  async "timed-faults"({ store }) {
+    for (const [name, args] of Object.entries(timedFaultRuns)) await store(name, args);
+  },
+};
+
+/** Lets a built release store a small run of each command and the given parts, and packs the files, without the names of the machine. */
+export async function recordFiles(root: string, surface: readonly string[], parts: readonly string[], archive: string): Promise<void> {
   const work = realpathSync(mkdtempSync(join(tmpdir(), "holdfast-")));
   const harness = (args: readonly string[]) => execa("node", [commandOf(root), ...args], { cwd: work, reject: false });
   const store: Recorder["store"] = async (name, [command = "", ...rest]) => {
@@ -83,12 +104,7 @@ export async function recordFiles(root: string, surface: readonly string[], arch
     linkPackage(root, work);
     for (const name of programs) cpSync(join(thisPackage, "test/fixtures/app", name), join(work, "apps", name));
     await harness(["init", "--dir", "init"]);
-    if (surface.includes("import holdfast defineReplicas function")) await recordReplicas(recorder);
-    if (surface.includes("flag app --scenario")) await recordScenarios(recorder);
-    if (surface.includes("flag app --tests")) await recordWarmSearches(recorder);
-    if (surface.includes("flag app --virtual")) await recordServices(recorder);
-    if (surface.includes("flag app --due")) await recordScheduledJobs(recorder);
-    if (surface.includes("import holdfast defineSimulation function")) await recordSimulations(recorder);
+    for (const [name, record] of Object.entries(PARTS)) if (parts.includes(name)) await record(recorder);
     if (surface.includes("flag lock --sweep")) await store("sweep", sweep);
     for (const [name, args] of Object.entries(runs))
       if (surface.includes(`command ${args[0]}`)) await store(name, args);

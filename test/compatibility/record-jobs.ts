@@ -1,0 +1,25 @@
+import { cpSync } from "node:fs";
+import { join } from "node:path";
+import { CRASH_STEPS, REDELIVERY, thisPackage } from "./package.ts";
+import type { Recorder } from "./record-files.ts";
+
+/** Stores the counterexample of a job that is not idempotent. */
+export async function recordRedelivery({ work, find }: Recorder): Promise<void> {
+  for (const name of ["add.js", "job.js"])
+    cpSync(join(thisPackage, "test/fixtures/promises", name), join(work, "jobs", name));
+  await find(REDELIVERY, [
+    ...["app", "--seed", "7", "--only-faults", "redeliver", "--env", "BROKEN=1"],
+    ...["--start", "node jobs/add.js {id}", "--", "node", "jobs/job.js"],
+  ]);
+}
+
+/** Stores a crash at each step of a worker that loses its job between two commands. */
+export async function recordCrashSteps({ work, find }: Recorder): Promise<void> {
+  const worker = "jobs/crash-queue.mjs";
+  cpSync(join(thisPackage, "test/fixtures/app/crash-queue.mjs"), join(work, worker));
+  await find(CRASH_STEPS, [
+    ...["app", "--seed", "7", "--workers", "1", "--only-faults", "worker-kill", "--guarantee", "at-least-once"],
+    ...["--effect", "sent invoice (\\S+)", "--env", "WAY=two commands"],
+    ...["--start", `node ${worker} {id}`, "--", "node", worker],
+  ]);
+}
