@@ -16,7 +16,7 @@ import { UsageError } from "../core/errors.ts";
 import { blankSecretsIn, learnSecrets } from "../core/secrets.ts";
 import type { Command, CommandInput } from "./command.ts";
 import { commandIndex } from "./commands/index.ts";
-import { signalExitCodes, watchSignals } from "./signals.ts";
+import { type SignalWatch, signalExitCodes, watchSignals } from "./signals.ts";
 
 /** Runs the command that the arguments of this process name, and gives the exit code. Never rejects. */
 export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr">): Promise<number> {
@@ -26,9 +26,10 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
   const width = Math.min(process.stdout.columns ?? 100, 120);
   const [name = "", ...rest] = argv;
   let runFolder: string | undefined;
+  let watch: SignalWatch | undefined;
   const report = async (error: unknown): Promise<number> => {
     const { reportError } = await import("./report-error.ts");
-    const { text, exitCode } = reportError(error, runFolder);
+    const { text, exitCode } = reportError(error, runFolder, watch?.interruptedBy());
     streams.stderr(`${text}\n`);
     return exitCode;
   };
@@ -66,7 +67,7 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
       width: process.stderr.columns ?? 100,
       now: () => performance.now(),
     });
-    const watch = watchSignals(process, {
+    watch = watchSignals(process, {
       tell: (text) => (command.untilSignal ? undefined : progress.note(text)),
       exit: (code) => process.exit(code),
     });

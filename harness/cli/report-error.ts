@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { HarnessError, messageOf } from "../core/errors.ts";
 import { blankSecrets } from "../core/secrets.ts";
 import { machineErrorOf } from "../core/storage-error.ts";
+import { type InterruptSignal, signalExitCodes } from "./signals.ts";
 
 interface ErrorReport {
   exitCode: number;
@@ -14,9 +15,12 @@ interface ErrorReport {
  * The message and the exit code for an error. An expected error needs only its message. For any other error, the stack
  * is written to a file, in the run folder if it exists.
  */
-export function reportError(thrown: unknown, runFolder: string | undefined): ErrorReport {
+export function reportError(thrown: unknown, runFolder: string | undefined, signal?: InterruptSignal): ErrorReport {
   const known = thrown instanceof HarnessError ? thrown : machineErrorOf(thrown);
   if (known) return { exitCode: known.exitCode, text: printable(messageOf(known)) };
+  // A signal ends processes and cancels waits at any point, so the step that was under way may fail in any way.
+  if (signal)
+    return { exitCode: signalExitCodes[signal], text: printable(`Interrupted by ${signal}: ${messageOf(thrown)}`) };
   const stack = thrown instanceof Error ? blankSecrets(describe(thrown)) : messageOf(thrown);
   const path = storeStack(stack, runFolder) ?? storeStack(stack, tmpdir());
   const where = path === undefined ? stack : `The stack is in ${path}.`;

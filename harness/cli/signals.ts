@@ -4,9 +4,9 @@ import { tryOr } from "../core/try-or.ts";
 /** The exit code for each signal that can interrupt a command. */
 export const signalExitCodes = { SIGINT: 130, SIGTERM: 143, SIGHUP: 129 } as const;
 
-type InterruptSignal = keyof typeof signalExitCodes;
+export type InterruptSignal = keyof typeof signalExitCodes;
 
-interface SignalWatch {
+export interface SignalWatch {
   /** Aborted by the first signal. */
   signal: AbortSignal;
   /** The signal that came, if one did. */

@@ -29,3 +29,11 @@ test("what a damaged file holds reaches no terminal as it is", () => {
   const quoting = new UsageError("it is no JSON (Unexpected token '\u001b[2J\u0007')\nsecond\tline");
   expect(reportError(quoting, undefined).text).toBe("it is no JSON (Unexpected token '\\x1b[2J\\x07')\nsecond\tline");
 });
+
+test("a step that fails after a signal is an interruption, unless its error is an expected one", () => {
+  expect(reportError(new Error("The worker ended (SIGTERM)"), folder, "SIGTERM")).toEqual({
+    exitCode: 143,
+    text: "Interrupted by SIGTERM: The worker ended (SIGTERM)",
+  });
+  expect(reportError(new UnavailableError("Get it."), folder, "SIGTERM").exitCode).toBe(69);
+});
