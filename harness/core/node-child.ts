@@ -1,4 +1,5 @@
 import { type ChildProcess, type IOType, type SpawnOptions, spawn } from "node:child_process";
+import type { Options } from "execa";
 import { childProcessPort, type Port } from "./channel.ts";
 import { builtFile } from "./folders.ts";
 import { type Supervisor, spawnOwned } from "./supervisor/parent.ts";
@@ -29,7 +30,8 @@ export function startNodeChild(entry: string, options: NodeChildOptions): NodeCh
   const { name, supervisor, launcher = [], nodeFlags = [], args = [], outputs, signal, ...rest } = options;
   const [file, ...words] = [...launcher, process.execPath, ...nodeFlags, builtFile(entry), ...args];
   const how: SpawnOptions = { ...rest, serialization: "advanced", stdio: ["ignore", "ignore", ...outputs, "ipc"] };
-  const child = supervisor ? spawnOwned(supervisor, file!, words, how) : spawn(file!, words, how);
+  // A user's test has no supervisor. Loading execa there would slow down every test file.
+  const child = supervisor ? spawnOwned(supervisor, file!, words, how as Options) : spawn(file!, words, how);
   const port = childProcessPort(child, name);
   return { child, port: signal ? closedOnAbort(port, signal) : port };
 }

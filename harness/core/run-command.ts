@@ -23,7 +23,8 @@ export interface CommandOptions {
 
 /**
  * Runs a tool of the system to its end, and captures its output. A program that fails is no error.
- * The first call loads execa, so this function is for preparing a run, and not for measured paths or for virtual time.
+ * The first call loads execa, which costs about as much as starting Node. So code that runs in workers, in virtual time,
+ * in the supervisor's process or before a run begins uses `node:child_process` instead.
  */
 export async function runCommand(file: string, args: readonly string[], options: CommandOptions = {}): Promise<Ran> {
   const { env = process.env, cwd = ".", input = "", user, timeoutMs = 0, supervisor } = options;

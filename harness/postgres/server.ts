@@ -1,5 +1,3 @@
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { UnavailableError } from "../core/errors.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
@@ -62,14 +60,16 @@ export async function startPostgres({
   await copyData(programs, folder, variant, data);
   const settings = [...SETTINGS, ...(variant?.settings ?? [])].flatMap((setting) => ["-c", setting]);
   const { user, env, bin } = programs;
-  const keeper = spawn("sh", ["-c", KEEPER, "sh", folder, `${bin}/postgres`, ...settings], {
+  const keeper = supervisor.execa("sh", ["-c", KEEPER, "sh", folder, `${bin}/postgres`, ...settings], {
     ...user,
     env: { ...env, ...serverEnv },
     cwd: "/",
     detached: true,
-    stdio: ["pipe", "ignore", "pipe"],
+    extendEnv: false,
+    stdout: "ignore",
+    buffer: false,
+    reject: false,
   });
-  keeper.stdin.on("error", () => {});
   const waitForKeeper = ["sh", "-c", WAIT_FOR_KEEPER, "sh", folder];
   const end = () => {
     supervisor.ownCommand(waitForKeeper);
@@ -93,7 +93,7 @@ export async function startPostgres({
     end,
     async stop() {
       keeper.stdin.end("stop\n");
-      await once(keeper, "exit");
+      await keeper;
     },
   };
 }

@@ -9,6 +9,7 @@ import {
   descendantsOf,
   identify,
   isAlive,
+  isRunning,
   type ProcessIdentity,
   signalProcess,
 } from "../core/supervisor/process-identity.ts";
@@ -96,12 +97,11 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
       // A stopped process does not react to SIGTERM until it goes on.
       signalAll("SIGCONT");
       // A signal to a child that could not be started would go to the group of this process.
-      const isRunning = () => pid !== undefined && child.exitCode === null && child.signalCode === null;
-      if (isRunning()) child.kill("SIGTERM");
-      while (isRunning() && performance.now() < deadline) await sleep(POLL_INTERVAL_MS);
+      if (isRunning(child)) child.kill("SIGTERM");
+      while (isRunning(child) && performance.now() < deadline) await sleep(POLL_INTERVAL_MS);
       // A shell does not pass the signal on, so each process gets it. A main process that has outlasted its grace must not end
       // by a second SIGTERM, which would look like an end in time.
-      if (!isRunning()) signalAll("SIGTERM");
+      if (!isRunning(child)) signalAll("SIGTERM");
       while (living().length > 0 && performance.now() < deadline) await sleep(POLL_INTERVAL_MS);
       const isGone = living().length === 0;
       signalAll("SIGKILL");

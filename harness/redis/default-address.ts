@@ -3,6 +3,10 @@
 export const REDIS_ADDRESS = { host: "localhost", port: 6379 } as const;
 const REDIS_URL = `redis://${REDIS_ADDRESS.host}:${REDIS_ADDRESS.port}`;
 /** What a simulation and its processes find in their environment. */
-export const ENVIRONMENT = { REDIS_URL, REDIS_HOST: REDIS_ADDRESS.host, REDIS_PORT: String(REDIS_ADDRESS.port) };
+export const DEFAULT_REDIS_VARIABLES = {
+  REDIS_URL,
+  REDIS_HOST: REDIS_ADDRESS.host,
+  REDIS_PORT: String(REDIS_ADDRESS.port),
+};
 
 export const REDIS_PORTS = new Set([6379, 6380]);

@@ -1,10 +1,10 @@
-import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { closeSync, openSync } from "node:fs";
-import { messageOf } from "../core/errors.ts";
+import type { Options, ResultPromise } from "execa";
 import { processState, untilProcess } from "../core/process-state.ts";
 import { runOrThrow } from "../core/run-command.ts";
 import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
+import { isRunning } from "../core/supervisor/process-identity.ts";
 import { containerArguments, userOf } from "./container.ts";
 import { atLeast, type RedisContainer, type RedisInstallation } from "./find-system.ts";
 
@@ -46,18 +46,18 @@ export function startServerProcess(start: ServerStart): ServerProcess {
 function startLocal(start: ServerStart): ServerProcess {
   const { redis, args, env } = start;
   const child = spawnLogged(start, redis.server, args, { ...process.env, ...redis.env, ...env });
-  const life = lifeOf(child);
+  const exited = exitOf(child);
   return {
     pid: child.pid,
     get alive() {
-      return life.alive;
+      return isRunning(child);
     },
-    exited: life.exited,
+    exited,
     async signal(signal) {
       // A process keeps its id until `exit` was seen, so the signal cannot reach another process.
-      if (!life.alive) throw new Error(`the server (process ${child.pid}) is not running`);
+      if (!isRunning(child)) throw new Error(`the server (process ${child.pid}) is not running`);
       child.kill(signal);
-      if (signal === "SIGKILL") await life.exited;
+      if (signal === "SIGKILL") await exited;
       else await untilProcess(child.pid as number, signal === "SIGSTOP" ? "stopped" : "running");
     },
   };
@@ -76,18 +76,18 @@ function startContainer(start: ServerStart, container: RedisContainer): ServerPr
     container.engine,
     containerArguments({ container, user, name, folder, port, env, program }),
   );
-  const life = lifeOf(child);
-  life.exited.then(() => supervisor.disownCommand(removal));
+  const exited = exitOf(child);
+  exited.then(() => supervisor.disownCommand(removal));
   return {
     pid: undefined,
     get alive() {
-      return life.alive;
+      return isRunning(child);
     },
-    exited: life.exited,
+    exited,
     async signal(signal) {
-      if (!life.alive) throw new Error(`the server (container ${name}) is not running`);
+      if (!isRunning(child)) throw new Error(`the server (container ${name}) is not running`);
       await engine("kill", "--signal", signal.slice("SIG".length), name);
-      if (signal === "SIGKILL") return void (await life.exited);
+      if (signal === "SIGKILL") return void (await exited);
       // If the engine runs in a virtual machine, the same pid may belong to an unrelated process here.
       if (container.network === "published") return;
       const pid = Number(await engine("inspect", "--format", "{{.State.Pid}}", name));
@@ -101,31 +101,23 @@ function spawnLogged(
   file: string,
   args: readonly string[],
   env: NodeJS.ProcessEnv = process.env,
-): ChildProcess {
+): ResultPromise {
   const log = openSync(logFile, "a");
   try {
-    return spawnOwned(supervisor, file, args, { cwd: folder, env, stdio: ["ignore", log, log] });
+    return spawnOwned(supervisor, file, args, { cwd: folder, env, stdio: ["ignore", log, log] } as Options);
   } finally {
     closeSync(log);
   }
 }
 
-function lifeOf(child: ChildProcess) {
-  const life = { alive: true, exited: undefined as unknown as Promise<ServerExit> };
-  life.exited = new Promise((resolve, reject) => {
-    child.once("exit", (code, signal) => {
-      life.alive = false;
-      resolve({ code, signal });
-    });
-    child.once("error", (error) => {
-      if (child.pid !== undefined) return;
-      life.alive = false;
-      reject(new Error(`The server could not be started: ${messageOf(error)}`));
-    });
+function exitOf(child: ResultPromise): Promise<ServerExit> {
+  const exited = child.then(({ exitCode = null, signal = null, originalMessage }) => {
+    if (child.pid === undefined) throw new Error(`The server could not be started: ${originalMessage}`);
+    return { code: exitCode, signal };
   });
   // Callers that wait for the process get the error.
-  life.exited.catch(() => {});
-  return life;
+  exited.catch(() => {});
+  return exited;
 }
 
 /** Directives of a redis.conf by name, with values as they stand in the file. Several values repeat the directive. */

@@ -1,4 +1,3 @@
-import type { Supervisor } from "../core/supervisor/parent.ts";
 import type { TlsTermination } from "../core/tls/terminate.ts";
 import { type ListenAddress, type NodeOptions, ProxyCore, realTiming } from "../faults/proxy/proxy-core.ts";
 import { canComeFrom, sourceAddress } from "../faults/proxy/sources.ts";
@@ -7,6 +6,7 @@ import type { NodeNetwork } from "../redis/node-handle.ts";
 import { CommandLog } from "./command-log.ts";
 import type { Faults } from "./faults.ts";
 import { type Options, readDurationMs, requiredLogin } from "./options.ts";
+import type { Owner } from "./owner.ts";
 import { refusal } from "./refusal.ts";
 import type { Servers } from "./servers.ts";
 import type { TestRedisAddress } from "./types.ts";
@@ -57,10 +57,10 @@ export class Instance {
     );
   }
 
-  static async start(options: Options, supervisor: Supervisor, warn: Warn): Promise<Instance> {
+  static async start(options: Options, owner: Owner, warn: Warn): Promise<Instance> {
     const instance = new Instance(options, warn);
     try {
-      instance.#servers = await instance.#startServers(supervisor);
+      instance.#servers = await instance.#startServers(owner);
       return instance;
     } catch (error) {
       instance.#closeProxy();
@@ -152,7 +152,7 @@ export class Instance {
     await this.#servers.close();
   }
 
-  async #startServers(supervisor: Supervisor): Promise<Servers> {
+  async #startServers(owner: Owner): Promise<Servers> {
     const options = this.#options;
     const tls = options.tls ? (await import("../core/tls/terminate.ts")).terminateTls() : undefined;
     this.#tls = tls;
@@ -173,7 +173,7 @@ export class Instance {
       );
     }
     if (options.server !== "simulated") {
-      const real = await (await import("./real-servers.ts")).startRealServers(options, supervisor, network);
+      const real = await (await import("./real-servers.ts")).startRealServers(options, owner, network);
       if (real) return real;
     }
     return (await import("./simulated-server.ts")).startSimulatedServer(network, requiredLogin(options), (what) =>

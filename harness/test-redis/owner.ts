@@ -18,7 +18,7 @@ export function removeOwned({ pids, folders }: Owned): void {
 }
 
 /** The host outlives the test, and so it can be the supervisor of its servers itself. This saves the start of another process. */
-export class Owner implements Supervisor {
+export class Owner implements Omit<Supervisor, "execa"> {
   readonly runId = `test-${process.pid}`;
   readonly pid = process.pid;
   readonly childEnv = {};

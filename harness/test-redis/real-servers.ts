@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { rm } from "node:fs/promises";
-import { makeOwnedFolder, type Supervisor } from "../core/supervisor/parent.ts";
+import { execa } from "execa";
+import { makeOwnedFolder } from "../core/supervisor/parent.ts";
 import { findInstalledRedis, findRedis } from "../redis/find.ts";
 import type { RedisInstallation } from "../redis/find-system.ts";
 import type { NodeNetwork } from "../redis/node-handle.ts";
@@ -8,6 +9,7 @@ import { quoted } from "../redis/server-process.ts";
 import { startTopology } from "../redis/topologies/registry.ts";
 import { serversOf, type TopologyContext } from "../redis/topologies/topology.ts";
 import { type Options, requiredLogin } from "./options.ts";
+import type { Owner } from "./owner.ts";
 import { rememberSettings } from "./server-settings.ts";
 import type { Servers } from "./servers.ts";
 
@@ -17,9 +19,10 @@ const installations = new Map<string, Promise<RedisInstallation | undefined>>();
 /** Undefined: this machine has no Redis, and the model will do. */
 export async function startRealServers(
   options: Options,
-  supervisor: Supervisor,
+  owner: Owner,
   network: NodeNetwork,
 ): Promise<Servers | undefined> {
+  const supervisor = Object.assign(owner, { execa });
   const { server, topology: name, redisBin } = options;
   const find = server === "auto" && name === "single" ? findInstalledRedis : findRedis;
   const key = `${find.name} ${redisBin}`;

@@ -18,7 +18,7 @@ const queue = [...smallApp, "--start", "node apps/enqueue.mjs 6"];
 const service = [...smallApp, "--request", "POST /orders/{id}", "--jobs", "20", "--rate", "10/s"];
 const during = (faults: string) => ["--faults", faults, "--duration", "5s"];
 const sweep = ["lock", "--virtual", "--sweep", "workers=1,2", "--rate", "20/s", "--duration", "2s", "--seed", "7"];
-const benchmarks = ["lock", "--workers", "2", "--duration", "2s", "--rounds", "1", "--seed", "7"];
+const benchmarks = ["lock", "--workers", "2", "--duration", "4s", "--rounds", "1", "--seed", "7"];
 const programs = ["enqueue.mjs", "pops.mjs", "service.mjs", "worker.mjs"];
 
 /** For each stored folder, the command that makes it. A release that lacks the command has no such folder. */
@@ -86,7 +86,12 @@ export const PARTS: Readonly<Record<string, (recorder: Recorder) => Promise<unkn
 };
 
 /** Lets a built release store a small run of each command and the given parts, and packs the files, without the names of the machine. */
-export async function recordFiles(root: string, surface: readonly string[], parts: readonly string[], archive: string): Promise<void> {
+export async function recordFiles(
+  root: string,
+  surface: readonly string[],
+  parts: readonly string[],
+  archive: string,
+): Promise<void> {
   const work = realpathSync(mkdtempSync(join(tmpdir(), "holdfast-")));
   const harness = (args: readonly string[]) => execa("node", [commandOf(root), ...args], { cwd: work, reject: false });
   const store: Recorder["store"] = async (name, [command = "", ...rest]) => {

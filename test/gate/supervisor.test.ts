@@ -103,6 +103,13 @@ describe("the supervisor", () => {
     expect(gone(supervisor.pid)).toBe(true);
   });
 
+  it("throws if the system rejects a start, and reports a missing program in its result", async () => {
+    const supervisor = await startSupervisor({ runId: newRunId() });
+    expect(() => spawnOwned(supervisor, join(process.execPath, "below-a-file"), [])).toThrow("refused to start");
+    expect((await spawnOwned(supervisor, "no-such-program", [])).code).toBe("ENOENT");
+    await supervisor.close();
+  });
+
   it("spares a process that was disowned, and one of another run", async () => {
     const supervisor = await startSupervisor({ runId: newRunId() });
     const other = { env: { ...process.env, [RUN_ID_VARIABLE]: `${supervisor.runId}-other` } };

@@ -435,26 +435,11 @@ interface Ended {
   stderr: string;
 }
 
-function run(args: readonly string[], { supervisor, cwd, environment, signal }: ProcessContext): Promise<Ended> {
-  return new Promise((resolve, reject) => {
-    const child = spawnOwned(supervisor, process.execPath, args, {
-      cwd,
-      env: { ...environment },
-      stdio: ["ignore", "pipe", "pipe"],
-    });
-    const [out, err] = [[], []] as [Buffer[], Buffer[]];
-    child.stdout?.on("data", (piece: Buffer) => out.push(piece));
-    child.stderr?.on("data", (piece: Buffer) => err.push(piece));
-    // After SIGTERM, the run undoes the faults and stores what it has. The supervisor removes the rest.
-    const end = () => child.kill("SIGTERM");
-    signal.addEventListener("abort", end, { once: true });
-    child.on("error", reject);
-    child.on("close", (code) => {
-      signal.removeEventListener("abort", end);
-      resolve({ code, stdout: Buffer.concat(out).toString(), stderr: Buffer.concat(err).toString() });
-    });
-    if (signal.aborted) end();
-  });
+async function run(args: readonly string[], { supervisor, cwd, environment, signal }: ProcessContext): Promise<Ended> {
+  // After SIGTERM, the run undoes the faults and stores what it has. The supervisor removes the rest.
+  const options = { cwd, env: environment, stdin: "ignore", buffer: true, cancelSignal: signal } as const;
+  const { exitCode = null, stdout, stderr } = await spawnOwned(supervisor, process.execPath, args, options);
+  return { code: exitCode, stdout: String(stdout), stderr: String(stderr) };
 }
 
 function failureOf({ label, kind, args }: Side, code: number | null, stderr: string): Error {

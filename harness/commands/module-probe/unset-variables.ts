@@ -1,10 +1,10 @@
-import { ENVIRONMENT } from "../../redis/default-address.ts";
+import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
 
 // Many applications fall back to a lock in memory, or to none, unless a variable of their own names a Redis.
 
 const VALUES: readonly (readonly [RegExp, string])[] = [
-  [/^(?!.*(REST|SENTINEL|CLUSTER)).*(REDIS|VALKEY).*_(UR[LI]|DSN|STRING)$/, ENVIRONMENT.REDIS_URL],
-  [/^(?!.*(SENTINEL|CLUSTER)).*(REDIS|VALKEY).*_HOST$/, ENVIRONMENT.REDIS_HOST],
+  [/^(?!.*(REST|SENTINEL|CLUSTER)).*(REDIS|VALKEY).*_(UR[LI]|DSN|STRING)$/, DEFAULT_REDIS_VARIABLES.REDIS_URL],
+  [/^(?!.*(SENTINEL|CLUSTER)).*(REDIS|VALKEY).*_HOST$/, DEFAULT_REDIS_VARIABLES.REDIS_HOST],
   [/(REDIS|VALKEY)_ENABLED?$|(USE|ENABLE)_(REDIS|VALKEY)$/, "true"],
 ];
 

@@ -1,8 +1,6 @@
-import { execFile } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { promisify } from "node:util";
 import { z } from "zod";
 import type { CrdtAdapter, CrdtModule, Encoding, PackageSource, ReplicaContext } from "../../contracts/crdt-adapter.ts";
 import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
@@ -10,6 +8,7 @@ import { nearestName } from "../../core/config/nearest.ts";
 import { HarnessError, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { builtFile, cacheFolder } from "../../core/folders.ts";
 import { exportedFunction, loadModule, placeOfError, reasonNotLoaded } from "../../core/load-module.ts";
+import { runOrThrow } from "../../core/run-command.ts";
 import { withinTime } from "../../core/waiting.ts";
 import type { CrdtRef } from "../plan.ts";
 import { createAdapterFromDefinition, functionSchema as fn, networkSchema } from "../replicas/definition.ts";
@@ -365,7 +364,7 @@ async function install(spec: string, folder: string): Promise<void> {
   try {
     writeFileSync(join(unfinished, "package.json"), "{}");
     const options = ["--no-audit", "--no-fund", "--ignore-scripts", "--no-package-lock"];
-    await promisify(execFile)("npm", ["install", ...options, spec], { cwd: unfinished });
+    await runOrThrow("npm", ["install", ...options, spec], { cwd: unfinished });
     renameSync(unfinished, folder);
   } catch (error) {
     rmSync(unfinished, { recursive: true, force: true });

@@ -1,7 +1,7 @@
 // A private network is a network namespace of Linux that has only its own loopback device. Nothing in it can reach an address outside.
-import { execFile } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
-import { lastErrorLine, UnavailableError } from "../errors.ts";
+import { UnavailableError } from "../errors.ts";
+import { runCommand } from "../run-command.ts";
 
 let isInside = false;
 
@@ -64,12 +64,10 @@ export async function findLauncher(): Promise<string[]> {
 }
 
 /** Resolves with what went wrong, if anything. */
-const tryLauncher = ([file, ...args]: readonly string[]): Promise<string | undefined> =>
-  new Promise((resolve) => {
-    execFile(file!, [...args, "true"], { env: { ...process.env, LC_ALL: "C" } }, (error, _, stderr) =>
-      resolve(error ? stderr.trim().split("\n")[0] || lastErrorLine(error.message) : undefined),
-    );
-  });
+async function tryLauncher([file, ...args]: readonly string[]): Promise<string | undefined> {
+  const { exitCode, stderr } = await runCommand(file!, [...args, "true"], { env: { ...process.env, LC_ALL: "C" } });
+  return exitCode === 0 ? undefined : stderr.trim().split("\n")[0] || `${file} exited with ${exitCode}`;
+}
 
 const readSystemFile = (path: string): string | undefined =>
   existsSync(path) ? readFileSync(path, "utf8").trim() : undefined;

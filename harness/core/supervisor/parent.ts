@@ -1,9 +1,10 @@
-import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdirSync, realpathSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { isAbsolute, join } from "node:path";
 import { createInterface } from "node:readline";
+import type { ExecaMethod, Options, ResultPromise } from "execa";
 import { UnavailableError } from "../errors.ts";
 import { builtFile } from "../folders.ts";
 import { withinTime } from "../waiting.ts";
@@ -21,6 +22,8 @@ export interface Supervisor {
   readonly group?: number;
   /** Every child must have these variables. On Linux, the supervisor then also finds a child that was not registered yet. */
   readonly childEnv: Readonly<Record<string, string>>;
+  /** For `spawnOwned`. It comes with the supervisor, so that workers and simulations, which have none, never load it. */
+  readonly execa: ExecaMethod;
   /** Registers a running process. If the process has ended, a later process with the same id is never killed. */
   own(pid: number): void;
   disown(pid: number): void;
@@ -48,6 +51,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
   // testRedis starts no supervisor, and need not wait for the schemas of its messages.
   const { cleanUp, emptyRegister, noticeSchema, realSystem, toLine, updateRegister } = await import("./cleanup.ts");
   const { runId, entry = builtFile("harness/core/supervisor/entry.js") } = options;
+  // Node starts this process, so that execa can load in the meantime.
   const child = spawn(process.execPath, [entry, runId], {
     detached: true,
     stdio: ["pipe", "pipe", "inherit"],
@@ -76,6 +80,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
     if (message.type !== "close") updateRegister(register, message);
     if (child.stdin.writable) child.stdin.write(toLine(message));
   };
+  const { execa } = await import("execa");
   await orFail(
     Promise.race([ready, ended.then((how) => Promise.reject(new Error(`The supervisor did not start: ${how}.`)))]),
     START_TIMEOUT_MS,
@@ -87,6 +92,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
     runId,
     pid: child.pid as number,
     childEnv: { [RUN_ID_VARIABLE]: runId },
+    execa,
     own(pid) {
       const identity = identify(pid);
       if (identity) order({ type: "own", ...identity });
@@ -140,17 +146,29 @@ const orFail = <Value>(promise: Promise<Value>, afterMs: number, fail: () => voi
 
 /**
  * Starts a child that always ends with the run. It has the id of the run in its environment, and is registered with the supervisor until it exits.
- * It has a separate session, so Ctrl-C in the terminal does not reach it. If the program cannot be started, the child has an `error` event, as with
- * `spawn`.
+ * It has a separate session, so Ctrl-C in the terminal does not reach it. Its promise never rejects, and its output is kept only with `buffer`.
  */
 export function spawnOwned(
   supervisor: Supervisor,
   file: string,
   args: readonly string[],
-  options: Omit<SpawnOptions, "detached"> = {},
-): ChildProcess {
-  const env = { ...(options.env ?? process.env), ...supervisor.childEnv };
-  const child = spawn(file, args, { ...options, env, detached: true });
+  options: Options = {},
+): ResultPromise {
+  const child = supervisor.execa(file, args, {
+    buffer: false,
+    ...options,
+    env: { ...(options.env ?? process.env), ...supervisor.childEnv },
+    extendEnv: false,
+    detached: true,
+    reject: false,
+    // Each caller has its own grace period after SIGTERM.
+    forceKillAfterDelay: false,
+  } as Options);
+  // If the system rejects the call itself, execa returns a stub that emits no events, for which a caller would wait forever.
+  if (!child.spawnfile)
+    throw new UnavailableError(
+      `The system refused to start ${file}. Check its path, its arguments and the free memory.`,
+    );
   const { pid } = child;
   if (pid !== undefined) {
     supervisor.own(pid);

@@ -1,9 +1,9 @@
 import { LOCAL } from "../../core/host-names.ts";
-import { ENVIRONMENT } from "../../redis/default-address.ts";
+import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
 
 /** Sets the usual variables that are missing, since many modules do not load without them. Returns the function that removes them. */
 export function offerAddress(): () => void {
-  const missing = Object.entries(ENVIRONMENT).filter(([name]) => process.env[name] === undefined);
+  const missing = Object.entries(DEFAULT_REDIS_VARIABLES).filter(([name]) => process.env[name] === undefined);
   for (const [name, value] of missing) process.env[name] = value;
   return () => {
     for (const [name] of missing) delete process.env[name];

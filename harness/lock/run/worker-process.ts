@@ -212,7 +212,6 @@ export function startLocalProcess(supervisor: Supervisor, hostName?: string): Pr
       resolve({ code: code ?? undefined, signal: signal ?? undefined, stderr: stderr.trim() }),
     );
   });
-  child.on("error", () => {});
   const host: ProcessHandle = {
     pid,
     exited,

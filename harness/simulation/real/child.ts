@@ -22,8 +22,10 @@ export class RealProcess implements StagedProcess {
     const entry = builtFile("harness/simulation/real/program/entry.js");
     this.child = spawnForeign(supervisor, process.execPath, ["--no-warnings", entry], {
       stdio: ["pipe", "pipe", "pipe", "pipe", "pipe", "ipc"],
+      serialization: "json",
     });
-    this.child.stdin!.on("error", () => {});
+    // execa would discard what the process prints before `launch` reads it.
+    for (const output of [this.child.stdout, this.child.stderr]) output!.pause();
     serveFiles(this.child.stdio[FILES] as Duplex);
     this.ready = new Promise((resolve) => {
       this.child.on("exit", () => resolve()).on("error", () => resolve());
@@ -50,6 +52,7 @@ export class RealProcess implements StagedProcess {
     child.stdout!.setEncoding("utf8").on("data", events.printed);
     // Node prints an uncaught error, which the timeline has already.
     child.stderr!.setEncoding("utf8").on("data", (text: string) => setImmediate(() => error || events.printed(text)));
+    for (const output of [child.stdout, child.stderr]) output!.resume();
     child.on("message", events.sent);
     child.on("close", (code, signal) =>
       events.ended(signal ? { signal } : { code: code ?? 1, error: error?.message }, error),

@@ -8,7 +8,7 @@ import { parseDurationMs } from "../../core/config/units.ts";
 import { messageOf, UsageError } from "../../core/errors.ts";
 import { learnSecrets } from "../../core/secrets.ts";
 import { POSTGRES_ENVIRONMENT } from "../../postgres/address.ts";
-import { ENVIRONMENT, REDIS_ADDRESS } from "../../redis/default-address.ts";
+import { DEFAULT_REDIS_VARIABLES, REDIS_ADDRESS } from "../../redis/default-address.ts";
 import { ENDS } from "../../search/properties.ts";
 import { answerWith } from "../../search/stub-listener.ts";
 import { Actor, type ActorOptions } from "./actor.ts";
@@ -19,7 +19,7 @@ import { TEST } from "./traffic.ts";
 
 /** What a simulation and its processes find in their environment. */
 export const listVariables = ({ postgres }: Pick<SimulationStage, "postgres">): Record<string, string> =>
-  postgres ? { ...ENVIRONMENT, ...POSTGRES_ENVIRONMENT } : ENVIRONMENT;
+  postgres ? { ...DEFAULT_REDIS_VARIABLES, ...POSTGRES_ENVIRONMENT } : DEFAULT_REDIS_VARIABLES;
 const HTTP_PORT = "3000";
 const MOST_PROCESSES = 1_000;
 /** A simulation that waits this long for something other than `sim` waits for ever. */
@@ -59,7 +59,7 @@ export async function perform(scene: Scene, file: string, definition: Simulation
     });
   };
   const sim: Sim = {
-    redis: { url: ENVIRONMENT.REDIS_URL, ...REDIS_ADDRESS },
+    redis: { url: DEFAULT_REDIS_VARIABLES.REDIS_URL, ...REDIS_ADDRESS },
     get output() {
       return scene.output.read();
     },

@@ -1,6 +1,7 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { execa } from "execa";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { keepSecret } from "../../../../harness/core/secrets.ts";
 import type { Supervisor } from "../../../../harness/core/supervisor/parent.ts";
@@ -22,7 +23,13 @@ function startScript(script: string, count: number) {
   const recorder = new Recorder({ plan: {}, round: 1, now: () => 0 });
   const told = recorder.events;
   const workers = startWorkers({
-    supervisor: { runId: "workers-test", childEnv: {}, own() {}, disown() {} } as Partial<Supervisor> as Supervisor,
+    supervisor: {
+      runId: "workers-test",
+      execa,
+      childEnv: {},
+      own() {},
+      disown() {},
+    } as Partial<Supervisor> as Supervisor,
     recorder,
     cwd: folder,
     workers: count,

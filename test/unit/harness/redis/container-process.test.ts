@@ -1,5 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { execa } from "execa";
 import { expect, test, vi } from "vitest";
 import { startServerProcess } from "../../../../harness/redis/server-process.ts";
 import { folderForTest } from "../../../support/run-harness.ts";
@@ -14,7 +15,14 @@ case "$*" in
   *KILL*) rm "$0" ;;
 esac`;
   writeFileSync(engine, script, { mode: 0o755 });
-  const supervisor = { runId: "test", own: vi.fn(), disown: vi.fn(), ownCommand: vi.fn(), disownCommand: vi.fn() };
+  const supervisor = {
+    runId: "test",
+    execa,
+    own: vi.fn(),
+    disown: vi.fn(),
+    ownCommand: vi.fn(),
+    disownCommand: vi.fn(),
+  };
   const redis = { container: { engine, image: "redis", network: "published" } };
   const server = startServerProcess({
     redis,
