@@ -122,6 +122,7 @@ async function bundle(esbuild, outdir) {
     banner: {
       js: 'import { createRequire as __createRequire } from "node:module"; const require = __createRequire(import.meta.url);',
     },
+    alias: { "string-width": "./build/lazy-string-width.mjs" },
     plugins: [onlyListedPackages, englishOnly],
   });
   refuseDynamicCommonJs(metafile);

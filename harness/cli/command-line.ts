@@ -1,3 +1,4 @@
+import { Parser } from "yargs/helpers";
 import type { ConfigFile } from "../commands/config/config-file.ts";
 import type { CommandIo } from "../commands/io.ts";
 import { createProgress, drawsInPlace, usesColour } from "../commands/terminal.ts";
@@ -16,6 +17,7 @@ import { UsageError } from "../core/errors.ts";
 import { blankSecretsIn, learnSecrets } from "../core/secrets.ts";
 import type { Command, CommandInput } from "./command.ts";
 import { commandIndex } from "./commands/index.ts";
+import { selectCommand } from "./select-command.ts";
 import { type SignalWatch, signalExitCodes, watchSignals } from "./signals.ts";
 
 /** Runs the command that the arguments of this process name, and gives the exit code. Never rejects. */
@@ -24,7 +26,6 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
   const environment = process.env;
   const cwd = process.cwd();
   const width = Math.min(process.stdout.columns ?? 100, 120);
-  const [name = "", ...rest] = argv;
   let runFolder: string | undefined;
   let watch: SignalWatch | undefined;
   const report = async (error: unknown): Promise<number> => {
@@ -43,13 +44,12 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
   });
   try {
     learnSecrets(argv);
-    const information = await informationFor(argv, width);
-    if (information !== undefined) {
-      streams.stdout(information);
+    const command = (await informationFor(argv)) ?? (await selectCommand(argv, width));
+    if (typeof command === "string") {
+      streams.stdout(command);
       return 0;
     }
-    const command = await entryNamed(name).load();
-    const input = await resolveCommand(command, rest, { environment, cwd });
+    const input = await resolveCommand(command, argv.slice(1), { environment, cwd });
     for (const warning of input.warnings) streams.stderr(`${warning}\n`);
     if (input.printed !== undefined) {
       streams.stdout(input.printed);
@@ -106,15 +106,8 @@ export async function runCommandLine(streams: Pick<CommandIo, "stdout" | "stderr
   }
 }
 
-/** The help, the version, or the completion of a word. Undefined: the command line asks for none of them. */
-async function informationFor([name = "", ...rest]: readonly string[], width: number): Promise<string | undefined> {
-  if (["", "--help", "--help-all", "-h", "help"].includes(name)) {
-    const topic = name === "help" ? rest.find((word) => word !== "--help-all") : undefined;
-    const isFull = [name, ...rest].includes("--help-all");
-    if (topic !== undefined) return await helpOf(topic, width, isFull);
-    const { formatStartPage } = await import("./start-page.ts");
-    return formatStartPage(width, isFull);
-  }
+/** The version, or the completion of a word. Undefined: the command line asks for neither. */
+async function informationFor([name, ...rest]: readonly string[]): Promise<string | undefined> {
   if (name === "--version" || name === "-V") {
     const { version } = await import("../commands/version.ts");
     return `${version()}\n`;
@@ -124,25 +117,7 @@ async function informationFor([name = "", ...rest]: readonly string[], width: nu
     const [current = "", ...words] = rest;
     return (await complete(words, current)).map((word) => `${word}\n`).join("");
   }
-  // What follows -- belongs to another program.
-  const own = rest.includes("--") ? rest.slice(0, rest.indexOf("--")) : rest;
-  const isFull = own.includes("--help-all");
-  return isFull || own.includes("--help") || own.includes("-h") ? await helpOf(name, width, isFull) : undefined;
-}
-
-/** Commands are not registered with yargs, because loading more than its parser slows every start (see start-page.ts). */
-function entryNamed(name: string): (typeof commandIndex)[number] {
-  const entry = commandIndex.find((candidate) => candidate.name === name);
-  if (entry) return entry;
-  const names = commandIndex.map((candidate) => candidate.name);
-  const what = name.startsWith("-") ? `Put the command first, and ${name} after it.` : `There is no command "${name}".`;
-  throw new UsageError(`${what}${didYouMean(name, names)}`, { code: "UNKNOWN_COMMAND" });
-}
-
-async function helpOf(name: string, width: number, isFull: boolean): Promise<string> {
-  const { summary, load } = entryNamed(name);
-  const [{ formatHelp }, command] = await Promise.all([import("./help.ts"), load()]);
-  return formatHelp(command, summary, width, isFull);
+  return undefined;
 }
 
 interface ResolvedCommand extends CommandInput<OptionTable> {
@@ -160,7 +135,7 @@ export async function resolveCommand(
   argv: readonly string[],
   { environment, cwd }: { environment: Readonly<Record<string, string | undefined>>; cwd: string },
 ): Promise<ResolvedCommand> {
-  const { flags, positionals } = await parseArgv(command, argv);
+  const { flags, positionals } = parseArgv(command, argv);
   const outside = [fromFlags(flags), fromEnvironment(command.options, environment)];
   const { config } = command.options;
   const named = resolveOptions<OptionTable>(config ? { config } : {}, outside);
@@ -228,10 +203,11 @@ interface ParsedArgv {
   positionals: readonly string[];
 }
 
-/** Reads the arguments of one command. @throws UsageError for an unknown flag or a missing value */
-export async function parseArgv(command: Command, argv: readonly string[]): Promise<ParsedArgv> {
-  // The help and the version need no parser, and start faster without it.
-  const { Parser } = await import("yargs/helpers");
+/**
+ * Reads the arguments of one command. Released errors suggest the nearest flag or value, which yargs' validation does not.
+ * @throws UsageError for an unknown flag or a missing value
+ */
+export function parseArgv(command: Command, argv: readonly string[]): ParsedArgv {
   const keys = new Map(Object.keys(command.options).map((key) => [flagName(key), key]));
   const isBoolean = (name: string) => command.options[keys.get(name) ?? ""]?.boolean === true;
   const withValue = [...keys.keys()].filter((name) => !isBoolean(name));

@@ -1,5 +1,6 @@
 // The help of one command. Released help keeps each example, and each flag with its values, on one line, so that users
-// can copy it and scripts can read it. yargs breaks both at half the terminal's width, even inside a word.
+// can copy it and scripts can read it. yargs breaks both at half the terminal's width, even inside a word, as in
+// the values of `--topology` and `--guarantee`.
 import { columnOf, type Row, table, wrap } from "../commands/terminal.ts";
 import { flagText, type OptionData, variableName } from "../core/config/option.ts";
 import type { Command, Positional } from "./command.ts";

@@ -1,3 +1,5 @@
+import wrapAnsi from "wrap-ansi";
+
 /** The progress of a command. */
 export interface ProgressState {
   /** What happens now: `round 2 of 3, set-nx`. */
@@ -151,17 +153,5 @@ export function table(rows: readonly Row[], width: number, column: number = colu
   });
 }
 
-/**
- * Wraps text at spaces into lines of at most `width` characters. A longer word gets its own line. No library is used,
- * because loading one would take a third of the start-up time.
- */
-export const wrap = (text: string, width: number): string[] =>
-  text.split("\n").flatMap((paragraph) => {
-    const lines: string[] = [];
-    for (const word of paragraph.split(" ")) {
-      const last = lines.at(-1);
-      if (last === undefined || last.length + 1 + word.length > width) lines.push(word);
-      else lines[lines.length - 1] = `${last} ${word}`;
-    }
-    return lines;
-  });
+/** Wraps text at spaces into lines of at most `width` columns. A longer word gets its own line. */
+export const wrap = (text: string, width: number): string[] => wrapAnsi(text, width).split("\n");

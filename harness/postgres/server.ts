@@ -73,14 +73,14 @@ export async function startPostgres({
   const waitForKeeper = ["sh", "-c", WAIT_FOR_KEEPER, "sh", folder];
   const end = () => {
     supervisor.ownCommand(waitForKeeper);
-    keeper.stdin.end();
+    keeper.stdin!.end();
   };
   keeper.on("exit", () => supervisor.disownCommand(waitForKeeper));
   let log = "";
   await new Promise<void>((resolve, reject) => {
     const fail = () => reject(new UnavailableError(`${bin}/postgres did not start: ${log.trim()}`));
     keeper.on("error", reject);
-    keeper.stderr.on("end", fail).on("data", (chunk) => {
+    keeper.stderr!.on("end", fail).on("data", (chunk) => {
       log = (log + chunk).slice(-2_000);
       if (log.includes("ready to accept connections")) resolve();
     });
@@ -92,7 +92,7 @@ export async function startPostgres({
     folder,
     end,
     async stop() {
-      keeper.stdin.end("stop\n");
+      keeper.stdin!.end("stop\n");
       await keeper;
     },
   };

@@ -47,7 +47,9 @@ test("every example in the help works as pasted", async () => {
   expect(run.stderr).toBe("");
   expect(run.exitCode).toBe(0);
   const { stdout } = await harness(["--help-all"]);
-  const commands = [...stdout.matchAll(/^ {2}([a-z]+) {2,}\S/gm)].map(([, name = ""]) => name);
+  const commands = [...stdout.split("Examples:")[0].matchAll(/^ {2}harness ([a-z]+) {2,}\S/gm)].map(
+    ([, name = ""]) => name,
+  );
   expect(commands).toContain("completion");
   for (const name of commands) {
     const help = (await harness([name, "--help-all"])).stdout;

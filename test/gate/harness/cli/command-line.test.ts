@@ -60,7 +60,7 @@ const tried = defineCommand({
   run: () => 0,
 }) as unknown as Command;
 
-test("flags are read by key, each as often as it was given", async () => {
+test("flags are read by key, each as often as it was given", () => {
   const argv = [
     "locks",
     "--job-time",
@@ -73,14 +73,14 @@ test("flags are read by key, each as often as it was given", async () => {
     "--workers",
     "007",
   ];
-  expect(await parseArgv(tried, argv)).toEqual({
+  expect(parseArgv(tried, argv)).toEqual({
     flags: { jobTime: ["constant(3s)"], lock: ["a", "b"], quiet: ["true"], color: ["false"], workers: ["007"] },
     positionals: ["locks"],
   });
 });
 
-test("what is given twice is handed on twice, for the option to refuse", async () => {
-  expect((await parseArgv(tried, ["locks", "--workers", "1", "--workers", "2"])).flags.workers).toEqual(["1", "2"]);
+test("what is given twice is handed on twice, for the option to refuse", () => {
+  expect(parseArgv(tried, ["locks", "--workers", "1", "--workers", "2"]).flags.workers).toEqual(["1", "2"]);
 });
 
 test.each([
@@ -94,15 +94,15 @@ test.each([
   [["locks", "more"], 'Unexpected argument "more": harness try takes WHAT.'],
   [["lokcs"], 'harness try does not know "lokcs". Did you mean "locks"?'],
   [[], "harness try needs WHAT: what to try, one of locks, faults."],
-])("%j is refused", async (argv, message) => {
-  await expect(parseArgv(tried, argv)).rejects.toThrow(message);
-  await expect(parseArgv(tried, argv)).rejects.toThrow(UsageError);
+])("%j is refused", (argv, message) => {
+  expect(() => parseArgv(tried, argv)).toThrow(message);
+  expect(() => parseArgv(tried, argv)).toThrow(UsageError);
 });
 
-test("options in quotes are one word, as a positional and as a value", async () => {
+test("options in quotes are one word, as a positional and as a value", () => {
   const argv = ["--job-time", "--lock set-nx --ttl 2s", "--lock=--a b"];
   expect(
-    await parseArgv({ ...tried, positionals: [{ name: "SIDE", summary: "a side" }] }, [...argv, "--lock set-nx"]),
+    parseArgv({ ...tried, positionals: [{ name: "SIDE", summary: "a side" }] }, [...argv, "--lock set-nx"]),
   ).toEqual({
     flags: { jobTime: ["--lock set-nx --ttl 2s"], lock: ["--a b"] },
     positionals: ["--lock set-nx"],
@@ -111,7 +111,7 @@ test("options in quotes are one word, as a positional and as a value", async () 
 
 test.each(["price quoted: (\\d+)", "quoted:", "--workers 2 --quiet"])(
   "the value %s is read as it was written",
-  async (value) => {
-    expect((await parseArgv(tried, ["locks", "--lock", value])).flags).toEqual({ lock: [value] });
+  (value) => {
+    expect(parseArgv(tried, ["locks", "--lock", value]).flags).toEqual({ lock: [value] });
   },
 );

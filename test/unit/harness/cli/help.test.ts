@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { commandIndex } from "../../../../harness/cli/commands/index.ts";
 import { complete } from "../../../../harness/cli/complete.ts";
 import { formatHelp } from "../../../../harness/cli/help.ts";
-import { formatStartPage } from "../../../../harness/cli/start-page.ts";
+import { selectCommand } from "../../../../harness/cli/select-command.ts";
 
 describe.each(commandIndex.map((entry) => [entry.name, entry] as const))("the help of %s", (name, entry) => {
   test("names every option, keeps to the width, and has at least two examples", async () => {
@@ -33,21 +33,39 @@ test.each([
   expect(help).toContain(`harness ${name} --help-all`);
 });
 
-test("the start page fits 24 lines of 80 columns, and names only commands that exist", () => {
-  const page = formatStartPage(80, false);
+test("the start page fits 24 lines of 80 columns, and names only commands that exist", async () => {
+  const page = await selectCommand([], 80);
   expect(page.split("\n").length).toBeLessThanOrEqual(24);
   expect(page).not.toMatch(/.{81}/);
   expect(page).toContain("--help-all");
-  const names = page.match(/(?<=^ {2})\w+(?= {2})/gm);
+  const names = page.match(/(?<=^ {2}harness )\w+(?= {2})/gm);
   expect(names.slice(0, 3)).toEqual(["lock", "converge", "compare"]);
   expect(commandIndex.map(({ name }) => name)).toEqual(expect.arrayContaining(names));
 });
 
-test("--help-all shows what to try and every command", () => {
-  const page = formatStartPage(80, true);
+test("--help-all shows what to try and every command", async () => {
+  const page = await selectCommand(["--help-all"], 80);
   expect(page).toContain("harness lock --dry-run");
-  for (const { name } of commandIndex) expect(page).toMatch(new RegExp(`^ {2}${name} `, "m"));
+  for (const { name } of commandIndex) expect(page).toMatch(new RegExp(`^ {2}harness ${name} `, "m"));
 });
+
+test.each([
+  [["lock", "--clock-offset", "-1h"]],
+  [["app", "--", "node", "--help", "-h", "--help-all"]],
+  [["app", "--effect", "help"]],
+  [["app", "--start", "-h localhost"]],
+  [["compare", "--run", "--hold 1s", "--lock set-nx"]],
+  [["init", "lock"]],
+])("%j runs its command", async (argv) => {
+  expect(await selectCommand(argv, 80)).toMatchObject({ name: argv[0] });
+});
+
+test.each(["help lock", "lock -h", "lock --ttl 2s --help", "help --help-all lock"])(
+  "%s shows the help",
+  async (line) => {
+    expect(await selectCommand(line.split(" "), 80)).toContain("Usage: harness lock");
+  },
+);
 
 describe("what may come next", () => {
   test.each([
