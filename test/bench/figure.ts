@@ -12,7 +12,7 @@ export interface Figure {
   goal?: { atMost: number } | { atLeast: number };
   /** True: the figure is printed, but does not stand in docs/benchmarks.md. */
   detail?: boolean;
-  /** True: the peer is an earlier build. docs/benchmarks.md has only current figures, so it omits that peer. */
+  /** True: the peer is an earlier build. docs/benchmarks.md has only current figures, so it omits this one. */
   isPeerEarlierBuild?: boolean;
 }
 

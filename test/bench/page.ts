@@ -4,7 +4,6 @@ import type { Benchmark, Figure } from "./figure.ts";
 interface Entry {
   rows: string[];
   method: string;
-  machine: string;
 }
 
 export interface BenchmarkFigures extends Pick<Benchmark, "name" | "method"> {
@@ -14,9 +13,9 @@ export interface BenchmarkFigures extends Pick<Benchmark, "name" | "method"> {
 
 const head = `# Benchmarks
 
-Most figures are measured together with a point of comparison, their _peer_, in the same run. Compare figures only within a row, because the rows come from different runs and machines. **Cost** is Holdfast's time or memory per operation divided by the peer's, so **lower is always better**: 0.50 means twice as fast. It depends less on the machine than the figures do. For benchmarks with several rounds, it is the median of the rounds' ratios.
+Each figure is measured together with a point of comparison, its _peer_, in the same run. **Cost** is the figure's time or memory per operation divided by the peer's, so **lower is always better**: 0.50 means twice as fast. It depends less on the machine than the figures do. For benchmarks with several rounds, it is the median of the rounds' ratios.
 
-The main results come first. In a clone, \`npm run bench -- [NAME] [--write]\` repeats the measurements and updates this page. \`harness bench\` measures individual operations without a clone:
+In a clone, \`npm run bench -- [NAME] [--write]\` runs these and more detailed benchmarks, and updates this page. \`harness bench\` measures individual operations without a clone:
 
 <!-- test: replace "clock measure" with "clock --time 20ms --rounds 2" -->
 
@@ -26,34 +25,29 @@ npx harness bench clock measure
 
 const tableHead = "| benchmark | figure | peer | cost |\n| --- | --- | --- | --- |";
 
-/** The page with the new figures of one benchmark. The others stay as they are. `names` has all benchmarks, in their order. */
+/** The page with the new figures of one benchmark. The others stay if they come from the same machine. `names` gives their order. */
 export function pageText(old: string, result: BenchmarkFigures, names: readonly string[]): string {
-  const known = entriesOf(old);
-  const shown = result.figures.filter(({ detail }) => !detail).map(toPageFigure);
-  known.set(result.name, { ...result, rows: rowsOf(result.name, shown) });
+  const machine = `Machine: ${result.machine}.`;
+  const known = entriesOf(old.includes(machine) ? old : "");
+  const shown = result.figures.filter(({ detail, peer, isPeerEarlierBuild }) => peer && !detail && !isPeerEarlierBuild);
+  known.set(result.name, { ...result, rows: rowsOf(result.name, shown.map(toCost)) });
   const entries = names.flatMap((name) => (known.has(name) ? [{ ...known.get(name)!, name }] : []));
-  const countOf = (machine: string) => entries.filter((entry) => entry.machine === machine).length;
-  const [usual] = entries.map(({ machine }) => machine).sort((a, b) => countOf(b) - countOf(a));
-  const methods = entries.map(
-    ({ name, method, machine }) => `- **${name}**: ${method}.${machine === usual ? "" : ` Machine: ${machine}.`}`,
-  );
+  const methods = entries.map(({ name, method }) => `- **${name}**: ${method}.`);
   const table = [tableHead, ...entries.flatMap(({ rows }) => rows)].join("\n");
-  return `${[head, table, `Machine, unless a method names another: ${usual}.`, "## Methods", methods.join("\n")].join("\n\n")}\n`;
+  return `${[head, table, machine, "## Methods", methods.join("\n")].join("\n\n")}\n`;
 }
 
 /** The page shows every ratio as a cost, so ratios of speeds are inverted. */
-function toPageFigure({ name, measured, peer, ratio, goal, isPeerEarlierBuild }: Figure): Figure {
-  if (peer === undefined || isPeerEarlierBuild) return { name, measured };
-  if (ratio === undefined) return { name, measured, peer };
+function toCost(figure: Figure): Figure {
+  const { measured, ratio, goal } = figure;
   const isSpeed = goal ? "atLeast" in goal : measured.endsWith("/s");
-  return { name, measured, peer, ratio: isSpeed ? 1 / ratio : ratio };
+  return isSpeed && ratio ? { ...figure, ratio: 1 / ratio } : figure;
 }
 
 function entriesOf(page: string): Map<string, Entry> {
-  const usual = /^Machine, unless a method names another: (.*)\.$/m.exec(page)?.[1] ?? "";
   const entries = new Map<string, Entry>();
-  for (const [, name, method, machine] of page.matchAll(/^- \*\*(.*?)\*\*: (.*?)\.(?: Machine: (.*)\.)?$/gm))
-    entries.set(name!, { rows: [], method: method!, machine: machine ?? usual });
+  for (const [, name, method] of page.matchAll(/^- \*\*(.*?)\*\*: (.*)\.$/gm))
+    entries.set(name!, { rows: [], method: method! });
   let entry: Entry | undefined;
   for (const [row, name] of page.matchAll(/^\| (.*?) ?\|.*$/gm)) {
     if (name !== "") entry = entries.get(name!);

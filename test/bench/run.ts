@@ -11,18 +11,8 @@ import { benchmarks } from "./registry.ts";
 import { isShort } from "./size.ts";
 
 const PAGE = "docs/benchmarks.md";
-/** These benchmarks track Holdfast's internals. They help no user decide anything, so the page omits them. */
-const INTERNAL = [
-  "app",
-  "redeliver",
-  "proxy delays",
-  "checks",
-  "due",
-  "converge: events",
-  "converge: shrinking",
-  "converge: zoo",
-  "converge: memory",
-];
+/** The benchmarks that help a user decide something, in the order of the page. */
+const ON_PAGE = ["main job", "acquire latency", "saturation", "own lock", "converge: defineReplicas", "start-up"];
 
 const names = benchmarks.map(({ name }) => name);
 const words = process.argv.slice(2);
@@ -70,11 +60,10 @@ async function measure(benchmark: Benchmark): Promise<void> {
   assertMeasured(figures);
   for (const [index, row] of rowsOf(benchmark.name, figures).entries())
     console.log(`${row} ${isShort ? "" : describeGoal(figures[index]!)} |`);
-  if (words.includes("--write") && !INTERNAL.includes(benchmark.name))
-    writeFileSync(PAGE, pageText(readFileSync(PAGE, "utf8"), { ...benchmark, figures, machine }, names));
+  if (words.includes("--write") && ON_PAGE.includes(benchmark.name))
+    writeFileSync(PAGE, pageText(readFileSync(PAGE, "utf8"), { ...benchmark, figures, machine }, ON_PAGE));
 }
 
-/** The machine, with its load before the first benchmark, because figures from a busy machine are worse. */
 function describeMachine(): string {
   const cpu = os.cpus()[0]?.model.trim() ?? "unknown CPU";
   return `${cpu}, ${os.availableParallelism()} cores, Node ${process.version}`;

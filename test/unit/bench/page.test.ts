@@ -15,39 +15,43 @@ const figure = (value, more) => ({
 const write = (page, name, figures, machine = "a laptop") =>
   pageText(page, { name, method: `How ${name} is measured. Twice`, figures, machine }, names);
 
-test("writing one benchmark keeps the rows, methods and machines of the others", () => {
+test("writing one benchmark keeps the rows and methods of the others", () => {
   const first = write(write("", "proxy", [figure(3)]), "start-up", [figure(1.5), figure(0.5)]);
   expect(first).toContain("| proxy | p50: 3 ms | bare 1 ms | 3.00 |\n");
   expect(first.match(/a laptop/g)).toHaveLength(1);
-  const memory = { name: "memory", measured: "5 MB" };
-  const second = write(write(first, "checks", [memory], "a server"), "proxy", [figure(1)]);
+  const second = write(write(first, "checks", [figure(5)]), "proxy", [figure(1)]);
   expect(second.slice(second.indexOf("| start-up"))).toBe(`\
 | start-up | p50: 1.5 ms | bare 1 ms | 1.50 |
 | | p50: 0.5 ms | bare 1 ms | 0.50 |
-| checks | memory: 5 MB | | |
+| checks | p50: 5 ms | bare 1 ms | 5.00 |
 | proxy | p50: 1 ms | bare 1 ms | 1.00 |
 
-Machine, unless a method names another: a laptop.
+Machine: a laptop.
 
 ## Methods
 
 - **start-up**: How start-up is measured. Twice.
-- **checks**: How checks is measured. Twice. Machine: a server.
+- **checks**: How checks is measured. Twice.
 - **proxy**: How proxy is measured. Twice.
 `);
   expect(readPage(second).commands).toHaveLength(1);
 });
 
-test("a detail does not stand on the page", () => {
-  expect(write("", "proxy", [figure(1), figure(3, { detail: true })]).match(/p50: \S+/g)).toEqual(["p50: 1"]);
+test("figures from another machine replace the page", () => {
+  const page = write(write("", "proxy", [figure(3)]), "checks", [figure(1)], "a server");
+  expect(page).toContain("Machine: a server.");
+  expect(page).not.toContain("proxy");
+});
+
+test.for([{ detail: true }, { isPeerEarlierBuild: true }, { peer: undefined }])("the page omits %o", (more) => {
+  expect(write("", "proxy", [figure(1), figure(3, more)]).match(/p50: \S+/g)).toEqual(["p50: 1"]);
 });
 
 test.for([
   [{ goal: { atMost: 2 } }, "| bare 1 ms | 4.00 |"],
   [{ goal: { atLeast: 2 } }, "| bare 1 ms | 0.25 |"],
   [{ goal: undefined, measured: "400/s", peer: "bare 100/s" }, "| bare 100/s | 0.25 |"],
-  [{ isPeerEarlierBuild: true }, "| p50: 4 ms | | |"],
-])("the page shows costs, and no earlier builds: %j", ([more, cells]) => {
+])("the page shows costs: %j", ([more, cells]) => {
   expect(write("", "proxy", [figure(4, more)])).toContain(cells);
 });
 
