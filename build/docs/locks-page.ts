@@ -1,19 +1,14 @@
 import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
 import { escapeHtml } from "../../reports/format.ts";
 import { hotKeyFigures, labelFigure, showFigure, spreadOverRounds } from "../../reports/summary/load-figures.ts";
-import { lockRegistry } from "../../workloads/locks/registry.ts";
 import { table } from "./markdown.ts";
+import { LOCKS_ON_PAGE } from "./matrix-page.ts";
 
 export const PLOT_FILE = "contention.svg";
 
-/** The lock of a queue has no keys to share, and `mutex-server` is not in Redis. */
-const locks = lockRegistry.filter(
-  ({ family, queue, name }) => (family === "own" || family === "npm") && queue === undefined && name !== "mutex-server",
-);
-
 const SETTING = "lock --virtual --rate max --keys 1 --hold 10ms --topology redlock --seed 1";
 
-export const contentionArguments = [...SETTING.split(" "), "--lock", locks.map(({ name }) => name).join(",")];
+export const contentionArguments = [...SETTING.split(" "), "--lock", LOCKS_ON_PAGE.join(",")];
 
 const { grants, share, grantP99, fairness, starvation, commands } = hotKeyFigures;
 

@@ -1,4 +1,4 @@
-// npm run docs:locks [-- DIR]: runs all shipped and npm locks under contention, and writes the table and the plot of docs/locks.md.
+// npm run docs:locks [-- DIR]: runs locks under contention, and writes the table and the plot of docs/locks.md.
 // With the folder of such a run, it only writes them.
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";

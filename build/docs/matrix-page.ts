@@ -1,28 +1,34 @@
 import type { CellVerdict, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import { table } from "./markdown.ts";
 
-const VIRTUAL = "### JavaScript locks";
-const REAL = "### Locks in other languages";
+/** One lock for each design or library, in its renewing variant. Libraries that behave like `set-nx` are omitted. */
+export const LOCKS_ON_PAGE = [
+  "set-nx",
+  "set-nx-renewing",
+  "set-nx-fenced",
+  "set-nx-done-marker",
+  "redlock",
+  "redlock-4",
+  "redlock-5-using",
+  "sesamecare-redlock-using",
+  "redis-semaphore",
+  "redlock-universal-using",
+  "redis-kit-lock-auto",
+  "simple-redis-mutex",
+];
 
-/** The page with the section of this matrix replaced. A matrix on real processes is that of the locks that `harness init` writes. */
-export function withMatrix(page: string, result: MatrixResult): string {
-  const [before = "", virtual = "", real = ""] = page.split(new RegExp(`^(?=(?:${VIRTUAL}|${REAL})$)`, "m"));
-  return result.config.virtual
-    ? `${before}${measuredPart(result)}\n${real}`
-    : `${before}${virtual}\n${realPart(result)}`;
-}
+export const matrixArguments = ["matrix", "--virtual", "--seed", "1", "--lock", LOCKS_ON_PAGE.join(",")];
+
+const HEADING = "### Matrix results";
+
+/** The page with its last section replaced by this matrix. */
+export const withMatrix = (page: string, result: MatrixResult): string => page.split(HEADING)[0] + measuredPart(result);
 
 export function measuredPart(result: MatrixResult): string {
-  return `${VIRTUAL}\n\n${describeSetting("--virtual", result)}\n\n${tabulate(result)}\n`;
+  const { seed, environment, tool } = result;
+  const setting = `Measured with \`npx harness matrix --virtual --seed ${seed}\` for each \`--lock\`, with Holdfast ${tool.version} on Node ${environment.node} (\`npm run docs:matrix\`).`;
+  return `${HEADING}\n\n${setting}\n\n${tabulate(result)}\n`;
 }
-
-function realPart(result: MatrixResult): string {
-  const locks = "the example locks from [`harness init python` and `php`](guides/lock-in-another-language.md)";
-  return `${REAL}\n\nThese are ${locks}, on real processes.\n${describeSetting("", result)}\n\n${tabulate(result)}\n`;
-}
-
-const describeSetting = (flag: string, { seed, environment, tool }: MatrixResult): string =>
-  `\`npx harness matrix ${`${flag} --seed ${seed}`.trim()}\`, with Holdfast ${tool.version} on Node ${environment.node}:`;
 
 /** Locks that are broken on purpose are left out. */
 function tabulate({ locks, cells }: MatrixResult): string {

@@ -1,14 +1,15 @@
-// npm run docs:matrix -- DIR: writes the verdicts of a stored matrix into docs/locks.md.
+// npm run docs:matrix [-- DIR]: runs the fault matrix, and writes its verdicts into docs/locks.md.
+// With the folder of such a run, it only writes them.
 import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { readResult } from "../../harness/results/store.ts";
-import { withMatrix } from "./matrix-page.ts";
+import { matrixArguments, withMatrix } from "./matrix-page.ts";
 
 const PAGE = "docs/locks.md";
 const [folder] = process.argv.slice(2);
-if (folder === undefined) throw new Error("Say which matrix: npm run docs:matrix -- harness-results/latest");
-const result = readResult(folder);
-if (result.kind !== "matrix") throw new Error(`${folder} holds a result of kind ${result.kind}, and no matrix`);
+if (folder === undefined) execFileSync(process.execPath, ["bin/harness.js", ...matrixArguments], { stdio: "inherit" });
+const result = readResult(folder ?? "harness-results/latest");
+if (result.kind !== "matrix" || !result.config.virtual) throw new Error(`${folder} holds no matrix in virtual time`);
 
 writeFileSync(PAGE, withMatrix(readFileSync(PAGE, "utf8"), result));
 execFileSync("npx", ["biome", "check", "--write", PAGE], { stdio: "inherit" });

@@ -9,13 +9,7 @@ test("a row for each lock names the scenarios in which it did not hold", () => {
   expect(text).not.toContain("broken/release-any");
 });
 
-test.each([
-  [true, "real rows", "virtual rows"],
-  [false, "virtual rows", "real rows"],
-])("a matrix with virtual: %s replaces only its own section", (virtual, kept, replaced) => {
-  const page = "# Title\n\n### JavaScript locks\n\nvirtual rows\n\n### Locks in other languages\n\nreal rows\n";
-  const text = withMatrix(page, { ...matrixResult(), config: { virtual } });
-  expect(text.match(/^#.*/gm)).toEqual(page.match(/^#.*/gm));
-  expect(text).toContain(kept);
-  expect(text).not.toContain(replaced);
+test("a matrix replaces only its own section", () => {
+  const page = withMatrix("# Title\n\n### Matrix results\n\nold rows\n", matrixResult());
+  expect(page).toBe(`# Title\n\n${measuredPart(matrixResult())}`);
 });
