@@ -8,6 +8,8 @@ import { listImports, readSource } from "../call/imports.ts";
 
 /** With more JavaScript than this, evaluating a package for each process takes longer than playing a schedule. */
 const LARGE_BYTES = 100_000;
+/** A framework may have little code of its own, but evaluates its many small dependencies. */
+const MANY_DEPENDENCIES = 20;
 const PACKAGE_FOLDER = /^.*\/node_modules\/(@[^/]+\/)?[^/]+/;
 const OF_LOCKS = /redis|valkey|redlock|mutex|semaphore|\block/i;
 
@@ -44,6 +46,8 @@ function concernsLocks(folder: string): boolean {
 }
 
 function isLarge(root: string): boolean {
+  const { dependencies = {} } = Object(peekJson(join(root, "package.json")));
+  if (Object.keys(dependencies).length > MANY_DEPENDENCIES) return true;
   let bytes = 0;
   const folders = [root];
   for (const folder of folders) {

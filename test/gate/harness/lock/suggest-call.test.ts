@@ -133,6 +133,15 @@ test.each([
 });
 
 test.each([
+  [2, false],
+  [200, true],
+])("a small package with %d dependencies outlasts its process: %s", (length, lasts) => {
+  const dependencies = Object.fromEntries(Array.from({ length }, (_, index) => [`part${index}`, "1"]));
+  const folder = writeProject({ "node_modules/some/package.json": JSON.stringify({ dependencies }) });
+  expect(isLasting(join(folder, "node_modules/some/index.js"))).toBe(lasts);
+});
+
+test.each([
   ["", true],
   ['import Redis from "ioredis";', false],
   ["export const instanceId = crypto.randomUUID();", false],
