@@ -1,6 +1,7 @@
 import { duration } from "../../core/words.ts";
 import { coveredNs, type FaultWindow, type Span, workerPauses } from "../../history/fault-windows.ts";
 import type { Execution, RecordedCall } from "../../history/round-index.ts";
+import { isRequest } from "../../history/trace-events.ts";
 import { type Case, likely, worker } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 import { goneNs, isOwn, processEndNs, takenTimesOf } from "./taken-times.ts";
@@ -36,6 +37,12 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
     .holdsNamed(execution.key ?? "")
     .findLast((hold) => hold.startNs < pending.endNs && hold.execution !== execution);
   const diagnosis = () => {
+    const attempts = invoke.op === "acquire" ? 0 : countRequests(round, execution, pending);
+    if (attempts >= MANY_REQUESTS)
+      return likely(
+        `The lock keeps retrying: it sent ${attempts} commands for this key during the call.`,
+        "Do not retry a renewal or a release once Redis has answered that the key is lost. With redlock, pass a high retryCount only to acquire.",
+      );
     if (fault)
       return likely(
         `The lock waits without a timeout for a reply that the fault ${fault.name} delayed.`,
@@ -69,6 +76,16 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
     ],
   };
 }
+
+/** A renewal or a release needs only a few commands, even if it must load a script. */
+const MANY_REQUESTS = 6;
+
+/** The commands that a worker sent for a job's key, while none of its other jobs was calling the lock. */
+const countRequests = (round: LockRound, execution: Execution, during: Span): number =>
+  round
+    .commandsOn(execution.key ?? "", during)
+    .filter((event) => isRequest(event) && event.detail.worker === execution.worker)
+    .filter((event) => !round.hasOtherCall(execution, round.timeOf(event))).length;
 
 const holdsCommands = ({ effects }: FaultWindow): boolean => (effects.server ?? effects.link) !== undefined;
 

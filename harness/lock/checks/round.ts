@@ -203,7 +203,7 @@ export class LockRound {
   }
 
   /** True if a command of this worker at this time may belong to another of its jobs with the same lock. */
-  private hasOtherCall(execution: Execution, atNs: number): boolean {
+  hasOtherCall(execution: Execution, atNs: number): boolean {
     const isOther = (other: Execution) =>
       other !== execution && other.worker === execution.worker && other.key === execution.key;
     // A fault can delay a command until long after its call.

@@ -1,7 +1,18 @@
 import { expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import { connectionTrials } from "../../../../../workloads/matrix-cases/connections.ts";
-import { attempt, checkNamed, event, execution, fault, milestone, ready, runOf, worker } from "./hand-written.ts";
+import {
+  attempt,
+  checkNamed,
+  command,
+  event,
+  execution,
+  fault,
+  milestone,
+  ready,
+  runOf,
+  worker,
+} from "./hand-written.ts";
 
 const hang = checkNamed("hang");
 
@@ -72,6 +83,19 @@ test("a stop of its own process does not count, a server that is gone does", () 
 
 test("pending at the death of its process, it waited only until then", () => {
   expect(classes([...attempt(1, [1000]), worker(5000, "crashed", { worker: 1 })])).toEqual([]);
+});
+
+test.each([
+  [1, "waits without a timeout"],
+  [60, "keeps retrying: it sent 60 commands"],
+])("a release that hangs after %d commands %s", (length, cause) => {
+  const [finding] = found([
+    ...execution({ worker: 1, acquire: [0, 10], release: [100] }),
+    fault(90, "inject", { name: "redis-pause", target: "node:1" }),
+    fault(1_400, "heal", { name: "redis-pause", target: "node:1" }),
+    ...Array.from({ length }, (_, index) => command(1_500 + 100 * index, "GET k1", { worker: 1 })),
+  ]);
+  expect(JSON.stringify(finding.diagnosis)).toContain(cause);
 });
 
 test("releases and extensions hang too", () => {
