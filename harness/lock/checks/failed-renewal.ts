@@ -30,5 +30,10 @@ export function findFailedRenewal(round: LockRound, hold: Hold): FailedRenewal |
   const nextNs = next ? round.timeOf(next) : hold.endNs;
   // The key expired although a renewal came in time, so the error is not the reason.
   if (nextNs < key.endNs - 2 * round.errorNs - 1e6) return undefined;
-  return { fault, error, key, hasStopped: nextNs - error.atNs > LATEST_INTERVALS * intervalNs };
+  const dueNs = error.atNs + LATEST_INTERVALS * intervalNs;
+  // A fault after the key's expiry may have kept the next renewal from reaching Redis.
+  const isHindered = round
+    .faultsDuring({ startNs: error.atNs, endNs: dueNs }, hold.execution.worker)
+    .some(({ id }) => id !== fault.id);
+  return { fault, error, key, hasStopped: nextNs > dueNs && !isHindered };
 }

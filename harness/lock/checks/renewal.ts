@@ -37,7 +37,7 @@ export const renewal: Checker = {
       timed: true,
     },
     "renewal: no time to retry": {
-      title: "The lock renews so rarely that one failed renewal lets its key expire",
+      title: "The lock renews so rarely that one failed renewal lets a second worker acquire it",
       why: "The next renewal is not due before the end of the lease.",
       fix: "Renew after a third of the TTL, or retry a failed renewal sooner.",
       suspicion: true,
