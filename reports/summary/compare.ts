@@ -1,7 +1,7 @@
 import { capital } from "../../harness/results/causes.ts";
 import type { ComparedMetric, ComparedSide, CompareResult } from "../../harness/results/compare-schema.ts";
 import { thresholdOf } from "../compare/judge.ts";
-import { MARGINS } from "../compare/lock-rules.ts";
+import { DISTURBED, MARGINS } from "../compare/lock-rules.ts";
 import { BEYOND_ANY_MACHINE } from "../compare/stored-speed.ts";
 import {
   enumerate,
@@ -178,9 +178,13 @@ const LIMITS_SHOWN = ["acquire.p10", "acquire.p95", "acquire.p99", "fullLoad"];
 export function describeSensitivity({ metrics, differences }: CompareResult): string[] {
   const timing = metrics.find(({ rule, metric }) => rule === "timing" && metric === "acquire.p50");
   if (timing) {
-    const isOther = timing.note === null && differences.some(({ what }) => what === "CPU" || what === "cores");
+    const wasDisturbed = metrics.some(({ note }) => note === DISTURBED);
+    const isOther = !wasDisturbed && differences.some(({ what }) => what === "CPU" || what === "cores");
     const margin = isOther ? `, which includes a margin of ${MARGINS.otherMachine} times for different machines` : "";
+    const hasPeak = metrics.some(({ metric, lo, hi }) => metric === "fullLoad" && lo !== hi);
     return [
+      ...(wasDisturbed ? ["The machine disturbed a run, so only a large slowdown can fail."] : []),
+      ...(hasPeak ? ["The change in peak jobs/s is relative to each run's own peak without the lock."] : []),
       `Acquire p50 fails if its whole interval exceeds ${formatChange(timing.threshold)}${margin}. The report lists every threshold.`,
     ];
   }

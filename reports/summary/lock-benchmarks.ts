@@ -19,7 +19,8 @@ export function describePhase(phase: Phase, result: LockResult): string {
       const shares = latency.flatMap(({ stalls }) => (stalls?.isFiltered ? stalls.disturbedShare : []));
       const share = `${latency.length > 1 ? "up to " : ""}${formatShare(Math.max(...shares))}`;
       const setAside = shares.length === 0 ? "" : ` (${share} of calls set aside for machine stalls)`;
-      return `On free keys, with ${hasJitter ? "jitter only" : "no faults"}${setAside}`;
+      const includesStalls = latency.some(({ stalls }) => stalls?.isFiltered === false);
+      return `On free keys, with ${hasJitter ? "jitter only" : "no faults"}${includesStalls ? " (including machine stalls)" : setAside}`;
     }
     case "pause":
       return `On free keys, with a ${formatDuration(latency.find(({ underPause }) => underPause)?.underPause?.pauseMs)} Redis pause`;

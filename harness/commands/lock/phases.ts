@@ -87,12 +87,6 @@ export async function runPhases(request: RealRunRequest, options: PhaseOptions):
     startedAtMonotonicNs: String(process.hrtime.bigint()),
   };
   const isConcurrent = benchmarks.length > 0 && canShareMachine(plan);
-  const shown = showLockProgress(
-    plan,
-    io.progress,
-    { hasBenchmarks: benchmarks.length > 0, isConcurrent },
-    search?.ended,
-  );
   const played: PlayedPhases = { hadServers: false, repeats: [] };
   let resources: RunResources | undefined;
   const over = new AbortController();
@@ -101,6 +95,7 @@ export async function runPhases(request: RealRunRequest, options: PhaseOptions):
   const simulating = Promise.resolve(search?.ended).then(async () => {
     played.costs = await countAllCosts(request.countedLocks ?? [], owner);
   });
+  const shown = showLockProgress(plan, io.progress, { hasBenchmarks: benchmarks.length > 0, isConcurrent }, simulating);
 
   async function repeatTrials(trials: readonly PlannedTrial[]): Promise<PlannedTrial[]> {
     const planned = request.repeatsTrials ? await planRepeats(trials, folder.path, knownScenarios) : [];

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
-import { compareHeadline } from "../../../../reports/summary/compare.ts";
+import { compareHeadline, describeSensitivity } from "../../../../reports/summary/compare.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { meteredResult } from "../../../fixtures/results/metered-result.ts";
 
@@ -47,6 +47,13 @@ test("timings of a disturbed run are inconclusive, and the reason says so", () =
     verdict: "inconclusive",
     statusReason: expect.stringContaining("The machine disturbed a run"),
   });
+});
+
+test("a comparison that fails for an exact cost still says that its timings were disturbed", () => {
+  const notesOf = (disturbedShare) =>
+    describeSensitivity(judge({}, { disturbedShare, acquire: { roundTrips: 2 } })).join(" ");
+  expect(notesOf(0.9)).toContain("The machine disturbed a run");
+  expect(notesOf(0.04)).not.toContain("disturbed");
 });
 
 test("the headline names the worst change and its exact cause", () => {

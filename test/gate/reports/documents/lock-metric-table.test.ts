@@ -68,6 +68,7 @@ test("unfiltered latencies come with a warning, and a missing peak with its opti
     expect.stringContaining("unreliable"),
   ]);
   expect(lockDocument(meteredResult({ disturbedShare: 0.9 })).warnings).toEqual([expect.stringContaining("90.0%")]);
+  expect(reported("terminal", meteredResult({ disturbedShare: 0.9 }))).toContain("(including machine stalls)");
   expect(reported("terminal", { ...meteredResult(), topology: "external", fullLoad: undefined })).toContain(
     "--allow-saturation",
   );
