@@ -15,7 +15,7 @@ import { type Template, templates } from "../init/templates.ts";
 const languages: readonly string[] = BRIDGED_LANGUAGES.map(({ name }) => name);
 const group = "Files";
 /** The registry does not have Holdfast, so its name alone must never be installed. */
-const HOLDFAST_SOURCE = "git+URL (the URL of its repository)";
+const HOLDFAST_SOURCE = "./vendor/holdfast-*.tgz (from `npm pack`, as in its README)";
 
 export const command = defineCommand({
   name: "init",
@@ -174,7 +174,7 @@ export function filesFor(application: string | undefined): readonly Template[] {
   if (application === undefined) return templates;
   const step = `
       # This tests your own workers. Say which line of the output shows that a job was done, and which command adds jobs
-      # (https://www.npmjs.com/package/holdfast, "Your application"). Then remove the #.
+      # (node_modules/holdfast/docs/guides/queue-worker.md). Then remove the #.
       # - run: ${application}
       #   if: always()`;
   const before = "\n      - uses: actions/upload-artifact@v6";
