@@ -287,11 +287,7 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
     const lanes = ids.map((_, lane) => padEnd(lane === step.region ? sign : paint.quiet("│"), laneWidth));
     const refused = step.refused === undefined ? "" : `refused: ${visible(step.refused, 60)}`;
     const text = [visible(step.text, 200), refused, clockLabel(step)].filter((fact) => fact !== "").join("  ");
-    const changes = changesOfStep(failure, index)
-      .slice(0, 2)
-      .map(({ place, before, after }) =>
-        paint.quiet(`${indent}${visible(place || "value", 40)}: ${valueText(before)} → ${valueText(after)}`),
-      );
+    const changes = describeChanges(failure, index).map((line) => paint.quiet(indent + line));
     const lead = `    ${String(index + 1).padStart(3)} ${lanes.join("")} `;
     const content =
       step.content === undefined ? [] : [paint.quiet(paragraph(visible(step.content, 220), width, indent, indent))];
@@ -368,6 +364,15 @@ function touchedRegions(rows: readonly ShownStep[], failed: number): number[] {
     ...[...sent, ...(received === undefined ? [] : [received])].flatMap(({ from, to }) => [from, to]),
   ]);
   return [...new Set([...touched, failed])].sort((a, b) => a - b);
+}
+
+const MAX_CHANGES_IN_TERMINAL = 2;
+
+function describeChanges(failure: ConvergeFailure, index: number): string[] {
+  const lines = changesOfStep(failure, index).map(
+    ({ place, before, after }) => `${visible(place || "value", 40)}: ${valueText(before)} → ${valueText(after)}`,
+  );
+  return lines.length > MAX_CHANGES_IN_TERMINAL ? [...lines.slice(0, MAX_CHANGES_IN_TERMINAL), "…"] : lines;
 }
 
 function stepItem(failure: ConvergeFailure, { step, index }: ShownStep, number: number): Markup {

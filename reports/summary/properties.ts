@@ -111,7 +111,7 @@ export function propertyTableOf(
     leftOut: leftOut.length === 0 ? undefined : `Not covered: ${visible(leftOut.join("; "), 1000)}.`,
     limits: [...new Set(limits.map(lineOf))],
     assumptions: assumptions.map(({ message, override }) =>
-      visible(`${message} To decide yourself: ${override}`, 1000),
+      visible(`${message} To replace this assumption: ${override}`, 1000),
     ),
     known: listKnown(result.known ?? [], arms.size > 1),
   };

@@ -219,7 +219,7 @@ const BY_FAULT: Readonly<Record<string, LikelyCause>> = {
   },
   clock: {
     cause: "The failure requires clock skew, or a clock that jumps back.",
-    fix: "Do not order changes by the wall clock alone. If your clock skew is bounded, declare `maxClockSkewMs`.",
+    fix: "If a change is rejected for its timestamp, keep it and send it again later. Do not order changes by the wall clock alone. If your clock skew is bounded, declare `maxClockSkewMs`.",
   },
   reordering: {
     cause: "In this counterexample, a message overtakes an earlier one.",
