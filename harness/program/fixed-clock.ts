@@ -1,8 +1,7 @@
 // Tells the programs whose clock libfaketime cannot move: it replaces functions of glibc, which these do not call.
-import { closeSync, openSync, readdirSync, readlinkSync, readSync } from "node:fs";
+import { closeSync, openSync, readSync } from "node:fs";
 import { basename } from "node:path";
-import { listOpenFiles, listTcpSockets } from "../core/open-files.ts";
-import { tryOr } from "../core/try-or.ts";
+import { findExecutable, selectConnected } from "../core/supervisor/process-details.ts";
 
 /** The loader's name and Go's note come right after the headers of an ELF file. */
 const HEAD_BYTES = 8_192;
@@ -32,22 +31,6 @@ export function explainFixedProcesses(pids: readonly number[]): string | undefin
   if (clients.length > 0) return explain(clients).find((reason) => reason !== undefined);
   const reasons = explain(pids);
   return reasons.includes(undefined) ? undefined : reasons[0];
-}
-
-/** Selects the processes that have a TCP socket. */
-export function selectConnected(pids: readonly number[]): number[] {
-  const sockets = new Set([...listTcpSockets("tcp"), ...listTcpSockets("tcp6")].map(({ name }) => name));
-  return pids.filter((pid) => listOpenFiles(pid).some(({ name }) => sockets.has(name)));
-}
-
-/** Whether all of a process's timers run on one thread. Node has further threads, but its timers are in the event loop. */
-export const hasOneTimerThread = (pid: number): boolean =>
-  findExecutable(pid).some((file) => /^node(js)?$/.test(basename(file))) ||
-  tryOr(() => readdirSync(`/proc/${pid}/task`).length === 1, false);
-
-export function findExecutable(pid: number): string[] {
-  // The process has ended.
-  return tryOr(() => [readlinkSync(`/proc/${pid}/exe`)], []);
 }
 
 const PT_INTERP = 3;

@@ -1,7 +1,8 @@
 // Runs the workers on a fast clock, which reaches the sweepers that clock jumps miss: those that use a timer or count their polls.
 // It also shortens every timeout and lease in the workers, so it may only show whether a stored job returns.
+
+import { hasOneTimerThread, selectConnected } from "../../core/supervisor/process-details.ts";
 import { MAX_REAL_WAIT_MS } from "../../program/clock-jumps.ts";
-import { hasOneTimerThread, selectConnected } from "../../program/fixed-clock.ts";
 import type { TimedJob } from "./run-workers.ts";
 import type { Snapshot } from "./snapshot.ts";
 

@@ -1,5 +1,5 @@
+import { findExecutable, selectConnected } from "../../core/supervisor/process-details.ts";
 import { descendantsOf, identify, type ProcessIdentity } from "../../core/supervisor/process-identity.ts";
-import { findExecutable, selectConnected } from "../../program/fixed-clock.ts";
 import type { Deployment } from "../real/deployment.ts";
 
 /**
