@@ -76,6 +76,17 @@ export interface DequeuedJob {
   lastEffectMs: number;
   /** How long the workers must be idle for this job to count as finished. Set only for jobs that Holdfast enqueues through `--start` or `--bullmq`. */
   idleMs?: number | undefined;
+  /** Set if control runs have classified the columns of the job's row. Otherwise its whole table counts as the queue's. */
+  row?: JobRowColumns | undefined;
+}
+
+/** The columns of a table that is a queue and may also hold the job's own data. */
+export interface JobRowColumns {
+  table: string;
+  /** A redelivery leaves these columns as the first delivery wrote them, and resets the others. */
+  kept: string[];
+  compared: string[];
+  ignored: string[];
 }
 
 /**

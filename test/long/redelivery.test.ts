@@ -20,6 +20,22 @@ if (process.argv[2]) await queue.lpush("visits", "1").then(() => setTimeout(proc
 else for (let read = 0; read < READS; read++) work();
 const health = TIMEOUT_MS && !process.argv[2] && new Redis(REDIS_URL, { commandTimeout: Number(TIMEOUT_MS) });
 if (health) setInterval(() => health.ping(), 200);`,
+  "refunds.mjs": `import { setTimeout as sleep } from "node:timers/promises";
+import pg from "pg";
+const { DATABASE_URL, STYLE, LEASE = "60s", POLL_MS = 100 } = process.env;
+const db = new pg.Pool({ connectionString: DATABASE_URL, max: 1 });
+if (process.argv[2]) await db.query("insert into refunds values (1, 1)").then(() => process.exit());
+const UPDATES = {
+  adds: ["paid = paid + 10", "done = true"],
+  sets: ["paid = 10", "done = true"],
+  "adds-once": ["paid = paid + 10, is_paid = true where not is_paid", "done = true"],
+  "adds-with-ack": ["paid = paid + 10, done = true"],
+  "adds-with-guarded-ack": ["paid = paid + 10, done = true where not done"],
+};
+const CLAIM = "update refunds set tries = tries + 1, lease = now() + $1::interval where not done and lease < now()";
+for (; ; await sleep(Number(POLL_MS)))
+  if ((await db.query(CLAIM, [LEASE])).rowCount)
+    for (const update of UPDATES[STYLE]) await db.query("update refunds set updated_at = now(), " + update);`,
   "tests.mjs": 'await fetch(process.env.BASE_URL + "/orders", { method: "POST" });',
 };
 const ONLY = ["--only-faults", "redeliver"];
@@ -84,6 +100,24 @@ create function note() returns trigger language plpgsql as $$ begin insert into 
 create trigger note after ${events} on jobs for each row execute function note();`;
     const { exitCode, said } = await run("QUEUE=table STYLE=claim", undefined, trigger);
     expect(exitCode, said).toBe(expected);
+  });
+
+  test.each([
+    ["STYLE=adds", 1],
+    ["STYLE=adds LEASE=2s POLL_MS=5000", 1],
+    ["STYLE=adds-with-ack", 1],
+    ["STYLE=sets", 0],
+    ["STYLE=adds-once", 0],
+    ["STYLE=adds-with-guarded-ack", 0],
+  ])("a table that is also the queue has its data compared: %s", async (variables, expected) => {
+    const table = `create table refunds (shop int, id int, primary key (shop, id), done bool default false, tries int default 0,
+  lease timestamptz default '2000-01-01', updated_at timestamptz, paid int default 0, is_paid bool default false,
+  cents int generated always as (paid * 100) stored);`;
+    const worker = ["--start", "node refunds.mjs {id}", "--", "node", "refunds.mjs"];
+    const { exitCode, said, counterexample, leftOut } = await run(variables, [...ONLY, ...worker], table);
+    expect(exitCode, said).toBe(expected);
+    expect(leftOut.join()).toContain("(refunds except paid");
+    if (expected) expect(counterexample.message).toContain("refunds.paid at 20 instead of 10");
   });
 
   const PIPELINED = [...ONLY, "--start", "node pipelined.mjs {id}", "--", "node", "pipelined.mjs"];

@@ -6,7 +6,7 @@ import { importTypeScript } from "../../core/load-module.ts";
 import { measureSlowdown } from "../../program/clock.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import { hasRole } from "../../program/queues.ts";
-import { listKeyCopies } from "../../redis/key-copies.ts";
+import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
 import { type LoadedScenario, loadStubsAndIgnores, type StubsAndIgnores } from "../load.ts";
 import type { DequeuedJob } from "../outcome.ts";
 import type { Checkpoint } from "../real/data.ts";
@@ -14,8 +14,9 @@ import type { RecordedJob } from "../real/deliveries.ts";
 import type { Deployment } from "../real/deployment.ts";
 import type { ActionSource } from "../real/runner.ts";
 import { toKeyId } from "../search/access.ts";
-import { isQueueCommand, listNonQueueKeys, listQueueTables } from "../search/job.ts";
+import { describeQueueData, isQueueCommand, listNonQueueKeys, listQueueFields } from "../search/job.ts";
 import type { ScenarioOutline } from "../trial.ts";
+import { classifyJobRow } from "./job-row.ts";
 import { addJob } from "./producer.ts";
 
 const JOB_SCENARIO_NAME = "default";
@@ -52,9 +53,8 @@ export class JobSource implements ActionSource {
 
   /** The limitations of testing this job, for the report's "Not tested" list. */
   get leftOut(): string[] {
-    const { sources = [], tables = [] } = this.facts ?? {};
     return [
-      `data assumed to belong to the queue (${[...new Set([...sources, ...tables])].join(", ")})`,
+      ...(this.facts ? [describeQueueData(this.facts)] : []),
       ...(this.hosts.length === 0 ? ["calls to external services, which need stubs (--scenario)"] : []),
     ];
   }
@@ -85,6 +85,7 @@ export class JobSource implements ActionSource {
     traffic.begin([], []);
     traffic.isStarting = true;
     traffic.isRecording = true;
+    const startedAtMs = Date.now();
     const offeredMs = performance.now();
     const sources = await deliveries.offer(
       added,
@@ -109,9 +110,15 @@ export class JobSource implements ActionSource {
     );
     this.longestIdleMs ??= idleMs;
     facts.idleMs = toIdleTimeoutMs(this.longestIdleMs);
-    if (!this.facts) this.outlines = [await this.describeOutline(deployment, facts, queued)];
+    const lastCommands = this.findLastCommands(deployment, facts);
+    if (this.facts) facts.row = this.facts.row;
+    else {
+      const written = await listWrittenData(deployment, facts, queued);
+      facts.row = await classifyJobRow(deployment, { job, facts, queued, startedAtMs });
+      this.outlines = [await this.describeOutline(deployment, facts, written)];
+    }
     this.facts = facts;
-    deliveries.recordedJob = { job, facts, ...this.findLastCommands(deployment, facts) };
+    deliveries.recordedJob = { job, facts, ...lastCommands };
 
     player.stubs.received.length = 0;
     await deliveries.holdWorkers();
@@ -140,16 +147,12 @@ export class JobSource implements ActionSource {
 
   /** Decides which tables and keys to compare, from the effects of the job's first run. @throws UntestableJob */
   private async describeOutline(
-    { data, traffic, player, processes }: Deployment,
+    { data, processes }: Deployment,
     facts: DequeuedJob,
-    before: Checkpoint,
+    { tables, keys }: WrittenData,
   ): Promise<ScenarioOutline> {
-    const keys = traffic.log.commands
-      .filter(({ kind }) => !traffic.isBackgroundKind(kind))
-      .flatMap((command) => listNonQueueKeys(command, facts));
-    keys.push(...(await listFollowUpQueues(data.redis, before, facts)));
-    const queueTables = listQueueTables(facts, await data.readCatalog());
-    const changed = Object.keys(await player.readEffects()).filter((name) => !queueTables.includes(name));
+    const queueFields = listQueueFields(facts, await data.readCatalog());
+    const changed = tables.filter((name) => !queueFields.includes(name));
     if (changed.length + keys.length === 0)
       throw new UntestableJob(
         "The job changed no row and no key, and called no stub, so a duplicate run cannot be detected. " +
@@ -159,7 +162,7 @@ export class JobSource implements ActionSource {
       name: JOB_SCENARIO_NAME,
       actions: [JOB_ACTION_NAME],
       idempotent: [],
-      ignore: [...(this.additions.ignore ?? []), ...queueTables],
+      ignore: [...(this.additions.ignore ?? []), ...queueFields],
       hosts: this.hosts,
       comparedKeys: [...new Set(keys.map(toKeyId))],
       isJob: true,
@@ -167,12 +170,30 @@ export class JobSource implements ActionSource {
   }
 }
 
+interface WrittenData {
+  tables: string[];
+  keys: string[];
+}
+
+/** Lists the tables that the job's run has changed, and the Redis keys that its own code used. */
+async function listWrittenData(
+  { data, traffic, player }: Deployment,
+  facts: DequeuedJob,
+  before: Checkpoint,
+): Promise<WrittenData> {
+  const keys = traffic.log.commands
+    .filter(({ kind }) => !traffic.isBackgroundKind(kind))
+    .flatMap((command) => listNonQueueKeys(command, facts));
+  keys.push(...(await listFollowUpQueues(data.redis, before.keys)));
+  return { tables: Object.keys(await player.readEffects()), keys };
+}
+
 /** Redis lists that the job created. They are assumed to be queues of follow-up jobs for workers outside this run. */
-async function listFollowUpQueues(redis: Redis, before: Checkpoint, { keys }: DequeuedJob): Promise<string[]> {
+export async function listFollowUpQueues(redis: Redis, queued: KeyCopies): Promise<string[]> {
   const lists: string[] = [];
   for (const [id, { db, key }] of await listKeyCopies(redis)) {
     const name = key.toString("latin1");
-    const isKnown = before.keys.has(id) || keys.includes(name) || hasRole("noJobs", name) || hasRole("running", name);
+    const isKnown = queued.has(id) || hasRole("noJobs", name) || hasRole("running", name);
     if (!isKnown && (await redis.select(db).then(() => redis.type(key))) === "list") lists.push(name);
   }
   return lists;

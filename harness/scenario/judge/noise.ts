@@ -36,12 +36,13 @@ function findUnequalFields(first: Outcome, second: Outcome): string[] {
 
 /** Finds the fields that hold a timestamp from during the run. Diffing two runs would miss these if both ran within the same second. */
 export function findTimestampFields(outcome: Outcome): string[] {
-  const { fromMs, untilMs } = outcome.clock;
-  const isReading = (value: unknown) => {
-    const ms = parseTimestampMs(value);
-    return ms !== undefined && ms >= fromMs - TIMESTAMP_SLACK_MS && ms <= untilMs + TIMESTAMP_SLACK_MS;
-  };
+  const isReading = (value: unknown) => isTimestampWithin(value, outcome.clock);
   return [...collectValuesByField(outcome)].filter(([, values]) => values.some(isReading)).map(([field]) => field);
+}
+
+export function isTimestampWithin(value: unknown, { fromMs, untilMs }: Outcome["clock"]): boolean {
+  const ms = parseTimestampMs(value);
+  return ms !== undefined && ms >= fromMs - TIMESTAMP_SLACK_MS && ms <= untilMs + TIMESTAMP_SLACK_MS;
 }
 
 /** Lists one run's rows of a table, to diff against another run. Runs store only changed rows, so the originals of the rows that `other` changed are added. */

@@ -14,6 +14,7 @@ import type { PausedCommandHandle, ProxiedCommand } from "./traffic.ts";
 
 /** How long to wait for a worker to dequeue a job. For slow pollers, three times the previously measured delay is added. */
 const DEQUEUE_TIMEOUT_MS = 15_000;
+const toDequeueTimeoutMs = (waitedMs: number): number => (DEQUEUE_TIMEOUT_MS + 3 * waitedMs) * measureSlowdown();
 /** A request that is idle this long while the workers are paused is assumed to be waiting for its job's result. */
 const BLOCKED_THRESHOLD_MS = 3_000;
 /** How long to wait for a worker to retry after it failed to acquire a lock. */
@@ -109,6 +110,14 @@ export class JobDeliveryController implements JobDelivery {
     return { answer: await answering };
   }
 
+  /** Waits until the paused first worker sends a command, so that a short offer also reaches a worker that rarely polls. */
+  async waitForPoll({ waitedMs }: DequeuedJob): Promise<void> {
+    const { traffic, processes } = this.parts;
+    const endMs = performance.now() + toDequeueTimeoutMs(waitedMs);
+    while (!traffic.gate.findNext(processes.listWorkerNames("first")) && performance.now() < endMs)
+      await this.sleep(POLL_INTERVAL_MS);
+  }
+
   /** Lets the chosen workers run one command at a time until one dequeues the job. Resolves with the queue's keys or tables, or with an empty list on timeout. */
   async offer(job: QueuedJob, delivery: "first" | "second", withinMs: number): Promise<string[]> {
     const { traffic } = this.parts;
@@ -141,8 +150,7 @@ export class JobDeliveryController implements JobDelivery {
     delivery: "first" | "second",
   ): Promise<boolean> {
     if (!added?.names.some((name) => sources.includes(name))) return false;
-    const withinMs = (DEQUEUE_TIMEOUT_MS + 3 * waitedMs) * measureSlowdown();
-    return (await this.offer(added.narrowTo(sources), delivery, withinMs)).length > 0;
+    return (await this.offer(added.narrowTo(sources), delivery, toDequeueTimeoutMs(waitedMs))).length > 0;
   }
 
   /** Resumes all paused workers, but only once the service is idle. The chosen worker may need several commands to dequeue the job, and others must not interfere. */
@@ -261,8 +269,8 @@ export class JobDeliveryController implements JobDelivery {
     // If the same process receives the job both times, give the second delivery its own column in the report's timeline.
     const lane = processes.workers.length === 1 ? `${processes.workers[0]!.name}, again` : undefined;
     traffic.lane = lane;
-    const isPut = await job.put();
-    const isTaken = isPut && (await this.offerKnown(job, action.job!, "second"));
+    const requeued = await job.putAgain(action.job!.row?.kept ?? []);
+    const isTaken = await this.offerKnown(requeued, action.job!, "second");
     const hasBegun = () =>
       !isTaken ||
       commands
@@ -285,7 +293,7 @@ export class JobDeliveryController implements JobDelivery {
     } else pause?.release();
     await secondRun;
     for (let tries = 0; !hasEnded && tries < MAX_LOCK_RETRIES && (await this.retriesLock()); tries++);
-    if (!isTaken) return isPut ? "not taken" : "locked";
+    if (!isTaken) return requeued ? "not taken" : "locked";
     return hasEnded ? "ended" : "waited";
   }
 

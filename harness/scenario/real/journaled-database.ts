@@ -14,12 +14,14 @@ import {
 } from "../../postgres/checkpoints.ts";
 import { beginRowPause, endRowPause, prepareRowPause } from "../../postgres/row-pause.ts";
 import { listTables, readCatalog, readChangedRows, type TableSchema } from "../database.ts";
-import type { Catalog, Table, Tables } from "../outcome.ts";
+import { parseJsonLossless } from "../exact-json.ts";
+import type { Catalog, Row, Table, Tables } from "../outcome.ts";
 
 /** Terminates sessions with uncommitted writes, whose locks would block a restore. */
 const TERMINATE_WRITERS_SQL = `select pg_terminate_backend(pid) from pg_stat_activity
   where backend_xid is not null and pid <> pg_backend_pid() and backend_type = 'client backend'`;
 const LOCK_ERROR_CODES = ["55P03", "40P01"];
+const CONSTRAINT_ERROR_CLASS = "23";
 const MAX_RESTORE_TRIES = 5;
 /** Idle connections close after this time, because DROP DATABASE and CREATE DATABASE … TEMPLATE wait only 5 s for other sessions. */
 const IDLE_DISCONNECT_MS = 3_000;
@@ -35,6 +37,20 @@ export interface JournalRow {
   json: string;
   n: number;
 }
+
+/** A row as one commit left it. */
+export interface RowVersion extends JournalRow {
+  /** The columns that can be written, which excludes generated ones. */
+  values: Row;
+  primaryKey: string[];
+}
+
+const LIST_WRITABLE_COLUMNS_SQL = `select attname as name, attnum = any(conkey) as is_key from pg_attribute
+  left join pg_constraint on conrelid = attrelid and contype = 'p'
+  where attrelid = $1::regclass and attnum > 0 and not attisdropped and attgenerated = ''`;
+
+const LIST_ENTRIES_IN_ORDER_SQL = `select xmin::text as transaction, row_text as text, row_json as json, sign as n
+  from ${JOURNAL_PREFIX}journal where t = $1 order by xmin::text::bigint, cmin::text::bigint`;
 
 const LIST_ROW_CHANGES_SQL = `select t as table, replace(coalesce(pg_partition_root(to_regclass(t)), to_regclass(t))::text, '"', '') as name,
   row_text as text, row_json as json, sum(sign)::int as n from ${JOURNAL_PREFIX}journal group by t, row_text, row_json having sum(sign) <> 0`;
@@ -133,6 +149,44 @@ export class JournaledDatabase {
       () => true,
       (error: unknown) => !LOCK_ERROR_CODES.includes(Object(error).code) && Promise.reject(error),
     );
+  }
+
+  /** Lists a row as given, and after each commit that changed it since the checkpoint. Empty if the row was deleted or has no primary key. */
+  async listVersions(row: JournalRow): Promise<RowVersion[]> {
+    const { rows: columns } = await this.connection.query(LIST_WRITABLE_COLUMNS_SQL, [row.table]);
+    const { rows: entries } = await this.connection.query(LIST_ENTRIES_IN_ORDER_SQL, [row.table]);
+    const primaryKey: string[] = columns.filter(({ is_key }) => is_key).map(({ name }) => name);
+    const toVersion = ({ text, json, n }: JournalRow): RowVersion => {
+      const all = parseJsonLossless(json) as Row;
+      const values = Object.fromEntries(columns.map(({ name }) => [name, all[name]]));
+      return { ...row, text, json, n, values, primaryKey };
+    };
+    const first = toVersion(row);
+    const byTransaction = new Map<string, RowVersion>();
+    for (const entry of entries) {
+      const version = toVersion(entry);
+      if (primaryKey.every((column) => isDeepStrictEqual(version.values[column], first.values[column])))
+        byTransaction.set(entry.transaction, version);
+    }
+    const versions = [first, ...byTransaction.values()];
+    return primaryKey.length > 0 && versions.at(-1)!.n > 0 ? versions : [];
+  }
+
+  /** Gives some columns of a row the values of one of its versions, without firing triggers. Resolves with the new row, or undefined if a constraint forbids it. */
+  async copyColumns(version: RowVersion, columns: readonly string[]): Promise<JournalRow | undefined> {
+    const { table, name, text, primaryKey } = version;
+    const assignments = columns.map(pg.escapeIdentifier).map((column) => `${column} = (source.r).${column}`);
+    const conditions = primaryKey.map(pg.escapeIdentifier).map((column) => `target.${column} = (source.r).${column}`);
+    const update = `update only ${table} target set ${assignments.join(", ")}
+      from (select $1::${table} r, set_config('session_replication_role', 'replica', true)) source where ${conditions.join(" and ")}
+      returning (target.*)::text as text, row_to_json(target.*)::text as json`;
+    try {
+      const [updated] = (await this.connection.query(update, [text])).rows;
+      return updated && { ...updated, table, name, n: 1 };
+    } catch (error) {
+      if (String(Object(error).code).startsWith(CONSTRAINT_ERROR_CLASS)) return undefined;
+      throw error;
+    }
   }
 
   /** The source code of the functions that this table's triggers call. */

@@ -2,7 +2,7 @@
 import { groupBy } from "../../core/collections.ts";
 import { type KeyCopies, type KeyCopy, listKeyCopies } from "../../redis/key-copies.ts";
 import type { Databases } from "./data.ts";
-import type { JournaledDatabase, JournalRow } from "./journaled-database.ts";
+import type { JournaledDatabase, JournalRow, RowVersion } from "./journaled-database.ts";
 
 interface StoredKey extends KeyCopy {
   name: string;
@@ -144,6 +144,26 @@ export class QueuedJob {
     for (const { database } of this.tables.slice(0, 1))
       for (const [channel, payload] of this.notifications) await database.notify(channel, payload);
     return isWritten;
+  }
+
+  /** Like `put`, but the `kept` columns of the job's row stay as they are. Resolves with the job as it is now stored, or undefined if its row is locked. */
+  async putAgain(kept: readonly string[]): Promise<QueuedJob | undefined> {
+    const current = kept.length > 0 ? (await this.listRowVersions()).at(-1) : undefined;
+    if (!(await this.put())) return undefined;
+    return (current && (await this.copyColumns(current, kept))) ?? this;
+  }
+
+  /** Lists the job's row as it was enqueued, and after each commit since. Empty unless the job is a single row that still exists. */
+  async listRowVersions(): Promise<RowVersion[]> {
+    const rows = this.tables.flatMap((table) => table.rows.filter(({ n }) => n > 0));
+    return rows.length === 1 ? await this.tables[0]!.database.listVersions(rows[0]!) : [];
+  }
+
+  /** Overwrites some columns of the job's row. Resolves with the changed job, or undefined if a constraint forbids the change. */
+  async copyColumns(version: RowVersion, columns: readonly string[]): Promise<QueuedJob | undefined> {
+    const table = this.tables[0]!;
+    const row = await table.database.copyColumns(version, columns);
+    return row && new QueuedJob(this.data, this.keys, [{ ...table, rows: [row] }], this.notifications);
   }
 
   /** Undoes the enqueueing of the job. Call this only before any worker has dequeued it. */

@@ -6,6 +6,7 @@ import type { Violation } from "../../search/properties.ts";
 import type { Tally } from "../../search/tally.ts";
 import { formatJobLabel, isRedelivered, LONG_PAUSE, prefixWithScenarioName } from "../trial.ts";
 import { type Coverage, formatActionNames } from "./coverage.ts";
+import { describeQueueData } from "./job.ts";
 import { canBeRedelivered, findToleratedFailure } from "./job-findings.ts";
 import { listJobRequestRaces, listRedeliveryTests, listWorkerKillTests } from "./job-schedules.ts";
 import type { JudgedRun } from "./judge-run.ts";
@@ -114,7 +115,11 @@ export class JobRedeliveryTester {
   }
 
   listLeftOut(): string[] {
-    return this.listUntested()
+    const queueTables = this.jobs.flatMap(({ profiler, action }) => {
+      const job = profiler.profiles.get(action)!.timing.job!;
+      return profiler.outline.isJob || job.library || job.tables.length === 0 ? [] : describeQueueData(job);
+    });
+    const deliveries = this.listUntested()
       .filter(
         ({ profiler, action }) => !profiler.outline.recorded && !canBeRedelivered(profiler, action, this.namedFaults),
       )
@@ -122,6 +127,7 @@ export class JobRedeliveryTester {
         ({ profiler, action, reason }) =>
           `a second delivery of ${formatJobLabel(action, profiler.outline)} (${reason.split(".", 1)[0]})`,
       );
+    return [...deliveries, ...new Set(queueTables)];
   }
 
   private listUntested(): { profiler: Profiler; action: string; reason: string }[] {

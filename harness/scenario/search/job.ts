@@ -31,6 +31,22 @@ export function listQueueTables({ tables }: DequeuedJob, catalog: Catalog): stri
   return [...new Set([...tables, ...others])];
 }
 
+/** The queue's tables and columns, as entries of an `ignore` list. */
+export function listQueueFields(job: DequeuedJob, catalog: Catalog): string[] {
+  const { row } = job;
+  return listQueueTables(job, catalog).flatMap((table) =>
+    table === row?.table && row.compared.length > 0 ? row.ignored.map((column) => `${table}.${column}`) : table,
+  );
+}
+
+/** Names the data that a redelivery does not compare, for the report's "Not tested" list. */
+export function describeQueueData({ sources, tables, row }: DequeuedJob): string {
+  const names = [...new Set([...sources, ...tables])].map((name) =>
+    name === row?.table && row.compared.length > 0 ? `${name} except ${row.compared.join(" and ")}` : name,
+  );
+  return `data assumed to belong to the queue (${names.join(", ")})`;
+}
+
 /** Filters the workers' database commands down to those of the job's own code, dropping the queue library's bookkeeping. */
 export function listJobCommands<Command extends SeenCommand & DataAccess>(
   commands: readonly Command[],

@@ -143,7 +143,7 @@ export async function judgeRun(profiler: Profiler, schedule: Schedule, run: Run)
   const isJobTrial = isRedelivered(trial) || trial.mode === "overtaken";
   const rules = {
     ...profiler.rules,
-    ignored: [...profiler.rules.ignored, ...(isJobTrial ? profiler.listQueueTables(trial.actions[0]!) : [])],
+    ignored: [...profiler.rules.ignored, ...(isJobTrial ? profiler.listQueueFields(trial.actions[0]!) : [])],
     allowsRepeats: testsClientRetry(trial) && subject.guarantee === "at-least-once",
     isRecordedRequest: profiler.outline.recorded !== undefined,
     isRace: trial.actions.length === 2,

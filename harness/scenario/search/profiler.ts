@@ -23,7 +23,7 @@ import {
   toTableId,
   writesUnignoredData,
 } from "./access.ts";
-import { listJobCommands, listQueueTables } from "./job.ts";
+import { listJobCommands, listQueueFields } from "./job.ts";
 import type { Run, ScenarioRunner, ScheduleRunOptions } from "./runner.ts";
 
 export interface Command extends SeenCommand, DataAccess {
@@ -161,10 +161,10 @@ export class Profiler {
     );
   }
 
-  /** Lists the tables of the queue that holds the action's job. A queue logs each delivery, so its tables are ignored when a job is delivered twice on purpose. */
-  listQueueTables(action: string): string[] {
+  /** Lists the tables and columns of the queue that holds the action's job. A queue logs each delivery, so they are ignored when a job is delivered twice on purpose. */
+  listQueueFields(action: string): string[] {
     const { job } = this.timings[action] ?? {};
-    return job ? listQueueTables(job, this.idle.catalog) : [];
+    return job ? listQueueFields(job, this.idle.catalog) : [];
   }
 
   awaitsPolls(actions: readonly string[]): boolean {
