@@ -58,6 +58,17 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
     expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "child process", outcome }]);
   });
 
+  test.for([
+    ["skips", "failed", /Redis bull:mail:wait: none, expected/],
+    ["deduplicates", "passed", /"Redis bull:orders:\*\.ats"/],
+  ])("compares the follow-up job of a BullMQ worker whose retry %s it", async ([way, status, text], { expect }) => {
+    const file = fixture("follow-up.mjs");
+    const work = ["--workers", "1", "--only-faults", "worker-kill", "--start", `node ${file} {id}`];
+    const { result, why } = await runApp([...atLeastOnce, ...work, "--env", `WAY=${way}`], ["node", file]);
+    expect(result?.status, why).toBe(status);
+    expect(JSON.stringify(result.crashSteps)).toMatch(text);
+  });
+
   test("shows both claims of a job that runs twice", async ({ expect }) => {
     const { why } = await killAtEachStep(sent, "WAY=two commands");
     expect(why).toMatch(/the workers had sent LPOP waiting, HSET taken\. A new worker sent .*LPOP waiting.*repeated/);

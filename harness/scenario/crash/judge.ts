@@ -166,7 +166,7 @@ export class RecoveryChecker {
       if (reported.includes(name)) return [];
       const reason =
         this.explainIgnored(name, field, end) ?? REASONS[this.volatile.has(name) ? "volatile" : "housekeeping"];
-      return { field: reason === REASONS.library ? field.table : name, reason };
+      return { field: name, reason };
     });
   }
 

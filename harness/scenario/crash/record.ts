@@ -6,7 +6,7 @@ import { CRASH_IDS, isReadFromData } from "../../program/plan.ts";
 import { findLibrary, hasRole } from "../../program/queues.ts";
 import { keyPattern } from "../../redis/commands.ts";
 import { addJob } from "../jobs/producer.ts";
-import { UntestableJob } from "../jobs/source.ts";
+import { listFollowUpQueues, UntestableJob } from "../jobs/source.ts";
 import { listJobChildren } from "./job-children.ts";
 import { createCounter, type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 import { createCommandStepper, type JobStep } from "./stepper.ts";
@@ -91,6 +91,8 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
   if (!hasEffect()) throw new UntestableJob("The job had no effect.");
   const { states, latest: finished, sampledCommands } = recorder;
   const library = findLibrary(states.flatMap(({ snapshot }) => [...snapshot.items.values()].map(({ place }) => place)));
+  // A job that this job enqueues is its own work, even though the library stores it.
+  const followUps = await listFollowUpQueues(deployment.data.redis, queued.keys);
   return {
     empty,
     queued,
@@ -99,7 +101,7 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
     longestIdleMs,
     workMs,
     hasChildren,
-    library,
+    library: library && { ...library, owns: (place) => library.owns(place) && !followUps.includes(place) },
     sampledCommands: [...sampledCommands],
   };
 }
