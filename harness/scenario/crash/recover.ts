@@ -15,7 +15,7 @@ import type { CrashState, JobRecording } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
 import type { Snapshot } from "./snapshot.ts";
 import { listCommandsUpToEffect, listWriteKinds } from "./stepper.ts";
-import { hasOwnData, listCrashLeftovers, listJobLocations } from "./stored-job.ts";
+import { hasOwnData, isHeldByRedeliveringLibrary, listCrashLeftovers, listJobLocations } from "./stored-job.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
 export interface PlayedPeriod extends RecoveryPeriod {
@@ -52,6 +52,8 @@ interface RecoveryOptions {
 
 /** How long the workers run on the fast clock, by that clock. It outlasts a sweeper that runs every 15 minutes. */
 const FAST_WAIT_MS = 960_000;
+/** The wait is repeated while a library that redelivers jobs still holds the job. It may sweep at random, as Dramatiq does once in 1,000 commands. */
+const MAX_FAST_WAITS = 5;
 /** Additional points in time to which the clock is advanced when a failure is confirmed, in case one large jump skipped the moment of redelivery. */
 const EXTRA_CLOCK_JUMPS_MS = [15_000, 45_000, 360_000, 28_800_000];
 
@@ -133,7 +135,11 @@ export class CrashRecovery {
       const [before, fromMs] = [recovery.snapshots.at(-1)!, elapsedMs()];
       const waitMs = Math.max(FAST_WAIT_MS, plan.recoverWithinMs ?? 0) * (earlier ? 2 : 1);
       onSweeperWait("waiting on a fast clock for the job to be redelivered");
-      const run = await this.fastClock.run(waitMs, isResolved);
+      const isOverdue = (now: Snapshot) =>
+        !wasComplete && !this.isPickedUp(state, before, now) && isHeldByRedeliveringLibrary(this.recording, crash, now);
+      let run = await this.fastClock.run(waitMs, isResolved);
+      for (let waits = 1; waits < MAX_FAST_WAITS && isOverdue(run.snapshot); waits++)
+        run = await this.fastClock.run(waitMs, isResolved);
       if (this.isPickedUp(state, before, run.snapshot)) {
         notePeriod({ fromMs, untilMs: elapsedMs(), isFast: true }, run.snapshot);
         if (!isSettled()) await play({ fromMs: elapsedMs() + RETRY_JUMP_MS, untilMs: 0 });

@@ -27,6 +27,12 @@ export function listCrashLeftovers(
   );
 }
 
+/** Whether the crashed worker's job lies untouched in the data of a library that is documented to redeliver jobs. */
+export const isHeldByRedeliveringLibrary = (recording: JobRecording, crash: Snapshot, now: Snapshot): boolean =>
+  listCrashLeftovers(recording, crash, now).some(
+    (place) => hasRole("deliversAgain", place) && !hasRole("noJobs", place),
+  );
+
 /** Whether the queue library is to blame for a lost job: the job is unprotected for just one round trip of the library's own, before any side effect. */
 export function isLossCausedByQueueLibrary(
   { states, library }: Pick<JobRecording, "states" | "library">,

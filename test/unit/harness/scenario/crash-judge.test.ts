@@ -5,6 +5,7 @@ import { removeHeartbeats } from "../../../../harness/scenario/crash/heartbeats.
 import { RecoveryChecker } from "../../../../harness/scenario/crash/judge.ts";
 import { findDequeue } from "../../../../harness/scenario/crash/record.ts";
 import {
+  isHeldByRedeliveringLibrary,
   isLossCausedByQueueLibrary,
   listCrashLeftovers,
   listJobLocations,
@@ -172,6 +173,14 @@ test.each([
   ["shop:processes", undefined],
 ])("the key %s shows the library %s", (key, name) => {
   expect(findLibrary([key])?.name).toBe(name);
+});
+
+test.each([
+  ["dramatiq:__acks__.1.default", true],
+  ["taken", false],
+])("whether an untouched job in %s gets the longer wait: %s", (place, expected) => {
+  const crash = snapshot({ [place]: [{ id: 7 }] });
+  expect([crash, empty].map((now) => isHeldByRedeliveringLibrary(recording, crash, now))).toEqual([expected, false]);
 });
 
 test("a claim is a leftover until a worker touches it", () => {
