@@ -26,6 +26,7 @@ export const crashVerdicts: Benchmark = {
   findMissing: () => (process.platform === "linux" && BASE ? undefined : "Linux, and HOLDFAST_BENCH_BASE"),
   async run() {
     const payments = ["--postgres", fixture("crash-rows.sql"), "--effect-sql", "SELECT invoice FROM payments"];
+    const mails = ["--effect", "sent (\\S+)", "--start", "node add-mail.mjs {id}"];
     const cases = [
       [
         "a lost job",
@@ -35,21 +36,25 @@ export const crashVerdicts: Benchmark = {
       ],
       ["a half-done job", "failed", 0.35, [...payments, "--env", "WAY=skips", ...withProducer("crash-rows.mjs")]],
       [
-        "a passing BullMQ worker",
+        "a passing BullMQ worker with three concurrent jobs",
         "passed",
         1.3,
-        ["--effect", "sent (\\S+)", "--start", "node add-mail.mjs {id}", "--", "node simulations/worker.mjs"],
+        [...mails, "--env", "JOBS_PER_WORKER=3", "--", "node simulations/worker.mjs"],
       ],
     ] as const;
     const figures: Figure[] = [];
     for (const [name, status, atMost, work] of cases) {
-      const [own, base] = [
-        await harness(cwd, [...options, ...work]),
-        await harness(cwd, [...options, ...work], 0, BASE),
-      ];
+      const own = await harness(cwd, [...options, ...work]);
       ok(own.result.crashSteps && own.result.status === status, own.result.statusReason);
-      figures.push(compare(name, own.seconds, "base", base.seconds, "s", atMost));
-      figures.push(compare(`memory for ${name}`, Math.max(...own.memoryMb), "limit", 1_000, "MB", 1));
+      // The base mostly waits, so it is stopped once the goal is certain. The ratio is then an upper bound.
+      const limitS = status === "failed" ? Math.ceil(own.seconds / atMost) : 0;
+      const base = await harness(cwd, [...options, ...work], limitS, BASE);
+      ok(!base.result || base.result.status === status, base.result?.statusReason);
+      const peer = base.result ? "base" : "base, stopped without a verdict";
+      figures.push(
+        { ...compare(name, own.seconds, peer, base.seconds, "s", atMost), isPeerEarlierBuild: true },
+        compare(`memory for ${name}`, Math.max(...own.memoryMb), "limit", 1_000, "MB", 1),
+      );
     }
     return figures;
   },

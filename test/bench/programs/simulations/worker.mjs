@@ -5,4 +5,5 @@ const send = async ({ id }) => {
   await sleep(500);
   console.log(`sent ${id}`);
 };
-new Worker("mail", send, { connection: { url: process.env.REDIS_URL } }).on("error", () => {});
+const concurrency = Number(process.env.JOBS_PER_WORKER ?? 1);
+new Worker("mail", send, { concurrency, connection: { url: process.env.REDIS_URL } }).on("error", () => {});
