@@ -14,10 +14,13 @@ const pauseAt = ({ at }: Command, how: Partial<CommandFault> = {}): CommandFault
 
 /** Lists the ways to deliver a job twice. Redelivery after the job has finished comes first, because that failure is the easiest to understand. */
 export function listRedeliveryTests(profiler: Profiler, action: string): SearchTask[] {
-  const { steps } = profiler.profiles.get(action)!;
+  const { steps, timing } = profiler.profiles.get(action)!;
+  const { row } = timing.job!;
+  // Redelivering a finished job undoes the work that was committed with its acknowledgement, so only a pause can show that work twice.
+  const undoesWork = row?.compared.some((column) => !row.kept.includes(column));
   const leaseAt = steps.findIndex(mayAcquireRedisLock);
-  // Plan to pause the first worker before each of the job's commands while a second worker runs the job. Skip the first command, where nothing would overlap.
-  const before = sampleRepeats(steps.slice(1)).map((step) => pauseAt(step));
+  // Plan to pause the first worker before each of the job's commands while a second worker runs the job. Before the first command, nothing else would overlap.
+  const before = sampleRepeats(undoesWork ? steps : steps.slice(1)).map((step) => pauseAt(step));
   const inside = sampleRepeats(steps.filter(canPauseBeforeCommit)).map((step) => pauseAt(step, { isInside: true }));
   const underLease = leaseAt < 0 ? [] : sampleRepeats(steps.slice(leaseAt + 1).filter(({ isWrite }) => isWrite));
   return [
