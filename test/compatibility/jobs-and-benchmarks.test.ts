@@ -1,0 +1,52 @@
+import { readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { execa } from "execa";
+import { afterAll, expect, test } from "vitest";
+import { CRASH_STEPS, commandOf, LOCK_BENCHMARKS, REDELIVERY, thisPackage, unpackThoseWith } from "./package.ts";
+
+const projects = await Promise.all([REDELIVERY, CRASH_STEPS, LOCK_BENCHMARKS].map(unpackThoseWith));
+const [withRedelivery, withCrashSteps, withBenchmarks] = projects;
+afterAll(() => {
+  for (const { cwd } of projects.flat()) rmSync(cwd, { recursive: true, force: true });
+});
+
+const json = (...path: string[]) => JSON.parse(readFileSync(join(...path), "utf8"));
+
+async function resultOf(cwd: string, ...args: string[]) {
+  const { exitCode, stdout, stderr } = await execa("node", [commandOf(thisPackage), ...args, "--json"], {
+    cwd,
+    reject: false,
+  });
+  expect(exitCode, stderr).toBeLessThanOrEqual(2);
+  return JSON.parse(stdout);
+}
+
+async function expectToOpenWhole(cwd: string, folder: string) {
+  const stored = json(cwd, folder, "result.json");
+  expect(await resultOf(cwd, "report", folder, "--reporter", "html,markdown,junit")).toMatchObject(stored);
+  return stored;
+}
+
+test.each(withRedelivery)("a redelivery of $release opens, and fails again with the same values", async ({ cwd }) => {
+  const stored = (await expectToOpenWhole(cwd, REDELIVERY)).counterexample;
+  const { status, counterexample } = await resultOf(cwd, "replay", join(REDELIVERY, "counterexample.json"));
+  expect([status, counterexample.property]).toEqual(["failed", stored.property]);
+  for (const { message } of [stored, counterexample]) expect(message).toMatch(/total.*value=1\n.*total.*value=2/);
+});
+
+// stored.test.ts opens this result, as it does every result of `harness app`.
+test.each(withCrashSteps)("check gives each crash step of $release its stored outcome", async ({ cwd }) => {
+  const outcomes = ({ crashSteps }) => crashSteps.steps.map(({ outcome }) => outcome);
+  const stored = outcomes(json(cwd, CRASH_STEPS, "result.json"));
+  expect(stored).toContain("lost");
+  expect(outcomes(await resultOf(cwd, "check", CRASH_STEPS))).toEqual(stored);
+});
+
+test.each(withBenchmarks)("the lock benchmarks of $release open, survive a check, and compare", async ({ cwd }) => {
+  const { latency, fullLoad } = await expectToOpenWhole(cwd, LOCK_BENCHMARKS);
+  expect(latency[0].acquire.count).toBeGreaterThan(0);
+  expect(await resultOf(cwd, "check", LOCK_BENCHMARKS)).toMatchObject({ latency, fullLoad });
+  const comparison = await resultOf(cwd, "compare", LOCK_BENCHMARKS, LOCK_BENCHMARKS);
+  expect(comparison).toMatchObject({ comparable: true, findings: [] });
+  expect(JSON.stringify(comparison)).toContain("acquire.p50");
+});
