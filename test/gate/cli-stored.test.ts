@@ -1,30 +1,12 @@
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { execa } from "execa";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test } from "vitest";
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import { lockResult } from "../fixtures/results/lock-result.ts";
 import { matrixResult } from "../fixtures/results/matrix-result.ts";
+import { shareCommand } from "../support/shared-command.ts";
 
-const bin = resolve("dist/harness/cli/bin.js");
-let folder: string;
-
-beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), "holdfast-stored-"));
-});
-afterEach(() => rmSync(folder, { recursive: true, force: true }));
-
-const harness = (...args: string[]) => execa(process.execPath, [bin, ...args], { cwd: folder, reject: false });
+const { folder, run: harness } = shareCommand();
 
 describe("report", () => {
   beforeEach(() => {

@@ -1,29 +1,15 @@
 import { spawn } from "node:child_process";
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
-import { tmpdir } from "node:os";
+import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { execa } from "execa";
-import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { identify } from "../../harness/core/supervisor/process-identity.ts";
+import { shareCommand } from "../support/shared-command.ts";
 
 const bin = resolve("dist/harness/cli/bin.js");
 const faults = "redis-pause(at=1s, for=2s), worker-stop(for=1s)";
-let folder: string;
-
-beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), "holdfast-cli-"));
-});
-afterEach(() => rmSync(folder, { recursive: true, force: true }));
+const { folder, run: inSharedProcess } = shareCommand();
 
 const harness = (args: readonly string[], env: Record<string, string> = {}) =>
   execa(process.execPath, [bin, ...args], { cwd: folder, env, reject: false, extendEnv: true });
@@ -86,7 +72,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
     [["lock", "--lock", "bullmq", "--keys", "10"], "--lock bullmq locks each job separately"],
     [["list", "lokcs"], 'Did you mean "locks"?'],
   ])("%j", async (args, message) => {
-    const { stdout, stderr, exitCode } = await harness(args);
+    const { stdout, stderr, exitCode } = await inSharedProcess(...args);
     expect(stderr).toContain(message);
     expect(stderr).not.toMatch(/\n\s+at /);
     expect(exitCode).toBe(64);
@@ -140,7 +126,7 @@ describe("what is wrong is said, with 64, and nothing is started", () => {
     ],
   ])("a lock's file: %s", async (name, text, message) => {
     writeFileSync(join(folder, name), text);
-    const { stderr, exitCode } = await harness(["lock", "--faults", faults, "--lock", `./${name}`, "--dry-run"]);
+    const { stderr, exitCode } = await inSharedProcess("lock", "--faults", faults, "--lock", `./${name}`, "--dry-run");
     expect(stderr).toContain(message);
     expect(exitCode).toBe(64);
   });
@@ -366,16 +352,16 @@ describe("looking around", () => {
     ["oracles", "DIVERGED"],
     ["scenes", "1"],
   ])("list %s", async (what, member) => {
-    const { stdout, exitCode } = await harness(["list", what]);
+    const { stdout, exitCode } = await inSharedProcess("list", what);
     expect(exitCode).toBe(0);
     expect(stdout).toMatch(new RegExp(`^ {0,2}${member}\\b`, "m"));
-    const json = JSON.parse((await harness(["list", what, "--json"])).stdout);
+    const json = JSON.parse((await inSharedProcess("list", what, "--json")).stdout);
     expect(json.map(({ name }: { name: string }) => name)).toContain(member);
-    expect((await harness(["list"])).stdout).toContain(what);
+    expect((await inSharedProcess("list")).stdout).toContain(what);
   });
 
   test.each(["lock", "converge", "explore", "app", "config"])("schema %s is a JSON Schema", async (what) => {
-    const schema = JSON.parse((await harness(["schema", what])).stdout);
+    const schema = JSON.parse((await inSharedProcess("schema", what)).stdout);
     expect(schema.$schema).toContain("json-schema.org");
     expect(Object.keys(schema.properties).length).toBeGreaterThan(3);
   });

@@ -49,6 +49,9 @@ const inFolder = (...args: [command: string, ...rest: string[]]) => {
 };
 const harness = (...args: string[]) => inFolder(join(folder, "user/node_modules/.bin/harness"), ...args);
 
+let initRun: ReturnType<typeof harness> | undefined;
+const init = () => (initRun ??= harness("init"));
+
 /** What a strict TypeScript says of files in the user's folder, with the declarations of the packages checked as well. */
 async function compilerSays(...files: string[]): Promise<string> {
   const flags = ["--noEmit", "--strict", "--exactOptionalPropertyTypes", "--module", "nodenext", "--target", "es2023"];
@@ -145,7 +148,7 @@ import("holdfast").then(async (imported) => {
     expect({ stdout, stderr }).toEqual({ stdout: "true function function UNKNOWN_OPTION", stderr: "" });
   });
 
-  test("a strict compiler accepts what is right and refuses what is wrong, as ES module and as CommonJS", async () => {
+  test("a strict compiler accepts the files of init and what is right, and refuses what is wrong, as ES module and as CommonJS", async () => {
     const use = `
   const result = await runLock({ lock: ["set-nx", new URL("file:///my-lock.ts")], ttl: "15s", duration: 4_000, ack: "after" });
   assertHolds(result, "set-nx");
@@ -161,14 +164,15 @@ import("holdfast").then(async (imported) => {
     for (const name of ["typed.mts", "typed.cts"]) {
       writeFileSync(join(folder, "user", name), `${imports}export async function use() {${use}\n}\n`);
     }
-    expect(await compilerSays("typed.mts", "typed.cts")).toBe("");
+    await init();
+    const ofInit = ["harness.config.ts", "my-lock.ts", "my-crdt.ts", "my-replicas.ts"];
+    expect(await compilerSays("typed.mts", "typed.cts", ...ofInit)).toBe("");
   });
 
   test("init gives a lock and a data type that run, and pass", async () => {
-    const { stdout } = await harness("init");
+    const { stdout } = await init();
     // It is there because holdfast needs it, and the user's package does not name it.
     expect(stdout).toContain("npm i -D ioredis\n");
-    expect(await compilerSays("harness.config.ts", "my-lock.ts", "my-crdt.ts", "my-replicas.ts")).toBe("");
     const cost = ["--duration", "1s", "--rounds", "1", "--faults", "none", "--job-time", "5ms", "--quiet"];
     const lock = await harness("lock", "--lock", "./my-lock.ts", ...cost);
     expect(lock.stderr).toBe("");

@@ -1,0 +1,22 @@
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, afterEach } from "vitest";
+import { openCommand, thisPackage } from "../compatibility/package.ts";
+
+/**
+ * Lets a file's tests share one process of the command, because loading it takes longer than a short command runs.
+ * Its folder is emptied after each test. The process caches modules, so give each test's module its own name.
+ */
+export function shareCommand() {
+  const folder = mkdtempSync(join(tmpdir(), "holdfast-shared-"));
+  const { run, close } = openCommand(thisPackage, folder);
+  afterEach(() => {
+    for (const name of readdirSync(folder)) rmSync(join(folder, name), { recursive: true, force: true });
+  });
+  afterAll(async () => {
+    await close();
+    rmSync(folder, { recursive: true, force: true });
+  });
+  return { folder, run };
+}
