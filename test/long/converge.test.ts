@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { MIN_SCHEDULES } from "../../harness/search/minimum-depth.ts";
 import { search } from "../fixtures/converge/search-fixture.ts";
 
 test.each([
@@ -20,9 +21,9 @@ test.each([
   ],
   ["odd", { kind: "deafJoiner" }, { oracle: "LATE-JOINER" }],
 ])("%s with %o fails for one cause", async (name, options, cause) => {
-  expect(
-    (await search(`apps/${name}`, options, { regions: 3, schedules: name === "libraries" ? 60 : 200 })).causes,
-  ).toMatchObject([cause]);
+  // About one schedule in 200 shows the race, so it gets the depth of a default search.
+  const schedules = name === "libraries" ? 60 : options.bug === "race" ? MIN_SCHEDULES.replicas : 200;
+  expect((await search(`apps/${name}`, options, { regions: 3, schedules })).causes).toMatchObject([cause]);
 });
 
 test.each(["floating", "timer", "wrapped"])("a lost request that nobody handles is a crash: %s", async (push) => {
