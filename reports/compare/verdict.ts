@@ -94,8 +94,10 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
 export const isAdjustedForMachine = ({ judgedBy, rule }: ComparedMetric): boolean =>
   judgedBy === "reference" || rule === "timing";
 
+const isCounted = ({ metric, rule }: ComparedMetric): boolean => metric === "commands" || rule === "exact";
+
 function whyNotNoise(regressed: readonly ComparedMetric[]): string {
-  if (regressed.some(({ rule }) => rule === "exact")) return "the cause does not depend on the machine";
+  if (regressed.some((one) => isCounted(one) && one.p === null)) return "the cause does not depend on the machine";
   if (regressed.every(({ judgedBy }) => judgedBy === undefined)) return "the change is statistically significant";
   return regressed.some(({ judgedBy }) => judgedBy === "factor")
     ? "the change is too large to be explained by different machines"
@@ -171,9 +173,7 @@ function whyInconclusive(
 
 /** Only a regression that the machine may have caused needs a second batch before it fails the comparison. */
 export function needsConfirmation({ verdict, simulated, metrics }: CompareResult): boolean {
-  const hasMoreCommands = metrics.some(
-    ({ metric, rule, verdict }) => (metric === "commands" || rule === "exact") && verdict === "regressed",
-  );
+  const hasMoreCommands = metrics.some((one) => isCounted(one) && one.verdict === "regressed");
   return verdict === "regressed" && !simulated && !hasMoreCommands;
 }
 

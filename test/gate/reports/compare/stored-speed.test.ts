@@ -186,4 +186,7 @@ test("more commands per job fail, unless redeliveries caused as many more acquir
     (calls) => compared(withCommands(4, 100), withCommands(5, calls), { paired: false }).verdict,
   );
   expect(verdicts).toEqual(["regressed", "inconclusive"]);
+  expect(compared(withCommands(4, 100), withCommands(5, 100), { paired: false }).statusReason).toContain(
+    "does not depend on the machine",
+  );
 });
