@@ -216,7 +216,8 @@ async function refuseWithAdvice(
   isVirtual: boolean,
 ): Promise<void> {
   const commandToAdvise = isVirtual ? "explore" : "lock";
-  const { advice } = await probeModule(ref.path, { lockOptions: {}, isVirtual: true, commandToAdvise });
+  const { advice, description } = await probeModule(ref.path, { lockOptions: {}, isVirtual: true, commandToAdvise });
+  if (description?.refusal !== undefined) throw new UsageError(description.refusal, { code: "BAD_MODULE" });
   if (advice === undefined) return;
   const problem = callIn(options) ? refusal : `--lock: ${ref.path} is not an adapter, so say how to call it.`;
   throw new UsageError(`${problem} ${advice}`, { code: "BAD_MODULE" });

@@ -1,7 +1,9 @@
+import { once } from "node:events";
 import { writeFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { join } from "node:path";
 import { execa } from "execa";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { CORE, writeProject } from "../fixtures/locks/application/project.ts";
 import { bin } from "../support/run-harness.ts";
 
@@ -83,3 +85,19 @@ test("a lock that is switched off without its own variable is not blamed for tha
   expect(exitCode, all).toBe(64);
   expect((await run(`${/export SHOP_REDIS_URL=.*/.exec(all)}; ${command}`, cwd)).all).toMatch(/PASSED .* schedules/);
 });
+
+test.each(["", "--call 'withLock(name, work)'"])(
+  "a lock that reaches Redis over HTTP is refused with %j",
+  async (call) => {
+    const server = createServer().listen(0, "127.0.0.1");
+    onTestFinished(() => void server.close());
+    await once(server, "listening");
+    const cwd = writeProject({
+      "lock.mjs": `export const withLock = (key, fn) =>
+      fetch("http://127.0.0.1:${server.address().port}", { method: "POST", body: JSON.stringify([["set", key, 1, "nx"]]) }).then(fn);`,
+    });
+    const { all, exitCode } = await run(`npx harness explore --lock ./lock.mjs ${call}`, cwd);
+    expect(all).toContain("sends its Redis commands over HTTP");
+    expect(exitCode).toBe(64);
+  },
+);

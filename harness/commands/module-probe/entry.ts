@@ -24,6 +24,14 @@ const options: ConfiguredModule["options"] = lockOptions === undefined ? undefin
 const call = options && callIn(options);
 const say = (message: ProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
 
+async function refuseRestClient(): Promise<void> {
+  const refusal =
+    `--lock: ${path} sends its Redis commands over HTTP, as @upstash/redis does. Holdfast supports only the Redis protocol. ` +
+    "Test a copy of the lock that uses ioredis or node-redis.";
+  await say({ description: { refusal } });
+  process.exit(0);
+}
+
 startMarking(mark);
 if (options && isBridged({ path, options })) {
   await say(await (await import("./try-bridge.ts")).tryBridge({ path, options }, Number(waitMs)));
@@ -31,7 +39,7 @@ if (options && isBridged({ path, options })) {
 }
 const given: { host: string; port: number }[] = [];
 let connections = 0;
-const stubPort = options ? await startStubRedis(() => connections++) : 0;
+const stubPort = options ? await startStubRedis(() => connections++, refuseRestClient) : 0;
 if (options) {
   redirectLock({
     to: { host: "127.0.0.1", port: stubPort },
