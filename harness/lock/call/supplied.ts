@@ -29,10 +29,12 @@ export async function connectClient(context: LockContext, project: Project): Pro
   return client;
 }
 
-/** `stub`: has every method, and does nothing. It replaces a logger or a metrics client. */
+/** `stub`: has every method, and does nothing. It replaces a logger, a tracer or a metrics client. */
 export const stub: unknown = new Proxy(ignore, {
   get(_, name) {
     if (name === Symbol.toPrimitive) return () => "stub";
+    // OpenTelemetry's tracer runs the code that it traces.
+    if (name === "startActiveSpan") return (...args: unknown[]) => (args.at(-1) as (span: unknown) => unknown)(stub);
     return name === "then" || typeof name === "symbol" ? undefined : stub;
   },
   apply: () => stub,

@@ -16,7 +16,8 @@ export interface Situation {
 
 /** What a parameter means, by its name in snake case. The first match counts. */
 const MEANINGS = [
-  ["listener", /^on_(?!(lock_)?acquired?$|locked$)|error|signal$/],
+  ["listener", /^on_(?!(lock_)?acquired?$|locked$)|error/],
+  ["signal", /signal$/],
   ["keyBuilder", /^(get|make|build|to)_\w*key$|key_(fn|builder)$/],
   ["url", /(^|_)(redis|connection)_(url|uri|string)$/],
   [
@@ -97,11 +98,11 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
     if (parameter === work) return ["work"];
     if (grantFields.includes(parameter.name)) return [`lock.${parameter.name}`, "name"];
     const meaning = meaningOf(parameter);
+    const shapes = /[^s]s$/.test(parameter.name) ? ["[name]", "name"] : ["name", "[name]"];
     if (parameter === name) {
       const fields = [...parameter.members.map((member) => member.name), "id", "path"].map(
         (field) => `{ ${field}: name }`,
       );
-      const shapes = /[^s]s$/.test(parameter.name) ? ["[name]", "name"] : ["name", "[name]"];
       const isHandle = meaning !== "name" && !offers.includes("ttl");
       return [...(isHandle ? tokens : []), ...shapes, ...fields];
     }
@@ -139,6 +140,11 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
         return required("3");
       case "listener":
         return required("(error) => error").slice(0, 1);
+      case "signal":
+        return [NOTHING, "AbortSignal.any([])"];
+      case "name":
+        // The first name may only label the lock, as in `lock(name, resources, work)`.
+        return [...built, required(SOME_TEXT)[0]!, ...(name ? shapes : []), ...handles];
       case "work":
         return [NOTHING, SOME_TEXT];
       case "stub":

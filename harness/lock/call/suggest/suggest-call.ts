@@ -31,6 +31,11 @@ const RELEASE = /release|unlock|dispose|^free$|^(free|remove|del|clear|drop)\w*(
 const OTHER_JOB =
   /(^r|R)ead(?!y)|[sS]hared|[fF]orce|All(?![a-z])|Many|Multi|[eE]xtend|[rR]enew|[kK]eepAlive|[hH]eartbeat|^get\w*(TTL|Ttl|Info|Status|Owner|Key|Name)$|_$/;
 
+/** Marks the place in a wrapper where the user must write the release. */
+const UNKNOWN_RELEASE = "Promise.resolve(/* release it here */)";
+const NO_RELEASE =
+  "the module has no function that releases the lock. A key that is meant to stay until it expires always fails the `release` check";
+
 interface Method {
   name: string;
   /** With its owner: `locks.acquire`. */
@@ -50,7 +55,8 @@ export async function suggestCall(module: Exports, file: string, tryCall: TryCal
       if (!/\bname\b/.test(call)) continue;
       const { problem, isReleased } = await tryCall(call);
       if (problem === undefined && isReleased) return { call };
-      if (problem === undefined) unreleased ??= { call, problem: "it did not release its key" };
+      if (problem === undefined)
+        unreleased ??= { call, problem: call.endsWith(UNKNOWN_RELEASE) ? NO_RELEASE : "it did not release its key" };
       else likeliest ??= { call, problem };
     }
   }
@@ -96,8 +102,8 @@ async function* guessStatements(owner: Owner, source: string, tryCall: TryCall):
           RELEASE.test(name) && !OTHER_JOB.test(name) ? [`lock.${name}()`] : [],
         ),
         ...(Symbol.asyncDispose in Object(inspected) ? ["lock[Symbol.asyncDispose]()"] : []),
-        "lock.release()",
       ];
+      if (ways.length === 0) ways.push(UNKNOWN_RELEASE);
       for (const release of problem === undefined ? ways : ways.slice(0, 1))
         yield [/(?<!\.)\block\b/.test(release) ? `lock = ${acquire}` : acquire, release];
     }
@@ -132,6 +138,9 @@ function toGrant(result: unknown): string {
     typeof value === "string" && value !== "OK" && GRANT_FLAGS.includes(value.toLowerCase());
   if (result === undefined) return ".then(() => true)";
   if (isYes(result)) return `.then((result) => result === "${result}")`;
+  // In a Result such as `{ ok: true, data: false }`, `ok` only says that Redis answered.
+  const payload = ["data", "value"].find((field) => Object(result).ok === true && Object(result)[field]);
+  if (payload) return `.then((result) => result.${payload} && result)`;
   if (typeof result !== "object" || GRANT_FLAGS.some((flag) => Object(result)[flag] === true)) return "";
   const [field, value] = Object.entries(result ?? {}).find(([, one]) => one === true || isYes(one)) ?? [];
   return field === undefined

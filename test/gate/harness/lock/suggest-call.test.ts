@@ -103,6 +103,16 @@ test.each([
     "withLock({ store: { client: redis } }, name, work)",
     "export const withLock = (cache, key, fn) => hold(cache.store.client, key, 9000, fn);",
   ],
+  [
+    "withLock(redis, stub, name, [name], work)",
+    `export const withLock = (redis, tracer, name, resources, fn, signal) =>
+      signal ? fn() : tracer.startActiveSpan(name, () => hold(redis, resources.join(), 9000, fn));`,
+  ],
+  [
+    "acquire(redis, name).then((result) => result.data && result); release(redis, name)",
+    `export const acquire = async (redis, key) => ({ ok: true, data: await take(redis, key, "me", 9000) });
+    export const release = (redis, key) => free(redis, key, "me");`,
+  ],
 ])("suggests %s", async (call, source) => {
   expect(await suggest(source)).toEqual({ call });
 });
@@ -114,6 +124,13 @@ test.each([
   const source = `import redis from "${specifier}";`;
   const file = join(writeProject({ "lock.ts": source, "connection.ts": CONNECTION }), "lock.ts");
   expect(await projectOf(file).importName("redis")).toEqual(isKept ? { init: expect.any(Function) } : undefined);
+});
+
+test("no release is invented for a module that has none", async () => {
+  expect(await suggest('export const getLock = (redis, key) => take(redis, key, "me", 9000);')).toEqual({
+    call: "getLock(redis, name); Promise.resolve(/* release it here */)",
+    problem: expect.stringContaining("no function that releases"),
+  });
 });
 
 test("a module without a lock gets no suggestion", async () => {
