@@ -216,7 +216,7 @@ export function describeEvent(event: Evidence): string {
       if (outcome === "producer") return "sees the producer fail";
       return outcome === "" ? "round" : `round: ${outcome}`;
     case "sample":
-      return "reports its status";
+      return event.detail?.unhandled === undefined ? "reports its status" : "throws an error";
     case "reference":
       return "times a plain round trip";
     case "witness":

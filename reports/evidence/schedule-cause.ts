@@ -1,4 +1,4 @@
-import type { Finding, FindingText } from "../../harness/contracts/check.ts";
+import type { Evidence, Finding, FindingText } from "../../harness/contracts/check.ts";
 import { type Cause, groupByCause, type ShownFinding, tagOf } from "../../harness/results/causes.ts";
 import { textOfFinding } from "./describe.ts";
 
@@ -44,9 +44,19 @@ export function causeInSchedule(findings: readonly Finding[]): Cause {
   return { ...cause, title: `${holders} held the same lock, because ${asClause(mistake)}`, why: explanation };
 }
 
+const isGrant = ({ op, phase }: Evidence): boolean => op === "acquire" && phase === "ok";
+
+/** True: the worker whose key was changed also sent every command. */
+function hasOneWorker(evidence: readonly Evidence[]): boolean {
+  const victim = evidence.findLast(isGrant)?.worker;
+  const commands = evidence.filter(({ detail }) => detail?.kind === "command");
+  return victim !== undefined && commands.length > 1 && commands.every(({ detail }) => detail?.worker === victim);
+}
+
 function isWithinOneWorker(findings: readonly Finding[]): boolean {
   const overlap = findings.find(({ check }) => check === "exclusion");
-  const [first, second] = overlap?.evidence.filter(({ op, phase }) => op === "acquire" && phase === "ok") ?? [];
+  if (!overlap) return findings.some(({ check, evidence }) => check === "ownership" && hasOneWorker(evidence));
+  const [first, second] = overlap.evidence.filter(isGrant);
   return second !== undefined && second.worker === first?.worker;
 }
 

@@ -71,10 +71,7 @@ function failure(result: LockResult): string {
   const locks = lockArms(result);
   const others =
     broken > 1 ? ` ${broken} of ${locks.length} locks failed; ${visible(worst.arm, 60)} is shown here.` : "";
-  const { arm, told } = worst;
-  const trial = result.trials?.find((one) => one.arm === arm && one.round === told.evidence[0]?.round);
-  const found = trial?.defect ? ": found in virtual time, and then reproduced with real processes" : "";
-  return `${visible(worst.title)}${often}${found}.${others}`;
+  return `${visible(worst.title)}${often}.${others}`;
 }
 
 const failuresOf = ({ findings }: LockResult): Cause[] => causesOf(findings).filter(({ inherent }) => !inherent);

@@ -60,7 +60,7 @@ function withoutRepeats(round: LockRound, commands: readonly CommandEvent[]): Co
 }
 
 /** The commands of these workers that a fault hit, and the start and end of each other fault that reached them. */
-function faultEventsIn(round: LockRound, span: Span, workers: readonly number[]): HistoryEvent[] {
+export function faultEventsIn(round: LockRound, span: Span, workers: readonly number[]): HistoryEvent[] {
   return [...new Set([...new Set(workers)].flatMap((worker) => round.faultsDuring(span, worker)))]
     .flatMap((fault) =>
       fault.healed?.detail?.hits

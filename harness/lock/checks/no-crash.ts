@@ -3,6 +3,7 @@ import { greatest, groupBy } from "../../core/collections.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { duration } from "../../core/words.ts";
 import { type Case, type Checker, durationOfMs, likely, proven, whyNoJob, worker } from "./checker.ts";
+import { faultEventsIn } from "./evidence.ts";
 import type { LockRound } from "./round.ts";
 
 export const noCrash: Checker = {
@@ -57,13 +58,26 @@ function caseAt({ index }: LockRound, event: HistoryEvent, kind: string, said: s
   };
 }
 
+/** Begins a crash's timeline with the fault that last hit the worker, if that was within one TTL. */
+function withLastFault(round: LockRound, { atNs, worker: number }: HistoryEvent, found: Case): Case {
+  const last = faultEventsIn(round, { startNs: atNs - round.ttlMs * 1e6, endNs: atNs }, [number]).at(-1);
+  return { ...found, notes: () => [[last, "the last fault before the crash"], ...found.notes()] };
+}
+
 function reportedBy(round: LockRound, sample: HistoryEvent): Case[] {
   const { unhandled, leftOpen = [], leftBy = [], closingForMs, closeError }: SampleDetail = sample.detail ?? {};
   const who = worker(sample);
   const cases: Case[] = [];
   const add = (kind: string, said: string) => cases.push(caseAt(round, sample, kind, said));
   if (closeError !== undefined) add("unhandled error", `In ${who}, the lock's close() threw: ${closeError}`);
-  if (unhandled !== undefined) add("unhandled error", `${who} had an unhandled error: ${unhandled}`);
+  if (unhandled !== undefined)
+    cases.push(
+      withLastFault(
+        round,
+        sample,
+        caseAt(round, sample, "unhandled error", `${who} had an unhandled error: ${unhandled}`),
+      ),
+    );
   if (closingForMs !== undefined)
     add("leftovers", `In ${who}, the lock's close() had not returned after ${durationOfMs(closingForMs)}`);
   if (leftOpen.length === 0) return cases;
@@ -88,7 +102,11 @@ function exits(round: LockRound): Case[] {
     const { code, signal, stderr } = ended.detail ?? {};
     const how = signal ? `by ${String(signal)}` : `with code ${String(code)}`;
     const words = typeof stderr === "string" && stderr !== "" ? `: ${lastErrorLine(stderr)}` : "";
-    const found = caseAt(round, ended, "unplanned exit", `${worker(ended)} ended ${how}, unplanned${words}`);
+    const found = withLastFault(
+      round,
+      ended,
+      caseAt(round, ended, "unplanned exit", `${worker(ended)} ended ${how}, unplanned${words}`),
+    );
     const { why, fix } = noCrash.classes["hygiene: unhandled error"]!;
     return code === 1 && words.includes("Error") ? { ...found, diagnosis: () => likely(why, fix) } : found;
   });

@@ -3,7 +3,8 @@ import type { CommandDetail } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 
 /** Tells a lock's commands apart without their keys and tokens. Undefined: the event is no command. */
-function shapeOf({ detail }: Evidence): string | undefined {
+function shapeOf({ detail, outcome }: Evidence): string | undefined {
+  if (outcome === "hit") return `${detail?.name} ${detail?.command}`;
   if (detail?.kind !== "command") return undefined;
   const { command, args, client } = detail as CommandDetail;
   return `${command} ${args.length} ${client === "lua"} ${command.startsWith("EVAL") ? args[0] : ""}`;

@@ -236,7 +236,7 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
       );
     return proven(
       "The release sent no command for the key.",
-      "Release the lock with the key and database that acquire used.",
+      "Release the lock after each job, with the key and database that acquire used. If the key is meant to stay until it expires, this finding is expected.",
     );
   };
   return {

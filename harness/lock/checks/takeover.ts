@@ -66,7 +66,7 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
   }
   const hasUnreleasedKey = (other: Hold) =>
     other.execution.worker === hold.execution.worker &&
-    other.endNs < hold.startNs &&
+    other.endNs <= by.atNs &&
     round.decidingKeyOf(other)?.end?.how === "expired";
   const diagnosis = () =>
     !by.isChecked && round.holdsNamed(hold.key).some(hasUnreleasedKey)

@@ -9,13 +9,13 @@ await serve({ watches: "call" }, async () => {
 /** What ioredis prints, and then goes on, if its client has no listener. Here these are the errors that the search causes on purpose. */
 const OF_BROKEN_CONNECTION = "[ioredis] Unhandled error event:";
 
-/** A lock that logs its errors would repeat them in hundreds of schedules. Only the first messages are shown. */
+/** A lock that logs its errors would repeat them in hundreds of schedules. Only the first messages are shown, without their stacks. */
 function limitErrorOutput(): void {
   const write = process.stderr.write.bind(process.stderr);
   let left = 3;
   process.stderr.write = (text: string | Uint8Array, ...rest: unknown[]) => {
     if (!String(text).startsWith(OF_BROKEN_CONNECTION)) {
-      if (left > 0) write(text);
+      if (left > 0) write(typeof text === "string" ? text.replace(/\n +at .*/s, "\n") : text);
       if (left === 0) write("Further error output from the lock is not shown.\n");
       left -= 1;
     }

@@ -63,7 +63,7 @@ function variedOf({ renewal, holder }: MeasuredLock): Varied[] {
   const longJob: Varied = {
     fault: "long job",
     schedules: (ms) => [askedFor(ms, renewal)],
-    say: (howMuch) => `The lock is not renewed, so it tolerates a job duration of ${howMuch}.`,
+    say: (howMuch) => `The lock tolerates a job duration of ${howMuch}.`,
   };
   return [
     ...(renewal === "none" ? [longJob] : []),

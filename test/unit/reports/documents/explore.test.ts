@@ -86,6 +86,16 @@ test.each([
   expect(causeInSchedule(findings).title).toBe(title);
 });
 
+test.each([
+  [1, "job"],
+  [2, "worker"],
+])("if worker %d deletes the key that worker 1 wrote, it is the lock of another %s", (deleter, owner) => {
+  const commandOf = (worker) => ({ op: "trace", detail: { kind: "command", worker } });
+  const evidence = [commandOf(1), { op: "acquire", phase: "ok", worker: 1 }, commandOf(deleter)];
+  const { title } = causeInSchedule([{ ...finding("ownership", "deleted", evidence), kind: "violation" }]);
+  expect(title).toBe(`A worker deleted the lock of another ${owner}`);
+});
+
 test("a finding about two jobs of one worker does not speak of another worker", () => {
   const { evidence } = heldBy(2, 2);
   for (const findings of [

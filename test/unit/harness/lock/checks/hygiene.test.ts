@@ -9,6 +9,19 @@ const classes = (events: HistoryEvent[]) => found(events).map((finding) => findi
 const sample = (atMs: number, detail: Record<string, unknown>) =>
   event([atMs, "sample", "info", { worker: 1, incarnation: 1, detail }]);
 
+test.each([
+  [100, ["EVAL", undefined]],
+  [10_000, [undefined]],
+])("the timeline of an unhandled error %d ms after an error reply has the commands %j", (afterMs, commands) => {
+  const reply = { name: "error-reply", target: "client:1" };
+  const [{ evidence }] = found([
+    fault(0, "inject", reply),
+    fault(60, "heal", { ...reply, hits: [{ source: "client:1", atNs: 50e6, command: "EVAL" }] }),
+    sample(50 + afterMs, { unhandled: "READONLY" }),
+  ]);
+  expect(evidence.map(({ detail }) => detail.command)).toEqual(commands);
+});
+
 test("unhandled errors, unplanned exits, and what stays open", () => {
   expect(classes([sample(5, { unhandled: "boom" })])).toEqual(["unhandled error"]);
   expect(classes([sample(5, { leftOpen: ["Timeout", "TCPSocketWrap"] }), sample(6, { leftOpen: [] })])).toEqual([

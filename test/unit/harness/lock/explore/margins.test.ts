@@ -55,7 +55,7 @@ test("what there is no time for is left out", async () => {
 test("without renewal a job may last a little less than the lease", async () => {
   const [margin] = await findMargins({ ...renewing, renewal: "none" }, async ({ jobs }) => jobs[0].forMs > 1_000);
   expect(margin).toMatchObject({
-    told: "The lock is not renewed, so it tolerates a job duration of up to 0.9 s.",
+    told: "The lock tolerates a job duration of up to 0.9 s.",
     breaksMs: 1_050,
   });
 });
