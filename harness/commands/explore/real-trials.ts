@@ -1,7 +1,7 @@
 import { plural } from "../../../reports/format.ts";
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import type { Subject } from "../../lock/explore/play.ts";
-import { explainRealTrials } from "../../lock/explore/unsimulated.ts";
+import { explainRealTrials, withoutAdvice } from "../../lock/explore/unsimulated.ts";
 import { limitLines, markInconclusive } from "../../lock/judge.ts";
 import { judgeRun } from "../../lock/judge-run.ts";
 import { listUnsearched } from "../../lock/judge-trials.ts";
@@ -20,7 +20,7 @@ export async function judgeByRealTrials(
   io: CommandIo,
 ): Promise<Partial<ExploreResult> | undefined> {
   const plan = { ...planPlainUse(subject), trials: await planTrialsWithoutSearch(subject.lock, { seed }, 1) };
-  io.progress.announce("The lock cannot be simulated. Trials on real processes take up to two minutes.");
+  io.progress.announce(`${withoutAdvice(reason)} Trials on real processes take up to two minutes.`);
   const played = await playOnRealProcesses(plan, run, io).catch((error: unknown) => {
     if (!lacksRedis(error)) throw error;
   });

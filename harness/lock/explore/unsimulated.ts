@@ -36,5 +36,8 @@ export function findPlainFailure({ index, trace, holds, capabilities }: LockRoun
 }
 
 /** @param reason the sentences of the error that ended the search. Their advice to use real processes has been followed */
+export const withoutAdvice = (reason: string): string =>
+  reason.replace(/ (Use a real Redis|Run it on real processes|Virtual time cannot advance).*$/, "");
+
 export const explainRealTrials = (reason: string): string =>
-  `${reason.replace(/ (Use a real Redis|Run it on real processes|Virtual time cannot advance).*$/, "")} The lock got trials on real processes instead.`;
+  `${withoutAdvice(reason)} The lock got trials on real processes instead.`;
