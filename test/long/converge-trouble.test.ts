@@ -256,7 +256,9 @@ test.each([
 
 test("a depth that would take years is refused, with the number of schedules", async () => {
   const { stderr, exitCode } = await harness("converge", "--exhaustive", "--depth", "20");
-  expect(stderr).toMatch(/A search to depth 20 would run about \d\.\de\+\d+ schedules with 3 regions, and take .* years/);
+  expect(stderr).toMatch(
+    /A search to depth 20 would run about \d\.\de\+\d+ schedules with 3 regions, and take .* years/,
+  );
   expect(exitCode).toBe(64);
 });
 
