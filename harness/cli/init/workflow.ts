@@ -58,7 +58,6 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
     does: `tests ${enumerate(subjects.map(({ name }) => name))} for each pull request and each night, and compares base and head`,
     contents: stringify(workflow, { lineWidth: 0, aliasDuplicateObjects: false }),
     notes: [
-      "It repeats the latest runs in harness-results. To add a test, run it without --out, and then `harness init --ci --force`.",
       ...(variables.length > 0 ? [`Add these secrets to the repository: ${variables.map(nameSecret).join(", ")}`] : []),
       ...[...subjects, ...setups].flatMap(({ note }) => note ?? []),
       ...project.missingPackages.map(describeMissingPackage),
