@@ -58,3 +58,14 @@ test.each([5_000, 50_000, 500_000])(
     );
   },
 );
+
+test.each([5_000, 50_000])("a pause that outlasts a renewed lease of %i ms is reported as a limit", async (ttlMs) => {
+  const call = `withLock(name, work, { ttlMs: ${ttlMs}, renews: true })`;
+  const lock = ["--lock", resolve("test/fixtures/locks/waiting.mjs"), "--call", call];
+  const { stdout, exitCode } = await startHarness(
+    ["explore", ...lock, "--seed", "1", "--time", "1ms"],
+    folderForTest(),
+  );
+  expect(stdout).toContain("Not guaranteed: mutual exclusion if a job or a pause outlasts the TTL.");
+  expect(exitCode).toBe(0);
+});

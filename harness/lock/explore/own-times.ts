@@ -5,7 +5,7 @@ import { isUnsuccessful } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
 import type { LockRound } from "../checks/round.ts";
 import { askingDuring } from "../checks/trace.ts";
-import { at, nthCommand } from "./faults.ts";
+import { at, type Fault, nthCommand } from "./faults.ts";
 import type { Player } from "./play.ts";
 import { jobAt, LONGEST_WAIT_MS, PAST_LEASE_MS, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
@@ -97,6 +97,11 @@ export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule):
     const faults: Schedule["faults"] = [{ name: "worker-kill", worker: holder, when: at(50) }];
     const visibilityMs = Math.max(TTL_MS, Math.ceil(leaseMs / 10));
     yield { ...usual, jobs: [jobAt(0, 300)], faults, visibilityMs, roundMs: leaseMs + 2 * visibilityMs + 2 * ROUND_MS };
+    // The holder is paused until a rival has the key. One of the two later jobs goes to another worker.
+    const rivals = [1, 2].map((nth) => jobAt(leaseMs + nth * RIVAL_AT_MS, TTL_MS));
+    const pause: Fault = { name: "worker-stop", worker: holder, forMs: leaseMs + TTL_MS / 2, when: at(50) };
+    const roundMs = leaseMs + ROUND_MS;
+    yield { ...usual, jobs: [jobAt(0, 300), ...rivals], faults: [pause], visibilityMs: roundMs, roundMs };
   }
   if (leaseMs <= LONGEST_RENEWED_MS && usual.renewEveryMs === undefined) {
     // Only a job that outlasts the lease shows the renewals.
