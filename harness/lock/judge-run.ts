@@ -3,7 +3,7 @@ import { findHotKeys, type LockPlan, type PlannedArm } from "../contracts/lock-p
 import type { Scenario } from "../contracts/scenario.ts";
 import { duration } from "../core/words.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
-import { isExact, MAX_LATE_NS, subtractPauses, traceLateness } from "../history/trace-times.ts";
+import { isExact, MAX_LATE_NS, traceLateness } from "../history/trace-times.ts";
 import { tagOf, uniteFindings } from "../results/causes.ts";
 import type { ArmResult, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
@@ -212,7 +212,7 @@ export function traceWarnings({ plan, armRounds }: CheckedRun): string[] {
     .map(({ name }) => ({ name, rounds: armRounds.filter(({ arm }) => arm === name).map(indexRound) }));
   return [
     ...locks.flatMap(traceGaps),
-    ...locks.flatMap(traceDelays),
+    ...locks.flatMap(untimedCommands),
     ...locks.flatMap(({ name, rounds }) => crossSlotWarnings(name, rounds[0]?.trace ?? [])),
   ];
 }
@@ -232,20 +232,15 @@ function traceGaps({ name, rounds }: TracedLock): string[] {
   ];
 }
 
-/** If the trace is read later than this, in ns, the report warns. */
-const LATE_NS = 250e6;
-
-function traceDelays({ name, rounds }: TracedLock): string[] {
+function untimedCommands({ name, rounds }: TracedLock): string[] {
   if (rounds.every(isExact)) return [];
-  const known = rounds.flatMap((index) =>
-    [...traceLateness(index)]
-      .filter(([{ detail }, lateNs]) => detail?.kind === "command" && lateNs <= MAX_LATE_NS)
-      .map(([event, lateNs]) => subtractPauses(index, event, lateNs)),
+  const timed = rounds.flatMap((index) =>
+    [...traceLateness(index)].filter(([{ detail }, lateNs]) => detail?.kind === "command" && lateNs <= MAX_LATE_NS),
   );
   const commands = rounds.flatMap(({ trace }) => trace.filter(({ detail }) => detail?.kind === "command"));
-  const worstNs = known.reduce((most, lateNs) => Math.max(most, lateNs), 0);
-  const unknown = commands.length - known.length;
-  const late = `The command trace of ${name} was read up to ${duration(worstNs)} late. This happens on a busy machine, and does not affect the result, because the commands are timestamped by the servers.`;
-  const withoutTime = `For ${unknown} of ${commands.length} commands in the trace of ${name}, the timestamp is unknown: a server's clock jumped, or the commands were read more than ${duration(MAX_LATE_NS)} late. The checks ignored these times.`;
-  return [...(worstNs > LATE_NS ? [late] : []), ...(unknown > 0 ? [withoutTime] : [])];
+  const untimed = commands.length - timed.length;
+  if (untimed <= 0) return [];
+  return [
+    `For ${untimed} of ${commands.length} commands in the trace of ${name}, the timestamp is unknown: a server's clock jumped, or the commands were read more than ${duration(MAX_LATE_NS)} late. The checks ignored these times.`,
+  ];
 }

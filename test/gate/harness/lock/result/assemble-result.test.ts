@@ -445,14 +445,11 @@ test("gaps of lock arms are told, those of controls are not", () => {
   expect(traceWarnings(runOf([]))).toEqual([]);
 });
 
-test("a trace that was read late is told, and commands of which nobody knows the time", () => {
+test("a late trace causes a warning only if its timestamps are unknown", () => {
   const at = (atMs: number, serverMs: number) => command(atMs, "SET k1 t1 NX PX 1000", { serverMs });
   const delaysOf = (...events: ReturnType<typeof at>[]) => traceWarnings(runOf(events));
   expect(delaysOf(at(5, 5), at(200, 10))).toEqual([]);
-  expect(delaysOf(at(5, 5), at(3200, 10))).toEqual([expect.stringMatching(/ was read up to 3\.19\d? s late/)]);
-  const pause = { name: "redis-pause", target: "node:1" };
-  expect(delaysOf(at(5, 5), fault(10, "inject", pause), fault(3190, "heal", pause), at(3200, 10))).toEqual([]);
-  expect(delaysOf(at(5, 5), fault(10, "inject", pause), fault(2000, "heal", pause), at(3200, 10))).toHaveLength(1);
+  expect(delaysOf(at(5, 5), at(3200, 10))).toEqual([]);
   expect(delaysOf(at(5, 5), at(8200, 10))).toEqual([expect.stringMatching(/^For 1 of 2 commands in the trace of /)]);
 });
 
