@@ -11,7 +11,7 @@ import type { CallSchedule, TimedCycle } from "./time-calls.ts";
 const CALLS_PER_SECOND = 300;
 const WARM_UP_MS = 1_000;
 /** After the warm-up at full speed, V8 finishes compiling in the background, and optimizes the code that waits for timers. */
-const SETTLE_MS = 300;
+const SETTLE_MS = 2_000;
 /** The measurement runs in blocks until it has this many undisturbed samples, or reaches its time limit. */
 const WANTED_SAMPLES = 1_400;
 const BLOCK_MS = 1_250;
