@@ -102,7 +102,12 @@ export const QUEUES: readonly KnownQueue[] = [
     owns: /^graphile_worker\./,
     deliversAgain: /^graphile_worker\./,
   },
-  { name: "Dramatiq", owns: /(^|:)dramatiq(:|$)/, deliversAgain: /(^|:)dramatiq:/ },
+  {
+    name: "Dramatiq",
+    noJobs: /(^|:)dramatiq:__heartbeats__$/,
+    owns: /(^|:)dramatiq(:|$)/,
+    deliversAgain: /(^|:)dramatiq:/,
+  },
   { name: "pg-boss", owns: /^pgboss\./, deliversAgain: /^pgboss\./ },
   { name: "a queue with the usual names", open: /(^|:)(delayed|wip:[^:]+)$/, givenUp: /(^|:)failed(:[^:]+)?$/ },
 ];

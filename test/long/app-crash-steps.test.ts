@@ -47,7 +47,7 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
 
   test("does not fail on a repeat that only the fast clock shows", async ({ expect }) => {
     const { result, why } = await killAtEachStep(sent, "SWEEP_MS=400000");
-    expect([result.status, why]).toEqual(["unknown", expect.stringContaining("only on a fast clock")]);
+    expect([result.status, why]).toEqual(["unknown", expect.stringContaining("fast clock was inconclusive")]);
   });
 
   test.for([
@@ -110,6 +110,29 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
     const { result, exitCode, why } = await killAtEachStep(atLeastOnce, "WAY=file");
     expect(exitCode, why).toBe(0);
     expect(result.leftOut.join()).toContain("state outside Redis and PostgreSQL");
+  });
+});
+
+onLinux("a worker that takes several jobs", { timeout: 1_800_000 }, () => {
+  const file = fixture("crash-batch.mjs");
+  const work = [...atLeastOnce, "--workers", "1", "--start", `node ${file} {id}`, "--only-faults", "worker-kill"];
+
+  test("passes if it acknowledges them late, and a slow sweeper returns them", async ({ expect }) => {
+    const { result, why } = await runApp([...work, "--env", "SWEEP_MS=60000"], ["node", file]);
+    expect(result.crashSteps.otherCrashes, why).toMatchObject([{ kind: "several jobs", outcome: "safe" }]);
+  });
+
+  test("does not lose a job by printing into another job's line", async ({ expect }) => {
+    const { result, why } = await runApp([...work, "--env", "MIXES=1"], ["node", file]);
+    expect(result.status, why).toBe("passed");
+    expect(result.leftOut.join()).toContain("concurrent jobs printed into the same line");
+  });
+
+  test("is unknown if its library still holds a job, and another process may sweep", async ({ expect }) => {
+    const idler = `node -e "require('net').connect(new URL(process.env.REDIS_URL).port, '127.0.0.1')"`;
+    const program = ["sh", "-c", `${idler} & exec node ${file}`];
+    const { result, why } = await runApp([...work, "--env", "SWEEP_MS=86400000"], program);
+    expect([result.status, why]).toEqual(["unknown", expect.stringContaining("fast clock was inconclusive")]);
   });
 });
 

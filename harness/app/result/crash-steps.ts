@@ -74,7 +74,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
     if (!open)
       return weighEvidence({ name }, { claim: "app: crash steps", evidence: { "crash points": steps.length } });
     const message = !fixedClockReason
-      ? `After a kill that followed ${open.after}, the job returned only on a fast clock, and was then repeated or left unfinished. The fast clock may have caused that. To wait for the job in real time, set --recover-within 15m.`
+      ? `After a kill that followed ${open.after}, the job was still stored at the end of the wait, and a run on a fast clock was inconclusive. To wait longer in real time, set --recover-within 15m.`
       : `After a kill that followed ${open.after}, the job was still stored, and may be redelivered later. Holdfast could not advance the clocks to check, because ${fixedClockReason}. Set a deadline with --recover-within.`;
     return { name, state: "not tested", message };
   });

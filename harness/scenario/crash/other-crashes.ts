@@ -12,8 +12,13 @@ import { type JobEffect, listChangedData, type Snapshot } from "./snapshot.ts";
 import { createCommandStepper } from "./stepper.ts";
 import { listCrashLeftovers } from "./stored-job.ts";
 
-/** The states that a crash left, with the run that they are compared with, or the reason why the crash could not be staged. */
-export type StagedCrash = { recording: JobRecording; states: CrashState[] } | { obstacle: string };
+/** Why a crash could not be tested. */
+export interface Obstacle {
+  obstacle: string;
+}
+
+/** The states that a crash left, with the run that they are compared with. */
+type StagedCrash = { recording: JobRecording; states: CrashState[] } | Obstacle;
 
 /** How long a parent gets to notice that its child has died. Celery alone waits 10 s for a lost worker's result. */
 const PARENT_REACTION_MS = 30_000;
@@ -111,6 +116,7 @@ export async function holdSeveralJobs(job: TimedJob, claim: CrashState | undefin
   const dequeue = findDequeue(recording);
   if (deployment.options.plan.work.from === "command") return { obstacle: "--start has no {id}" };
   if (!claim || !dequeue) return { obstacle: "no step reserves the job for redelivery" };
+  testbed.watchForMixedOutput();
   // The producer runs on the real clock.
   await testbed.restartAt(Date.now(), { snapshot: recording.queued, isPaused: true });
   await Promise.all(CRASH_IDS.batch.map((id) => addJob(deployment, id)));
@@ -139,16 +145,16 @@ export async function holdSeveralJobs(job: TimedJob, claim: CrashState | undefin
     if (taken > held) [held, states[0]] = [taken, { ...step, command: `taking ${taken} jobs` }];
     if (effects.length === effectsPerJob) states[1] = { ...step, command: `finishing 1 of ${held} jobs` };
   }
-  if (held < 2) return { obstacle: "the worker took one job at a time" };
+  if (held < 2) return { obstacle: "the worker was not seen to hold more than one" };
   deployment.traffic.gate.open();
   const batch = {
     ...job,
     recording: { ...recording, states: [...recording.states, ...CRASH_IDS.batch.flatMap(() => recording.states)] },
   };
   const isDone = ({ effects }: Snapshot) => effects.length >= allEffects;
-  const run = await runWorkers(batch, { idleLimitMs: job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone });
-  // Only the search for repeats needs to know what the acknowledgements leave behind.
-  const { snapshot: finished } = deployment.options.plan.guarantee === "at-least-once" ? run : await runWorkers(batch);
+  await runWorkers(batch, { idleLimitMs: job.idleLimitMs + DEQUEUE_TIMEOUT_MS, isDone });
+  // Until the acknowledgements, finished jobs look like those that a crashed worker held.
+  const { snapshot: finished } = await runWorkers(batch);
   if (finished.effects.length !== allEffects) return { obstacle: "the jobs did not each have their own effect" };
   return { recording: { ...batch.recording, queued, finished }, states };
 }

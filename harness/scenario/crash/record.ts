@@ -110,10 +110,12 @@ export async function recordJob(testbed: CrashTestbed): Promise<JobRecording> {
 function formatStepLabel(command: string | undefined, changed: readonly string[]): string {
   const verb = command ? /\b(EVAL|COMMIT|WITH|SELECT)\b/i.exec(command)?.[0] : "command";
   if (verb === undefined) return command!;
-  return `${verb} (${changed
+  const telling = changed.filter((place) => !hasRole("noJobs", place));
+  const places = telling.length > 0 ? telling : changed;
+  return `${verb} (${places
     .slice(0, 2)
     .map((place) => cut(place, 24))
-    .join(", ")}${changed.length > 2 ? ", ..." : ""})`;
+    .join(", ")}${places.length > 2 ? ", ..." : ""})`;
 }
 
 /** Numbers the job's steps that have the same label in the report, as happens when two Lua scripts change the same keys. */

@@ -27,7 +27,7 @@ export interface Recovery extends Aftermath {
   periods: PlayedPeriod[];
   /** How long new workers ran in the wait for a sweeper, by their own clock. */
   waitedMs?: number;
-  /** True if the workers picked the job up on the fast clock, but not within the real wait. */
+  /** True if the job did not return within the real wait, although the fast clock or its queue library suggests that it will. */
   isUnconfirmed?: boolean;
   /** An upper bound on the time from the crash until a new worker finished the job. Absent if none did. */
   backAfterMs?: number | undefined;
@@ -130,15 +130,15 @@ export class CrashRecovery {
       return run;
     };
 
+    const isOverdue = (before: Snapshot, now: Snapshot) =>
+      !wasComplete && !this.isPickedUp(state, before, now) && isHeldByRedeliveringLibrary(this.recording, crash, now);
     /** Resolves with false if the fast clock proved nothing, so that the real wait is needed. */
     const waitOnFastClock = async () => {
       const [before, fromMs] = [recovery.snapshots.at(-1)!, elapsedMs()];
       const waitMs = Math.max(FAST_WAIT_MS, plan.recoverWithinMs ?? 0) * (earlier ? 2 : 1);
       onSweeperWait("waiting on a fast clock for the job to be redelivered");
-      const isOverdue = (now: Snapshot) =>
-        !wasComplete && !this.isPickedUp(state, before, now) && isHeldByRedeliveringLibrary(this.recording, crash, now);
       let run = await this.fastClock.run(waitMs, isResolved);
-      for (let waits = 1; waits < MAX_FAST_WAITS && isOverdue(run.snapshot); waits++)
+      for (let waits = 1; waits < MAX_FAST_WAITS && isOverdue(before, run.snapshot); waits++)
         run = await this.fastClock.run(waitMs, isResolved);
       if (this.isPickedUp(state, before, run.snapshot)) {
         notePeriod({ fromMs, untilMs: elapsedMs(), isFast: true }, run.snapshot);
@@ -162,7 +162,10 @@ export class CrashRecovery {
       if (testbed.fixedClockReason && plan.recoverWithinMs !== undefined) noteDeadline();
       this.noteSweeper(isResolved(run.snapshot) ? run.elapsedMs : 0);
       if (!isSettled()) await play({ fromMs: elapsedMs() + RETRY_JUMP_MS, untilMs: 0 });
-      if (fastAttempt) recovery.isUnconfirmed = !this.isPickedUp(state, before, recovery.snapshots.at(-1)!);
+      const end = recovery.snapshots.at(-1)!;
+      recovery.isUnconfirmed = fastAttempt
+        ? !this.isPickedUp(state, before, end)
+        : plan.recoverWithinMs === undefined && isOverdue(before, end);
     };
 
     for (const period of this.planPeriods(state, earlier)) if (!isSettled()) await play(period);

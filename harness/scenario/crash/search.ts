@@ -8,11 +8,11 @@ import { rerunJob } from "./controls.ts";
 import { CrashPointTester } from "./crash-point.ts";
 import { removeHeartbeats } from "./heartbeats.ts";
 import { RecoveryChecker } from "./judge.ts";
-import { holdSeveralJobs, killJobChild, type StagedCrash } from "./other-crashes.ts";
+import { holdSeveralJobs, killJobChild, type Obstacle } from "./other-crashes.ts";
 import { type CrashState, numberRepeatedCommands, recordJob } from "./record.ts";
 import type { TimedJob } from "./run-workers.ts";
 import { hasOwnData, isLossCausedByQueueLibrary } from "./stored-job.ts";
-import type { CrashTestbed } from "./testbed.ts";
+import { type CrashTestbed, MixedOutputError } from "./testbed.ts";
 
 type ShowActivity = (activity: string) => void;
 
@@ -42,16 +42,18 @@ export async function killAtEachStep(
   const leftOut = sampledCommands.map((command) => `worker-kill after later repetitions of ${command}`);
   const otherCrashes: OtherCrash[] = [];
   const hasPassed = !steps.some((step) => isCrashFailure(step) || step.outcome === "unknown");
-  for (const { kind, name, stage } of OTHER_CRASHES) {
+  async function testOtherCrash({ name, stage }: (typeof OTHER_CRASHES)[number]): Promise<CrashStep[] | Obstacle> {
+    if (!hasPassed) return { obstacle: "a simpler crash did not pass" };
     show(`a crash ${name}`);
-    const staged = hasPassed
-      ? await stage(job, tester.controls.claim).catch(toObstacle)
-      : { obstacle: "a simpler crash did not pass" };
-    if ("obstacle" in staged) leftOut.push(`worker-kill ${name} (${staged.obstacle})`);
-    else {
-      const own = new CrashPointTester({ ...job, recording: staged.recording }, judge.forEffectsOf(staged.recording));
-      for (const step of await testUntilFailure(own, staged.states, show)) otherCrashes.push({ ...step, kind });
-    }
+    const staged = await stage(job, tester.controls.claim);
+    if ("obstacle" in staged) return staged;
+    const own = new CrashPointTester({ ...job, recording: staged.recording }, judge.forEffectsOf(staged.recording));
+    return await testUntilFailure(own, staged.states, show);
+  }
+  for (const crash of OTHER_CRASHES) {
+    const result = await testOtherCrash(crash).catch(toObstacle);
+    if ("obstacle" in result) leftOut.push(`worker-kill ${crash.name} (${result.obstacle})`);
+    else otherCrashes.push(...result.map((step) => ({ ...step, kind: crash.kind })));
   }
   const { fixedClockReason } = testbed;
   return {
@@ -67,8 +69,10 @@ export async function killAtEachStep(
   };
 }
 
-/** A producer that cannot add further jobs must not discard the results for one job. */
-function toObstacle(error: unknown): StagedCrash {
+/** Trouble with further jobs must not discard the results for one job. */
+function toObstacle(error: unknown): Obstacle {
+  if (error instanceof MixedOutputError)
+    return { obstacle: "concurrent jobs printed into the same line, which a logger would prevent" };
   if (error instanceof HarnessError && error.code === "START_FAILED")
     return { obstacle: "--start failed for a further job" };
   throw error;

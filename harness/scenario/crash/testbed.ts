@@ -31,6 +31,9 @@ interface RestartOptions {
   isPaused?: boolean;
 }
 
+/** Thrown if the workers' output no longer tells which jobs were done. */
+export class MixedOutputError extends Error {}
+
 export class CrashTestbed {
   readonly deployment: Deployment;
   /** The reason why this program's clock cannot be faked, for the report. Undefined if it can. */
@@ -41,6 +44,7 @@ export class CrashTestbed {
   private initialEffectLines: { text: string }[] = [];
   private initialKeys: Tables = {};
   private keptEffects: JobEffect[] = [];
+  private usualKeywordsPerLine = Number.POSITIVE_INFINITY;
   private checkpoint!: Checkpoint;
 
   constructor(deployment: Deployment, database: Database | undefined) {
@@ -81,8 +85,15 @@ export class CrashTestbed {
     return listLines(effects.command, { supervisor, cwd, env: await this.deployment.makeTestEnvironment() });
   }
 
+  /** Takes the output so far, which is that of a single job, as the control for the output of concurrent jobs. */
+  watchForMixedOutput(): void {
+    this.usualKeywordsPerLine = Math.max(1, this.deployment.effects.maxKeywordsPerLine);
+  }
+
+  /** @throws MixedOutputError after `watchForMixedOutput` */
   async takeSnapshot(): Promise<Snapshot> {
     const { data } = this.deployment;
+    if (this.deployment.effects.maxKeywordsPerLine > this.usualKeywordsPerLine) throw new MixedOutputError();
     // Read the job's side effects before the data, so that the snapshot never has a side effect without the writes that preceded it.
     const effects = await this.listEffects();
     const keys = await listKeyCopies(data.redis);

@@ -10,12 +10,16 @@ const SIDE_EFFECTS_REPORT_LABEL = "its effect";
 export class JobSideEffectLog {
   /** When the job's latest side effect was observed, in ms since the test run began. */
   lastMs = 0;
+  /** The most times that one output line had the first word of the `--effect` pattern. It rises if threads print into the same line. */
+  maxKeywordsPerLine = 0;
+  private keyword: string | undefined;
   private seen: { identity: string; key?: string | undefined }[] = [];
   private watch: EffectObserver | undefined;
 
   /** Starts observing the job's side effects. Those that are read from the data need no observer, because the data is compared anyway. */
   async start({ effects, workers }: AppPlan, members: readonly ServiceProcess[], traffic: TrafficProxy): Promise<void> {
     if (effects === undefined || isReadFromData(effects)) return;
+    if (effects.in === "output") this.keyword = /(?<!\\)\p{L}{2,}/u.exec(effects.pattern)?.[0];
     this.watch = await watchEffects(effects, {
       workers,
       onEffect: (effect, worker) => {
@@ -33,6 +37,7 @@ export class JobSideEffectLog {
   }
 
   readLine(worker: number, line: string): void {
+    if (this.keyword) this.maxKeywordsPerLine = Math.max(this.maxKeywordsPerLine, line.split(this.keyword).length - 1);
     this.watch?.read(worker, line);
   }
 
