@@ -1,7 +1,10 @@
 // The fault `redeliver`: a job comes twice, or before the request that has added it has ended.
+
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { drawRecipe } from "../fixtures/generated-workers/recipes.ts";
+import { redeliverToWorker } from "../soak/generated-workers.ts";
 import { startHarness } from "../support/run-harness.ts";
 import { project } from "../support/simulations/project.ts";
 
@@ -238,4 +241,13 @@ describe("the job of a request", () => {
     expect(counterexample?.message ?? said).toMatch(/^When its job ran before the request had finished, order /);
     expect((await run("STYLE=claim", flags)).exitCode).toBe(0);
   });
+});
+
+test.concurrent.for([
+  ["ship", "passed"],
+  ["refund", "failed"],
+])("a queue that claims a job by raising its score delivers it twice: %s", async ([write, status], { expect }) => {
+  const work = { queue: "sorted set", store: "redis", steps: [[write], ["receipt"]], guarantee: "exactly-once" };
+  const { result } = await redeliverToWorker({ ...drawRecipe(1, 1), ...work });
+  expect(result.status, result.statusReason).toBe(status);
 });

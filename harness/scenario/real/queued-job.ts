@@ -21,7 +21,7 @@ export interface Snapshot {
   rows: ReadonlySet<string>;
 }
 
-/** A Lua script that returns each key's size, to detect a dequeue. Reading does not shrink a stream, so each caught-up consumer group subtracts one. */
+/** A Lua script that returns a `KeySize` for each key, to detect a dequeue. Reading does not shrink a stream, so each caught-up consumer group subtracts one. */
 const KEY_SIZE_LUA = `local lengths = { list = "LLEN", set = "SCARD", zset = "ZCARD", hash = "HLEN", stream = "XLEN", string = "EXISTS" }
 local function field(pairs, name) for at = 1, #pairs, 2 do if pairs[at] == name then return pairs[at + 1] end end end
 local sizes = {}
@@ -36,9 +36,16 @@ for at = 1, #ARGV, 2 do
       if field(group, "last-delivered-id") == last then size = size - 1 end
     end
   end
-  sizes[#sizes + 1] = size
+  local function score(rank) return kind == "zset" and redis.call("ZRANGE", key, rank, rank, "WITHSCORES")[2] or "0" end
+  sizes[#sizes + 1] = { size, score(0), score(-1) }
 end
 return sizes`;
+
+type KeySize = [size: number, lowestScore: string, highestScore: string];
+
+/** A queue with a visibility timeout keeps a claimed job in its sorted set, with a later score. A heartbeat moves only its own member. */
+const isDequeued = ([sizeBefore, , highestBefore]: KeySize, [size, lowest]: KeySize): boolean =>
+  size < sizeBefore || Number(lowest) > Number(highestBefore);
 
 const toRowKey = ({ table, text }: JournalRow): string => `${table} ${text}`;
 
@@ -121,17 +128,22 @@ export class QueuedJob {
     return this.tables.map(({ name }) => name).filter((name) => targets.includes(name.split(".").at(-1)));
   }
 
-  /** Returns a function that detects a dequeue, by listing the job's Redis keys that shrank and tables that were touched. Expiring keys are ignored. */
+  /** Returns a function that detects a dequeue, by listing the job's Redis keys that gave it out and tables that were touched. Expiring keys are ignored. */
   async trackRemoval(): Promise<() => Promise<string[]>> {
     const lasting = this.keys.filter(({ ttlMs }) => ttlMs < 0);
     const measure = async () =>
-      (await this.data.redis.call("EVAL", KEY_SIZE_LUA, 0, ...lasting.flatMap(({ db, key }) => [db, key]))) as number[];
+      (await this.data.redis.call(
+        "EVAL",
+        KEY_SIZE_LUA,
+        0,
+        ...lasting.flatMap(({ db, key }) => [db, key]),
+      )) as KeySize[];
     const sizes = await measure();
     const watches = await Promise.all(this.tables.map(({ database, rows }) => database.watchRows(rows)));
     return async () => {
       const [now, areTouched] = await Promise.all([measure(), Promise.all(watches.map((isTouched) => isTouched()))]);
-      const shrunk = lasting.filter((_, index) => now[index]! < sizes[index]!);
-      return [...shrunk, ...this.tables.filter((_, index) => areTouched[index])].map(({ name }) => name);
+      const dequeued = lasting.filter((_, index) => isDequeued(sizes[index]!, now[index]!));
+      return [...dequeued, ...this.tables.filter((_, index) => areTouched[index])].map(({ name }) => name);
     };
   }
 
