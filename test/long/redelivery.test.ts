@@ -251,3 +251,9 @@ test.concurrent.for([
   const { result } = await redeliverToWorker({ ...drawRecipe(1, 1), ...work });
   expect(result.status, result.statusReason).toBe(status);
 });
+
+test.concurrent("a job without any check passes under at-least-once, with one limit", async ({ expect }) => {
+  const work = { queue: "stream", store: "redis", steps: [["refund"]], checksReceipt: false };
+  const { result } = await redeliverToWorker({ ...drawRecipe(1, 1), ...work, guarantee: "at-least-once" });
+  expect([result.status, result.limits.length], result.statusReason).toEqual(["passed", 1]);
+});

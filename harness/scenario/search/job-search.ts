@@ -74,7 +74,9 @@ export class JobRedeliveryTester {
     const [target, sort] = [formatActionNames(task), classifyRedelivery(task)];
     const harms = this.harms.get(target);
     if (this.coverage.untestedJobs.has(target)) return true;
-    return sort === "plain" ? harms?.get(sort) !== undefined : Boolean(harms?.has("plain") || harms?.has(sort));
+    if (sort !== "plain") return Boolean(harms?.has("plain") || harms?.has(sort));
+    // Even with a tolerated failure, a pass needs a delivery while the job is running.
+    return harms?.get(sort) !== undefined && this.coverage.listTried(IDEMPOTENT)[target] === true;
   }
 
   /** After a job has survived delivery to two workers, returns further test cases in which the first worker is killed. */
@@ -92,11 +94,13 @@ export class JobRedeliveryTester {
     const excuse = findToleratedFailure(task.profiler, task, ruling, this.namedFaults);
     const [harm] = message.split("\n", 1);
     const harms = this.harms.get(formatActionNames(task)) ?? new Map<string, string | undefined>();
+    const isListed = harms.get(classifyRedelivery(task)) !== undefined;
     this.harms.set(
       formatActionNames(task),
       harms.set(classifyRedelivery(task), excuse && `It breaks ${excuse.condition}: ${harm}`),
     );
     if (!excuse) return false;
+    if (isListed) return true;
     this.tally.noteLimit({
       property: IDEMPOTENT,
       message: `"${IDEMPOTENT}" breaks ${excuse.condition}: ${harm} ${excuse.advice}`.trim(),
