@@ -51,9 +51,15 @@ const REASONS = {
   bookkeeping: "also differs after a crash before any work",
 };
 
-/** Whether the new workers sent all the writes of one of the job's steps. */
-export const hasResent = (aftermath: Aftermath, { writeKinds = [] }: CrashState): boolean =>
-  writeKinds.length > 0 && writeKinds.every((kind) => aftermath.writeKinds.includes(kind));
+/**
+ * Whether the new workers sent all the writes of one of the job's steps.
+ * @param table narrows that to the writes that name it, because the others may rightly change nothing the second time
+ */
+export function hasResent(aftermath: Aftermath, { writeKinds = [] }: CrashState, table = ""): boolean {
+  const named = writeKinds.filter((kind) => kind.includes(table));
+  const needed = named.length > 0 ? named : writeKinds;
+  return needed.length > 0 && needed.every((kind) => aftermath.writeKinds.includes(kind));
+}
 
 export class RecoveryChecker {
   private readonly recording: JobRecording;
@@ -150,7 +156,7 @@ export class RecoveryChecker {
         !this.isSame(name, one, finished) && this.aged.some((control) => this.isSame(name, one, control));
       const judged = newestFirst.find((one) => !isAged(one)) ?? end;
       if (this.isSame(name, judged, finished)) continue;
-      const isRepeat = !isAged(judged) && this.isRepeat(name, judged, crash.snapshot, aftermath);
+      const isRepeat = !isAged(judged) && this.isRepeat(name, field, judged, crash.snapshot, aftermath);
       // The job may have finished just before housekeeping ran. Only a field that looks untouched shows no sign of that.
       if (!isRepeat && isAged(end) && this.readChange(name, end).size > 0) continue;
       mismatch[isRepeat ? "repeated" : "missing"].push(this.describe(name, field, judged));
@@ -188,7 +194,7 @@ export class RecoveryChecker {
     };
   }
 
-  private isRepeat(name: string, now: Snapshot, crash: Snapshot, aftermath: Aftermath): boolean {
+  private isRepeat(name: string, { table }: Field, now: Snapshot, crash: Snapshot, aftermath: Aftermath): boolean {
     const { states, finished } = this.recording;
     const [seen, expected] = [this.readChange(name, now), this.readChange(name, finished)];
     if (!states.some(({ snapshot }) => this.isSame(name, now, snapshot))) return exceeds(seen, expected);
@@ -200,7 +206,9 @@ export class RecoveryChecker {
     const isSurplusEarly =
       isSameChange(surplus, early) || (sumValues(early) !== 0 && sumValues(surplus) === sumValues(early));
     const isAdditive = countValues(surplus) !== 0 || !Number.isNaN(sumValues(surplus));
-    return isSurplusEarly && isAdditive && writes.every((state) => !state.isBackground && hasResent(aftermath, state));
+    return (
+      isSurplusEarly && isAdditive && writes.every((state) => !state.isBackground && hasResent(aftermath, state, table))
+    );
   }
 
   private describe(name: string, { table, place }: Field, now: Snapshot): Difference {

@@ -90,6 +90,14 @@ test("a hold that the retry took and released again is a repeat", () => {
   expect(describe(1, { snapshots, writeKinds: ["write 1"] })).toMatch(/^missing/);
 });
 
+test("a hold is also a repeat if its transaction's other write changes nothing the second time", () => {
+  const { describe, steps } = recordSteps([0, 10, 0].map((held) => order({ held })));
+  steps[1].writeKinds = ["INSERT INTO receipts", "UPDATE orders"];
+  const snapshots = [order({ held: 10 })];
+  expect(describe(1, { snapshots, writeKinds: ["UPDATE orders", "write 2"] })).toMatch(/^repeated/);
+  expect(describe(1, { snapshots, writeKinds: ["INSERT INTO receipts", "write 2"] })).toMatch(/^missing/);
+});
+
 test("the claim's control run excuses only its own columns, and lists them", () => {
   const row = (attempts, refunded) => order({ attempts, refunded });
   const { judge, steps, describe } = recordSteps([row(0, 0), row(1, 0), row(1, 10)]);
