@@ -29,12 +29,15 @@ export async function withinWait<Value>(
 /** The longest delay that Node's timers support. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
+/** The delay for a timer, from the time that is left. Node would round it down, and newer versions print a warning if it is negative. */
+export const toDelayMs = (leftMs: number): number => Math.max(0, Math.ceil(leftMs));
+
 /** The result, if it comes within `limitMs`. Otherwise `late` decides: it throws, or returns another result. */
 export async function withinTime<Value>(limitMs: number, result: Promise<Value>, late: () => Value): Promise<Value> {
   if (limitMs > MAX_TIMER_MS) return await result;
   let timer: NodeJS.Timeout | undefined;
   const over = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, limitMs);
+    timer = setTimeout(resolve, toDelayMs(limitMs));
   });
   return await Promise.race([result, over.then(late)]).finally(() => clearTimeout(timer));
 }
@@ -55,8 +58,7 @@ export function sleepUnlessAborted(ms: number, signal: AbortSignal): Promise<voi
       signal.removeEventListener("abort", done);
       resolve();
     };
-    // The timer would round down and fire too early.
-    const timer = setTimeout(done, Math.ceil(ms));
+    const timer = setTimeout(done, toDelayMs(ms));
     signal.addEventListener("abort", done, { once: true });
   });
 }

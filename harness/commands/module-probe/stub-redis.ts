@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
+import { toDelayMs } from "../../core/waiting.ts";
 import type { RedisModel } from "../../simulation/redis/model.ts";
 
 /** A command for the probe's key in the JSON of a REST API, such as that of Upstash. */
@@ -29,7 +30,7 @@ async function createModel(): Promise<RedisModel> {
   return new RedisModel({
     nowMs: Date.now,
     schedule(atMs, run) {
-      const timer = setTimeout(run, atMs - Date.now());
+      const timer = setTimeout(run, toDelayMs(atMs - Date.now()));
       return () => clearTimeout(timer);
     },
   });

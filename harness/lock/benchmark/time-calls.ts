@@ -3,7 +3,7 @@
 import { closeSync, openSync, readSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { tryOr } from "../../core/try-or.ts";
-import { withinTime } from "../../core/waiting.ts";
+import { toDelayMs, withinTime } from "../../core/waiting.ts";
 import { sum } from "../../statistics/sums.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
@@ -59,7 +59,7 @@ export async function timeCalls(worker: Caller, schedule: CallSchedule): Promise
       if (cycle.dueNs >= endNs) return;
       cycles.push(cycle);
       // Node's timers can fire up to 1 ms early.
-      while (journal.now() < cycle.dueNs) await sleep(Math.ceil((cycle.dueNs - journal.now()) / 1e6));
+      while (journal.now() < cycle.dueNs) await sleep(toDelayMs((cycle.dueNs - journal.now()) / 1e6));
       const usedNs = cpu?.readNs() ?? 0;
       await timeCycle(worker, lockName(`b${startNs}-${assignment.worker}-${index}`), cycle, index % 2 === 0);
       if (cpu) cycle.cpuNs = cpu.readNs() - usedNs;

@@ -1,6 +1,8 @@
 // The worker's side of the throughput benchmark.
+
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Lock } from "../../contracts/lock-adapter.ts";
+import { toDelayMs } from "../../core/waiting.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
 import { execute } from "../worker/execution.ts";
 
@@ -45,7 +47,7 @@ export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: 
   });
   const [loopBefore, cpuBefore] = [performance.eventLoopUtilization(), process.cpuUsage()];
   // An extra half slice lets the jobs of the last slice finish.
-  await sleep((schedule.startNs + (2 * schedule.pairs + 0.5) * schedule.sliceNs - now()) / 1e6);
+  await sleep(toDelayMs((schedule.startNs + (2 * schedule.pairs + 0.5) * schedule.sliceNs - now()) / 1e6));
   const { user, system } = process.cpuUsage(cpuBefore);
   return { spans, busyShare: performance.eventLoopUtilization(loopBefore).utilization, cpuMs: (user + system) / 1_000 };
 }

@@ -1,5 +1,5 @@
-import { describe, expect, test } from "vitest";
-import { LATE, sleepUnlessAborted, unlessAborted, withinWait } from "../../../../harness/core/waiting.ts";
+import { describe, expect, test, vi } from "vitest";
+import { LATE, sleepUnlessAborted, unlessAborted, withinTime, withinWait } from "../../../../harness/core/waiting.ts";
 
 describe("a module or a lock that does not come back", () => {
   const never = new Promise<string>(() => {});
@@ -48,4 +48,12 @@ test("a sleep ends early when aborted, without an error", async () => {
   controller.abort();
   await sleeping;
   await sleepUnlessAborted(2 ** 30, controller.signal);
+});
+
+test("a deadline in the past sets no negative timer, about which Node would warn", async ({ onTestFinished }) => {
+  const timers = vi.spyOn(globalThis, "setTimeout");
+  onTestFinished(() => timers.mockRestore());
+  const waits = [sleepUnlessAborted(-6, new AbortController().signal), withinTime(-6, new Promise(() => {}), () => {})];
+  expect(timers.mock.calls.map(([, delayMs]) => delayMs)).toEqual([0, 0]);
+  await Promise.all(waits);
 });
