@@ -196,16 +196,14 @@ describe("the result", () => {
     ]);
   });
   rule(
-    "warns of a trace that was read over 250 ms late, and of unknown times after 5 s",
+    "warns of unknown times if the trace was read over 5 s late",
     ([lateMs, real = true]) =>
       traceWarnings(
         runWith([sent(1, 100.5 + lateMs, "GET k1", { serverMs: 100.5 }), sent(1, 9_000, "GET k1")], { real }),
       ),
-    [[250], []],
-    [[251], [has("up to 251 ms late")]],
-    [[5_000], [has("up to 5 s late")]],
+    [[5_000], []],
     [[5_001], [has("For 1 of 2 commands")]],
-    [[251, false], []],
+    [[5_001, false], []],
   );
 });
 
