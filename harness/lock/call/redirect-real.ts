@@ -83,12 +83,14 @@ function isOwnAddress(args: readonly unknown[], { to, given, isAdapter, sharesPr
 }
 
 function watchFirstUse(socket: net.Socket, onUse: () => void): void {
+  // `batchWrites` may have replaced the socket's `write` already.
+  const { write } = socket;
   socket.write = (...args: unknown[]) => {
     if (usesKeys(String(args[0]))) {
-      Reflect.deleteProperty(socket, "write");
+      socket.write = write;
       onUse();
     }
-    return Reflect.apply(net.Socket.prototype.write, socket, args);
+    return Reflect.apply(write, socket, args);
   };
 }
 

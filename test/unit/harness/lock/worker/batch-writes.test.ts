@@ -1,5 +1,6 @@
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, expect } from "vitest";
+import { endRedirection, redirectLock } from "../../../../../harness/lock/call/redirect-real.ts";
 import { batchWrites } from "../../../../../harness/lock/worker/batch-writes.ts";
 import { startTestRedis, type TestRedis } from "../../../../fixtures/workloads/redis-server.ts";
 import { test } from "../../../../needs-redis.ts";
@@ -57,4 +58,17 @@ test("a batch of texts and bytes arrives whole, and in its order", async () => {
   const bytes = Buffer.from([0, 255, 128]);
   const answers = [client.set("c", "é😀"), client.set("d", bytes), client.get("c"), client.getBuffer("d")];
   expect(await Promise.all(answers)).toEqual(["OK", "OK", "é😀", bytes]);
+});
+
+test("a user's own client stays batched when it is redirected", async ({ onTestFinished }) => {
+  const uses = [];
+  const to = { host: "127.0.0.1", port: redis.port };
+  redirectLock({ to, given: [], isAdapter: false, sharesProcess: false, onUse: (host) => uses.push(host) });
+  onTestFinished(endRedirection);
+  const own = new Redis({ host: "cache.invalid" });
+  onTestFinished(() => own.disconnect());
+  await own.set("e", "1");
+  const answer = own.get("e");
+  expect(own.stream.writableCorked).toBe(1);
+  expect([await answer, uses]).toEqual(["1", ["cache.invalid"]]);
 });
