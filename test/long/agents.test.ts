@@ -203,7 +203,7 @@ test.each([
     "redis://:***@127.0.0.1:1, cannot be used: nothing listens there (connect ECONNREFUSED 127.0.0.1:1). Start it, or pass another server's URL ",
   ],
   [["converge", "--agents", "redis://127.0.0.1:1"], 64, "set it with --schedules"],
-  [["converge", "--agents", "redis://127.0.0.1:1", "--schedules", "9", "--time", "3s"], 64, "leave out --time"],
+  [["converge", "--agents", "redis://127.0.0.1:1", "--schedules", "9", "--time", "3s"], 64, "remove --time"],
   [["converge", "--shards", "3"], 64, "--shards requires --agents."],
   [["converge", "--agents", "redis://127.0.0.1:1", "--schedules", "9"], 69, "cannot be used"],
 ])("%j is refused", async (args, code, message) => {
