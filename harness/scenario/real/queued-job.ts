@@ -128,7 +128,7 @@ export class QueuedJob {
     return this.tables.map(({ name }) => name).filter((name) => targets.includes(name.split(".").at(-1)));
   }
 
-  /** Returns a function that detects a dequeue, by listing the job's Redis keys that gave it out and tables that were touched. Expiring keys are ignored. */
+  /** Returns a function that detects a dequeue, by listing the Redis keys from which the job was taken, and the tables that were touched. Expiring keys are ignored. */
   async trackRemoval(): Promise<() => Promise<string[]>> {
     const lasting = this.keys.filter(({ ttlMs }) => ttlMs < 0);
     const measure = async () =>
