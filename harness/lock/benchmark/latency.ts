@@ -3,6 +3,8 @@ import { driveFaults } from "../../faults/driver.ts";
 import type { SystemUnderTest } from "../../faults/fault.ts";
 import type { Latency, LatencyBenchmark } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
+import { quantileInterval95 } from "../../statistics/intervals.ts";
+import { sorted } from "../../statistics/quantiles.ts";
 import type { BenchmarkPhase } from "./phase.ts";
 import { selectUndisturbed, startStallMeter } from "./stalls.ts";
 import type { CallSchedule, TimedCycle } from "./time-calls.ts";
@@ -14,6 +16,8 @@ const WARM_UP_MS = 1_000;
 const SETTLE_MS = 2_000;
 /** The measurement runs in blocks until it has this many undisturbed samples, or reaches its time limit. */
 const WANTED_SAMPLES = 1_400;
+/** The measurement also continues while the ends of the p99's 95% interval differ by more than this factor. */
+const MAX_P99_SPREAD = 1.45;
 const BLOCK_MS = 1_250;
 const MAX_MEASURE_MS = 12_500;
 /** Even a short run gets the samples that a p99 needs. */
@@ -104,15 +108,22 @@ async function collectSamples(
     all.push(...cycles);
     undisturbed.push(...selectUndisturbed(cycles, meter.stalls));
     measuredMs += BLOCK_MS;
-  } while (needsMoreSamples(undisturbed.length, measuredMs, scale));
+  } while (needsMoreSamples(undisturbed, measuredMs, scale));
   return summariseCycles(all, measuredMs, undisturbed);
 }
 
 /** The measurement gives up early if its time limit would not be enough at the rate so far. */
-export function needsMoreSamples(undisturbed: number, measuredMs: number, scale: number): boolean {
+export function needsMoreSamples(undisturbed: readonly TimedCycle[], measuredMs: number, scale: number): boolean {
+  const count = undisturbed.length;
   const wanted = Math.max(P99_SAMPLES, WANTED_SAMPLES * scale);
-  if (undisturbed >= wanted || measuredMs >= MAX_MEASURE_MS) return false;
-  return measuredMs < (1_000 * wanted) / CALLS_PER_SECOND || (undisturbed * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
+  if (count >= wanted) return measuredMs < MAX_MEASURE_MS * scale && isP99Uncertain(undisturbed);
+  if (measuredMs >= MAX_MEASURE_MS) return false;
+  return measuredMs < (1_000 * wanted) / CALLS_PER_SECOND || (count * MAX_MEASURE_MS) / measuredMs >= P99_SAMPLES;
+}
+
+function isP99Uncertain(cycles: readonly TimedCycle[]): boolean {
+  const interval = quantileInterval95(sorted(cycles.flatMap(({ acquireNs }) => acquireNs ?? [])), 0.99);
+  return interval !== undefined && interval[1] > MAX_P99_SPREAD * interval[0];
 }
 
 /** The network delays that last for the whole round, without their end. */

@@ -11,6 +11,8 @@ const cycleAt = (atMs, tookMs = 1, cpuMs = 0.5) => ({
   ...(cpuMs !== null && { cpuNs: cpuMs * 1e6 }),
 });
 const usual = Array.from({ length: 1_200 }, (_, index) => cycleAt(3 * index));
+const withTail = (length, every = 1, tailMs = 1) =>
+  Array.from({ length }, (_, index) => cycleAt(3 * index, index % every === 0 ? tailMs : 1));
 const stallAt = (atMs, forMs = 4) => ({ startNs: atMs * 1e6, endNs: (atMs + forMs) * 1e6 });
 
 test.each([
@@ -33,8 +35,22 @@ test.each([
   [70, 5_000, false],
   [1_100, 12_500, false],
 ])("with %d undisturbed samples after %d ms, the measurement continues: %s", (samples, ms, expected) => {
-  expect(needsMoreSamples(samples, ms, 1)).toBe(expected);
+  expect(needsMoreSamples(withTail(samples), ms, 1)).toBe(expected);
 });
+
+test.each([
+  { every: 100, tailMs: 5.5, ms: 5_000, scale: 1, continues: true },
+  { every: 100, tailMs: 1.045, ms: 5_000, scale: 1, continues: false },
+  { every: 10, tailMs: 5.5, ms: 5_000, scale: 1, continues: false },
+  { every: 1_000, tailMs: 5.5, ms: 5_000, scale: 1, continues: false },
+  { every: 100, tailMs: 5.5, ms: 12_500, scale: 1, continues: false },
+  { every: 100, tailMs: 5.5, ms: 5_000, scale: 1 / 3, continues: false },
+])(
+  "if one call in $every takes $tailMs ms, the measurement continues after $ms ms at scale $scale: $continues",
+  ({ every, tailMs, ms, scale, continues }) => {
+    expect(needsMoreSamples(withTail(1_500, every, tailMs), ms, scale)).toBe(continues);
+  },
+);
 
 test.each([
   [1_100, true, 1_100],
