@@ -1,4 +1,4 @@
-import { mean, quantile } from "./quantiles.ts";
+import { mean } from "./quantiles.ts";
 import { sum } from "./sums.ts";
 
 /** The lower and the upper end, both from 0 to 1. */
@@ -39,16 +39,6 @@ export function ratioMargin95(numerators: readonly number[], denominators: reado
 
 /** 97.5th percentile of the standard normal distribution. */
 const Z = 1.959963984540054;
-
-/** The 95% interval of a quantile of any distribution. Its ranks come from the normal approximation. Undefined: there are no values. */
-export function quantileInterval95(
-  sorted: ArrayLike<number>,
-  share: number,
-): [lower: number, upper: number] | undefined {
-  const margin = Z * Math.sqrt((share * (1 - share)) / sorted.length);
-  const [lower, upper] = [quantile(sorted, share - margin), quantile(sorted, share + margin)];
-  return lower === null || upper === null ? undefined : [lower, upper];
-}
 
 function betaQuantile(probability: number, a: number, b: number): number {
   let low = 0;

@@ -16,6 +16,15 @@ export function tailQuantile(sorted: ArrayLike<number>, share: number): number |
   return hasEnoughSamples(sorted.length, share) ? quantile(sorted, share) : null;
 }
 
+/** The width of a quantile's confidence bounds, in standard errors of its rank. Two give about 95%. */
+const STANDARD_ERRORS = 2;
+
+/** The confidence bounds of a quantile are the quantiles at these two shares, whatever the distribution. */
+export function confidenceShares(count: number, share: number): [lower: number, upper: number] {
+  const margin = STANDARD_ERRORS * Math.sqrt((share * (1 - share)) / count);
+  return [Math.max(0, share - margin), Math.min(1, share + margin)];
+}
+
 /** The values in ascending order, in a new array. */
 export function sorted(values: Iterable<number>): Float64Array {
   return Float64Array.from(values).sort();

@@ -5,7 +5,7 @@
 
 import type { Latency, LatencyBenchmark } from "../../harness/results/lock-schema.ts";
 import { latencyAtPercentiles, mergeLatencies } from "../../harness/statistics/histogram.ts";
-import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
+import { confidenceShares, hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import type { LockCall } from "../summary/reference.ts";
 
 /** The lock calls of one round or benchmark slice, and the PING round trips sent with them. Virtual time has no PINGs. */
@@ -22,9 +22,6 @@ export interface TailComparison {
   /** The lowest plausible value for the head, given its sampling error and the differences between its slices. */
   headAtLeastMs: number;
 }
-
-/** The width of a quantile's confidence bounds, in standard errors of its rank. */
-const STANDARD_ERRORS = 2;
 
 /** Returns undefined if either side has too few samples for the quantile, or a histogram is missing. */
 export function compareTail(
@@ -98,14 +95,11 @@ function pool(slices: readonly TimedCalls[]): TimedCalls | undefined {
   }
 }
 
-const rankError = ({ count }: Latency, share: number): number =>
-  STANDARD_ERRORS * Math.sqrt((share * (1 - share)) / count);
-
 const lowerBoundMs = (latency: Latency, share: number): number =>
-  quantileMs(latency, Math.max(0, share - rankError(latency, share)));
+  quantileMs(latency, confidenceShares(latency.count, share)[0]);
 
 const upperBoundMs = (latency: Latency, share: number): number =>
-  quantileMs(latency, Math.min(1, share + rankError(latency, share)));
+  quantileMs(latency, confidenceShares(latency.count, share)[1]);
 
 const quantileMs = ({ hdr }: Latency, share: number): number =>
   latencyAtPercentiles(hdr, [100 * share])[0]?.valueMs ?? 0;

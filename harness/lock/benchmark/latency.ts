@@ -3,8 +3,7 @@ import { driveFaults } from "../../faults/driver.ts";
 import type { SystemUnderTest } from "../../faults/fault.ts";
 import type { Latency, LatencyBenchmark } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
-import { quantileInterval95 } from "../../statistics/intervals.ts";
-import { sorted } from "../../statistics/quantiles.ts";
+import { confidenceShares, quantile, sorted } from "../../statistics/quantiles.ts";
 import type { BenchmarkPhase } from "./phase.ts";
 import { selectUndisturbed, startStallMeter } from "./stalls.ts";
 import type { CallSchedule, TimedCycle } from "./time-calls.ts";
@@ -122,8 +121,9 @@ export function needsMoreSamples(undisturbed: readonly TimedCycle[], measuredMs:
 }
 
 function isP99Uncertain(cycles: readonly TimedCycle[]): boolean {
-  const interval = quantileInterval95(sorted(cycles.flatMap(({ acquireNs }) => acquireNs ?? [])), 0.99);
-  return interval !== undefined && interval[1] > MAX_P99_SPREAD * interval[0];
+  const acquiresNs = sorted(cycles.flatMap(({ acquireNs }) => acquireNs ?? []));
+  const [lower, upper] = confidenceShares(acquiresNs.length, 0.99);
+  return (quantile(acquiresNs, upper) ?? 0) > MAX_P99_SPREAD * (quantile(acquiresNs, lower) ?? 0);
 }
 
 /** The network delays that last for the whole round, without their end. */
