@@ -157,6 +157,8 @@ function realTrialSentences(result: LockResult): string[] {
     if (verdict === "unknown") return `${name}${who}: no verdict. ${visible(doubt, 600)}`.trimEnd();
     if (scenario === "slow-network") {
       if (verdict === "broke") return `${name}${who}: the lock failed.`;
+      if (givenTtlMs !== undefined && givenTtlMs > ttlMs && !trial.renewed)
+        return `${name}${who}: no renewal was seen, and the lock used its own lease of ${formatDuration(givenTtlMs)}.`;
       const kept =
         outlivedLeases === 0
           ? "the lock stayed held during a job that outlasted the lease"

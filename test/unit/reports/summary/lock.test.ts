@@ -127,3 +127,10 @@ describe("the footnotes", () => {
     );
   });
 });
+
+it("a lock that stays held because its own lease is longer is not said to have outlasted it", () => {
+  const trial = { scenario: "slow-network", verdict: "held", ttlMs: 1_900, givenTtlMs: 30_000, outlivedLeases: 0 };
+  expect(trialSentences({ arms: [], trials: [trial] })).toEqual([
+    "Renewal of a lease of 1.9 s: no renewal was seen, and the lock used its own lease of 30 s.",
+  ]);
+});
