@@ -271,7 +271,7 @@ export const lockOptions = {
     type: text("PLAN|PROFILE|FILE"),
     split: false,
     whenAbsent: "default; none for --rate max",
-    examples: ["none", "redis-pause(every=10s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)", "plan.yaml"],
+    examples: ["none", "redis-pause(at=1s, for=2s), worker-stop(on=grant, nth=3, for=1.5s)", "plan.yaml"],
     summary:
       "The faults to inject: a profile, faults with parameters, or a YAML or JSON file. This option turns off the additional built-in tests (trials)",
   }),

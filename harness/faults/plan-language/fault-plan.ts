@@ -176,7 +176,7 @@ function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["s
   if (context.roundMs < minRoundMs) {
     const least = formatDurationMs(minRoundMs * context.rounds);
     throw new UsageError(
-      `The fault profile ${profile.name} needs rounds of at least ${formatDurationMs(minRoundMs)}, but this run's rounds last ` +
+      `The faults need rounds of at least ${formatDurationMs(minRoundMs)}, but this run's rounds last ` +
         `${formatDurationMs(context.roundMs)}. The shortest --duration that fits ${roundsText(context.rounds)} is ${least}.`,
       { code: "FAULT_DOES_NOT_FIT" },
     );

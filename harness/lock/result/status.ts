@@ -84,11 +84,12 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Powe
   const ranMs = plan.roundMs * plan.rounds.length;
   const needs = `a verdict needs ${ENOUGH.concurrentDuplicates} duplicated jobs, spread over at least ${ENOUGH.faultWindows} faults`;
   if (seen === 0) {
-    return (
-      `Without a lock, no job ran twice at the same time in ${duration(ranMs * 1e6)}. So a lock that does nothing would have passed too: ${needs}. ` +
-      "More time may not help. Use stronger faults, such as `--faults default`, " +
-      `or jobs that take longer than the visibility timeout of ${duration(plan.visibilityMs * 1e6)}.`
-    );
+    const timeout = `the visibility timeout of ${duration(plan.visibilityMs * 1e6)}`;
+    const advice =
+      plan.roundMs < 2 * plan.visibilityMs
+        ? `The rounds leave little time for a redelivery after ${timeout}. Use a longer --duration.`
+        : `More time may not help. Use stronger faults, such as \`--faults default\`, or jobs that take longer than ${timeout}.`;
+    return `Without a lock, no job ran twice at the same time in ${duration(ranMs * 1e6)}. So a lock that does nothing would have passed too: ${needs}. ${advice}`;
   }
   const forCount = ENOUGH.concurrentDuplicates / seen;
   const forWindows = ENOUGH.faultWindows / Math.max(1, faultWindows);
