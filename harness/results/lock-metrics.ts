@@ -86,12 +86,20 @@ export const hasValue = (metric: LockMetric, from: Measurements): boolean =>
 
 const always = (): boolean => true;
 
-/** Jobs that still run when the load ends are not a backlog. Results from before 0.4 do not record the backlog. */
-const hasKeptUp = (arm: ArmResult): boolean =>
-  arm.backlog !== undefined && !hasGrowingBacklog(arm) && arm.jobs.executed + arm.jobs.dropped >= arm.jobs.offered;
-
 export const loadMinutesOf = ({ plan, parts }: LockResult): number =>
   (plan.roundMs * plan.rounds * (parts?.done ?? 1)) / 60_000;
+
+/**
+ * The rate that the workers sustained. A count of the jobs finished during the load would be too low, because it omits those that are
+ * still running. Results from before 0.4 have only that count.
+ */
+function sustainedPerMin({ result, arm }: Measurements): number {
+  const { backlog, jobs } = arm;
+  if (!backlog || result.status === "interrupted") return arm.throughputPerMin;
+  // The backlog is measured over the middle half of each round.
+  const begun = hasGrowingBacklog(arm) ? 2 * Math.max(0, backlog.arrived - backlog.grewBy) : jobs.executed;
+  return Math.min(begun, jobs.executed) / loadMinutesOf(result);
+}
 
 const hasPausedCalls = ({ lock }: Measurements): boolean =>
   lock !== undefined && lock.acquireOutsideFaults.count < lock.acquire.count;
@@ -164,13 +172,7 @@ export const lockMetrics = {
     label: "Jobs/min",
     unit: "jobs/min",
     phase: "rounds",
-    read({ result, arm }) {
-      if (arm.jobs.offered === 0) return undefined;
-      // A sustained rate includes the jobs that finished just after the load. Otherwise only those finished during the load count.
-      return hasKeptUp(arm) && result.status !== "interrupted"
-        ? arm.jobs.executed / loadMinutesOf(result)
-        : arm.throughputPerMin;
-    },
+    read: (from) => (from.arm.jobs.offered > 0 ? sustainedPerMin(from) : undefined),
     isOnScreen: always,
   },
   acquireInRounds: {
@@ -241,6 +243,15 @@ export const lockMetrics = {
     read: ({ latency }) => latency?.release,
     rule: "release",
     exportName: "release benchmark",
+  },
+  failedCalls: {
+    kind: "count",
+    name: "failedCalls",
+    label: "Failed or refused calls",
+    phase: "latency",
+    read: ({ latency }) => latency?.failures && { seen: latency.failures.count, n: latency.failures.cycles },
+    isOptional: true,
+    isOnScreen: ({ latency }) => Boolean(latency?.failures?.count),
   },
   pause: {
     kind: "latency",

@@ -367,6 +367,10 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
   perSecond: z.number(),
   /** Acquires that were refused, failed or never returned. They are not in the distributions. */
   notGranted: z.int().optional(),
+  /** How many of all cycles had a failed acquire or release, and what went wrong in the first. Absent before 0.7. */
+  failures: z.object({ count: z.int(), cycles: z.int(), first: z.string().optional() }).optional(),
+  /** Set if a worker's lock stopped working, and did not recover without load. */
+  lastingFailure: z.string().optional(),
   /** The same calls in consecutive parts of equal length. Their spread shows how noisy the machine was. */
   slices: z.array(timedCallsSchema),
   /** A separate phase with one Redis pause. Latency counts from each request's scheduled time, so it includes queueing. */

@@ -19,7 +19,7 @@ import {
   removedSentences,
   trialSentences,
 } from "../summary/lock.ts";
-import { warnOfStalls } from "../summary/lock-benchmarks.ts";
+import { warnOfFailedCalls, warnOfStalls } from "../summary/lock-benchmarks.ts";
 import { explainFigures } from "../summary/lock-figures.ts";
 import { closedLoopSection, closedLoopTable, explainClosedLoop, isClosedLoop } from "./closed-loop.ts";
 import { drawDisturbedAcquires, headlineCharts } from "./lock-charts.ts";
@@ -50,6 +50,7 @@ export function lockDocument(result: LockResult): ReportDocument {
       ...causesOf(suspicions).map(
         ({ arm, title, root }) => `${arm}: ${withBlockedTime(title, root)}. This alone does not fail the run.`,
       ),
+      ...warnOfFailedCalls(result),
       ...warnOfStalls(result),
     ],
     evidence: worst,

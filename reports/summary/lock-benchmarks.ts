@@ -1,4 +1,5 @@
 // How the latency and throughput of a lock run were measured, and what limited them.
+import { sentence } from "../../harness/results/causes.ts";
 import type { Phase } from "../../harness/results/lock-metrics.ts";
 import type { FullLoad, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
 import { formatDuration, formatNumber, formatShare, plural, visible } from "../format.ts";
@@ -23,7 +24,7 @@ export function describePhase(phase: Phase, result: LockResult): string {
       return `On free keys, with ${hasJitter ? "jitter only" : "no faults"}${includesStalls ? " (including machine stalls)" : setAside}`;
     }
     case "pause":
-      return `On free keys, with a ${formatDuration(latency.find(({ underPause }) => underPause)?.underPause?.pauseMs)} Redis pause`;
+      return `On free keys, with a ${formatDuration(latency.find(({ underPause }) => underPause)?.underPause?.pauseMs)} Redis pause (including the wait for a free job slot)`;
     case "saturation":
       return "At saturation, with empty jobs and no faults";
     case "virtual time":
@@ -39,11 +40,18 @@ export const isDisturbed = ({ latency }: { latency: LatencyBenchmark | undefined
 
 export const warnOfStalls = (result: LockResult): string[] =>
   (result.latency ?? [])
-    .filter((latency) => isDisturbed({ latency }))
+    .filter((latency) => latency.acquire.count > 0 && isDisturbed({ latency }))
     .map(
       ({ arm, stalls }) =>
         `The machine stalled during ${formatShare(stalls?.disturbedShare)} of the calls, so the latency of ${visible(arm, 60)} ${stalls?.isFiltered ? "is unreliable" : "includes those stalls"}. Rerun on a quieter machine.`,
     );
+
+export const warnOfFailedCalls = ({ latency = [] }: LockResult): string[] =>
+  latency.flatMap(({ arm, failures, lastingFailure }) =>
+    failures?.first === undefined || lastingFailure !== undefined
+      ? []
+      : `In the latency benchmark of ${visible(arm, 60)}, ${formatNumber(failures.count)} of ${plural(failures.cycles, "attempt")} did not succeed. ${sentence(`In the first, ${visible(failures.first, 200)}`)}`,
+  );
 
 export const explainMissingPeak = ({ topology, latency, config }: LockResult): string[] =>
   topology === "external" && latency && !config.allowSaturation

@@ -11,8 +11,7 @@ async function readScreen(...options) {
     "1580686750",
     "--rounds",
     "1",
-    "--duration",
-    "5s",
+    ...(options.includes("--duration") ? [] : ["--duration", "5s"]),
     ...options,
   ]);
   const read = ({ rows }) =>
@@ -67,4 +66,15 @@ test("a backlog for lack of slots names a --concurrency that is enough, and one 
   expect(explainBacklog(await readScreen(...load, "--keys", "1"))).toEqual([
     expect.not.stringContaining("--concurrency"),
   ]);
+});
+
+test("four slots with jobs of 1 s sustain 240 jobs/min, although the last jobs end after the load", async () => {
+  const load = ["--job-time", "1s", "--concurrency", "1", "--duration", "4s"];
+  const { rows } = await readScreen("--faults", "none", "--no-control", ...load);
+  expect(Number(rows["Jobs/min"])).toBeCloseTo(240, -1);
+});
+
+test("rounds that end before a redelivery get the advice to run for longer", async () => {
+  const { statusReason } = await readScreen("--faults", "default", "--duration", "2s", "--job-time", "10ms");
+  expect(statusReason).toContain("Use a longer --duration.");
 });

@@ -76,3 +76,12 @@ test("a worker that crashes only in a benchmark fails the run, and a second chec
   expect(result.findings).toMatchObject([{ message: expect.stringMatching(/latency benchmark: .*too many locks/) }]);
   expect((await startHarness(["check", folder], folderForTest())).exitCode).toBe(1);
 });
+
+test("a lock that stops working in a benchmark passes neither the run nor a second check of it", async () => {
+  vi.stubEnv("LOCK_CHANGE", "leak");
+  onTestFinished(() => vi.unstubAllEnvs());
+  const lock = ["--lock", fixture("changed-lock.mjs"), "--call", "withLock(name, ttlMs, work)"];
+  const { result, folder } = await runLock([...lock, "--faults", "none", "--no-control", "--rounds", "1"]);
+  expect(result).toMatchObject({ status: "unknown", statusReason: expect.stringContaining("the pool is exhausted") });
+  expect((await startHarness(["check", folder], folderForTest())).exitCode).toBe(2);
+});

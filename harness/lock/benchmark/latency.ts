@@ -4,12 +4,17 @@ import type { SystemUnderTest } from "../../faults/fault.ts";
 import type { Latency, LatencyBenchmark } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { confidenceShares, quantile, sorted } from "../../statistics/quantiles.ts";
+import { findLastingFailure } from "./failures.ts";
 import type { BenchmarkPhase } from "./phase.ts";
 import { selectUndisturbed, startStallMeter } from "./stalls.ts";
 import type { CallSchedule, TimedCycle } from "./time-calls.ts";
 
 /** High enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
 const CALLS_PER_SECOND = 300;
+/** A lock that completes fewer calls than this share of that rate cannot sustain it. */
+const SUSTAINED_SHARE = 0.9;
+/** Such a lock is measured at this share of its capacity. Otherwise its latency would be that of the benchmark's own backlog. */
+const CAPACITY_SHARE = 0.5;
 const WARM_UP_MS = 1_000;
 /** After the warm-up at full speed, V8 finishes compiling in the background, and optimizes the code that waits for timers. */
 const SETTLE_MS = 2_000;
@@ -33,6 +38,7 @@ export interface LatencyConditions extends Pick<CallSchedule, "serverPids"> {
   /** The faults of a round. The benchmark uses their jitter and their Redis pause. */
   faults: readonly PlannedFault[];
   roundMs: number;
+  workerCount: number;
   /** True: the servers are the user's. They are never put under full load, and a partition stands for their pause. */
   isExternal: boolean;
 }
@@ -40,10 +46,10 @@ export interface LatencyConditions extends Pick<CallSchedule, "serverPids"> {
 /** Measures acquire and release under the run's network jitter, and then acquire across one Redis pause. */
 export async function measureLatency(
   phase: BenchmarkPhase,
-  { faults, roundMs, isExternal, serverPids }: LatencyConditions,
+  { faults, roundMs, workerCount, isExternal, serverPids }: LatencyConditions,
   system: SystemUnderTest,
 ): Promise<MeasuredLatency> {
-  const { workers, scale, nextStartNs, signal } = phase;
+  const { workers, scale, nowNs, nextStartNs, signal } = phase;
 
   async function send(forMs: number, perSecond: number, catchUpMs = 0): Promise<TimedCycle[]> {
     const startNs = nextStartNs();
@@ -53,13 +59,23 @@ export async function measureLatency(
 
   const jitter = permanentJitter(faults, roundMs);
   const measured = await underFaults({ faults: jitter, system, signal }, async () => {
-    await send(WARM_UP_MS * Math.max(scale, 0.5), isExternal ? CALLS_PER_SECOND : Number.POSITIVE_INFINITY);
-    await send(SETTLE_MS * scale, CALLS_PER_SECOND);
-    return await collectSamples(phase, () => send(BLOCK_MS, CALLS_PER_SECOND));
+    const warmUp = await send(
+      WARM_UP_MS * Math.max(scale, 0.5),
+      isExternal ? CALLS_PER_SECOND : Number.POSITIVE_INFINITY,
+    );
+    const settling = await send(SETTLE_MS * scale, CALLS_PER_SECOND);
+    const perSecond = chooseCallsPerSecond([warmUp, settling]);
+    const { all, undisturbed, measuredMs } = await collectSamples(phase, () => send(BLOCK_MS, perSecond));
+    const lastingFailure = await findLastingFailure(
+      [...warmUp, ...settling, ...all],
+      () => send(BLOCK_MS, workerCount),
+      nowNs,
+    );
+    return { ...summariseCycles(all, measuredMs, undisturbed), lastingFailure };
   });
 
   const pause = faults.find(({ name }) => name === "redis-pause" || (isExternal && name === "partition"));
-  if (pause?.forMs === undefined || measured.acquire.count === 0) return measured;
+  if (pause?.forMs === undefined || measured.acquire.count === 0 || measured.lastingFailure) return measured;
   const phaseMs = pause.forMs + 2 * AROUND_PAUSE_MS;
   const withPause: PlannedFault[] = [...jitter, { ...pause, trigger: { kind: "at", atMs: AROUND_PAUSE_MS } }];
   const cycles = await underFaults({ faults: withPause, system, signal }, () =>
@@ -67,6 +83,19 @@ export async function measureLatency(
   );
   const requests = Math.floor((phaseMs * measured.perSecond) / 1_000);
   return { ...measured, underPause: { pauseMs: pause.forMs, phaseMs, ...summariseFromSchedule(cycles, requests) } };
+}
+
+/** The rate of the measurement, from the highest rate at which the lock answered in one of these phases. */
+export function chooseCallsPerSecond(phases: readonly (readonly TimedCycle[])[]): number {
+  const capacity = Math.max(...phases.map(answersPerSecond));
+  return capacity === 0 || capacity >= SUSTAINED_SHARE * CALLS_PER_SECOND
+    ? CALLS_PER_SECOND
+    : CAPACITY_SHARE * capacity;
+}
+
+function answersPerSecond(cycles: readonly TimedCycle[]): number {
+  const endsNs = sorted(cycles.flatMap(({ endedNs, returnedNs }) => endedNs ?? returnedNs ?? []));
+  return endsNs.length === 0 ? 0 : (endsNs.length * 1e9) / (endsNs.at(-1)! - cycles[0]!.dueNs);
 }
 
 /** The jitter must outlast the last call, so the end of the measurement heals it, long before this time. */
@@ -97,7 +126,7 @@ async function underFaults<Measured>(
 async function collectSamples(
   { scale, nowNs }: BenchmarkPhase,
   sendBlock: () => Promise<TimedCycle[]>,
-): Promise<MeasuredLatency> {
+): Promise<{ all: TimedCycle[]; undisturbed: TimedCycle[]; measuredMs: number }> {
   const all: TimedCycle[] = [];
   const undisturbed: TimedCycle[] = [];
   let measuredMs = 0;
@@ -108,7 +137,7 @@ async function collectSamples(
     undisturbed.push(...selectUndisturbed(cycles, meter.stalls));
     measuredMs += BLOCK_MS;
   } while (needsMoreSamples(undisturbed, measuredMs, scale));
-  return summariseCycles(all, measuredMs, undisturbed);
+  return { all, undisturbed, measuredMs };
 }
 
 /** The measurement gives up early if its time limit would not be enough at the rate so far. */
@@ -139,18 +168,21 @@ export function summariseCycles(cycles: readonly TimedCycle[], phaseMs: number, 
     undisturbed.length >= (cycles.length >= P99_SAMPLES ? P99_SAMPLES : MOSTLY_UNDISTURBED * cycles.length);
   const kept = isFiltered ? undisturbed : cycles;
   const unfiltered = summariseLatencies(cycles.flatMap(({ acquireNs }) => acquireNs ?? []));
+  const failures = cycles.flatMap(({ failure }) => failure ?? []);
   const edge = (slice: number): number => Math.round((slice * kept.length) / SLICES);
   return {
     ...summariseCalls(kept),
     perSecond: (cycles.length * 1_000) / phaseMs,
     notGranted: cycles.length - unfiltered.count,
+    failures: { count: failures.length, cycles: cycles.length, first: failures[0] },
     slices: Array.from({ length: SLICES }, (_, slice) => summariseCalls(kept.slice(edge(slice), edge(slice + 1)))),
     stalls: { disturbedShare: 1 - undisturbed.length / Math.max(1, cycles.length), isFiltered, unfiltered },
   };
 }
 
 function summariseCalls(cycles: readonly TimedCycle[]): LatencyBenchmark["slices"][number] {
-  const of = (field: keyof TimedCycle): Latency => summariseLatencies(cycles.flatMap((cycle) => cycle[field] ?? []));
+  const of = (field: Exclude<keyof TimedCycle, "failure">): Latency =>
+    summariseLatencies(cycles.flatMap((cycle) => cycle[field] ?? []));
   return {
     acquire: of("acquireNs"),
     release: of("releaseNs"),

@@ -124,6 +124,7 @@ async function latencyOf(
     serverPids,
     faults: round.faults,
     roundMs: plan.roundMs,
+    workerCount: plan.workers,
     isExternal: plan.topology === "external",
   };
   return { arm: arm.name, ...(await runPhase(workers, options, (phase) => measureLatency(phase, conditions, system))) };

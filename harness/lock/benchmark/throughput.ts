@@ -1,5 +1,6 @@
 import type { QueueProducer } from "../../contracts/queue.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
+import { duration } from "../../core/words.ts";
 import type { FullLoad, FullLoadSlices } from "../../results/lock-schema.ts";
 import { ratioMargin95 } from "../../statistics/intervals.ts";
 import { mean } from "../../statistics/quantiles.ts";
@@ -73,6 +74,7 @@ async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): P
     workerCpuMs += sum(timed, ({ cpuMs }) => cpuMs);
     measuredMs += (2 * schedule.pairs * schedule.sliceNs) / 1e6;
   } while (needsMoreSlices(slices, measuredMs / scale));
+  requireSeparateSlices(spansOf(timed), schedule);
   const machine = {
     busyShare: readBusyShare(),
     workerBusyShare: Math.max(...timed.map(({ busyShare }) => busyShare)),
@@ -91,10 +93,24 @@ const spansOf = (timed: readonly TimedJobs[]): JobSpan[] => timed.flatMap(({ spa
 
 /** Makes a slice long enough for an average job with the lock to finish during the handover. */
 export function chooseSliceMs(spans: readonly JobSpan[], previous: SliceSchedule): number {
-  const locked = spans.filter(([startNs]) => usesLock(sliceAt(previous, startNs))).sort(([a], [b]) => a - b);
-  const warm = locked.slice(Math.floor(locked.length / 2));
-  const jobMs = mean(warm.map(([startNs, endNs]) => (endNs - startNs) / 1e6)) ?? MAX_SLICE_MS;
+  const jobMs = meanLockedJobMs(spans, previous) ?? MAX_SLICE_MS;
   return Math.round(Math.min(MAX_SLICE_MS, Math.max(MIN_SLICE_MS, jobMs / HANDOVER_SHARE)));
+}
+
+/** @throws Error if jobs with the lock occupied the workers throughout the slices without it, which would make both figures wrong */
+export function requireSeparateSlices(spans: readonly JobSpan[], schedule: SliceSchedule): void {
+  const jobMs = meanLockedJobMs(spans, schedule);
+  if (jobMs === null) throw new Error("at saturation, jobs with the lock stopped finishing.");
+  if (jobMs > MAX_SLICE_MS)
+    throw new Error(
+      `at saturation, an empty job with the lock took ${duration(jobMs * 1e6)}, and the limit is ${duration(MAX_SLICE_MS * 1e6)}. Use a lower --concurrency, or --rate max.`,
+    );
+}
+
+/** Only the later half of the jobs counts, because the workers may still have been warming up. */
+function meanLockedJobMs(spans: readonly JobSpan[], schedule: SliceSchedule): number | null {
+  const locked = spans.filter(([startNs]) => usesLock(sliceAt(schedule, startNs))).sort(([a], [b]) => a - b);
+  return mean(locked.slice(Math.floor(locked.length / 2)).map(([startNs, endNs]) => (endNs - startNs) / 1e6));
 }
 
 /** Jobs per second in each slice. Jobs finish in batches, so one that crosses a slice's edge counts in proportion. */

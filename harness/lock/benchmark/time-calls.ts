@@ -2,6 +2,9 @@
 
 import { closeSync, openSync, readSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { ReleaseOutcome } from "../../contracts/lock-adapter.ts";
+import { messageOf } from "../../core/errors.ts";
+import { blankSecrets } from "../../core/secrets.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { toDelayMs, withinTime } from "../../core/waiting.ts";
 import { sum } from "../../statistics/sums.ts";
@@ -23,7 +26,10 @@ export interface CallSchedule {
 
 /** One acquire and its release. A duration is absent if its call was not made or did not return. */
 export interface TimedCycle {
+  worker: number;
   dueNs: number;
+  /** What went wrong, such as "acquire did not return". Absent: both calls succeeded. */
+  failure?: string | undefined;
   calledNs?: number;
   /** When release returned. */
   endedNs?: number;
@@ -40,7 +46,7 @@ export interface TimedCycle {
 
 type Caller = Pick<ConnectedWorker, "lock" | "journal" | "assignment" | "reference" | "ending">;
 
-/** How long a phase waits for calls that are still in flight at its end. */
+/** At its end, a phase waits for the calls in flight until none has returned for this long. Otherwise they would delay the next phase. */
 const LAST_CALLS_MS = 3_000;
 
 /** Acquires and releases unused keys on schedule, with at most `--concurrency` calls in flight. */
@@ -49,13 +55,17 @@ export async function timeCalls(worker: Caller, schedule: CallSchedule): Promise
   const { journal, assignment } = worker;
   const { workers, concurrency } = assignment.plan;
   const cycles: TimedCycle[] = [];
+  let lastEndNs = endNs + catchUpNs;
   let cpu = schedule.serverPids && openCpuClock(schedule.serverPids);
 
   async function runSlot(): Promise<void> {
     while (journal.now() < endNs + catchUpNs) {
       const index = cycles.length;
       // Workers take turns, so that they do not compete for a processor.
-      const cycle: TimedCycle = { dueNs: startNs + (index * workers + assignment.worker - 1) * gapNs };
+      const cycle: TimedCycle = {
+        worker: assignment.worker,
+        dueNs: startNs + (index * workers + assignment.worker - 1) * gapNs,
+      };
       if (cycle.dueNs >= endNs) return;
       cycles.push(cycle);
       // Node's timers can fire up to 1 ms early.
@@ -63,11 +73,14 @@ export async function timeCalls(worker: Caller, schedule: CallSchedule): Promise
       const usedNs = cpu?.readNs() ?? 0;
       await timeCycle(worker, lockName(`b${startNs}-${assignment.worker}-${index}`), cycle, index % 2 === 0);
       if (cpu) cycle.cpuNs = cpu.readNs() - usedNs;
+      lastEndNs = Math.max(lastEndNs, journal.now());
     }
   }
 
-  const limitMs = (endNs + catchUpNs - journal.now()) / 1e6 + LAST_CALLS_MS;
-  await withinTime(limitMs, Promise.all(Array.from({ length: concurrency }, runSlot)), () => []);
+  const allEnded = Promise.all(Array.from({ length: concurrency }, runSlot)).then(() => true);
+  const leftMs = (): number => (lastEndNs - journal.now()) / 1e6 + LAST_CALLS_MS;
+  let hasEnded = false;
+  while (!hasEnded && leftMs() > 0) hasEnded = await withinTime(leftMs(), allEnded, () => false);
   cpu?.close();
   cpu = undefined;
   return cycles;
@@ -96,15 +109,26 @@ async function timeCycle(worker: Caller, key: string, cycle: TimedCycle, pingsFi
   const { lock, journal, assignment, reference, ending: signal } = worker;
   const calledNs = journal.now();
   cycle.calledNs = calledNs;
-  const grant = await promised(() => lock.acquire(key, assignment.plan.ttlMs, { signal })).catch(() => undefined);
+  cycle.failure = "acquire did not return";
+  const grant = await promised(() => lock.acquire(key, assignment.plan.ttlMs, { signal })).catch(asFailure);
   cycle.returnedNs = journal.now();
-  // A lock that refuses without any I/O would otherwise block the event loop.
-  if (grant?.outcome !== "granted") return await sleep(1);
+  if (grant?.outcome !== "granted") {
+    cycle.failure = describeError("acquire", grant) ?? "acquire refused a free key";
+    // A lock that refuses without any I/O would otherwise block the event loop.
+    return await sleep(1);
+  }
   cycle.acquireNs = readOwnTime(grant)?.tookNs ?? cycle.returnedNs - calledNs;
+  cycle.failure = "release did not return";
   if (pingsFirst) cycle.pingAfterAcquireNs = await reference?.ping();
   const releasingNs = journal.now();
-  const released = await promised(() => lock.release(key, grant.token, { done: true })).catch(() => undefined);
+  const released = await promised(() => lock.release(key, grant.token, { done: true })).catch(asFailure);
   cycle.endedNs = journal.now();
-  if (released) cycle.releaseNs = readOwnTime(released)?.tookNs ?? cycle.endedNs - releasingNs;
+  cycle.failure = describeError("release", released);
+  if (released && !cycle.failure) cycle.releaseNs = readOwnTime(released)?.tookNs ?? cycle.endedNs - releasingNs;
   if (!pingsFirst) cycle.pingAfterReleaseNs = await reference?.ping();
 }
+
+const asFailure = (error: unknown): Extract<ReleaseOutcome, { outcome: "failed" }> => ({ outcome: "failed", error });
+
+const describeError = (call: string, answer: { outcome: string; error?: unknown } | undefined): string | undefined =>
+  answer?.error ? `${call} failed: ${blankSecrets(messageOf(answer.error))}` : undefined;

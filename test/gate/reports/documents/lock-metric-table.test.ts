@@ -46,7 +46,7 @@ test("each figure stands under the conditions of its own phase", () => {
     "Jobs/min",
     expect.stringMatching(/^On free keys, .*5.0% of calls set aside/),
     "Acquire p50 / p99",
-    "On free keys, with a 2 s Redis pause",
+    "On free keys, with a 2 s Redis pause (including the wait for a free job slot)",
     "Acquire across the pause p50 / max",
     "At saturation, with empty jobs and no faults",
     "Peak jobs/s",
@@ -124,4 +124,11 @@ test.each([
   });
   expect(labelsOf(figures)).toContain(`Acquire p50 / ${tail}`);
   expect(figureNotes[0]).toContain("at 300/s");
+});
+
+test("calls that failed without a fault are on the first screen, with the first error", () => {
+  const result = meteredResult();
+  result.latency[0].failures = { count: 375, cycles: 1_500, first: "acquire failed: busy" };
+  expect(reported("terminal", result)).toMatch(/Failed or refused calls +\S +375\n/);
+  expect(lockDocument(result).warnings).toEqual([expect.stringMatching(/375 of 1,500 .* acquire failed: busy/)]);
 });

@@ -1,6 +1,17 @@
 import { describe, expect, test } from "vitest";
-import { permanentJitter, summariseCycles, summariseFromSchedule } from "../../../../harness/lock/benchmark/latency.ts";
-import { chooseSliceMs, needsMoreSlices, ratesBySlice } from "../../../../harness/lock/benchmark/throughput.ts";
+import { findLastingFailure } from "../../../../harness/lock/benchmark/failures.ts";
+import {
+  chooseCallsPerSecond,
+  permanentJitter,
+  summariseCycles,
+  summariseFromSchedule,
+} from "../../../../harness/lock/benchmark/latency.ts";
+import {
+  chooseSliceMs,
+  needsMoreSlices,
+  ratesBySlice,
+  requireSeparateSlices,
+} from "../../../../harness/lock/benchmark/throughput.ts";
 import { timeCalls } from "../../../../harness/lock/benchmark/time-calls.ts";
 import { sliceAt, usesLock } from "../../../../harness/lock/benchmark/time-jobs.ts";
 import { hasEnoughSamples } from "../../../../harness/statistics/quantiles.ts";
@@ -40,6 +51,13 @@ describe("throughput", () => {
       withLock: Array(8).fill(expect.closeTo(1_000 / lockedMs)),
       withoutLock: Array(8).fill(expect.closeTo(1_000)),
     });
+  });
+
+  test("jobs that outlast the slices without the lock give no figure", () => {
+    const schedule = { startNs: 0, sliceNs: 1e9, pairs: 4 };
+    expect(() => requireSeparateSlices(runJobs(schedule, 100), schedule)).not.toThrow();
+    expect(() => requireSeparateSlices(runJobs(schedule, 10_000), schedule)).toThrow("took 10 s");
+    expect(() => requireSeparateSlices([], schedule)).toThrow("stopped finishing");
   });
 });
 
@@ -86,6 +104,32 @@ describe("latency", () => {
         5_000,
       ),
     ).toEqual([jitter]);
+  });
+
+  test.each([
+    [30, 15],
+    [3_000, 300],
+  ])("a lock with a capacity of %d calls/s is measured at %d calls/s", (capacity, expected) => {
+    const cycles = Array.from({ length: 60 }, (_, index) => ({ dueNs: 0, endedNs: ((index + 1) * 1e9) / capacity }));
+    expect(chooseCallsPerSecond([cycles, []])).toBeCloseTo(expected);
+  });
+
+  test.each([
+    [{ outcome: "granted", token: "t" }, 0, undefined],
+    [{ outcome: "refused" }, 10, "acquire refused a free key"],
+    [{ outcome: "failed", error: new Error("no slot") }, 10, "acquire failed: no slot"],
+  ])("the answer %j counts as %d failures", async (answer, count, first) => {
+    expect(summariseCycles(await callThroughStall(1e9, answer), 100).failures).toEqual({ count, cycles: 10, first });
+  });
+
+  test.each([
+    [1, undefined],
+    [100, "acquire did not return"],
+  ])("a lock that recovers %d s after the load has the lasting failure %s", async (seconds, expected) => {
+    const [works, hangs] = [{ worker: 1 }, { worker: 1, failure: "acquire did not return" }];
+    let waited = 0;
+    const control = async () => [++waited > seconds ? works : hangs, { worker: 2 }];
+    expect(await findLastingFailure([works, hangs, { worker: 2 }], control, () => waited * 1e9)).toBe(expected);
   });
 
   test("a refusal is not a fast acquire", async () => {
