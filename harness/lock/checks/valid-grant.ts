@@ -136,10 +136,11 @@ function missingKey(round: LockRound, hold: Hold): Case | undefined {
 /** If the key of a lock does not contain its name, only the commands for this name show which key it is. */
 function isKeyKnown({ trace, entries }: LockRound, name: string): boolean {
   const hasName = ({ written: { event } }: Entry) => containsWord(event.detail.physicalKey, event.key ?? "\n");
-  return (
-    entries.some(hasName) ||
-    trace.some((event) => event.detail.kind === "watching" || (isCommand(event) && event.key === name))
-  );
+  if (entries.some(hasName) || trace.some(({ detail }) => detail.kind === "watching")) return true;
+  const commands = trace.filter(isCommand);
+  const keys = new Set(commands.filter(({ key }) => key === name).map(({ detail }) => detail.physicalKey));
+  // If several names share a key, a command without a name may have been the one that took it.
+  return keys.size > 0 && !commands.some(({ key, detail }) => key === undefined && keys.has(detail.physicalKey));
 }
 
 /**
