@@ -11,9 +11,9 @@ import type { CallSchedule, TimedCycle } from "./time-calls.ts";
 
 /** High enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
 const CALLS_PER_SECOND = 300;
-/** A lock that completes fewer calls than this share of that rate cannot sustain it. */
+/** A lock that completes fewer calls than this share of `CALLS_PER_SECOND` is overloaded. */
 const SUSTAINED_SHARE = 0.9;
-/** Such a lock is measured at this share of its capacity. Otherwise its latency would be that of the benchmark's own backlog. */
+/** An overloaded lock is measured at this share of its capacity. Otherwise its latency would be that of the benchmark's own backlog. */
 const CAPACITY_SHARE = 0.5;
 const WARM_UP_MS = 1_000;
 /** After the warm-up at full speed, V8 finishes compiling in the background, and optimizes the code that waits for timers. */
