@@ -9,7 +9,7 @@ import type { ArmResult, FaultRecord, LockResult, TrialResult } from "../results
 import { sum } from "../statistics/sums.ts";
 import { mergeProperties } from "../verdict/verdict.ts";
 import { judgeBenchmarkCrashes } from "./benchmark/crashes.ts";
-import { judgeLastingFailures } from "./benchmark/failures.ts";
+import { judgeAudits, judgeLastingFailures } from "./benchmark/failures.ts";
 import { warnOfSharedModules } from "./bridge/shared-module.ts";
 import { withPlacesFrom } from "./checks/places.ts";
 import { checkRegistry, gravestFirst } from "./checks/registry.ts";
@@ -75,7 +75,7 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOpti
 /** Judges the comparison and each trial, each by its own plan. */
 export function judgeRun(
   { plan, armRounds }: CheckedRun,
-  { scenarios, explored = [], latency = [], benchmarkCrashes = [], checks = [] }: RunOptions,
+  { scenarios, explored = [], latency = [], fullLoad = [], benchmarkCrashes = [], checks = [] }: RunOptions,
 ): JudgedRun {
   const comparison = judgeLock({ plan, armRounds: roundsOfPlan(armRounds, plan) }, { checks });
   const trials = judgeTrials(plan.trials ?? [], armRounds, { scenarios, checks });
@@ -96,7 +96,11 @@ export function judgeRun(
     findings: [...findings, ...comparison.limits],
     warnings: uniteFindings(all.map(({ warnings }) => warnings)).filter((one) => !isExplained(one)),
     limits: [...all.flatMap(({ limits }) => limits), ...searched.filter(({ inherent }) => inherent)],
-    doubts: [...all.flatMap(({ doubts }) => doubts), ...judgeLastingFailures(latency)],
+    doubts: [
+      ...all.flatMap(({ doubts }) => doubts),
+      ...judgeLastingFailures(latency),
+      ...judgeAudits(latency, fullLoad),
+    ],
     checkErrors: [...new Set(all.flatMap(({ checkErrors }) => checkErrors))],
     trials: trials.map(({ result }) => result),
     checks: [...checkRegistry, ...checks].map(({ name }) => name),

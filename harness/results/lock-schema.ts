@@ -347,6 +347,15 @@ const exploredLockSchema = z.object({
 /** Jobs a second in short slices that the same workers ran in turns. Slices with the same index ran one right after the other. */
 const fullLoadSlicesSchema = z.object({ withLock: z.array(z.number()), withoutLock: z.array(z.number()) });
 
+/** How Redis's counters differed from what a lock's grants in a benchmark should have caused. */
+const benchmarkAuditSchema = z.object({
+  grants: z.int(),
+  /** The writes of one acquire and its release without load. */
+  writesPerGrant: z.int(),
+  missingWrites: z.int(),
+  leftoverKeys: z.int(),
+});
+
 export const fullLoadSchema = z.object({
   arm: z.string(),
   jobsPerSecond: z.number(),
@@ -356,6 +365,8 @@ export const fullLoadSchema = z.object({
   sliceMs: z.number().optional(),
   /** How busy the machine and the workers were during the slices. Absent for the baseline, and before 0.6. */
   machine: machineUsageSchema.optional(),
+  /** Only if Redis did not confirm every grant and release. */
+  audit: benchmarkAuditSchema.optional(),
 });
 
 const timedCallsSchema = z.object({ acquire: latencySchema, release: latencySchema, reference: referenceSchema });
@@ -371,6 +382,8 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
   failures: z.object({ count: z.int(), cycles: z.int(), first: z.string().optional() }).optional(),
   /** Set if a worker's lock stopped working, and did not recover without load. */
   lastingFailure: z.string().optional(),
+  /** Only if Redis did not confirm every grant and release. */
+  audit: benchmarkAuditSchema.optional(),
   /** The same calls in consecutive parts of equal length. Their spread shows how noisy the machine was. */
   slices: z.array(timedCallsSchema),
   /** A separate phase with one Redis pause. Latency counts from each request's scheduled time, so it includes queueing. */
@@ -480,6 +493,7 @@ export const lockResultSchema = z.object({
 export type Latency = z.infer<typeof latencySchema>;
 export type LatencyBenchmark = z.infer<typeof latencyBenchmarkSchema>;
 export type LockCosts = z.infer<typeof lockCostsSchema>;
+export type BenchmarkAudit = z.infer<typeof benchmarkAuditSchema>;
 export type BenchmarkCrash = z.infer<typeof benchmarkCrashSchema>;
 export type FullLoad = z.infer<typeof fullLoadSchema>;
 export type FullLoadSlices = z.infer<typeof fullLoadSlicesSchema>;

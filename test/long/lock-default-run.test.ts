@@ -85,3 +85,13 @@ test("a lock that stops working in a benchmark passes neither the run nor a seco
   expect(result).toMatchObject({ status: "unknown", statusReason: expect.stringContaining("the pool is exhausted") });
   expect((await startHarness(["check", folder], folderForTest())).exitCode).toBe(2);
 });
+
+test.each([
+  ["failsOpen", /Redis saw only \d+ writes/],
+  ["stopsReleasing", /\d+ keys remained in Redis/],
+])("a lock that %s only under a benchmark's load does not pass", async (name, reason) => {
+  const lock = ["--lock", fixture("wears-out.mjs"), "--call", `${name}(redis, name, ttlMs, work)`];
+  const { result } = await runLock([...lock, "--faults", "none", "--rounds", "1", "--rate", "120"]);
+  expect(result).toMatchObject({ status: "unknown", statusReason: expect.stringMatching(reason) });
+  expect([result.latency[0].audit, result.fullLoad[1].audit]).toMatchObject(Array(2).fill({ writesPerGrant: 2 }));
+});

@@ -1,7 +1,10 @@
-// Calls that fail in the latency benchmark, although their keys are free and Redis answers.
+// A lock that stops working in a benchmark, although its keys are free and Redis answers.
+import { count } from "../../core/words.ts";
 import { sentence } from "../../results/causes.ts";
-import type { LatencyBenchmark } from "../../results/lock-schema.ts";
+import type { BenchmarkAudit, FullLoad, LatencyBenchmark } from "../../results/lock-schema.ts";
+import { mutualExclusion } from "../checks/exclusion.ts";
 import { progress } from "../checks/progress.ts";
+import { release } from "../checks/release.ts";
 import type { InconclusiveReason } from "../judge.ts";
 import type { TimedCycle } from "./time-calls.ts";
 
@@ -38,3 +41,22 @@ export const judgeLastingFailures = (benchmarks: readonly LatencyBenchmark[]): I
     const advice = "Look for a leak of connections, listeners or pool slots.";
     return { arm, property: progress.property, message: `${stopped} ${sentence(`Its ${lastingFailure}`)} ${advice}` };
   });
+
+/** Counters cannot show that two workers held one key, so a failed audit makes the verdict UNKNOWN, and is not a violation. */
+export function judgeAudits(latency: readonly LatencyBenchmark[], fullLoad: readonly FullLoad[]): InconclusiveReason[] {
+  return Object.entries({ latency, throughput: fullLoad }).flatMap(([benchmark, results]) =>
+    results.flatMap(({ arm, audit }) => {
+      if (!audit) return [];
+      const { property } = audit.leftoverKeys > 0 ? release : mutualExclusion;
+      const message = `The ${benchmark} of ${arm} is not that of a working lock. ${describeAudit(audit)}`;
+      return { arm, property, message };
+    }),
+  );
+}
+
+function describeAudit({ grants, writesPerGrant, missingWrites, leftoverKeys }: BenchmarkAudit): string {
+  if (leftoverKeys > 0)
+    return `After ${count(grants, "release")} under load, ${count(leftoverKeys, "key")} remained in Redis, which single calls do not leave. Look for a release that is skipped or fails when the lock is busy.`;
+  const expected = grants * writesPerGrant;
+  return `Without load, an acquire and its release make ${count(writesPerGrant, "write")}. Under load, Redis saw only ${count(expected - missingWrites, "write")} for ${count(grants, "grant")}. Look for a fallback that skips Redis when the lock is busy.`;
+}

@@ -71,7 +71,7 @@ export async function measureLatency(
       () => send(BLOCK_MS, workerCount),
       nowNs,
     );
-    return { ...summariseCycles(all, measuredMs, undisturbed), lastingFailure };
+    return { ...summariseCycles(all, measuredMs, undisturbed), lastingFailure, audit: await phase.finishAudit?.() };
   });
 
   const pause = faults.find(({ name }) => name === "redis-pause" || (isExternal && name === "partition"));

@@ -1,5 +1,6 @@
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { RoundWorkers } from "../run/worker-process.ts";
+import type { FinishAudit } from "./audit.ts";
 
 /** What the latency and throughput benchmarks both need. */
 export interface BenchmarkPhase {
@@ -11,6 +12,8 @@ export interface BenchmarkPhase {
   nowNs(): number;
   /** A time by which every worker will have received a message that is sent now, in ns since the start of the run. */
   nextStartNs(): number;
+  /** Absent on the user's servers, whose counters include other clients. */
+  finishAudit?: FinishAudit | undefined;
   signal: AbortSignal;
 }
 

@@ -9,6 +9,7 @@ import { mean } from "../../statistics/quantiles.ts";
 import { findLanguage } from "../bridge/languages.ts";
 import { loadProducer, type Turn, turnsOf, type WorkerSetup, workersFor } from "../run/turns.ts";
 import type { RoundWorkers } from "../run/worker-process.ts";
+import { readKeyspace, startAudit } from "./audit.ts";
 import { watchCrashes } from "./crashes.ts";
 import { measureLatency } from "./latency.ts";
 import { type BenchmarkPhase, benchmarkScale } from "./phase.ts";
@@ -31,6 +32,9 @@ interface BenchmarkOptions extends WorkerSetup {
 }
 
 const MESSAGE_DELAY_NS = 20e6;
+const SINGLE_CALL_GAP_NS = 3e6;
+/** On a busy machine, a worker may get to its single call this late. */
+const SINGLE_CALL_WAIT_NS = 5e9;
 /** How long a benchmark may take in addition to the length of a round. Only a lock that blocks its worker needs so long. */
 const TIMEOUT_MS = 120_000;
 /** A worker that takes longer than this to close is not worth reusing. */
@@ -142,13 +146,26 @@ async function throughputOf({ arm, plan }: Turn, workers: RoundWorkers, options:
 /** Measures until a worker breaks or stops responding. */
 async function runPhase<Measured>(
   workers: RoundWorkers,
-  { plan, startedAtMonotonicNs, signal }: BenchmarkOptions,
+  { plan, servers, startedAtMonotonicNs, signal }: BenchmarkOptions,
   measure: (phase: BenchmarkPhase) => Promise<Measured>,
 ): Promise<Measured> {
   const nowNs = (): number => Number(process.hrtime.bigint() - BigInt(startedAtMonotonicNs));
   const nextStartNs = (): number => nowNs() + MESSAGE_DELAY_NS;
-  const measuring = measure({ workers, scale: benchmarkScale(plan), nowNs, nextStartNs, signal });
-  const racing = unlessAborted(signal, Promise.race([measuring, workers.broken]));
+
+  function sendSingleCalls(): Promise<unknown> {
+    const startNs = nowNs();
+    const endNs = startNs + plan.workers * SINGLE_CALL_GAP_NS;
+    return workers.timeCalls({ startNs, endNs, gapNs: SINGLE_CALL_GAP_NS, catchUpNs: SINGLE_CALL_WAIT_NS });
+  }
+
+  async function measureWithAudit(): Promise<Measured> {
+    const { countCalls } = workers;
+    const system = { sendSingleCalls, countCalls, readKeyspace: () => readKeyspace(servers.topology.nodes), signal };
+    const finishAudit = plan.topology === "external" ? undefined : await startAudit(system);
+    return await measure({ workers, scale: benchmarkScale(plan), nowNs, nextStartNs, finishAudit, signal });
+  }
+
+  const racing = unlessAborted(signal, Promise.race([measureWithAudit(), workers.broken]));
   return await withinTime(TIMEOUT_MS + 2 * plan.roundMs, racing, () => {
     throw new Error("a worker stopped responding.");
   });

@@ -38,7 +38,7 @@ export async function measureThroughput(phase: BenchmarkPhase, queue: QueueProdu
     measureSlices(phase).finally(() => over.abort()),
     keepFilled(queue, AbortSignal.any([phase.signal, over.signal])),
   ]);
-  return measured;
+  return { ...measured, audit: await phase.finishAudit?.() };
 }
 
 async function keepFilled(queue: QueueProducer, signal: AbortSignal): Promise<void> {

@@ -13,6 +13,8 @@ import { createFailureChannel, withinTime } from "../../core/waiting.ts";
 import { type FaultWorker, nowNs } from "../../faults/fault.ts";
 import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
+import { sumsOf } from "../../statistics/sums.ts";
+import type { CallCounts } from "../benchmark/count-calls.ts";
 import type { CallSchedule, TimedCycle } from "../benchmark/time-calls.ts";
 import type { SliceSchedule, TimedJobs } from "../benchmark/time-jobs.ts";
 import { hostNameFlag, hostNameOf } from "../host-name.ts";
@@ -45,6 +47,7 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   /** The worker's part of the two benchmarks. Absent in virtual time. */
   timeCalls?(schedule: CallSchedule): Promise<TimedCycle[]>;
   timeJobs?(schedule: SliceSchedule): Promise<TimedJobs>;
+  countCalls?(): Promise<CallCounts>;
   /** Resolves when the worker has ended its jobs and is gone; rejects when it ended in another way. */
   finish(): Promise<void>;
   /** SIGKILL, also when the process is stopped. */
@@ -148,6 +151,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     takeJobs: (triggers) => channel.call("takeJobs", triggers).catch(() => {}),
     timeCalls: (schedule) => channel.call("timeCalls", schedule),
     timeJobs: (schedule) => channel.call("timeJobs", schedule),
+    countCalls: () => channel.call("countCalls"),
     stop: () => connected.stop(),
     async resume() {
       connected.signal("SIGCONT");
@@ -343,6 +347,8 @@ export interface RoundWorkers {
   timeCalls(schedule: CallSchedule): Promise<TimedCycle[]>;
   /** Runs a phase of the throughput benchmark, with one result for each worker. */
   timeJobs(schedule: SliceSchedule): Promise<TimedJobs[]>;
+  /** How often all workers have called the lock in this benchmark. */
+  countCalls(): Promise<CallCounts>;
   onTrigger(listener: (line: TriggerLine) => boolean): void;
   /** Lets running jobs end, and then the workers. Kills those that have not ended after `limitMs`, and gives their names. */
   finish(limitMs: number): Promise<string[]>;
@@ -498,6 +504,10 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       return (await Promise.all(processes.flatMap((process) => process.timeCalls?.(schedule) ?? []))).flat();
     },
     timeJobs: (schedule) => Promise.all(processes.flatMap((process) => process.timeJobs?.(schedule) ?? [])),
+    async countCalls() {
+      const counts = await Promise.all(processes.flatMap((process) => process.countCalls?.() ?? []));
+      return sumsOf(counts, "acquires", "releases");
+    },
     onTrigger(listener) {
       triggerListener = listener;
     },

@@ -8,6 +8,7 @@ import { LATE, withinWait } from "../../core/waiting.ts";
 import type { ArmedTrigger, Triggers } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal } from "../../history/journal.ts";
+import { type CallCounts, withCallCounts } from "../benchmark/count-calls.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { EffectLogClient } from "../run/effect-log.ts";
 import { ContractBreach, lostNotice, promised } from "./contract-answers.ts";
@@ -24,6 +25,8 @@ export interface Workloads {
 /** A connected worker: its lock, its queue, its effect log, its journal. */
 export interface ConnectedWorker extends Pick<ExecutionTools, "lock" | "journal" | "assignment" | "ending" | "breach"> {
   reference: ReferenceProbe | undefined;
+  /** Only a benchmark counts its calls. */
+  callCounts: CallCounts;
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
   /** Jobs that begin from now on are passed to this function instead of `execute`. */
   runJobsWith(run: typeof execute): void;
@@ -122,9 +125,10 @@ export async function connectWorker(
         });
   const reference = plan.timesReference ? connectReference?.() : undefined;
   let runJob = execute;
+  const callCounts: CallCounts = { acquires: 0, releases: 0 };
   const tools: ExecutionTools = {
     assignment,
-    lock,
+    lock: assignment.isBenchmark ? withCallCounts(lock, callCounts) : lock,
     job,
     witness,
     reference,
@@ -137,7 +141,8 @@ export async function connectWorker(
   };
 
   return {
-    lock,
+    lock: tools.lock,
+    callCounts,
     journal,
     assignment,
     reference,

@@ -18,6 +18,7 @@ import type { ClockChange } from "../../faults/fault.ts";
 import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, nullJournal, openJournal } from "../../history/journal.ts";
+import type { CallCounts } from "../benchmark/count-calls.ts";
 import { type CallSchedule, type TimedCycle, timeCalls } from "../benchmark/time-calls.ts";
 import { type SliceSchedule, type TimedJobs, timeJobs } from "../benchmark/time-jobs.ts";
 import { findBaseline } from "../bridge/languages.ts";
@@ -161,6 +162,10 @@ export class LockWorker {
     const worker = this.connectedWorker();
     this.baselineLock ??= await createBaselineLock(worker.assignment, this.clock);
     return await timeJobs(worker, this.baselineLock, schedule);
+  }
+
+  countCalls(): CallCounts {
+    return this.connectedWorker().callCounts;
   }
 
   setClock(change: ClockChange): void {

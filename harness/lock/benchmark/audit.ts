@@ -1,0 +1,83 @@
+// Checks that a lock really locked during a benchmark. A command trace would distort the timings, so the audit uses Redis's
+// counters: under load, each grant must cause as many writes as a single call does, and must leave no more keys behind.
+import { sleepUnlessAborted } from "../../core/waiting.ts";
+import type { RedisNodeHandle } from "../../redis/node-handle.ts";
+import type { BenchmarkAudit } from "../../results/lock-schema.ts";
+import { sum } from "../../statistics/sums.ts";
+import type { CallCounts } from "./count-calls.ts";
+
+export interface KeyspaceCounts {
+  writes: number;
+  keys: number;
+}
+
+interface AuditedSystem {
+  /** Has every worker acquire and release one key. */
+  sendSingleCalls(): Promise<unknown>;
+  countCalls(): Promise<CallCounts>;
+  readKeyspace(): Promise<KeyspaceCounts>;
+  signal: AbortSignal;
+}
+
+/** Resolves with undefined if Redis's counters match the lock's calls. */
+export type FinishAudit = () => Promise<BenchmarkAudit | undefined>;
+
+/** The first calls may also set the lock up, so the control run is repeated. */
+const CONTROL_RUNS = 3;
+/** The last releases may still be in flight, so a mismatch counts only after this many readings without activity. */
+const UNCHANGED_READINGS = 20;
+const READ_EVERY_MS = 100;
+
+/** Measures what single calls do in Redis, as a control. The returned function compares all later calls with them. */
+export async function startAudit(system: AuditedSystem): Promise<FinishAudit> {
+  const read = async (): Promise<CallCounts & KeyspaceCounts> => ({
+    ...(await system.countCalls()),
+    ...(await system.readKeyspace()),
+  });
+  const perGrant: KeyspaceCounts[] = [];
+  let start = await read();
+  for (let run = 0; run < CONTROL_RUNS; run += 1) {
+    await system.sendSingleCalls();
+    const before = start;
+    start = await read();
+    const grants = start.releases - before.releases;
+    if (grants === 0) return async () => undefined;
+    perGrant.push({ writes: (start.writes - before.writes) / grants, keys: (start.keys - before.keys) / grants });
+  }
+  const writesPerGrant = Math.floor(Math.min(...perGrant.map(({ writes }) => writes)));
+  const keysPerGrant = Math.ceil(Math.max(0, ...perGrant.slice(1).map(({ keys }) => keys)));
+
+  async function compare(): Promise<BenchmarkAudit> {
+    const { releases, writes, keys } = await read();
+    const grants = releases - start.releases;
+    // A call that failed, or is still in flight, may rightly have keys.
+    const unreleased = (await system.countCalls()).acquires - releases;
+    const explainedKeys = start.keys + grants * keysPerGrant + unreleased * writesPerGrant;
+    return {
+      grants,
+      writesPerGrant,
+      missingWrites: Math.max(0, grants * writesPerGrant - (writes - start.writes)),
+      leftoverKeys: Math.max(0, keys - explainedKeys),
+    };
+  }
+
+  return async () => {
+    let audit = await compare();
+    for (let unchanged = 0; unchanged < UNCHANGED_READINGS && isMismatch(audit); unchanged += 1) {
+      await sleepUnlessAborted(READ_EVERY_MS, system.signal);
+      const before = audit;
+      audit = await compare();
+      if (audit.grants > before.grants || audit.missingWrites < before.missingWrites) unchanged = 0;
+    }
+    return isMismatch(audit) ? audit : undefined;
+  };
+}
+
+const isMismatch = ({ missingWrites, leftoverKeys }: BenchmarkAudit): boolean => missingWrites + leftoverKeys > 0;
+
+/** The run's servers never save a snapshot, so their count of changes since the last save only grows. It omits expired keys. */
+export async function readKeyspace(nodes: readonly RedisNodeHandle[]): Promise<KeyspaceCounts> {
+  const info = (await Promise.all(nodes.map(({ admin }) => admin.call("INFO")))).join("\n");
+  const total = (pattern: RegExp): number => sum([...info.matchAll(pattern)], ([, value]) => Number(value));
+  return { writes: total(/^rdb_changes_since_last_save:(\d+)/gm), keys: total(/^db\d+:keys=(\d+)/gm) };
+}

@@ -1,0 +1,26 @@
+// The worker's side of a benchmark's audit.
+import type { Lock } from "../../contracts/lock-adapter.ts";
+
+/** Only a granted lock is released, so `releases` counts the grants whose jobs have ended. */
+export interface CallCounts {
+  acquires: number;
+  releases: number;
+}
+
+/** Counts the calls of a lock without delaying their promises. */
+export function withCallCounts(lock: Lock, counts: CallCounts): Lock {
+  return {
+    capabilities: lock.capabilities,
+    acquire(key, ttlMs, options) {
+      counts.acquires += 1;
+      return lock.acquire(key, ttlMs, options);
+    },
+    release(key, token, options) {
+      counts.releases += 1;
+      return lock.release(key, token, options);
+    },
+    ...(lock.extend && { extend: lock.extend.bind(lock) }),
+    redisKeys: (key) => lock.redisKeys(key),
+    close: () => lock.close(),
+  };
+}

@@ -1,0 +1,76 @@
+import { expect, test } from "vitest";
+import { startAudit } from "../../../../harness/lock/benchmark/audit.ts";
+import { judgeAudits } from "../../../../harness/lock/benchmark/failures.ts";
+
+/** Starts the audit of a lock whose single calls make these writes and leave these keys. */
+async function audited(single: { writes: number; keys: number }, onRead = () => {}) {
+  const counts = { acquires: 0, releases: 0, writes: 0, keys: 0 };
+  const cycles = (times, { writes, keys } = single) => {
+    counts.acquires += times;
+    counts.releases += times;
+    counts.writes += times * writes;
+    counts.keys += times * keys;
+  };
+  const finish = await startAudit({
+    // The first calls also register the workers.
+    sendSingleCalls: async () => cycles(4, counts.acquires === 0 ? { writes: 9, keys: 3 } : single),
+    countCalls: async () => ({ ...counts }),
+    async readKeyspace() {
+      onRead();
+      return { ...counts };
+    },
+    // An aborted signal skips the waits between readings.
+    signal: AbortSignal.abort(),
+  });
+  return { counts, cycles, finish };
+}
+
+const SET_NX = { writes: 2, keys: 0 };
+
+test.each([
+  ["SET NX", SET_NX],
+  ["a lock with a fencing counter for each key", { writes: 3, keys: 1 }],
+  ["a lock that does not use Redis", { writes: 0, keys: 0 }],
+])("%s passes the audit", async (_, single) => {
+  const { cycles, finish } = await audited(single);
+  cycles(10_000);
+  expect(await finish()).toBeUndefined();
+});
+
+test.each([1, 1_000])("%i grants without a write put mutual exclusion in doubt", async (open) => {
+  const { cycles, finish } = await audited(SET_NX);
+  cycles(10_000);
+  cycles(open, { writes: 0, keys: 0 });
+  const audit = await finish();
+  expect(audit).toEqual({ grants: 10_000 + open, writesPerGrant: 2, missingWrites: 2 * open, leftoverKeys: 0 });
+  expect(judgeAudits([], [{ arm: "mine", jobsPerSecond: 1, audit }])).toMatchObject([
+    { arm: "mine", property: "mutual exclusion" },
+  ]);
+});
+
+test("keys that remain after their release put release in doubt", async () => {
+  const { cycles, finish } = await audited(SET_NX);
+  cycles(30, { writes: 1, keys: 1 });
+  expect(judgeAudits([], [{ arm: "mine", jobsPerSecond: 1, audit: await finish() }])).toMatchObject([
+    { property: "release", message: expect.stringContaining("30 keys remained") },
+  ]);
+});
+
+test("the key of an acquire that failed is not blamed on release", async () => {
+  const { counts, finish } = await audited(SET_NX);
+  for (const name of ["acquires", "writes", "keys"]) counts[name] += 5;
+  expect(await finish()).toBeUndefined();
+});
+
+test.each([2, 200])("the audit waits for %i releases that trickle in", async (late) => {
+  let pending = 0;
+  const { counts, cycles, finish } = await audited(SET_NX, () => {
+    if (pending === 0) return;
+    pending -= 1;
+    counts.writes += 1;
+    counts.keys -= 1;
+  });
+  cycles(late, { writes: 1, keys: 1 });
+  pending = late;
+  expect(await finish()).toBeUndefined();
+});
