@@ -21,7 +21,7 @@ export interface ReportDocument {
   overview?: Table | undefined;
   /** True: `evidence` has the lines of each new violation, so the table of properties does not repeat them. */
   hasOwnEvidence?: boolean;
-  /** The page draws the main `figures` above their table. */
+  /** The page shows these instead of the table of `figures`. */
   charts?: (() => Markup) | undefined;
   /** The few figures that a reader wants first. They stand above the table of properties. */
   figures?: Table | undefined;
@@ -39,10 +39,14 @@ export interface ReportDocument {
   terminalSummary?: TerminalSummary | undefined;
 }
 
-/** A passing run on one screen. The page and Markdown have the details. */
+/** A run on one screen. The page and Markdown have the details. */
 export interface TerminalSummary {
   /** Printed between the setting and the verdict, without blank lines. */
   figures: readonly Block[];
+  /** True: a run that did not pass prints this summary too, unless it was interrupted. */
+  isForEveryVerdict?: boolean;
+  /** The finding whose events are printed above the verdict. */
+  finding?: ShownCause | undefined;
   /** Printed below the verdict: what it does not cover. */
   notes: readonly string[];
 }

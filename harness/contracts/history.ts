@@ -14,7 +14,7 @@ export type Operation =
    * `--rate max`, the invoke can be missing.
    */
   | "acquire"
-  /** The worker asked the queue whether its delivery is still the latest. ok: `current` or `stale`. */
+  /** The worker asked the queue whether its delivery is still the latest. ok: `current` or `stale`; with a "done" marker, `not done` or `done`. */
   | "look"
   | "extend"
   /** The lock reported to the worker that it was lost. */

@@ -100,6 +100,10 @@ const planWithoutTrials = z.object({
   claimIntervalMs: z.number().positive(),
   /** `inside`: a worker acknowledges the job, then releases the lock. `after`: it releases the lock first. */
   ack: z.enum(["inside", "after"]),
+  /** True: the queue cannot acknowledge inside a lock, so an arm with `look` checks and sets a "done" marker there instead. */
+  usesDoneMarker: z.boolean().optional(),
+  /** True: each lock also runs every round with a plain handler, which only locks, works and unlocks. */
+  hasPlainHandler: z.boolean().optional(),
   /** What a worker does with a job if the lock is refused. `leave`: the queue delivers it again. `drop`: the worker acknowledges it. */
   onSkip: z.enum(["leave", "drop"]),
   fencing: z.enum(["on", "off"]),

@@ -23,6 +23,8 @@ export interface Delivery extends QueuedJob {
    * another worker has the job by now. After any other error, it is not known whether the job is acknowledged.
    */
   ack(): Promise<void>;
+  /** A record that the job is done, which outlives this delivery. Only a queue that cannot acknowledge inside a lock needs it. */
+  doneMarker?: { exists(): Promise<boolean>; set(): Promise<void> };
 }
 
 /** The delivery certainly cannot be acknowledged any more. Every error with this code counts as such an error. */
@@ -79,6 +81,8 @@ export interface QueueProducer {
   add(job: QueuedJob): Promise<void>;
   /** How many messages are waiting (never delivered) and pending (delivered, but not acknowledged). */
   depth(): Promise<{ waiting: number; pending: number }>;
+  /** Makes all scheduled retries due now. Needed if workers schedule retries by their own clocks, which a fault may have set ahead. */
+  promoteRetries?(): Promise<void>;
   /**
    * How many of these commands, counted by their names in lower case, were the queue's. Without this, a run in which queue and lock share a
    * server cannot say how many commands the lock sends.

@@ -45,8 +45,8 @@ export interface FaultProfile {
   shrinksToMs?: number;
   /** The sizes that `text` uses. */
   sizes?: readonly (keyof FaultSizes)[];
-  /** The plan for a round of this length. */
-  text(roundMs: number, sizes: FaultSizes): string;
+  /** The plan for a round of this length. See `PlanContext` for `catchUpMs`. */
+  text(roundMs: number, sizes: FaultSizes, catchUpMs?: number): string;
 }
 
 /** The faults of a profile repeat about this often. */
@@ -60,17 +60,17 @@ const defaultProfile: FaultProfile = {
   minRoundMs: 4_000,
   shrinksToMs: 1_000,
   sizes: SIZE_NAMES,
-  text(roundMs, { jitter, pause, clockOffset }) {
+  text(roundMs, { jitter, pause, clockOffset }, catchUpMs = 0) {
     const extraMs = extraPauseMs(pause);
     const { cycleMs, every } = cycles(roundMs, CYCLE_MS + extraMs);
     const usualMs = cycleMs - extraMs;
     const scale = roundMs < this.minRoundMs ? roundMs / CYCLE_MS : 1;
     // A worker that stops while Redis pauses holds no new jobs, so it stops after the pause. Only a cycle under 5 s has no room for that.
-    const stopAt = rounded(extraMs + Math.min(0.51 * usualMs, usualMs - 2_450 * scale));
+    const stopAt = rounded(extraMs + catchUpMs * scale + Math.min(0.51 * usualMs, usualMs - 2_450 * scale));
     return [
       sizedFaults.jitter.write(jitter),
       `redis-pause(at=${rounded(usualMs * 0.08)}, every=${every}, for=${scale < 1 ? rounded(pause * scale) : formatDurationMs(pause)})`,
-      `worker-stop(at=${stopAt}, every=${every}, for=${rounded(2_400 * scale)}, target=worker:any)`,
+      `worker-stop(at=${stopAt}, every=${every}, for=${rounded((2_400 - catchUpMs) * scale)}, target=worker:any)`,
       sizedFaults.clockOffset.write(clockOffset),
     ].join(", ");
   },

@@ -123,6 +123,18 @@ export function nullJournal(startNs: bigint): Journal {
   return { now, record() {}, recordJson() {}, flush() {}, close() {} };
 }
 
+/** Writes every entry to two journals. */
+export function teeJournal(first: Journal, second: Journal): Journal {
+  const onBoth = (act: (journal: Journal) => void): void => [first, second].forEach(act);
+  return {
+    now: first.now,
+    record: (entry, of) => onBoth((journal) => journal.record(entry, of)),
+    recordJson: (fields) => onBoth((journal) => journal.recordJson(fields)),
+    flush: () => onBoth((journal) => journal.flush()),
+    close: () => onBoth((journal) => journal.close()),
+  };
+}
+
 function schedule(run: () => void, afterMs: number | undefined): { cancel(): void } {
   if (afterMs === undefined) {
     const immediate = setImmediate(run);

@@ -16,9 +16,11 @@ import { checkRegistry, gravestFirst } from "./checks/registry.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
 import { judgeLock, type LockCheckResults, limitLines } from "./judge.ts";
 import { judgeTrials, listUnsearched, roundsOfPlan } from "./judge-trials.ts";
+import { handlerOf } from "./plan/plain-handler.ts";
 import { adviceOf } from "./result/advice.ts";
 import { armResultOf } from "./result/arm-figures.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
+import { chooseDuplicateExample, countPlainDuplicates } from "./result/plain-handler.ts";
 import { roundFactsOf } from "./result/round-facts.ts";
 import { boundsOf, conclude, costOnly, powerOf } from "./result/status.ts";
 
@@ -88,7 +90,8 @@ export function judgeRun(
   const isNew = (one: Finding) =>
     !one.inherent && !real.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
   const findings = gravestFirst([...real.map((one) => withPlacesFrom(searched, one)), ...searched.filter(isNew)]);
-  const properties = mergeProperties([...all, crashes, ...explored].flatMap((one) => one.properties ?? []));
+  const audits = { properties: judgeAudits(latency, fullLoad) };
+  const properties = mergeProperties([...all, crashes, audits, ...explored].flatMap((one) => one.properties ?? []));
   const isExplained = (one: Finding) => findings.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
   return {
     properties,
@@ -96,11 +99,7 @@ export function judgeRun(
     findings: [...findings, ...comparison.limits],
     warnings: uniteFindings(all.map(({ warnings }) => warnings)).filter((one) => !isExplained(one)),
     limits: [...all.flatMap(({ limits }) => limits), ...searched.filter(({ inherent }) => inherent)],
-    doubts: [
-      ...all.flatMap(({ doubts }) => doubts),
-      ...judgeLastingFailures(latency),
-      ...judgeAudits(latency, fullLoad),
-    ],
+    doubts: [...all.flatMap(({ doubts }) => doubts), ...judgeLastingFailures(latency)],
     checkErrors: [...new Set(all.flatMap(({ checkErrors }) => checkErrors))],
     trials: trials.map(({ result }) => result),
     checks: [...checkRegistry, ...checks].map(({ name }) => name),
@@ -155,6 +154,8 @@ export function assembleLockResult(
       rounds: plan.rounds.length,
       ttlMs: plan.ttlMs,
       hotKeys: findHotKeys(plan),
+      handler: handlerOf(plan),
+      bullmq: bullmqSettingsOf(plan),
     },
     checks: outcome.checks,
     findings: findings.map(stored),
@@ -165,10 +166,18 @@ export function assembleLockResult(
     bounds,
     advice: adviceOf(facts, findings, plan),
     removed: preventedDuplicates(arms, plan),
+    plainHandler: countPlainDuplicates(plan, all),
+    duplicateExample: chooseDuplicateExample(plan, all),
     trials: trials.length > 0 ? [...trials] : undefined,
     warnings: [...warnings, ...checkErrors],
     doubts: unknown.length > 0 ? [...unknown] : undefined,
   };
+}
+
+function bullmqSettingsOf({ queue: { name, options = {} }, visibilityMs }: LockPlan): LockResult["plan"]["bullmq"] {
+  if (name !== "bullmq") return undefined;
+  const { lockDurationMs = visibilityMs, stalledIntervalMs = lockDurationMs } = options;
+  return { lockDurationMs: Number(lockDurationMs), stalledIntervalMs: Number(stalledIntervalMs) };
 }
 
 function faultsGoneWrong(faults: readonly FaultRecord[]): string[] {

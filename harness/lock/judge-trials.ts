@@ -9,6 +9,7 @@ import { unreached } from "./checks/as-planned.ts";
 import { jobs } from "./checks/jobs.ts";
 import { lockRoundOf } from "./checks/round.ts";
 import { type InconclusiveReason, judgeLock, type LockCheckResults } from "./judge.ts";
+import { plainArmsOf } from "./plan/plain-handler.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
 
 interface JudgedTrial extends LockCheckResults {
@@ -112,9 +113,12 @@ function missingFault(faults: readonly FaultRecord[]): string | undefined {
   return missing && `The fault ${missing.name} did not happen.`;
 }
 
-/** The rounds that belong to this plan. Each trial has a plan of its own. */
-export function roundsOfPlan(armRounds: readonly ArmRound[], { rounds }: LockPlan): ArmRound[] {
-  return armRounds.filter((each) => rounds.some(({ round }) => round === each.round));
+/** The rounds that belong to this plan. Each trial has a plan of its own, and the plain handler is not among its arms. */
+export function roundsOfPlan(armRounds: readonly ArmRound[], plan: LockPlan): ArmRound[] {
+  const unjudged = plainArmsOf(plan).map(({ name }) => name);
+  return armRounds.filter(
+    (each) => !unjudged.includes(each.arm) && plan.rounds.some(({ round }) => round === each.round),
+  );
 }
 
 const BEYOND_TRIALS = `outages longer than ${LONGEST_OUTAGE_MS / 1_000} s and calls that hang after a connection fault`;

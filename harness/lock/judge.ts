@@ -2,6 +2,7 @@ import type { Check, CheckedRun, Finding } from "../contracts/check.ts";
 import { groupBy } from "../core/collections.ts";
 import { messageOf } from "../core/errors.ts";
 import { tagOf } from "../results/causes.ts";
+import { LIMIT_LINES } from "../results/lock-limits.ts";
 import { addEvidence, weighEvidence } from "../verdict/evidence.ts";
 import type { Limit, Property } from "../verdict/property.ts";
 import { unreached, whyNotAsPlanned, whyTooLate } from "./checks/as-planned.ts";
@@ -184,14 +185,6 @@ export function markInconclusive(properties: readonly Property[], doubts: readon
     return doubt && state !== "violated" ? { arm, name, state: "not tested", message: doubt.message } : row;
   });
 }
-
-/** Each line follows "Not guaranteed:". */
-const LIMIT_LINES: Readonly<Record<NonNullable<Finding["limit"]>, string>> = {
-  "outlived lease": "mutual exclusion if a job or a pause outlasts the TTL. Use fencing tokens.",
-  "lost writes": "mutual exclusion if Redis loses writes. A restart or a failover can cause that.",
-  "late grant": "that the lock is still held if acquire takes longer than the TTL. Check the elapsed time.",
-  redelivery: "that a job runs only once after a crash or a lost acknowledgement. Make jobs idempotent.",
-};
 
 /** One line for each lock and kind of limit. */
 export function limitLines(limits: readonly Pick<Finding, "arm" | "limit" | "property" | "message">[]): Limit[] {

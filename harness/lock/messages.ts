@@ -27,6 +27,8 @@ export interface WorkerAssignment {
   keyPrefix: string;
   /** How the worker marks its connections, so that the fault proxy knows whose they are. */
   mark?: ClientMark;
+  /** A second handler in the same process. It uses the same lock, with its own queue, journal and effect log. */
+  plainHandler?: WorkerAssignment | undefined;
 }
 
 /** How the proxy recognises the connections of a worker. */

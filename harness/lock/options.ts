@@ -235,7 +235,8 @@ export const lockOptions = {
     group: queue,
     type: oneOf("inside", "after"),
     default: "inside",
-    summary: "inside: a worker acknowledges the job, then releases the lock. after: it releases the lock first",
+    summary:
+      "inside: while it holds the lock, a worker checks that the job is still pending, and acknowledges it. after: it skips that check, and releases first. With --queue bullmq, the default is a done marker",
   }),
   onSkip: option({
     group: queue,

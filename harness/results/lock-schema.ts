@@ -437,6 +437,19 @@ const benchmarkCrashSchema = z.object({
   error: z.string(),
 });
 
+/** How a worker avoids repeating a finished job. The `plain` handler relies on the lock alone. */
+const handlerSchema = z.enum(["redelivery check", "done marker", "plain"]);
+
+/** One job that ran twice: without a lock, or under a lock with the plain handler. Times are ms since its first delivery. */
+const duplicateExampleSchema = z.object({
+  arm: z.string(),
+  job: z.string(),
+  executions: z.array(
+    z.object({ worker: z.int(), attempt: z.int(), startMs: z.number(), effectMs: z.number(), endMs: z.number() }),
+  ),
+  faults: z.array(z.object({ name: z.string(), target: z.string(), fromMs: z.number(), toMs: z.number() })),
+});
+
 export const lockResultSchema = z.object({
   ...envelopeShape,
   kind: z.literal("lock"),
@@ -461,6 +474,10 @@ export const lockResultSchema = z.object({
     rounds: z.int(),
     ttlMs: z.number().optional(),
     hotKeys: hotKeysSchema.optional(),
+    /** The handler that the verdict is about. Absent before 0.8. */
+    handler: handlerSchema.optional(),
+    /** Only with `--queue bullmq`. Absent before 0.8. */
+    bullmq: z.object({ lockDurationMs: z.number(), stalledIntervalMs: z.number() }).optional(),
   }),
   /** Names of the checks that ran over the history. */
   checks: z.array(z.string()).optional(),
@@ -472,6 +489,9 @@ export const lockResultSchema = z.object({
   advice: adviceSchema,
   /** How many duplicated jobs the re-check prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */
   removed: z.object({ byLook: z.int().nullable(), byLock: z.array(z.object({ arm: z.string(), jobs: z.int() })) }),
+  /** The same jobs and faults with the plain handler, for the baseline and each lock. No verdict depends on these counts. */
+  plainHandler: z.array(z.object({ arm: z.string(), executed: z.int(), duplicated: z.int() })).optional(),
+  duplicateExample: duplicateExampleSchema.optional(),
   /** Absent: the run had no trials, for example because the user chose the faults. */
   trials: z.array(trialSchema).optional(),
   explored: z.array(exploredLockSchema).optional(),
@@ -492,6 +512,8 @@ export const lockResultSchema = z.object({
 
 export type Latency = z.infer<typeof latencySchema>;
 export type LatencyBenchmark = z.infer<typeof latencyBenchmarkSchema>;
+export type Handler = z.infer<typeof handlerSchema>;
+export type DuplicateExample = z.infer<typeof duplicateExampleSchema>;
 export type LockCosts = z.infer<typeof lockCostsSchema>;
 export type BenchmarkAudit = z.infer<typeof benchmarkAuditSchema>;
 export type BenchmarkCrash = z.infer<typeof benchmarkCrashSchema>;

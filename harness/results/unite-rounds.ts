@@ -146,13 +146,19 @@ const numberedPoints = ({ sweep }: LockResult, index: number): SweepPoint[] =>
   }));
 
 /** What several lock runs of one configuration show together. */
-export function addCounts(runs: readonly LockResult[]): Pick<LockResult, "power" | "bounds" | "removed"> {
+export function addCounts(
+  runs: readonly LockResult[],
+): Pick<LockResult, "power" | "bounds" | "removed" | "plainHandler"> {
   const [first] = runs as [LockResult];
   return {
     power: unitePower(runs.map(({ power }) => power)),
     bounds: first.bounds.map(({ arm }) =>
       uniteBounds(runs.flatMap(({ bounds }) => bounds.filter((one) => one.arm === arm))),
     ),
+    plainHandler: first.plainHandler?.map(({ arm }) => {
+      const counts = runs.flatMap(({ plainHandler = [] }) => plainHandler.filter((one) => one.arm === arm));
+      return { arm, ...sumsOf(counts, "executed", "duplicated") };
+    }),
     removed: {
       byLook: first.removed.byLook === null ? null : sum(runs, ({ removed }) => removed.byLook ?? 0),
       byLock: first.removed.byLock.map(({ arm }) => ({

@@ -3,18 +3,19 @@ import { type LatencyMetric, lockMetrics, measurementsOf } from "../../harness/r
 import type { ArmResult, LockResult } from "../../harness/results/lock-schema.ts";
 import type { ReportDocument } from "../document.ts";
 import { formatMs, formatNumber } from "../format.ts";
-import { type Bar, duplicateBars, throughputBars, valueBars } from "../html/charts/bars.ts";
+import { type Bar, throughputBars, valueBars } from "../html/charts/bars.ts";
 import { CARD_WIDTH, type HistogramSeries, latencyHistogram } from "../html/charts/histogram.ts";
 import type { TimedArm } from "../html/charts/over-time.ts";
 import { html, type Markup } from "../html/markup.ts";
 import { describePhase, explainPause } from "../summary/lock-benchmarks.ts";
 import { firstArms } from "../summary/lock-figures.ts";
 import { summariseThroughput } from "../summary/throughput.ts";
+import { drawDuplicateExample, drawHandlerGrid } from "./lock-duplicates.ts";
 import { chooseAcquire, chooseTail, nameSide, TAIL_NAMES } from "./lock-metric-table.ts";
 
 type DrawnArms = readonly TimedArm<ArmResult>[];
 
-/** The three charts at the top of the page. Undefined: the run had no jobs. */
+/** The top of the page. A failed run shows its finding instead of the example of a duplicate. Undefined: the run had no jobs. */
 export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocument["charts"] {
   const arms = timed.filter(({ arm }) => firstArms(result).includes(arm));
   const locks = arms.filter(({ arm }) => arm.role === "lock");
@@ -29,11 +30,11 @@ export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocu
     width: CARD_WIDTH,
   };
   const draw = (): Markup[] => [
-    drawDuplicates(compared),
+    drawHandlerGrid(result),
     latencyHistogram(card, histogramSeries(acquire, result, locks)),
     result.fullLoad ? drawFullLoad(result, locks) : drawRate(result, compared),
   ];
-  return () => html`<div class="cards">${draw()}</div>`;
+  return () => html`<div class="cards">${draw()}</div>${result.status !== "failed" && drawDuplicateExample(result)}`;
 }
 
 /** The histograms that include the Redis pause, and the stalls of the machine. Empty if the run had no latency benchmark. */
@@ -46,16 +47,6 @@ export function drawDisturbedAcquires(result: LockResult, arms: DrawnArms): Mark
   const unfiltered =
     "Every call of the latency benchmark, including those that were set aside because the machine stalled.";
   return html`${draw(lockMetrics.pause, result.latency?.map(explainPause).find(Boolean))}${draw(lockMetrics.unfilteredAcquire, unfiltered)}`;
-}
-
-function drawDuplicates(arms: readonly TimedArm<ArmResult>[]): Markup {
-  return duplicateBars(
-    arms.map(({ arm, series }) => {
-      // A long run keeps only some of its rounds, so the rate of the whole run may lie outside of them.
-      const rates = [arm, ...arm.rounds].map(({ jobs }) => jobs.duplicateRate);
-      return { label: nameSide(arm), series, jobs: arm.jobs, range: [Math.min(...rates), Math.max(...rates)] };
-    }),
-  );
 }
 
 function histogramSeries({ read }: LatencyMetric, result: LockResult, arms: DrawnArms): HistogramSeries[] {

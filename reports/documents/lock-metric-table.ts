@@ -14,12 +14,14 @@ import type { ArmResult, Latency, LockResult } from "../../harness/results/lock-
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import type { Cell, Table } from "../document.ts";
 import { formatMs, formatNumber, formatPercentile } from "../format.ts";
+import { DONE_CHECK } from "../summary/handler.ts";
 import { binLatencies, writeHistogram } from "../summary/histogram.ts";
 import { describePhase } from "../summary/lock-benchmarks.ts";
 import { describeDuplicates, firstArms, listCauses, nameCause, nameColumn } from "../summary/lock-figures.ts";
 import { describeThroughputChange, formatJobsPerSecond, summariseThroughput } from "../summary/throughput.ts";
 import { count, plain, quiet, toneOfDuplicates } from "./lock-tables.ts";
 
+/** No-break spaces, because HTML and Markdown would drop ordinary ones. The terminal prints ordinary spaces. */
 const INDENT = "\u00a0\u00a0";
 
 /** The metrics of the first screen. Undefined: nothing was measured. */
@@ -47,12 +49,14 @@ const isOnScreen = (metric: LockMetric, result: LockResult): boolean =>
 
 type Row = [label: string, ...cells: Cell[]];
 
-function tableOf(result: LockResult, metrics: readonly LockMetric[], hasCauses = false): Table | undefined {
+function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed = false): Table | undefined {
   const columns = columnsOf(result);
   const detailsOf = (metric: LockMetric): Row[] => {
-    if (metric === chooseAcquire(result)) return histogramRows(metric, columns);
+    // The page, which has the detailed table, draws the histogram instead.
+    if (metric === chooseAcquire(result) && !isDetailed) return histogramRows(metric, columns);
     if (metric === lockMetrics.fullLoad) return changeRows(columns);
-    return metric === lockMetrics.duplicates && hasCauses ? causeRows(firstArms(result)) : [];
+    if (metric !== lockMetrics.duplicates) return [];
+    return [...(isDetailed ? causeRows(firstArms(result)) : []), ...plainHandlerRows(result)];
   };
   const indent = ([label, ...cells]: Row): Row => [INDENT + label, ...cells];
   const rows = PHASES.flatMap((phase): Cell[][] => {
@@ -84,6 +88,12 @@ function countCell(metric: CountMetric, from: Measurements): Cell {
   if (metric === lockMetrics.duplicates)
     return { text: describeDuplicates(from.arm.jobs), tone: toneOfDuplicates(from.arm) };
   return count(value.seen, metric.phase === "rounds");
+}
+
+function plainHandlerRows(result: LockResult): Row[] {
+  const counts = firstArms(result).map(({ name }) => result.plainHandler?.find(({ arm }) => arm === name));
+  if (!counts.some(Boolean)) return [];
+  return [[`without ${DONE_CHECK}`, ...counts.map((jobs) => (jobs ? plain(describeDuplicates(jobs)) : quiet()))]];
 }
 
 const causeRows = (arms: readonly ArmResult[]): Row[] =>

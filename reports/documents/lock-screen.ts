@@ -1,10 +1,12 @@
-// The first line of a lock report, and the single screen that a passing run prints.
+// The first line of a lock report, and the single screen that a run prints.
 
 import { groupBy } from "../../harness/core/collections.ts";
+import { LIMIT_LINES } from "../../harness/results/lock-limits.ts";
 import { loadMinutesOf } from "../../harness/results/lock-metrics.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
-import type { TerminalSummary } from "../document.ts";
+import type { ShownCause, TerminalSummary } from "../document.ts";
 import { enumerate, formatDuration, formatLength, formatNumber, plural, visible } from "../format.ts";
+import { adviseOnHandler, describeQueueSettings } from "../summary/handler.ts";
 import { describeTtl } from "../summary/injected.ts";
 import { lockArms } from "../summary/lock.ts";
 import { explainMissingPeak } from "../summary/lock-benchmarks.ts";
@@ -51,38 +53,57 @@ function describeParts(parts: LockResult["parts"]): string {
   return ` The run ${ran}. Only part ${shown} is stored, so the per-round details cover only that part.`;
 }
 
-export function summariseForTerminal(result: LockResult): TerminalSummary {
+/** @param causes the worst first */
+export function summariseForTerminal(result: LockResult, causes: readonly ShownCause[]): TerminalSummary {
   const table = headlineTable(result);
+  const figures = table ? [{ table }] : [];
+  const conditions = [...describeQueueSettings(result), ...explainBacklog(result), ...explainMissingPeak(result)];
+  if (result.status === "passed")
+    return {
+      figures,
+      notes: [...adviseOnHandler(result), ...listNotGuaranteed(result), ...conditions, ...listNotTested(result)],
+    };
+  const [worst, ...others] = result.status === "failed" ? causes.filter(({ inherent }) => !inherent) : [];
   return {
-    figures: table ? [{ table }] : [],
-    notes: [
-      ...explainBacklog(result),
-      ...listNotGuaranteed(result),
-      ...explainMissingPeak(result),
-      ...listNotTested(result),
-    ],
+    figures,
+    isForEveryVerdict: true,
+    // The events of a mere duplicate show only that the job ran twice, which the verdict says.
+    finding: worst?.findings[0].check === "duplicates" ? undefined : worst,
+    notes: [...others.map(({ arm, title }) => `Also in the report: ${visible(arm, 60)}: ${title}.`), ...conditions],
   };
 }
 
+/** Nearly every lock with a TTL has exactly these limits, so they have a wording that fits on one line. */
+const USUAL_LIMITS = [LIMIT_LINES["outlived lease"], LIMIT_LINES["late grant"], LIMIT_LINES["lost writes"]];
+const USUAL_LIMITS_LINE =
+  "Not guaranteed: exclusion if a job, a pause or an acquire outlasts the TTL, or Redis loses writes.";
+
 /** The tolerated failures of each lock in one sentence, without the advice that the report adds. */
 function listNotGuaranteed(result: LockResult): string[] {
-  const limits = [...groupBy(result.limits ?? [], ({ message }) => message)].map(([message, same]) => {
+  const byMessage = groupBy(result.limits ?? [], ({ message }) => message);
+  const hasUsual = USUAL_LIMITS.every((message) => byMessage.get(message)?.length === lockArms(result).length);
+  const others = [...byMessage].filter(([message]) => !(hasUsual && USUAL_LIMITS.includes(message)));
+  const limits = others.map(([message, same]) => {
     const [what = ""] = message.split(/\.(?: |$)/);
     const locks = same.length < lockArms(result).length ? ` by ${enumerate(same.flatMap(({ arm }) => arm ?? []))}` : "";
     const [guarantee, ...condition] = what.split(" if ");
     return { lead: `Not guaranteed${locks}: ${guarantee}`, condition: condition.map((part) => ` if ${part}`).join("") };
   });
-  return [...groupBy(limits, ({ lead }) => lead)].map(
+  const lines = [...groupBy(limits, ({ lead }) => lead)].map(
     ([lead, same]) => `${lead}${same.map(({ condition }) => condition).join(", or")}.`,
   );
+  return hasUsual ? [USUAL_LIMITS_LINE, ...lines] : lines;
 }
 
-function listNotTested({ power, config, leftOut = [] }: LockResult): string[] {
+function listNotTested({ power, config, plan, leftOut = [] }: LockResult): string[] {
   if (power === null) return [];
   // Checks of a feature that the lock does not have are listed only in the report.
   const skipped = leftOut.filter((line) => !/^(renewal|fencing): the lock/.test(line));
+  const lines = skipped.map((line) => `Not tested: ${line}.`);
+  // With a marker, the advice on the handler is the next step.
+  if (plan.handler === "done marker") return lines;
   return [
-    ...skipped.map((line) => `Not tested: ${line}.`),
+    ...lines,
     String(config.lock) === "set-nx"
       ? "Next: test your own lock with `npx harness lock --lock FILE`, or your worker with `harness app`."
       : "Not tested: your own worker code. Use `harness app` for that.",

@@ -10,6 +10,7 @@ import { percentileSpectrum } from "../html/charts/percentiles.ts";
 import { choice, sentences } from "../html/components.ts";
 import { html, type Markup } from "../html/markup.ts";
 import type { SeriesName } from "../html/style.ts";
+import { adviseOnHandler, describeQueueSettings } from "../summary/handler.ts";
 import {
   adviceSentences,
   armTitle,
@@ -20,7 +21,7 @@ import {
   trialSentences,
 } from "../summary/lock.ts";
 import { warnOfFailedCalls, warnOfStalls } from "../summary/lock-benchmarks.ts";
-import { explainFigures } from "../summary/lock-figures.ts";
+import { explainBacklog, explainFigures } from "../summary/lock-figures.ts";
 import { closedLoopSection, closedLoopTable, explainClosedLoop, isClosedLoop } from "./closed-loop.ts";
 import { drawDisturbedAcquires, headlineCharts } from "./lock-charts.ts";
 import { headlineTable, metricTable } from "./lock-metric-table.ts";
@@ -33,6 +34,7 @@ export function lockDocument(result: LockResult): ReportDocument {
   const causes = causesOf(findings).map((cause) => ({ ...cause, faults: faultsNear(result, cause.findings[0]) }));
   const { worst, others } = causeBlocks(status, causes);
   const metrics = metricTable(result);
+  const method = isClosedLoop(result) ? [] : explainFigures(result);
   return {
     kind: "lock report",
     setting: describeSetting(result),
@@ -41,9 +43,9 @@ export function lockDocument(result: LockResult): ReportDocument {
       : {
           charts: headlineCharts(result, timedArms(result)),
           figures: headlineTable(result),
-          figureNotes: explainFigures(result),
+          figureNotes: [...adviseOnHandler(result), ...describeQueueSettings(result), ...explainBacklog(result)],
           // A sweep prints all of its steps, and the summary would show only one.
-          terminalSummary: result.sweep ? undefined : summariseForTerminal(result),
+          terminalSummary: result.sweep ? undefined : summariseForTerminal(result, causes),
         }),
     causes,
     warnings: [
@@ -61,10 +63,9 @@ export function lockDocument(result: LockResult): ReportDocument {
       ...(isClosedLoop(result) ? [closedLoopSection(result)] : []),
       {
         id: "table",
-        title: "Without and with the lock",
+        title: "Figures",
         notInTerminal: true,
         blocks: [
-          { list: trialSentences(result) },
           {
             details: "Every figure",
             blocks: [
@@ -74,7 +75,15 @@ export function lockDocument(result: LockResult): ReportDocument {
             ],
           },
           { details: "Every round", blocks: [{ table: roundsTable(result) }] },
+          ...(method.length > 0 ? [{ details: "How they were measured", blocks: [{ list: method }] }] : []),
         ],
+      },
+      {
+        id: "trials",
+        title: "Trials",
+        lead: "Harder cases for the lock. They count for the verdict, but not in the figures. To test your own worker, use `harness app`.",
+        notInTerminal: true,
+        blocks: [{ list: trialSentences(result) }],
       },
       {
         id: "pause",

@@ -158,6 +158,7 @@ export function describeEvent(event: Evidence): string {
         "cannot know whether it has the lock",
       );
     case "look":
+      if (outcome === "done" || outcome === "not done") return `finds that the job is ${outcome}`;
       if (event.phase === "fail" || outcome === "stale") return "finds that the job was redelivered to another worker";
       return byPhase(
         event,

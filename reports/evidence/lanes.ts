@@ -151,7 +151,7 @@ function faultSpans(evidence: readonly Evidence[], ms: (event: Evidence) => numb
 }
 
 /** The worker that a target names: `worker:2` or `client:2`. */
-function workerOf(target: unknown): number | undefined {
+export function workerOf(target: unknown): number | undefined {
   const { targets, workers } = parseTargets(String(target));
   return targets.flat().length === 1 ? workers[0] : undefined;
 }

@@ -28,7 +28,7 @@ interface Verdict extends SpokenVerdict {
 export function verdictBanner(verdict: Verdict): Markup {
   const { status, word, headline, reason, fix, setting, about, tables, picture, replay } = verdict;
   const say = html`<div class="verdict-say"><span class="badge">${word === undefined && signs[status]}${word ?? status}</span>${about !== undefined && html`<span class="about">${about}</span>`}<h1>${wholeWords(unbroken(headline))}</h1>${reason !== undefined && html`<p class="why">${withCode(unbroken(reason))}</p>`}</div>`;
-  const help = fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${unbroken(fix)}</p>`;
+  const help = fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${withCode(unbroken(fix))}</p>`;
   const again = replay !== undefined && html`<p class="again">Run it again</p>${command(replay)}`;
   const first = render(tables) !== "" && html`<div class="verdict-do">${tables}</div>`;
   const shown = render(picture) !== "" && html`<div class="picture">${picture}</div>`;
@@ -36,13 +36,13 @@ export function verdictBanner(verdict: Verdict): Markup {
 }
 
 /** Shows text between backticks as code. */
-const withCode = (text: string): Fragment =>
-  text.split("`").map((part, index) => (index % 2 === 1 ? html`<code>${part}</code>` : part));
+export const withCode = (text: string): Fragment =>
+  text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 1 ? html`<code>${part}</code>` : part));
 
-/** Names such as `set-nx` do not break at their hyphens, nor before the punctuation that follows them. */
+/** Names such as `set-nx` do not break at their hyphens, nor before the punctuation that follows them. Nor do short quotations. */
 const wholeWords = (text: string): Fragment =>
   text
-    .split(/(\(?[\w./]+(?:-[\w./]+)+[,:;)]*)/)
+    .split(/(\(?[\w./]+(?:-[\w./]+)+[,:;)]*|"[\w ?]{1,16}")/)
     .map((part, index) => (index % 2 === 1 ? html`<span class="whole">${part}</span>` : part));
 
 const sign = (shape: Markup) =>
@@ -73,13 +73,13 @@ export function causeCards(causes: readonly ShownCause[], id: string): Markup {
 function card(cause: ShownCause, place: string, open: boolean): Markup {
   const { arm, title, why, fix, inherent, id = place } = cause;
   const limit = inherent && " No lock with a TTL can prevent this, so it does not fail the run.";
-  return html`<article class="finding${inherent && " inherent"}" id="${id}" aria-labelledby="${id}-title"><h3 id="${id}-title">${title}${timesText(cause)}</h3><p class="why"><strong>${name(arm)}</strong> ${why}${limit}</p>${causePicture(cause, open, why)}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${fix}</p>`}</article>`;
+  return html`<article class="finding${inherent && " inherent"}" id="${id}" aria-labelledby="${id}-title"><h3 id="${id}-title">${title}${timesText(cause)}</h3><p class="why"><strong>${name(arm)}</strong> ${why}${limit}</p>${causePicture(cause, open, why)}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${withCode(fix)}</p>`}</article>`;
 }
 
 /** A cause in the row of a property: the evidence first, then its explanation. */
 function causeInRow(cause: ShownCause, alreadySaid: string): Markup {
   const { why, fix } = cause;
-  return html`${causePicture(cause, true, alreadySaid)}${!says(alreadySaid, why) && html`<p class="why">${why}</p>`}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${fix}</p>`}`;
+  return html`${causePicture(cause, true, alreadySaid)}${!says(alreadySaid, why) && html`<p class="why">${why}</p>`}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${withCode(fix)}</p>`}`;
 }
 
 /**
@@ -156,11 +156,11 @@ export function choice(id: string, all: readonly { title: string; content: Fragm
 
 export function sentences(list: readonly Fragment[]): Markup {
   if (list.length === 0) return html``;
-  return html`<ul class="plainlist">${list.map((sentence) => html`<li>${typeof sentence === "string" ? unbroken(sentence) : sentence}</li>`)}</ul>`;
+  return html`<ul class="plainlist">${list.map((sentence) => html`<li>${typeof sentence === "string" ? withCode(unbroken(sentence)) : sentence}</li>`)}</ul>`;
 }
 
 export function warnings(list: readonly string[]): Markup {
-  return html`${list.map((text) => html`<p class="warning"><strong>Warning.</strong> ${text}</p>`)}`;
+  return html`${list.map((text) => html`<p class="warning"><strong>Warning.</strong> ${withCode(text)}</p>`)}`;
 }
 
 /** Names and their values. */
@@ -212,7 +212,7 @@ function renderRow({ name, state, detail, causes, evidence, limits }: PropertyRo
   const said = state === "held" ? `No violation was found${detail && ` in ${detail}`}.` : capital(detail);
   const lines =
     evidence.length > 0 && html`<pre class="scroll pad" tabindex="0">${evidence.map((line) => html`${line}\n`)}</pre>`;
-  const content = html`<p>${said}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Not guaranteed: ${limit}</p>`)}`;
+  const content = html`<p>${withCode(said)}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Not guaranteed: ${limit}</p>`)}`;
   // The reason why a property was not tested is what the reader needs next.
   return html`<li>${disclosure(summary, content, state === "not tested")}</li>`;
 }

@@ -30,6 +30,7 @@ import {
   sentences,
   verdictBanner,
   warnings,
+  withCode,
 } from "./components.ts";
 import { type Fragment, html, type Markup, name, render, trusted } from "./markup.ts";
 import { scriptFor } from "./script.ts";
@@ -68,19 +69,26 @@ function renderDocument(result: Result, document: ReportDocument): string {
   });
 }
 
-/** The charts, then the figures beside the properties, and the limits below both. */
+/** The charts or the table of figures, then the properties and the limits. */
 function firstTables(result: Result, document: ReportDocument): Markup {
   const properties = propertyTableOf(result, document);
   const { charts, figures, figureNotes = [] } = document;
-  const top = html`${charts?.()}`;
-  if (!properties && !figures) return top;
-  return html`${top}<div class="first-tables">${figures && html`<div class="figures">${renderTable("Figures", figures)}${figureNotes.map((note) => html`<p class="small">${note}</p>`)}</div>`}${properties && propertyRows(properties)}</div>${properties && limitLines(properties)}`;
+  if (charts) {
+    const notes = figureNotes.length > 0 && html`<p class="takeaway">${withCode(unbroken(figureNotes.join(" ")))}</p>`;
+    return html`${notes}${charts()}${properties && html`<div class="checks">${propertyRows(properties)}</div>${limitLines(properties)}`}`;
+  }
+  if (!properties && !figures) return html``;
+  return html`<div class="first-tables">${figures && html`<div class="figures">${renderTable("Figures", figures)}${figureNotes.map((note) => html`<p class="small">${withCode(note)}</p>`)}</div>`}${properties && propertyRows(properties)}</div>${properties && limitLines(properties)}`;
 }
 
 function renderSection({ id, title, lead, blocks }: Section, withLegend: boolean): PageSection {
   const content = html`${blocks.map((block, index) => renderBlock(block, `${id}-${index}`, title))}`;
   if (content.text === "") return { id, title, content };
-  return { id, title, content: html`${heading(id, title, lead)}${withLegend && timelineLegend(content)}${content}` };
+  return {
+    id,
+    title,
+    content: html`${heading(id, title, lead && withCode(lead))}${withLegend && timelineLegend(content)}${content}`,
+  };
 }
 
 /**

@@ -162,7 +162,20 @@ export const components = `
 .verdict-do{padding:1rem 1.5rem;border-top:1px solid var(--rule)}
 .first-tables{display:flex;flex-wrap:wrap;gap:.5rem 2.5rem;align-items:flex-start}
 td.conditions{white-space:normal}
-.cards+.first-tables{margin-top:.5rem}
+.verdict .takeaway{color:var(--ink);max-width:none;margin:0 0 1rem}
+.handlers table{margin-top:.5rem;border-collapse:separate;border-spacing:3px}
+.handlers table :is(th,td){border:0;background:none;padding:.4rem .3rem;text-align:center;vertical-align:middle}
+.handlers table tbody th{text-align:left;padding-left:0;font-weight:600}
+.handlers table tbody small{display:block;font-size:.78rem;font-weight:400;color:var(--ink-2)}
+.handlers table tbody td{background:var(--sunken);border-radius:6px;font-size:1.5rem;font-weight:650;line-height:1.2;width:30%;white-space:nowrap}
+.handlers table td.good{background:var(--passed-bg)}
+.handlers table td.bad{background:var(--failed-bg)}
+.handlers .scroll{width:auto;border:0;margin:0}
+.duplicate{margin:.5rem 0 1rem}
+.duplicate figcaption small{max-width:none}
+.duplicate .halo{stroke:var(--surface)}
+.checks .properties>ul{display:grid;grid-template-columns:repeat(auto-fill,minmax(min(14rem,100%),1fr));gap:0 2rem}
+.checks .properties>ul>li:has(>[open]){grid-column:1/-1}
 .figures{flex:0 1 36rem;min-width:0}
 .figures:has(thead th:nth-child(5)){flex-basis:100%}
 .figures>.scroll{margin:0 0 .5rem}

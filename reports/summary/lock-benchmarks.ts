@@ -43,7 +43,7 @@ export const warnOfStalls = (result: LockResult): string[] =>
     .filter((latency) => latency.acquire.count > 0 && isDisturbed({ latency }))
     .map(
       ({ arm, stalls }) =>
-        `The machine stalled during ${formatShare(stalls?.disturbedShare)} of the calls, so the latency of ${visible(arm, 60)} ${stalls?.isFiltered ? "is unreliable" : "includes those stalls"}. Rerun on a quieter machine.`,
+        `A busy machine stalled ${formatShare(stalls?.disturbedShare)} of the calls, so the latency of ${visible(arm, 60)} ${stalls?.isFiltered ? "is unreliable" : "is too high"}.`,
     );
 
 export const warnOfFailedCalls = ({ latency = [] }: LockResult): string[] =>

@@ -9,8 +9,9 @@ import {
 } from "../../harness/results/lock-schema.ts";
 import { enumerate, formatNumber, formatShare, plural, visible } from "../format.ts";
 import { findSaturation } from "./bottleneck.ts";
+import { judgedHandler } from "./handler.ts";
 import { isPause, lengthOfFaultMs } from "./injected.ts";
-import { armTitle, describeTestedWorker, isLiteral, lockArms, mainControl } from "./lock.ts";
+import { armTitle, isLiteral, lockArms, mainControl } from "./lock.ts";
 import { explainBenchmarks, explainMissingPeak } from "./lock-benchmarks.ts";
 
 const causeNames = new Map([
@@ -62,7 +63,7 @@ function hasOnlyBursts(result: LockResult): boolean {
   return Math.max(...slowestMs) < Math.min(...pausesMs) / 2;
 }
 
-/** What a reader needs beside the first figures to understand them. */
+/** How the figures were measured. */
 export function explainFigures(result: LockResult): string[] {
   return [
     ...explainBenchmarks(result),
@@ -70,8 +71,6 @@ export function explainFigures(result: LockResult): string[] {
     ...explainBursts(result),
     ...explainRedeliveryCheck(result),
     ...nameHarmlessFaults(result),
-    ...explainBacklog(result),
-    ...(result.status === "passed" && result.power ? [describeTestedWorker(result)] : []),
   ];
 }
 
@@ -88,7 +87,7 @@ function explainRedeliveryCheck(result: LockResult): string[] {
   );
   const also = stopped.length === 0 ? "" : `, some because of ${enumerate(stopped.map(nameCause))}`;
   return [
-    `A worker skips a job that was already redelivered to another worker. Without this check and without a lock, ${plural(literal.jobs.duplicated, "job")} ran twice${also}.`,
+    `The handler skips a job that is already done${judgedHandler(result) === "done marker" ? "" : ", or was redelivered to another worker"}. Without this check and without a lock, ${plural(literal.jobs.duplicated, "job")} ran twice${also}.`,
   ];
 }
 

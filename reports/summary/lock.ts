@@ -11,6 +11,7 @@ import {
   plural,
   visible,
 } from "../format.ts";
+import { DONE_CHECK, judgedHandler } from "./handler.ts";
 import { namesIn } from "./properties.ts";
 import { sweepHeadline } from "./sweep.ts";
 
@@ -43,7 +44,7 @@ export function headline(result: LockResult): string {
   const twice = locks.reduce((sum, { jobs }) => sum + jobs.duplicated, 0);
   const outcome =
     twice === 0
-      ? `No duplicates with ${names}`
+      ? `No duplicates with ${names}${judgedHandler(result) === "plain" ? "" : ` plus ${DONE_CHECK}`}`
       : `${formatNumber(twice)} of ${plural(offered * locks.length, "job")} ran twice with ${names}, which no lock could prevent`;
   if (isIncident(result))
     return `${outcome}. Without a lock, one job ran ${formatNumber(maxExecutionsOfOneJob)} times, and ${formatNumber(duplicated)} ran more than once.`;
@@ -102,11 +103,6 @@ const ttlOption = (ms: number): string => `${Math.ceil(ms / 100) / 10}s`;
 /** The text below the headline of a run without a violation. A pass under faults needs none. */
 export const lockReason = ({ status, power, statusReason }: LockResult): string | undefined =>
   status === "passed" && power !== null ? undefined : statusReason;
-
-export function describeTestedWorker({ config }: LockResult): string {
-  const when = config.ack === "after" ? "after" : "before";
-  return `This run tested the built-in worker, which acknowledges each job ${when} it unlocks. Use \`harness app\` to test your own worker.`;
-}
 
 const trialNames: Readonly<Record<string, (lease: string) => string>> = {
   contention: () => "Contention",

@@ -31,7 +31,9 @@ export const terminal: BuiltInReporter = {
     const folder = context.hasPage === false ? undefined : shownFolder(context);
     const screen = { paint, width, folder };
     const document = documentOf(result);
-    const summary = result.status === "passed" ? document.terminalSummary : undefined;
+    const { terminalSummary } = document;
+    const isBrief = terminalSummary?.isForEveryVerdict ? result.status !== "interrupted" : result.status === "passed";
+    const summary = isBrief ? terminalSummary : undefined;
     const parts = summary ? renderSummary(result, document, summary, screen) : renderDocument(result, document, screen);
     return { stdout: `${parts.filter((part) => part !== "").join("\n\n")}\n` };
   },
@@ -47,7 +49,7 @@ interface Screen {
 function renderSummary(
   result: Result,
   { setting, warnings = [] }: ReportDocument,
-  { figures, notes }: TerminalSummary,
+  { figures, finding, notes }: TerminalSummary,
   { paint, width, folder }: Screen,
 ): string[] {
   const verdict = spokenVerdict(result);
@@ -60,8 +62,12 @@ function renderSummary(
   ];
   return [
     [paint.quiet(paragraph(setting, width)), ...figures.map((block) => renderBlock(block, paint, width))],
-    [renderVerdict(result, verdict, paint, width), renderBlock({ list: remarks }, paint, width)],
-    [renderEnding(result, verdict, folder, paint, width)],
+    finding ? proofLines(finding, paint, width, true) : [],
+    [
+      renderVerdict(result, verdict, paint, width),
+      renderBlock({ list: remarks }, paint, width),
+      renderEnding(result, verdict, folder, paint, width),
+    ],
   ].map((lines) => lines.filter((line) => line !== "").join("\n"));
 }
 

@@ -131,7 +131,8 @@ function renderRow(
 ): string {
   const cells = part.map((index) => {
     const cell = row[index] ?? "";
-    const lines = align[index] === "t" ? wrap(cellText(cell), widths[index]!) : [cellText(cell)];
+    const lines =
+      align[index] === "t" ? wrap(cellText(cell), widths[index]!) : [cellText(cell).replaceAll("\u00a0", " ")];
     return typeof cell === "string" ? lines : lines.map((line) => paint.tone(cell.tone ?? "plain", line));
   });
   const lines = Array.from({ length: Math.max(...cells.map(({ length }) => length)) }, (_, line) =>

@@ -9,7 +9,7 @@ const violated = ({ properties }) => properties.filter(({ state }) => state === 
 
 test.runIf(hasRedis)("after kill -9, no process of a run is left", async () => {
   const harness = startHarness(["lock", "--workers", "1", "--faults", "none", "--no-control"], folderForTest());
-  harness.stderr.on("data", (text) => text.includes("round 1 of 3") && harness.kill("SIGKILL"));
+  harness.stderr.on("data", (text) => text.includes("running workers") && harness.kill("SIGKILL"));
   expect((await harness).signal).toBe("SIGKILL");
   await until(() => leftovers(harness.pid).length === 0);
 });

@@ -20,7 +20,7 @@ function inBareFolder() {
     execa(process.execPath, [bin, ...args], { cwd, env: { ...hidden, ...env }, reject: false });
 }
 
-const SAYS_SO = /PASSED No duplicates with set-nx\. [^:]* This run was in virtual time, because no Redis was found\./;
+const SAYS_SO = /PASSED No duplicates with set-nx [^:]* This run was in virtual time, because no Redis was found\./;
 
 test("the first command of the README runs in virtual time, and its verdict says so, also when it is checked again", async () => {
   const harness = inBareFolder();

@@ -200,7 +200,7 @@ test("a host that is lost ends the run; what was recorded is kept", async () => 
   run.stderr.on("data", (text) => {
     said += text;
   });
-  await until(() => said.includes("jobs/s"));
+  await until(() => said.includes("running workers"));
   host.kill("SIGKILL");
   const { exitCode, stderr } = await run;
   expect(stderr).toContain("disconnected");

@@ -55,7 +55,7 @@ test("what was found in virtual time fails the default run if it happens on real
 
 test("the benchmarks use the run's jitter, overlap the Redis pause, and add no jobs to the rounds", async () => {
   const { result, stderr } = await runLock(["--duration", "5s", "--jitter", "150ms"]);
-  expect(stderr).toMatch(/Duplicate jobs: \d+ of 100 .*measuring the latency/s);
+  expect(stderr).toMatch(/running workers.*measuring the latency/s);
   const [{ acquire, underPause }] = result.latency;
   // Load can only make calls slower, so these lower bounds hold on any machine.
   expect(acquire.maxMs).toBeGreaterThan(100);
@@ -95,3 +95,23 @@ test.each([
   expect(result).toMatchObject({ status: "unknown", statusReason: expect.stringMatching(reason) });
   expect([result.latency[0].audit, result.fullLoad[1].audit]).toMatchObject(Array(2).fill({ writesPerGrant: 2 }));
 });
+
+test.each(["streams", "bullmq"])(
+  "on %s, shared workers do every job with both handlers, and only one is traced",
+  async (queue) => {
+    const { result, folder } = await runLock(["--queue", queue, "--duration", "5s"]);
+    expect(result.findings.filter(({ inherent }) => !inherent)).toEqual([]);
+    expect(result.arms.map(({ jobs }) => jobs.executed)).toEqual([100, 100, 100]);
+    expect(result.plainHandler).toMatchObject([
+      { arm: "none", executed: 100, duplicated: result.arms[0].jobs.duplicated },
+      { arm: "set-nx", executed: 100 },
+    ]);
+    const lines = readFileSync(join(folder, "history.ndjson"), "utf8").trim().split("\n");
+    const events = lines.map((line) => JSON.parse(line)).filter(({ round }) => round === 1);
+    const pidsOf = (name) =>
+      events.filter(({ arm, outcome }) => arm === name && outcome === "started").map(({ detail }) => detail.pid);
+    expect(pidsOf("set-nx")).toHaveLength(4);
+    expect(pidsOf("set-nx, plain handler")).toEqual(pidsOf("set-nx"));
+    expect(JSON.stringify(events.filter(({ arm }) => arm === "set-nx"))).not.toContain("plain-handler:");
+  },
+);

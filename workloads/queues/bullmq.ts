@@ -28,6 +28,8 @@ type Bullmq = typeof import("bullmq");
 /** How often an unacknowledged job may be delivered: practically without limit. */
 const ATTEMPTS = 1_000_000;
 
+const DONE_MARKER_TTL_SECONDS = 86_400;
+
 const bullmqChanges: readonly ChangedDefault[] = [
   { option: "lockDuration", libraryDefault: 30_000, used: "the visibility timeout", why: "it is BullMQ's own" },
   {
@@ -93,6 +95,11 @@ function createWorker(context: QueueContext): QueueConsumer {
           return acknowledged;
         },
       });
+      const doneKey = `${bullmqPrefix(context.keyPrefix)}:done:${job.id}`;
+      delivery.doneMarker = {
+        exists: async () => (await client.exists(doneKey)) === 1,
+        set: async () => void (await client.set(doneKey, 1, "EX", DONE_MARKER_TTL_SECONDS)),
+      };
       handle(delivery).then(() => {
         if (!acknowledged) reject(new LeftJobError(`${job.data.job} was left unacknowledged by its handler`));
       }, reject);
@@ -367,6 +374,7 @@ function createProducer({ node, keyPrefix, visibilityMs }: QueueProducerContext)
       } = await queue.getJobCounts("wait", "prioritized", "paused" as JobType, "active", "delayed");
       return { waiting: wait + prioritized + paused, pending: active + delayed };
     },
+    promoteRetries: () => queue.promoteJobs(),
     async close() {
       await queue.close();
     },

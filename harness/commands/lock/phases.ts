@@ -7,7 +7,6 @@ import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { UsageError } from "../../core/errors.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { JOURNALS_FOLDER, storeHistory } from "../../history/journal.ts";
-import { readStoredHistory, type StoredHistory } from "../../history/read.ts";
 import { type BenchmarkName, type Benchmarks, runBenchmarks } from "../../lock/benchmark/run-benchmarks.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import type { RemoteHosts } from "../../lock/remote/hosts.ts";
@@ -27,7 +26,7 @@ import type { CommandIo } from "../io.ts";
 import { sentModules } from "../other-machines.ts";
 import type { Run } from "../run.ts";
 import { buildName } from "../version.ts";
-import { describeDuplicateCounts, showLockProgress } from "./progress.ts";
+import { showLockProgress } from "./progress.ts";
 import type { Search } from "./search.ts";
 
 /** What to run, and where. */
@@ -66,8 +65,6 @@ interface PlayedPhases {
   error?: unknown;
   hadServers: boolean;
   repeats: PlannedTrial[];
-  /** Absent if no phase had to read it. */
-  history?: StoredHistory;
   benchmarks?: Benchmarks;
   costs?: LockCosts[];
 }
@@ -95,7 +92,7 @@ export async function runPhases(request: RealRunRequest, options: PhaseOptions):
   const simulating = Promise.resolve(search?.ended).then(async () => {
     played.costs = await countAllCosts(request.countedLocks ?? [], owner);
   });
-  const shown = showLockProgress(plan, io.progress, { hasBenchmarks: benchmarks.length > 0, isConcurrent }, simulating);
+  const shown = showLockProgress(plan, io.progress, { hasBenchmarks: benchmarks.length > 0, isConcurrent });
 
   async function repeatTrials(trials: readonly PlannedTrial[]): Promise<PlannedTrial[]> {
     const planned = request.repeatsTrials ? await planRepeats(trials, folder.path, knownScenarios) : [];
@@ -137,8 +134,6 @@ export async function runPhases(request: RealRunRequest, options: PhaseOptions):
     await mergeJournals().catch(keepError);
     if (!resources || benchmarks.length === 0 || played.error !== undefined || io.signal.aborted) return played;
     await resources.closeSpares();
-    played.history = await readStoredHistory(folder.path);
-    io.progress.announce(describeDuplicateCounts(plan, played.history.armRounds));
     await simulating;
     played.benchmarks = await runBenchmarks(benchmarks, { ...setup, ...resources, onStart: shown.atBenchmark });
     return played;

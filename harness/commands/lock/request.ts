@@ -34,6 +34,7 @@ import { findChecks } from "../../lock/own-checks.ts";
 import { fitRounds } from "../../lock/plan/fit-rounds.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
+import { PLAIN_BASELINE } from "../../lock/plan/plain-handler.ts";
 import { costOnly } from "../../lock/result/status.ts";
 import type { WrittenSweep } from "../../lock/sweep/option.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
@@ -116,6 +117,9 @@ function completeOptions(given: LockOptions): { options: LockOptions; adjustment
   };
 }
 
+/** A BullMQ worker fetches one job per round trip, so it holds few jobs right after a Redis pause. */
+const BULLMQ_CATCH_UP_MS = 500;
+
 /** Plans the comparison and the trials. */
 async function planRun(
   options: LockOptions,
@@ -137,13 +141,21 @@ async function planRun(
     hasBridgedLock: values.lock.some((text) => isBridgedWorkload(findWorkload("lock", text, folderOf("lock")))),
     sizes: { jitter: values.jitter, pause: values.pause, clockOffset: values.clockOffset },
   };
-  const faults = await readFaults(faultTexts(values), folderOf("faults"), faultContext, context.cwd);
+  const readFaultsFor = (catchUpMs: number): Promise<FaultPlan> =>
+    readFaults(faultTexts(values), folderOf("faults"), { ...faultContext, catchUpMs }, context.cwd);
+  // Loading a user's module is slow, so a mistake in the faults is reported first.
+  const faults = await readFaultsFor(0);
   const time = readJobTime(values.jobTime, folderOf("jobTime"));
   const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf);
+  const lockInQueue = locks.some(({ found }) => queueOfLock(found) !== undefined);
+  // The careful handler was asked for, but the queue cannot acknowledge inside the lock.
+  const usesDoneMarker = (ack !== values.ack && !lockInQueue) || undefined;
   const experiment: LockExperiment = {
     values,
     seed,
     ack,
+    usesDoneMarker,
+    wantsPlainHandler: !isSpecial(options) && count === 1 && !lockInQueue,
     queue: Object.keys(queue.options).length === 0 ? queue.ref : { ...queue.ref, options: queue.options },
     job: { ...job.ref, time, idempotent: job.idempotent || undefined },
     locks: locks.map(({ found, changedDefaults }) => ({
@@ -152,10 +164,10 @@ async function planRun(
       ttlMs: queueOfLock(found) === undefined ? undefined : Number(queue.options.lockDurationMs ?? values.visibility),
       changedDefaults: changedDefaults?.filter(({ unlessWaiting }) => !(unlessWaiting && hasHotKeys(values))),
     })),
-    lockInQueue: locks.some(({ found }) => queueOfLock(found) !== undefined),
+    lockInQueue,
     checks: await findChecks(values.check, folderOf("check")),
     control: controlModule(),
-    faults,
+    faults: usesDoneMarker ? await readFaultsFor(BULLMQ_CATCH_UP_MS) : faults,
     faultContext,
   };
   const plan = makeLockPlan(experiment);
@@ -194,7 +206,7 @@ function planSweep(
     first: {
       value,
       // Without faults, the second baseline shows nothing.
-      arms: arms.map(({ name }) => name).filter((name) => name !== "none-literal"),
+      arms: arms.map(({ name }) => name).filter((name) => name !== PLAIN_BASELINE),
       roundMs: of === "rate" ? shortestRoundMs(value, askedMs) : roundMs,
     },
     planOf: (step) =>
@@ -319,7 +331,7 @@ function acknowledgement({ values, origins }: LockOptions, queue: FoundWorkload)
   if (!isGiven(origins.ack)) return instead;
   throw impossible(
     `--ack ${values.ack} is not possible with --queue ${queue.ref.name}: BullMQ acknowledges a job only after its processor has returned. ` +
-      `Use --ack ${instead}, or --queue bullmq-manual, which fetches and completes jobs manually.`,
+      'Remove --ack to test a handler with a "done" marker, or use --queue bullmq-manual, which completes jobs manually.',
   );
 }
 

@@ -7,7 +7,7 @@ import { HarnessError, UsageError } from "../../core/errors.ts";
 import { writing } from "../../core/storage-error.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
-import { readStoredHistory, type StoredHistory, tornWarnings } from "../../history/read.ts";
+import { readStoredHistory, tornWarnings } from "../../history/read.ts";
 import { assembleLockResult, type LockRunMeta, type OtherPhases, resultOfRun } from "../../lock/judge-run.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { loadChecks } from "../../lock/own-checks.ts";
@@ -125,7 +125,7 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
   run.begin((reason) => unfinished(request, metaNow(reason)));
 
   const search = await startSearch(request, run, io);
-  const { error, hadServers, benchmarks, costs, repeats, history } = await runPhases(request, {
+  const { error, hadServers, benchmarks, costs, repeats } = await runPhases(request, {
     run,
     folder,
     redis,
@@ -150,7 +150,6 @@ async function recordOnServers(request: LockRequest, run: Run<"lock">, io: Comma
     folder,
     { ...meta, warnings: allWarnings, unknown: doubts },
     { ...benchmarks, costs, explored },
-    history,
   );
 }
 
@@ -312,9 +311,8 @@ async function judge(
   folder: RunFolder,
   meta: LockRunMeta,
   phases: OtherPhases = {},
-  alreadyRead?: StoredHistory,
 ): Promise<LockResult> {
-  const history = alreadyRead ?? (await readStoredHistory(folder.path));
+  const history = await readStoredHistory(folder.path);
   const warnings = [...(meta.warnings ?? []), ...tornWarnings(history)];
   return resultOfRun(
     { plan, armRounds: history.armRounds },

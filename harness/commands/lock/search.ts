@@ -164,9 +164,9 @@ export async function markLocksThatDoNotExclude(
   return { ...result, properties, leftOut, doubts, status: verdictOf(properties), statusReason: doubts.join(" ") };
 }
 
-/** What the search adds to the table of the run. Its counts stand apart from those of the rounds. */
+/** What the search adds to the table of the run. Each row gets the size of the whole search, as the rest of the report does. */
 function tableOf(
-  { properties, defects, further, limits }: Explored,
+  { properties, defects, further, limits, tried }: Explored,
   cwd: string,
 ): Pick<ExploredLock, "properties" | "findings"> {
   const stored = (finding: Finding, steps: readonly string[] = []) => ({
@@ -183,7 +183,7 @@ function tableOf(
   return {
     findings,
     properties: properties.map((row) =>
-      row.state === "held" ? { ...row, tested: { "schedules in virtual time": row.tested.schedules ?? 0 } } : row,
+      row.state === "held" ? { ...row, tested: { "schedules in virtual time": tried.schedules } } : row,
     ),
   };
 }

@@ -56,6 +56,8 @@ export interface PlanContext {
   hasForeignWorkers?: boolean;
   /** True: a lock runs in a process of another language. Profiles then leave out the faults that act inside a worker. */
   hasBridgedLock?: boolean;
+  /** How long workers need to fetch the jobs that arrived in a Redis pause. The default worker pause begins this much later. */
+  catchUpMs?: number;
   /** The sizes that the user chose for the faults of a profile. 0 switches a fault off. */
   sizes?: { readonly [Name in keyof FaultSizes]?: number | undefined };
 }
@@ -181,7 +183,7 @@ function profileSpecs(profile: FaultProfile, context: PlanContext): FaultPlan["s
       { code: "FAULT_DOES_NOT_FIT" },
     );
   }
-  const text = profile.text(context.roundMs, sizes);
+  const text = profile.text(context.roundMs, sizes, context.catchUpMs);
   // For the workers, a partition looks like a pause. Other users of the server do not notice it.
   const gentle = context.topology === "external" ? text.replaceAll("redis-pause(", "partition(") : text;
   const source = { name: `profile ${profile.name}`, text: gentle };

@@ -2,9 +2,8 @@
 import { count } from "../../core/words.ts";
 import { sentence } from "../../results/causes.ts";
 import type { BenchmarkAudit, FullLoad, LatencyBenchmark } from "../../results/lock-schema.ts";
-import { mutualExclusion } from "../checks/exclusion.ts";
+import type { Property } from "../../verdict/property.ts";
 import { progress } from "../checks/progress.ts";
-import { release } from "../checks/release.ts";
 import type { InconclusiveReason } from "../judge.ts";
 import type { TimedCycle } from "./time-calls.ts";
 
@@ -43,13 +42,13 @@ export const judgeLastingFailures = (benchmarks: readonly LatencyBenchmark[]): I
   });
 
 /** Counters cannot show that two workers held one key, so a failed audit makes the verdict UNKNOWN, and is not a violation. */
-export function judgeAudits(latency: readonly LatencyBenchmark[], fullLoad: readonly FullLoad[]): InconclusiveReason[] {
+export function judgeAudits(latency: readonly LatencyBenchmark[], fullLoad: readonly FullLoad[]): Property[] {
   return Object.entries({ latency, throughput: fullLoad }).flatMap(([benchmark, results]) =>
-    results.flatMap(({ arm, audit }) => {
+    results.flatMap(({ arm, audit }): Property[] => {
       if (!audit) return [];
-      const { property } = audit.leftoverKeys > 0 ? release : mutualExclusion;
+      const name = `${audit.leftoverKeys > 0 ? "release" : "locking"} under load`;
       const message = `The ${benchmark} of ${arm} is not that of a working lock. ${describeAudit(audit)}`;
-      return { arm, property, message };
+      return [{ arm, name, state: "not tested", message }];
     }),
   );
 }

@@ -3,6 +3,7 @@ import { greatest } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
 import type { Execution } from "../../history/round-index.ts";
+import { adviseCarefulHandler } from "../plan/plain-handler.ts";
 import { type Case, type Checker, likely, type Note, proven, whyNoJob, worker } from "./checker.ts";
 import { type Duplicate, duplicatesOf, redeliveryCause } from "./duplicates.ts";
 import { type ExecutionEffect, effectsByJob } from "./effects.ts";
@@ -88,11 +89,8 @@ function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplic
   const isReleasedFirst =
     (first.steps?.releases[0]?.invoke?.atNs ?? Number.POSITIVE_INFINITY) < (ack?.invoke?.atNs ?? 0);
   const diagnosis = () => {
-    if (isReleasedFirst)
-      return proven(
-        "The worker released the lock before it acknowledged the job.",
-        "Acknowledge the job before the release (--ack inside).",
-      );
+    if (isReleasedFirst && !round.plan.usesDoneMarker)
+      return proven("The worker released the lock before it acknowledged the job.", adviseCarefulHandler(round.plan));
     if (second.steps?.looks.length !== 0) return undefined;
     return proven(
       "After acquiring the lock, the second worker did not check whether the job had been finished or redelivered meanwhile.",

@@ -10,20 +10,24 @@ import { type RandomStream, randomStream } from "../../core/random-stream.ts";
 import { count } from "../../core/words.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
+import type { Handler } from "../../results/lock-schema.ts";
 import { callIn } from "../call/call.ts";
 import { HOT_KEY_DEFAULTS, type LockValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
 import { lockName } from "./lock-name.ts";
+import { handlerOf, PLAIN_BASELINE } from "./plain-handler.ts";
 
 /** How often a worker looks for jobs that other workers have left, by default. */
 const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
 
 /** What a lock experiment is planned from: the options, and what they name. */
-export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "queue" | "job" | "checks"> {
+export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "usesDoneMarker" | "queue" | "job" | "checks"> {
   values: Omit<LockValues, "seed" | "ack" | "queue" | "job" | "lock" | "faults" | "topology" | "check">;
   locks: readonly LockChoice[];
   /** True: one of the tested locks belongs to the queue. Then faults must reach the queue. */
   lockInQueue?: boolean;
+  /** True: each lock also runs with the plain handler, unless that is the handler under test. */
+  wantsPlainHandler?: boolean;
   /** The module that both controls use in place of a lock. */
   control: ModuleRef;
   /** The names of the arms that run. Absent: all do. */
@@ -49,7 +53,7 @@ export const settingsOf = (values: LockExperiment["values"]) => ({
 
 /** Decides everything random in a lock experiment. The same experiment always gives the same plan. */
 export function makeLockPlan(experiment: LockExperiment): LockPlan {
-  const { values, seed, ack, queue, job, faultContext } = experiment;
+  const { values, seed, ack, usesDoneMarker, queue, job, faultContext } = experiment;
   const { rate, arrivals, keys } = values;
   const { topology, roundMs } = faultContext;
   const costOnly = rate === "max";
@@ -75,7 +79,9 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     seed,
     topology,
     ack,
-    queue,
+    usesDoneMarker,
+    hasPlainHandler: (experiment.wantsPlainHandler && arms.some(({ look }) => look)) || undefined,
+    queue: usesDoneMarker ? withQuickRedelivery(queue, settingsOf(values)) : queue,
     queueOn,
     faultsReachQueue: (queueOn === "lock" && faults.length > 0) || undefined,
     job,
@@ -91,6 +97,23 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
     profile: experiment.faults.profile,
   });
 }
+
+/** Practically no limit. BullMQ's default fails a job that stalls twice, which two pauses in one round can cause. */
+const MAX_STALLED_COUNT = 1_000;
+
+/** BullMQ must redeliver a job while its worker is still paused. Otherwise no two executions overlap, and the lock is not tested. */
+const withQuickRedelivery = (
+  queue: LockPlan["queue"],
+  { visibilityMs, claimIntervalMs }: Pick<LockPlan, "visibilityMs" | "claimIntervalMs">,
+): LockPlan["queue"] => ({
+  ...queue,
+  options: {
+    lockDurationMs: Math.ceil(visibilityMs / 2),
+    stalledIntervalMs: Math.ceil(claimIntervalMs),
+    maxStalledCount: MAX_STALLED_COUNT,
+    ...queue.options,
+  },
+});
 
 function planClosedLoop({ concurrency, keys, hold, retryAfter }: LockExperiment["values"]): LockPlan["load"] {
   if (keys === "per-job") return { kind: "max", inFlight: concurrency };
@@ -136,17 +159,13 @@ type LockChoice = ModuleRef & {
   ttlMs?: number | undefined;
 };
 
-/**
- * Plans the two controls, and then the locks. Workers of `none` check whether their delivery is still the latest, and workers
- * of `none-literal` do not. With `--ack after`, no worker checks this. Both controls would then be the same, so `none-literal`
- * is left out.
- */
-function planArms({ ack, locks, control }: LockExperiment, withControl: boolean): PlannedArm[] {
-  const look = ack === "inside";
+/** Plans the baselines, and then the locks. With `--ack after`, `none` has the plain handler too, so there is only one baseline. */
+function planArms({ ack, usesDoneMarker = false, locks, control }: LockExperiment, withControl: boolean): PlannedArm[] {
+  const look = ack === "inside" || usesDoneMarker;
   const literal: PlannedArm = {
-    name: "none-literal",
+    name: PLAIN_BASELINE,
     role: "control",
-    lock: { ...control, name: "none-literal", options: {} },
+    lock: { ...control, name: PLAIN_BASELINE, options: {} },
     look: false,
   };
   const none: PlannedArm = { name: "none", role: "control", lock: { ...control, name: "none", options: {} }, look };
@@ -270,10 +289,6 @@ export function planNotes(plan: LockPlan): string[] {
     notes.push(
       "--rate max measures only performance: workers acquire and release unique keys, without a queue, jobs, a baseline or faults.",
     );
-  } else if (plan.ack === "after") {
-    notes.push(
-      "With --ack after, workers never check whether a job has been redelivered. That check is the only difference between the two baselines, so the second baseline, none-literal, is skipped.",
-    );
   }
   const anyFault = plan.rounds.some((round) => round.faults.length > 0);
   if (!anyFault && plan.load.kind === "open") {
@@ -295,6 +310,12 @@ function describeHotKeys(plan: LockPlan): string {
   const [hold, retry] = [hotKeys.holdMs, hotKeys.retryAfterMs].map((ms) => formatDurationMs(ms));
   return `, on ${count(hotKeys.count, "key")}, held for ${hold}, retried about ${retry} after a refusal`;
 }
+
+const HANDLER_STEPS: Readonly<Record<Handler, string>> = {
+  plain: "works without checking whether the job is already done",
+  "redelivery check": "skips a job that was acknowledged or redelivered meanwhile",
+  "done marker": 'skips a job that has a "done" marker, and sets the marker before the release',
+};
 
 /** The text of `--dry-run`. */
 export function describePlan(plan: LockPlan, descriptions: readonly FaultDescription[]): string {
@@ -323,6 +344,10 @@ export function describePlan(plan: LockPlan, descriptions: readonly FaultDescrip
     [
       "queue",
       `visibility timeout ${formatDurationMs(plan.visibilityMs)}, checked every ${formatDurationMs(plan.claimIntervalMs)}, acknowledged ${plan.ack === "after" ? "after" : "before"} the release, refused jobs: ${plan.onSkip}`,
+    ],
+    [
+      "handler",
+      `${HANDLER_STEPS[handlerOf(plan)]}${plan.hasPlainHandler ? "; also a plain handler, which is not judged" : ""}`,
     ],
     ["rounds", `${rounds.length} of ${formatDurationMs(plan.roundMs)}, each with every lock and baseline`],
   ];

@@ -5,6 +5,7 @@ import type { Advice } from "../../results/lock-schema.ts";
 import { mean, quantile, sorted } from "../../statistics/quantiles.ts";
 import { gatedMetrics, medianOf, roundsForComparison } from "../../statistics/significance.ts";
 import { sum } from "../../statistics/sums.ts";
+import { adviseCarefulHandler } from "../plan/plain-handler.ts";
 import type { RoundFacts } from "./round-facts.ts";
 
 /** Advice that follows from the measured times and the findings, each with its reason. */
@@ -86,12 +87,9 @@ function sequentialNotes(findings: readonly Finding[], plan: LockPlan): Note[] {
 
 function sequentialReason(arm: string, count: number, plan: LockPlan): string {
   const seen = `In ${arm}, ${count === 1 ? "a job" : `${count} jobs`} ran again after the first execution had ended.`;
-  if (plan.ack === "after") {
-    return (
-      `${seen} The worker releases the lock before it acknowledges the job (--ack after). In between, another worker can get the lock and do the job again. ` +
-      "Acknowledge the job before the release (--ack inside), and check after acquiring the lock that the job has not been redelivered."
-    );
-  }
+  if (plan.usesDoneMarker) return `${seen} Its "done" marker was missing. Store the marker with the job's effect.`;
+  if (plan.ack === "after")
+    return `${seen} The worker releases the lock before it acknowledges the job. In between, another worker can get the lock and do the job again. ${adviseCarefulHandler(plan)}`;
   const rechecks = plan.arms.find(({ name }) => name === arm)?.look ?? false;
   return rechecks
     ? `${seen} The lease had ended before the worker acknowledged the job. Use a longer TTL, or renew the lock.`

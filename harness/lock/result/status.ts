@@ -84,12 +84,7 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Powe
   const ranMs = plan.roundMs * plan.rounds.length;
   const needs = `a verdict needs ${ENOUGH.concurrentDuplicates} duplicated jobs, spread over at least ${ENOUGH.faultWindows} faults`;
   if (seen === 0) {
-    const timeout = `the visibility timeout of ${duration(plan.visibilityMs * 1e6)}`;
-    const advice =
-      plan.roundMs < 2 * plan.visibilityMs
-        ? `The rounds leave little time for a redelivery after ${timeout}. Use a longer --duration.`
-        : `More time may not help. Use stronger faults, such as \`--faults default\`, or jobs that take longer than ${timeout}.`;
-    return `Without a lock, no job ran twice at the same time in ${duration(ranMs * 1e6)}. So a lock that does nothing would have passed too: ${needs}. ${advice}`;
+    return `Without a lock, no job ran twice at the same time in ${duration(ranMs * 1e6)}. So a lock that does nothing would have passed too: ${needs}. ${adviseOnNoOverlap(plan)}`;
   }
   const forCount = ENOUGH.concurrentDuplicates / seen;
   const forWindows = ENOUGH.faultWindows / Math.max(1, faultWindows);
@@ -98,6 +93,21 @@ function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Powe
     `Without a lock, only ${seen} job${seen === 1 ? "" : "s"} ran twice at the same time, during ${count(faultWindows, "fault")}: ${needs}. ` +
     `\`--duration ${needed}s\` should be enough.`
   );
+}
+
+function adviseOnNoOverlap({ roundMs, visibilityMs, profile, queue, usesDoneMarker }: LockPlan): string {
+  const timeout = `the visibility timeout of ${duration(visibilityMs * 1e6)}`;
+  if (roundMs < 2 * visibilityMs)
+    return `The rounds leave little time for a redelivery after ${timeout}. Use a longer --duration.`;
+  if (queue.name === "bullmq" && !usesDoneMarker && queue.options?.stalledIntervalMs === undefined)
+    return "BullMQ must notice a stalled job while its worker is still paused. Use `--queue 'bullmq(stalledIntervalMs=200)'`.";
+  const faults =
+    profile === "article" || profile === "harsh"
+      ? "a shorter --visibility"
+      : "stronger faults, such as `--faults default`";
+  // BullMQ renews its claim on a running job, so a long job is not redelivered there.
+  const jobs = queue.name === "bullmq" ? "" : `, or jobs that take longer than ${timeout}`;
+  return `More time may not help. Use ${faults}${jobs}.`;
 }
 
 /** The needed time is estimated from few jobs, so it is multiplied by this. */

@@ -7,7 +7,7 @@ import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { driveFaults } from "../../faults/driver.ts";
 import type { FaultDefinition, SystemUnderTest } from "../../faults/fault.ts";
 import { redisFailover } from "../../faults/redis/restarts.ts";
-import type { Journal } from "../../history/journal.ts";
+import { type Journal, teeJournal } from "../../history/journal.ts";
 import { roleOf } from "../../redis/admin-client.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
@@ -17,20 +17,26 @@ import { produce, warmUpProducer } from "./load-generator.ts";
 import { type ServerCounters, usageBetween } from "./server-counters.ts";
 import type { RoundWorkers } from "./worker-process.ts";
 
-/** What one round of one arm needs. The servers run, and are empty. */
-interface ArmRoundOptions {
-  arm: PlannedArm;
+/** The orchestrator's side of one handler: its jobs, and where they are queued and recorded. */
+export interface RoundHandler {
   round: PlannedRound;
+  /** Closed at the end of the round. */
+  journal: Journal;
+  queue: QueueProducer | undefined;
+  witness: EffectLogReader;
+}
+
+/** What one round of one arm needs. The servers run, and are empty. */
+interface ArmRoundOptions extends RoundHandler {
+  arm: PlannedArm;
+  /** A second handler that runs in the same workers, under the same faults. */
+  plainHandler?: RoundHandler | undefined;
   plan: LockPlan;
   /** How long a worker may take to end, beyond the TTL and the longest job, ms. */
   finishGraceMs?: number | undefined;
-  /** The journal of the orchestrator. It is closed at the end. */
-  journal: Journal;
   /** CLOCK_MONOTONIC at the start of the run, ns. */
   startNs: bigint;
   workers: RoundWorkers;
-  queue: QueueProducer | undefined;
-  witness: EffectLogReader;
   /** Present where the commands of the lock's nodes are traced. */
   trace: ArmRoundTrace | undefined;
   /** Present where the counters of the lock's servers tell what the lock costs them. */
@@ -66,20 +72,19 @@ const ABORTED_READ_MS = 3_000;
 /** How long the locks of a simulation have to connect before the first fault. On real processes the warming up takes as long. */
 const CONNECTING_NS = 50e6;
 
-export type ArmRoundPhase =
-  | { phase: "load"; jobsSent(): number; activeFaults(): string[] }
-  | { phase: "drain" }
-  | { phase: "end" };
+export type ArmRoundPhase = "load" | "drain" | "end";
 
 /**
  * Connects the workers, runs the load and the faults, heals the faults, drains the queue, ends the workers, and records the
  * effect log. Everything that happened is in the journals afterwards, also when the signal ended the round early.
  */
 export async function runArmRound(options: ArmRoundOptions): Promise<void> {
-  const { workers, journal } = options;
+  const { workers, plainHandler } = options;
+  // Faults, milestones and the events of worker processes concern both handlers.
+  const journal = plainHandler ? teeJournal(options.journal, plainHandler.journal) : options.journal;
   try {
-    const before = await runLoad(options);
-    await endRound(options);
+    const before = await runLoad(options, journal);
+    await endRound(options, journal);
     if (before) await recordUsage(before, options);
   } finally {
     workers.kill();
@@ -88,13 +93,16 @@ export async function runArmRound(options: ArmRoundOptions): Promise<void> {
   }
 }
 
+const handlersIn = (options: ArmRoundOptions): RoundHandler[] =>
+  options.plainHandler ? [options, options.plainHandler] : [options];
+
 /** Returns the counters of the servers from before the load, if they are read. */
-async function runLoad(options: ArmRoundOptions): Promise<ServerCounters | undefined> {
+async function runLoad(options: ArmRoundOptions, journal: Journal): Promise<ServerCounters | undefined> {
   const { plan, round, workers, queue, trace, system, definitionOf, signal, onPhase } = options;
-  const { journal, startNs, waitUntil, readCounters } = options;
-  await unlessAborted(signal, queue?.setup());
+  const { startNs, waitUntil, readCounters } = options;
+  for (const handler of handlersIn(options)) await unlessAborted(signal, handler.queue?.setup());
   const keys = await unlessAborted(signal, workers.connect(journal));
-  await unlessAborted(signal, trace?.start(keys ?? [], journal));
+  await unlessAborted(signal, trace?.start(keys ?? [], options.journal));
   const takeoversOver = new AbortController();
   const driver = driveFaults({
     faults: round.faults,
@@ -120,10 +128,12 @@ async function runLoad(options: ArmRoundOptions): Promise<ServerCounters | undef
     const loadStartNs = journal.now();
     mark(journal, "load-start", loadStartNs);
     driver.start(loadStartNs);
-    const production = queue && produce(round.arrivals, { queue, journal, loadStartNs, signal, waitUntil });
-    onPhase({ phase: "load", jobsSent: () => production?.count() ?? 0, activeFaults: driver.active });
+    const loads = handlersIn(options).flatMap(({ round, queue, journal }) =>
+      queue ? { queue, journal, ...produce(round.arrivals, { queue, journal, loadStartNs, signal, waitUntil }) } : [],
+    );
+    onPhase("load");
     await sleepUnlessAborted(plan.roundMs - (journal.now() - loadStartNs) / 1e6, signal);
-    await production?.sent;
+    for (const { sent } of loads) await sent;
     mark(journal, "load-end", journal.now(), readBusyShare && { busyShare: readBusyShare() });
     const faultsOver = driver.allOver();
     if (queue && round.faults.some(({ takeoverWaitMs }) => takeoverWaitMs)) {
@@ -135,13 +145,16 @@ async function runLoad(options: ArmRoundOptions): Promise<ServerCounters | undef
     await driver.healAll();
     mark(journal, "healed");
     await unlessAborted(signal, verifyAnswers(options, journal));
-    onPhase({ phase: "drain" });
-    if (queue) {
-      await unlessAborted(signal, production?.settled());
-      const limitMs = longestExecutionMs(plan, round) + 2 * plan.visibilityMs + DRAIN_GRACE_MS;
-      const result = await unlessAborted(signal, drainQueue(queue, limitMs, signal));
-      mark(journal, result.drained ? "drained" : "gave-up", undefined, result);
-    }
+    onPhase("drain");
+    await Promise.all(
+      loads.map(async (load) => {
+        await unlessAborted(signal, load.settled());
+        const promoteEveryMs = plan.usesDoneMarker ? plan.visibilityMs : undefined;
+        const limitMs = longestExecutionMs(plan, round) + 2 * plan.visibilityMs + DRAIN_GRACE_MS;
+        const result = await unlessAborted(signal, drainQueue(load.queue, limitMs, signal, promoteEveryMs));
+        mark(load.journal, result.drained ? "drained" : "gave-up", undefined, result);
+      }),
+    );
   } catch (error) {
     // The run was ended early: what was recorded counts, and the rest of the round is left out.
     if (!signal.aborted) throw error;
@@ -174,13 +187,17 @@ const longestExecutionMs = (plan: LockPlan, { arrivals }: PlannedRound): number 
   otherTimesMs(plan) +
   arrivals.reduce((longest, { durationUs }) => Math.max(longest, durationUs / 1000), 0);
 
-async function endRound(options: ArmRoundOptions): Promise<void> {
-  const { plan, round, journal, workers, witness, trace, finishGraceMs = FINISH_GRACE_MS, signal, onPhase } = options;
-  onPhase({ phase: "end" });
+async function endRound(options: ArmRoundOptions, journal: Journal): Promise<void> {
+  const { plan, round, workers, trace, finishGraceMs = FINISH_GRACE_MS, signal, onPhase } = options;
+  onPhase("end");
   const limitMs = longestExecutionMs(plan, round) + finishGraceMs;
   const killed = await workers.finish(signal.aborted ? ABORTED_FINISH_MS : limitMs);
   for (const name of killed) mark(journal, "worker-killed", undefined, { name });
   await trace?.stop();
+  for (const handler of handlersIn(options)) await recordEffectLog(handler, signal);
+}
+
+async function recordEffectLog({ witness, journal }: RoundHandler, signal: AbortSignal): Promise<void> {
   const entries = witness.entries();
   const inTime = signal.aborted ? Promise.race([entries, sleep(ABORTED_READ_MS, [])]) : entries;
   for (const { execution, job, key, outcome, fencingToken, ...detail } of await inTime) {
@@ -206,10 +223,23 @@ interface DrainResult {
 
 const DRAIN_POLL_MS = 40;
 
-/** Waits until nothing is waiting or pending in the queue, at the latest until `limitMs` have passed. */
-async function drainQueue(queue: QueueProducer, limitMs: number, signal: AbortSignal): Promise<DrainResult> {
+/**
+ * Waits until nothing is waiting or pending in the queue, for at most `limitMs`.
+ * @param promoteEveryMs how often scheduled retries are made due. A worker whose clock was ahead has scheduled them too late
+ */
+async function drainQueue(
+  queue: QueueProducer,
+  limitMs: number,
+  signal: AbortSignal,
+  promoteEveryMs?: number,
+): Promise<DrainResult> {
   const deadline = performance.now() + limitMs;
+  let promoteAtMs = 0;
   for (;;) {
+    if (promoteEveryMs !== undefined && performance.now() >= promoteAtMs) {
+      await queue.promoteRetries?.();
+      promoteAtMs = performance.now() + promoteEveryMs;
+    }
     const { waiting, pending } = await queue.depth();
     if (waiting === 0 && pending === 0) return { drained: true, waiting, pending };
     if (signal.aborted || performance.now() > deadline) return { drained: false, waiting, pending };

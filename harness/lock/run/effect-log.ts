@@ -21,20 +21,18 @@ export interface EffectLogReader {
   empty(): Promise<void>;
   /** The whole log, in its order. */
   entries(): Promise<EffectLogEntry[]>;
-  /** Effects beyond the first one of each job, so far. */
-  surplus(): Promise<number>;
   close(): void;
 }
 
 /** How many entries one read asks for. */
 const PAGE = 5_000;
 
-export function readEffectLog({ host, port }: { host: string; port: number }): EffectLogReader {
-  const client = new Redis({ host, port, maxRetriesPerRequest: null });
+export function readEffectLog({ host, port, db }: LockNode): EffectLogReader {
+  const client = new Redis({ host, port, db, maxRetriesPerRequest: null });
   client.on("error", () => {});
   return {
     async empty() {
-      await client.flushall();
+      await client.flushdb();
     },
     async entries() {
       const entries: EffectLogEntry[] = [];
@@ -44,11 +42,6 @@ export function readEffectLog({ host, port }: { host: string; port: number }): E
         if (page.length < PAGE) return entries;
         after = `(${page.at(-1)?.[0]}`;
       }
-    },
-    async surplus() {
-      const [effects, jobs] = await Promise.all([client.xlen(effectLogKeys.log), client.scard(effectLogKeys.jobs)]);
-      // The two numbers are read one after the other, while effects come in.
-      return Math.max(0, effects - jobs);
     },
     close() {
       client.disconnect();
@@ -88,7 +81,7 @@ export interface EffectLogClient {
 }
 
 /**
- * KEYS: log, seen, document, jobs. ARGV: execution, effect, job, key, fencing token or "", mode, value, name of the
+ * KEYS: log, seen, document. ARGV: execution, effect, job, key, fencing token or "", mode, value, name of the
  * document, version that the execution read or "". Modes: `record` has no document; `write` sets its value; `fenced`
  * first compares the token with the highest one so far; `unfenced` does so too, but accepts the write. Gives {first,
  * accepted}. An effect that is sent again gets the answer of the first time.
@@ -112,7 +105,6 @@ if mode ~= "record" and outcome ~= "fenced" then
   redis.call("HSET", KEYS[3], "value", value)
   version = redis.call("HINCRBY", KEYS[3], "version", 1)
 end
-redis.call("SADD", KEYS[4], job)
 redis.call("XADD", KEYS[1], "*", "execution", execution, "effect", effect, "job", job, "key", key,
   "fencingToken", token, "outcome", outcome, "value", value, "document", document, "version", version,
   "readVersion", readVersion)
@@ -127,8 +119,9 @@ export function connectEffectLog(node: LockNode, { enforceFencing }: { enforceFe
   const client = new Redis({
     host: node.host,
     port: node.port,
+    db: node.db,
     maxRetriesPerRequest: null,
-    scripts: { effect: { lua: EFFECT, numberOfKeys: 4 } },
+    scripts: { effect: { lua: EFFECT, numberOfKeys: 3 } },
   }) as EffectClient;
   client.on("error", () => {});
 
@@ -145,7 +138,7 @@ export function connectEffectLog(node: LockNode, { enforceFencing }: { enforceFe
           token = owner.fencingToken,
         }: { document?: string; value?: number; token?: number | undefined } = {},
       ): Promise<EffectOutcome> => {
-        const keys = [effectLogKeys.log, effectLogKeys.seen, effectLogKeys.document(document), effectLogKeys.jobs];
+        const keys = [effectLogKeys.log, effectLogKeys.seen, effectLogKeys.document(document)];
         const [first, accepted] = await client.effect(
           ...keys,
           owner.execution,
@@ -182,8 +175,6 @@ export function connectEffectLog(node: LockNode, { enforceFencing }: { enforceFe
 const effectLogKeys = {
   /** Stream: one entry per effect, in the order in which they reached the effect log. */
   log: "witness:log",
-  /** Set: the jobs with at least one effect. */
-  jobs: "witness:jobs",
   /** Hash: the effects that are in the log already, each with its outcome. */
   seen: "witness:seen",
   /** Hash of a shared document: value, version, highest fencing token. */

@@ -29,8 +29,6 @@ interface Production {
   sent: Promise<void>;
   /** Resolves when the queue has confirmed or refused every job that was sent. */
   settled(): Promise<void>;
-  /** Jobs sent so far. */
-  count(): number;
 }
 
 /**
@@ -100,7 +98,6 @@ export function produce(
 
   return {
     sent: sendAll(),
-    count: () => sentCount,
     async settled() {
       await Promise.all(unsettled);
     },

@@ -5,29 +5,19 @@ import { deferred } from "../../core/deferred.ts";
 import { isBuiltIn } from "../../core/folders.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
 import { unlessAborted } from "../../core/waiting.ts";
-import { JOURNALS_FOLDER, journalPath, openJournal } from "../../history/journal.ts";
-import { keyPrefixOf } from "../../redis/leftover-keys.ts";
-import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
-import { type ArmRoundPhase, type ArmRoundTrace, runArmRound } from "./arm-round.ts";
-import { type EffectLogReader, readEffectLog } from "./effect-log.ts";
-import { watchProcessors } from "./processors.ts";
+import { JOURNALS_FOLDER } from "../../history/journal.ts";
+import type { ArmRoundPhase } from "./arm-round.ts";
 import type { RunServers } from "./run-servers.ts";
-import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
-import { loadProducer, type Turn, turnsInOrder, turnsOfTrials, type WorkerSetup, workersFor } from "./turns.ts";
+import { runTurn } from "./run-turn.ts";
+import { type Turn, turnsInOrder, turnsOfTrials, type WorkerSetup, workersFor } from "./turns.ts";
 import { type RoundWorkers, WorkerRefusal } from "./worker-process.ts";
 
-/** The progress of a run. It is reported at each change of phase. */
+/** Reported whenever a turn enters a phase. Several turns can run concurrently. */
 export interface LockProgress {
-  phase: "starting" | "load" | "drain" | "end";
+  phase: ArmRoundPhase;
   turn: Turn;
-  /** How many rounds of arms are over. */
-  done: number;
-  /** Jobs sent in this round so far. */
-  jobsSent(): number;
-  /** Effects in this round so far, without the first one of each job. */
-  surplusEffects(): Promise<number>;
-  /** Names of the faults in force. */
-  activeFaults(): readonly string[];
+  /** The number of turns known so far. Trials may be added later. */
+  total: number;
 }
 
 export interface PlayTurnsOptions extends WorkerSetup {
@@ -57,7 +47,6 @@ const SETS_BESIDE_SEARCH = 3;
 /** A set of servers. It runs one round at a time. */
 interface ServerSet {
   servers: RunServers;
-  witness: EffectLogReader;
   /** Resolves when its current turn is over. Undefined: it is free. */
   playing?: Promise<void> | undefined;
 }
@@ -139,10 +128,7 @@ class TurnPlayer {
 
   constructor(options: PlayTurnsOptions & EarlyEnd) {
     this.options = options;
-    this.serverSets = [options.servers, ...(options.spareServers ?? [])].map((servers) => ({
-      servers,
-      witness: readEffectLog(servers.witnessNode),
-    }));
+    this.serverSets = [options.servers, ...(options.spareServers ?? [])].map((servers) => ({ servers }));
     for (const set of this.serverSets.slice(SETS_BESIDE_SEARCH))
       occupy(
         set,
@@ -189,7 +175,6 @@ class TurnPlayer {
   async close(): Promise<void> {
     await this.waitForAll();
     this.waiting?.kill();
-    for (const { witness } of this.serverSets) witness.close();
   }
 
   private async findFreeServers(): Promise<ServerSet> {
@@ -228,11 +213,10 @@ class TurnPlayer {
     const [loadBegan, loadEnded] = [deferred(), deferred()];
     this.loadsEnded.push(loadEnded.promise);
     const onPhase = (phase: ArmRoundPhase): void => {
-      // Once the next turn has begun, only that one reports its progress.
-      if (index === this.next - 1) options.onProgress(progressOf(turn, index, phase, serverSet.witness));
-      (phase.phase === "load" ? loadBegan : loadEnded).resolve();
+      options.onProgress({ phase, turn, total: turns.length });
+      (phase === "load" ? loadBegan : loadEnded).resolve();
     };
-    const playing = runTurn(turn, { ...options, ...serverSet, workers }, onPhase).catch(options.breakOff);
+    const playing = runTurn(turn, { ...options, ...serverSet, workers, onPhase }).catch(options.breakOff);
     occupy(serverSet, playing.then(loadEnded.resolve));
     return this.runsAlone(turn) ? loadEnded.promise : Promise.race([loadBegan.promise, loadEnded.promise]);
   }
@@ -251,7 +235,7 @@ async function tryLocks(turns: readonly Turn[], options: PlayTurnsOptions): Prom
   const locks = turns.filter(({ round, arm }) => round === turns[0]?.round && arm.role === "lock");
   await Promise.all(
     locks.map(async (turn) => {
-      const alone = { ...turn, plan: { ...turn.plan, workers: 1 } };
+      const alone = { ...turn, plan: { ...turn.plan, workers: 1 }, plainHandler: undefined };
       const workers = workersFor(alone, options, "first-try");
       try {
         await workers.load();
@@ -267,93 +251,4 @@ async function tryLocks(turns: readonly Turn[], options: PlayTurnsOptions): Prom
       }
     }),
   );
-}
-
-interface TurnOptions extends PlayTurnsOptions, EarlyEnd {
-  witness: EffectLogReader;
-  workers: RoundWorkers;
-}
-
-/** How long after an event the orchestrator's journal is written, ms. */
-const JOURNAL_AFTER_MS = 20;
-
-async function runTurn(turn: Turn, options: TurnOptions, onPhase: (phase: ArmRoundPhase) => void): Promise<void> {
-  const { servers, witness, workers, folder, signal, startedAtMonotonicNs, breakOff } = options;
-  const { plan, round, arm, armIndex } = turn;
-  const queue =
-    plan.load.kind === "open"
-      ? (await loadProducer(plan))(servers.queueNodes(plan).direct, keyPrefixOf(options.runId))
-      : undefined;
-  try {
-    await unlessAborted(signal, workers.load());
-    await unlessAborted(signal, Promise.all([servers.empty(), witness.empty()]));
-    await runArmRound({
-      plan,
-      finishGraceMs: options.finishGraceMs,
-      arm,
-      round,
-      workers,
-      queue,
-      witness,
-      signal,
-      onPhase,
-      startNs: BigInt(startedAtMonotonicNs),
-      journal: openJournal({
-        file: journalPath(folder, round.round, armIndex, "orchestrator"),
-        startedAtMonotonicNs,
-        round: round.round,
-        arm: arm.name,
-        worker: 0,
-        writeAfterMs: JOURNAL_AFTER_MS,
-        onFailure: breakOff,
-      }),
-      trace: plan.trace ? armRoundTrace(servers, BigInt(startedAtMonotonicNs)) : undefined,
-      readCounters: hasOnlyOwnCommands(plan) ? () => readServerCounters(servers.topology.nodes) : undefined,
-      watchProcessors: round.faults.length === 0 ? watchProcessors : undefined,
-      system: { nodes: servers.topology.nodes, topology: servers.topology, network: servers.network },
-      answers: servers.answers,
-    });
-  } finally {
-    workers.kill();
-    await queue?.close();
-  }
-}
-
-/** How long the end of a trace may wait for commands that are still being read, ms. */
-const TRACE_END_MS = 2_000;
-
-function armRoundTrace({ topology, ownersOf, proxyTraces }: RunServers, startNs: bigint): ArmRoundTrace {
-  const { clientNodes, cluster } = topology;
-  let recorder: Promise<TraceRecorder> | undefined;
-  return {
-    async start(templates, journal) {
-      recorder = startTrace({
-        nodes: cluster?.primaries ?? clientNodes,
-        isCluster: cluster !== undefined,
-        templates,
-        journal,
-        startNs,
-        ownersOf,
-        byProxy: proxyTraces,
-      });
-      await recorder;
-    },
-    async stop() {
-      const begun = recorder;
-      recorder = undefined;
-      const running = await begun?.catch(() => undefined);
-      await running?.stop(TRACE_END_MS);
-    },
-  };
-}
-
-function progressOf(turn: Turn, done: number, phase: ArmRoundPhase, witness: EffectLogReader): LockProgress {
-  return {
-    phase: phase.phase,
-    turn,
-    done,
-    surplusEffects: witness.surplus,
-    jobsSent: phase.phase === "load" ? phase.jobsSent : () => turn.round.arrivals.length,
-    activeFaults: phase.phase === "load" ? phase.activeFaults : () => [],
-  };
 }

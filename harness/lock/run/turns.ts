@@ -5,12 +5,14 @@ import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { LockPlan, PlannedArm, PlannedRound, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { MUTEX_SERVER } from "../../contracts/mutex-server.ts";
 import type { QueueModule, QueueProducer } from "../../contracts/queue.ts";
+import { isBuiltIn } from "../../core/folders.ts";
 import { exportedFunction } from "../../core/load-module.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import { journalPath } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import { loadWorkload } from "../call/project.ts";
 import type { WorkerAssignment } from "../messages.ts";
+import { PLAIN_KEY_PREFIX, plainArmsOf, plainNameOf } from "../plan/plain-handler.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import type { RunServers } from "./run-servers.ts";
 import {
@@ -29,6 +31,8 @@ export interface Turn {
   armIndex: number;
   /** Absent: the turn belongs to the comparison. */
   trial?: PlannedTrial;
+  /** The same round with the plain handler, if it runs in the same workers at the same time. */
+  plainHandler?: Turn | undefined;
 }
 
 /** Every round of every arm, in the order of the plan. The trials come last. */
@@ -42,16 +46,62 @@ export function turnsOf(plan: LockPlan): Turn[] {
  */
 export function turnsInOrder(plan: LockPlan, isConcurrent = false): Turn[] {
   const turns = turnsOf(plan);
-  return isConcurrent ? turns.toSorted((a, b) => b.plan.roundMs - a.plan.roundMs) : turns;
+  return isConcurrent ? shareWorkers(turns).toSorted((a, b) => b.plan.roundMs - a.plan.roundMs) : turns;
+}
+
+/**
+ * Merges each turn of the plain handler into that of the careful one. The user's modules are not shared, because they may have a
+ * fixed key, a pool or other state, through which the second handler would change the verdict.
+ */
+function shareWorkers(turns: readonly Turn[]): Turn[] {
+  const shared = turns.map((turn): Turn => {
+    const { plan, round, arm } = turn;
+    if (!plan.hasPlainHandler || !arm.look || ![arm.lock, plan.job, plan.queue].every(isBuiltIn)) return turn;
+    return {
+      ...turn,
+      plainHandler: turns.find((other) => other.round === round && other.arm.name === plainNameOf(arm)),
+    };
+  });
+  return shared.filter((turn) => !shared.some(({ plainHandler }) => plainHandler === turn));
+}
+
+/** One handler of a turn, with the keys and the effect log that are its own. */
+export interface TurnHandler extends Turn {
+  keyPrefix: string;
+  witnessNode: LockNode;
+}
+
+export function handlersOf(
+  turn: Turn,
+  { runId, servers }: WorkerSetup,
+): { main: TurnHandler; plain: TurnHandler | undefined } {
+  const main = { ...turn, keyPrefix: keyPrefixOf(runId), witnessNode: servers.witnessNode };
+  if (!turn.plainHandler) return { main, plain: undefined };
+  const arrivals = turn.round.arrivals.map((job) => ({ ...job, key: PLAIN_KEY_PREFIX + job.key }));
+  const plain = {
+    ...turn.plainHandler,
+    round: { ...turn.round, arrivals },
+    keyPrefix: main.keyPrefix + PLAIN_KEY_PREFIX,
+    witnessNode: { ...main.witnessNode, db: main.witnessNode.db + 1 },
+  };
+  return { main, plain };
 }
 
 export const turnsOfTrials = (trials: readonly PlannedTrial[] = []): Turn[] =>
   trials.flatMap((trial) => turnsOfPart(trial.plan).map((turn) => ({ ...turn, trial })));
 
-const turnsOfPart = (plan: LockPlan): Turn[] =>
-  plan.rounds.flatMap((round) =>
-    round.order.map((armIndex) => ({ plan, round, arm: plan.arms[armIndex] as PlannedArm, armIndex })),
-  );
+function turnsOfPart(plan: LockPlan): Turn[] {
+  const releasingFirst: LockPlan = { ...plan, ack: "after" };
+  return plan.rounds.flatMap((round) => [
+    ...round.order.map((armIndex) => ({ plan, round, arm: plan.arms[armIndex] as PlannedArm, armIndex })),
+    ...plainArmsOf(plan).map((arm, index) => ({
+      plan: releasingFirst,
+      round,
+      arm,
+      armIndex: plan.arms.length + index,
+    })),
+  ]);
+}
 
 /** Connects to the queue of a plan, to add jobs. */
 export type ConnectProducer = (node: LockNode, keyPrefix: string) => QueueProducer;
@@ -82,22 +132,19 @@ export interface WorkerSetup {
 }
 
 export function workersFor(
-  { plan, round, arm, armIndex }: Turn,
-  {
-    runId,
-    folder,
-    temporaryFolder,
-    supervisor,
-    hosts,
-    servers,
-    startedAtMonotonicNs,
-    startProcess = startWorkerProcess,
-  }: WorkerSetup,
+  turn: Turn,
+  setup: WorkerSetup,
   purpose: "round" | "first-try" | "benchmark" = "round",
 ): RoundWorkers {
-  const { rounds: _, trials: __, ...settings } = plan;
-  const assign = (worker: number, incarnation: number): WorkerAssignment => ({
-    plan: settings,
+  const { folder, temporaryFolder, supervisor, hosts, servers, startedAtMonotonicNs } = setup;
+  const { startProcess = startWorkerProcess } = setup;
+  const { main, plain } = handlersOf(turn, setup);
+  const assign = (
+    { plan: { rounds: _, trials: __, ...plan }, round, arm, armIndex, keyPrefix, witnessNode }: TurnHandler,
+    worker: number,
+    incarnation: number,
+  ): WorkerAssignment => ({
+    plan,
     arm: withMutexServer(arm, servers),
     round: round.round,
     worker,
@@ -113,13 +160,16 @@ export function workersFor(
       [address, direct].map(({ host, port }) => ({ host, port })),
     ),
     queueNode: servers.queueNodes(plan).ofWorkers,
-    witnessNode: servers.witnessNode,
-    keyPrefix: keyPrefixOf(runId),
+    witnessNode,
+    keyPrefix,
     ...servers.markOf(worker),
   });
   const workers = createRoundWorkers({
-    count: plan.workers,
-    assign,
+    count: turn.plan.workers,
+    assign: (worker, incarnation) => ({
+      ...assign(main, worker, incarnation),
+      plainHandler: plain && assign(plain, worker, incarnation),
+    }),
     startProcess(worker) {
       const options = { ...worker, supervisor };
       return startProcess(hosts?.runsWorker(worker.assignment.worker) ? hosts.withProcess(options) : options);

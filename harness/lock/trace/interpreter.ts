@@ -2,6 +2,7 @@ import { createHash } from "node:crypto";
 import type { CommandDetail, TraceDetail } from "../../contracts/history.ts";
 import { findKeys, isScript } from "../../redis/commands.ts";
 import type { MonitorLine } from "../../redis/monitor-line.ts";
+import { PLAIN_KEY_PREFIX } from "../plan/plain-handler.ts";
 import type { ReadKey } from "./key-templates.ts";
 
 /** A command of a server, once for each of its keys. */
@@ -50,7 +51,8 @@ export function createInterpreter(options: InterpreterOptions): (line: MonitorLi
     const inner = client === "lua";
     const runsScript = isScript(command);
     if (!inner) {
-      sender = senderOf(client);
+      // The plain handler is not judged, so its commands are omitted like those of the trace itself.
+      sender = args.some((arg) => arg.includes(PLAIN_KEY_PREFIX)) ? "own" : senderOf(client);
       scriptArgs = runsScript ? args.slice(2).map(cut) : undefined;
     }
     if (sender === "own") return [];

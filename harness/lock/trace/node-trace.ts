@@ -9,6 +9,7 @@ import { type MonitorConnection, watchServer } from "../../redis/monitor.ts";
 import { parseMonitorLine } from "../../redis/monitor-line.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import { clientOptions } from "../../redis/topologies/external.ts";
+import { PLAIN_KEY_PREFIX } from "../plan/plain-handler.ts";
 import { ARGUMENT_LENGTH, createInterpreter, type RecordTrace } from "./interpreter.ts";
 import { type KeyTemplate, keyReader } from "./key-templates.ts";
 import type { ProxyTrace } from "./proxy-trace.ts";
@@ -105,6 +106,7 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
   try {
     await monitor.watching;
     await listen({ handle, client, events, databases }, (kind, db, physicalKey) => {
+      if (physicalKey.includes(PLAIN_KEY_PREFIX)) return;
       record(stamp(process.hrtime.bigint()), {
         key: readKey(db, physicalKey),
         detail: { kind, node, db, physicalKey },

@@ -28,7 +28,6 @@ export class SimulatedEffectLog {
   readonly reader: EffectLogReader = {
     async empty() {},
     entries: async () => this.log,
-    surplus: async () => this.log.length - new Set(this.log.map(({ job }) => job)).size,
     close() {},
   };
 

@@ -1,8 +1,8 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Job } from "../../contracts/job.ts";
-import type { CreateLock, LostListener } from "../../contracts/lock-adapter.ts";
-import type { QueueModule } from "../../contracts/queue.ts";
+import type { CreateLock, LockNode, LostListener } from "../../contracts/lock-adapter.ts";
+import type { QueueConsumer, QueueContext, QueueModule } from "../../contracts/queue.ts";
 import { messageOf } from "../../core/errors.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import type { ArmedTrigger, Triggers } from "../../faults/triggers.ts";
@@ -10,6 +10,7 @@ import type { WallClock } from "../../faults/wall-clock.ts";
 import type { Journal } from "../../history/journal.ts";
 import { type CallCounts, withCallCounts } from "../benchmark/count-calls.ts";
 import type { WorkerAssignment } from "../messages.ts";
+import { PLAIN_KEY_PREFIX } from "../plan/plain-handler.ts";
 import type { EffectLogClient } from "../run/effect-log.ts";
 import { ContractBreach, lostNotice, promised } from "./contract-answers.ts";
 import { type ExecutionTools, execute } from "./execution.ts";
@@ -47,12 +48,16 @@ const CLOSE_LIMIT_MS = 5_000;
 /** The default reason of an aborted signal. It is made only once: that is slow, and a simulation ends thousands of workers. */
 const ABORT_REASON = new DOMException("This operation was aborted", "AbortError");
 
+type HandlerSetup = Pick<ExecutionTools, "assignment" | "journal">;
+
 /** What is different for a worker in a process of its own and for one in the simulation. */
 interface WorkerEnvironment {
   clock: WallClock;
   journal: Journal;
   triggers: Triggers;
-  connectEffectLog(): EffectLogClient;
+  connectEffectLog(node: LockNode): EffectLogClient;
+  /** Present if the assignment has a plain handler. */
+  plainHandler?: HandlerSetup | undefined;
   /** Absent in virtual time, where no machine is faster than another. */
   connectReference?(): ReferenceProbe;
   /** Records memory, event loop delay and open handles from now on; gives the function that ends it. */
@@ -64,7 +69,16 @@ interface WorkerEnvironment {
 export async function connectWorker(
   assignment: WorkerAssignment,
   { createLock, createConsumer, job }: Workloads,
-  { clock, journal, triggers, connectEffectLog, connectReference, startSampling, breach }: WorkerEnvironment,
+  {
+    clock,
+    journal,
+    triggers,
+    connectEffectLog,
+    plainHandler,
+    connectReference,
+    startSampling,
+    breach,
+  }: WorkerEnvironment,
 ): Promise<ConnectedWorker> {
   const leftovers = watchLeftovers();
   const { plan, keyPrefix } = assignment;
@@ -91,8 +105,9 @@ export async function connectWorker(
   setMaxListeners(0, ending.signal);
   const lose: LostListener = (notice) => {
     const { key, token, reason } = lostNotice(notice, path);
-    journal.record({ op: "lost", phase: "info", key, token, error: reason });
-    journal.flush();
+    const { journal: ofHolder } = plainHandler && key.includes(PLAIN_KEY_PREFIX) ? plainHandler : { journal };
+    ofHolder.record({ op: "lost", phase: "info", key, token, error: reason });
+    ofHolder.flush();
     holds.get(token)?.abort(new Error(`the lock was lost: ${reason}`));
   };
   lock.onLost?.((notice) => {
@@ -107,41 +122,20 @@ export async function connectWorker(
   const stopSampling = startSampling(journal);
   const running = new Set<Promise<void>>();
   const endings: (() => Promise<void>)[] = [];
-  const witness = connectEffectLog();
-  const consumer =
-    load.kind === "max"
-      ? undefined
-      : createConsumer({
-          node: assignment.queueNode,
-          keyPrefix,
-          consumer: `${assignment.worker}.${assignment.incarnation}`,
-          visibilityMs: plan.visibilityMs,
-          claimIntervalMs: plan.claimIntervalMs,
-          concurrency: plan.concurrency,
-          options: plan.queue.options ?? {},
-          onEvent({ event, message, ...job }) {
-            journal.record({ op: "queue", phase: "info", outcome: event, ...job, error: message || undefined });
-          },
-        });
+  const handlers = [{ assignment, journal }, ...(plainHandler ? [plainHandler] : [])].map((handler) => ({
+    ...handler,
+    witness: connectEffectLog(handler.assignment.witnessNode),
+    consumer: load.kind === "max" ? undefined : createConsumer(queueContextOf(handler)),
+  }));
+  const consumers = handlers.flatMap(({ consumer }): QueueConsumer[] => (consumer ? [consumer] : []));
   const reference = plan.timesReference ? connectReference?.() : undefined;
   let runJob = execute;
   const callCounts: CallCounts = { acquires: 0, releases: 0 };
-  const tools: ExecutionTools = {
-    assignment,
-    lock: assignment.isBenchmark ? withCallCounts(lock, callCounts) : lock,
-    job,
-    witness,
-    reference,
-    journal,
-    clock,
-    triggers,
-    holds,
-    breach,
-    ending: ending.signal,
-  };
+  const calledLock = assignment.isBenchmark ? withCallCounts(lock, callCounts) : lock;
+  const shared = { lock: calledLock, job, clock, triggers, holds, breach, ending: ending.signal };
 
   return {
-    lock: tools.lock,
+    lock: calledLock,
     callCounts,
     journal,
     assignment,
@@ -150,11 +144,14 @@ export async function connectWorker(
     breach,
     async takeJobs(armed) {
       triggers.arm(armed);
-      await consumer?.start(async (delivery) => {
-        const execution = runJob(delivery, tools);
-        running.add(execution);
-        await execution.finally(() => running.delete(execution));
-      });
+      for (const { consumer, ...own } of handlers) {
+        const tools: ExecutionTools = { ...shared, ...own, reference: own.journal === journal ? reference : undefined };
+        await consumer?.start(async (delivery) => {
+          const execution = runJob(delivery, tools);
+          running.add(execution);
+          await execution.finally(() => running.delete(execution));
+        });
+      }
     },
     runJobsWith(run) {
       runJob = run;
@@ -163,23 +160,39 @@ export async function connectWorker(
       endings.push(end);
     },
     async close() {
-      await consumer?.pause();
+      for (const consumer of consumers) await consumer.pause();
       ending.abort(ABORT_REASON);
       await Promise.all(endings.map((end) => end()));
       await Promise.allSettled(running);
       stopSampling();
       reference?.close();
-      await consumer?.close();
+      for (const consumer of consumers) await consumer.close();
       const closed = promised(() => lock.close()).catch((error: unknown) => {
         journal.record({ op: "sample", phase: "info", detail: { closeError: messageOf(error) } });
       });
       if ((await withinWait(CLOSE_LIMIT_MS, closed)) === LATE) {
         journal.record({ op: "sample", phase: "info", detail: { closingForMs: CLOSE_LIMIT_MS } });
       }
-      witness.close();
+      for (const { witness } of handlers) witness.close();
       const leftOpen = lock.staysOpen ? [] : await leftovers(LEFTOVERS_LIMIT_MS);
       if (leftOpen.length > 0) journal.record({ op: "sample", phase: "info", detail: { leftOpen } });
-      journal.close();
+      for (const handler of handlers) handler.journal.close();
+    },
+  };
+}
+
+function queueContextOf({ assignment, journal }: HandlerSetup): QueueContext {
+  const { plan, queueNode, keyPrefix, worker, incarnation } = assignment;
+  return {
+    node: queueNode,
+    keyPrefix,
+    consumer: `${worker}.${incarnation}`,
+    visibilityMs: plan.visibilityMs,
+    claimIntervalMs: plan.claimIntervalMs,
+    concurrency: plan.concurrency,
+    options: plan.queue.options ?? {},
+    onEvent({ event, message, ...job }) {
+      journal.record({ op: "queue", phase: "info", outcome: event, ...job, error: message || undefined });
     },
   };
 }

@@ -48,8 +48,13 @@ export interface ExecutionTools {
 const ACK_RETRY_MS = 20;
 
 /**
- * What a worker does with one delivery: it acquires the lock, looks whether the delivery is still the latest, does the job,
- * acknowledges it, and releases the lock. With `--ack after` it releases first. Every step goes into the journal.
+ * Handles one delivery, and records every step in the journal. The three handlers are:
+ *
+ * ```
+ * redelivery check   acquire, still pending?, work, acknowledge, release
+ * done marker        acquire, marked as done?, work, mark, release, acknowledge
+ * plain              acquire, work, release, acknowledge
+ * ```
  */
 export async function execute(delivery: Delivery, tools: ExecutionTools): Promise<void> {
   const { assignment, journal } = tools;
@@ -62,7 +67,10 @@ export async function execute(delivery: Delivery, tools: ExecutionTools): Promis
   const hold = await acquire(delivery, tools, record);
   if (!hold) return;
   const leaseEndsAtNs = hold.invokedAtNs + assignment.plan.ttlMs * 1e6;
-  if (assignment.arm.look && !(await isLatestDelivery(delivery, record))) {
+  const marker = assignment.arm.look && assignment.plan.usesDoneMarker ? delivery.doneMarker : undefined;
+  const state = assignment.arm.look ? await checkDelivery(delivery, marker, record) : "current";
+  if (state === "done") return await releaseThenAcknowledge(hold, delivery, tools, record);
+  if (state === "stale" || state === "failed") {
     // A lock that remembers finished jobs must not treat this job as done.
     const error = new Error("the job was not done");
     await release(hold, delivery, tools, record, { error });
@@ -76,11 +84,8 @@ export async function execute(delivery: Delivery, tools: ExecutionTools): Promis
     await release(hold, delivery, tools, record, failure);
     return;
   }
-  if (assignment.plan.ack === "after") {
-    await release(hold, delivery, tools, record, { done: true });
-    await acknowledgeUntil(Number.POSITIVE_INFINITY, delivery, tools, record);
-    return;
-  }
+  if (marker) await setMarker(marker, record);
+  if (assignment.plan.ack === "after") return await releaseThenAcknowledge(hold, delivery, tools, record);
   // While nobody knows whether the job is acknowledged, it may be delivered again. So the lock is not released, but expires.
   // The worker tries to acknowledge until the lease ends, or for as long as the queue does not deliver the job again.
   // A hold without a lease never expires, nor does one that the lock may renew by itself. Then the worker tries for ever.
@@ -212,18 +217,53 @@ async function skip(
   });
 }
 
-async function isLatestDelivery(delivery: Delivery, record: RecordStep): Promise<boolean> {
+type DoneMarker = NonNullable<Delivery["doneMarker"]>;
+type DeliveryState = "current" | "stale" | "not done" | "done";
+
+async function readState(delivery: Delivery, marker: DoneMarker | undefined): Promise<DeliveryState> {
+  if (marker) return (await marker.exists()) ? "done" : "not done";
+  return (await delivery.look()) ? "current" : "stale";
+}
+
+/** The careful handler's "already done?" check. */
+async function checkDelivery(
+  delivery: Delivery,
+  marker: DoneMarker | undefined,
+  record: RecordStep,
+): Promise<DeliveryState | "failed"> {
   record({ op: "look", phase: "invoke" });
   try {
-    const latest = await delivery.look();
-    record({ op: "look", phase: "ok", outcome: latest ? "current" : "stale" });
-    if (!latest) record({ op: "skip", phase: "info", outcome: "stale" });
-    return latest;
+    const state = await readState(delivery, marker);
+    record({ op: "look", phase: "ok", outcome: state });
+    if (state === "stale" || state === "done") record({ op: "skip", phase: "info", outcome: state });
+    return state;
   } catch (error) {
     record({ op: "look", phase: "fail", error: messageOf(error) });
     record({ op: "skip", phase: "info", outcome: "failed" });
-    return false;
+    return "failed";
   }
+}
+
+/** The job has taken effect, so it is acknowledged even if its marker cannot be set. */
+async function setMarker(marker: DoneMarker, record: RecordStep): Promise<void> {
+  await marker.set().catch((error: unknown) => {
+    record({
+      op: "queue",
+      phase: "info",
+      outcome: "error",
+      error: `the "done" marker was not set: ${messageOf(error)}`,
+    });
+  });
+}
+
+async function releaseThenAcknowledge(
+  hold: HeldLock,
+  delivery: Delivery,
+  tools: ExecutionTools,
+  record: RecordStep,
+): Promise<void> {
+  await release(hold, delivery, tools, record, { done: true });
+  await acknowledgeUntil(Number.POSITIVE_INFINITY, delivery, tools, record);
 }
 
 /** Does the job. Gives the error that the job threw, if it did. */

@@ -112,6 +112,8 @@ export class LockWorker {
     // A lock of the user may connect as it loads.
     if (measuresCycles(assignment.plan)) batchWrites();
     const workloads = this.loaded.workloads ?? (await this.loadRedirected(assignment));
+    const { plainHandler: second } = assignment;
+    const plainHandler = second && { assignment: second, journal: journalOf(second) };
     const connecting = connectWorker(assignment, workloads, {
       clock: this.clock,
       journal,
@@ -121,8 +123,8 @@ export class LockWorker {
         journal.flush();
         reportToOrchestrator(line);
       }, stopOwnGroup),
-      connectEffectLog: () =>
-        connectEffectLog(assignment.witnessNode, { enforceFencing: assignment.plan.fencing === "on" }),
+      plainHandler,
+      connectEffectLog: (node) => connectEffectLog(node, { enforceFencing: assignment.plan.fencing === "on" }),
       connectReference: () => connectReference(assignment.lockNodes[0]!, journal),
       breach: ({ message }) => this.reportBreach(message),
     });
@@ -135,7 +137,9 @@ export class LockWorker {
     }
     this.connected = connected;
     const { lock } = this.connected;
-    journal.record({ op: "worker", phase: "info", outcome: "ready", detail: lockFactsOf(lock) });
+    const ready = { op: "worker", phase: "info", outcome: "ready", detail: lockFactsOf(lock) } as const;
+    journal.record(ready);
+    plainHandler?.journal.record(ready);
     return templatesOf(lock) ?? null;
   }
 

@@ -1,5 +1,6 @@
 import { scaleLinear } from "d3-scale";
 import type { Evidence } from "../../../harness/contracts/check.ts";
+import type { DuplicateExample } from "../../../harness/results/lock-schema.ts";
 import {
   type FaultSpan,
   type Lane,
@@ -7,6 +8,7 @@ import {
   type LaneMark,
   laneDiagram,
   type Span,
+  workerOf,
 } from "../../evidence/lanes.ts";
 import { formatDuration } from "../../format.ts";
 import { clip, html, type Markup } from "../markup.ts";
@@ -40,9 +42,37 @@ export function eventTimeline(evidence: readonly Evidence[], label: string, near
   const top = faultTop + everyones.length * faultRowHeight;
   const bottom = top + lanes.length * laneHeight;
   const y = (index: number) => top + index * laneHeight + 36;
-  const ticks = scaleLinear().domain([0, diagram.endMs]).ticks(4);
-  const drawn = html`<g class="ticks" data-top="${top}" data-bottom="${bottom}">${ticks.map((ms) => html`<line class="grid" x1="${place.at(ms)}" x2="${place.at(ms)}" y1="${top}" y2="${bottom}"/><text class="tick" x="${place.at(ms)}" y="${bottom + 15}" text-anchor="${ms === 0 ? "start" : "middle"}">${formatDuration(ms)}</text>`)}</g><g class="moves">${everyones.map((fault, index) => drawFault(fault, place, faultTop + index * faultRowHeight, { top, bottom }))}${faults.map((fault) => fault.worker !== undefined && drawStop(fault, lanes, place, y))}${diagram.overlaps.slice(0, 3).map((overlap, index) => drawOverlap(overlap, place, { top, bottom }, index === 0))}${lanes.map((lane, index) => drawLane(lane, index, place, y(index)))}</g>${lanes.map((lane, index) => laneTitle(lane, y(index)))}`;
+  const drawn = html`<g class="ticks" data-top="${top}" data-bottom="${bottom}">${drawTicks(place, { top, bottom })}</g><g class="moves">${everyones.map((fault, index) => drawFault(fault, place, faultTop + index * faultRowHeight, { top, bottom }))}${faults.map((fault) => fault.worker !== undefined && drawStop(fault, lanes, place, y))}${diagram.overlaps.slice(0, 3).map((overlap, index) => drawOverlap(overlap, place, { top, bottom }, index === 0))}${lanes.map((lane, index) => drawLane(lane, index, place, y(index)))}</g>${lanes.map((lane, index) => laneTitle(lane, y(index)))}`;
   return html`<figure class="timeline" data-end="${diagram.endMs}"><svg height="${bottom + 20}" role="img" aria-label="Timeline: ${label}">${drawn}</svg>${left > 0 && html`<p class="small quiet">${left} more executions are in the list below.</p>`}</figure>`;
+}
+
+/** The two executions of one job, with the pauses that hit them. */
+export function duplicateTimeline({ executions, faults }: DuplicateExample, label: string): Markup {
+  const place = timeScale(Math.max(1, ...executions.map(({ endMs }) => endMs)));
+  const spans = faults.map((fault) => ({ ...fault, worker: workerOf(fault.target) }));
+  const everyones = spans.filter(({ worker }) => worker === undefined).slice(0, maxFaultRows);
+  const top = 2 + everyones.length * faultRowHeight;
+  const band = { top, bottom: top + executions.length * laneHeight };
+  const y = (index: number): number => top + index * laneHeight + 36;
+  const bars = executions.map(
+    ({ startMs, endMs }, index) =>
+      html`<rect class="bar s1" x="${place.at(startMs)}" y="${y(index) - 8}" width="${place.length(startMs, endMs)}" height="16"/>`,
+  );
+  const marks = executions.map(
+    ({ worker, attempt, effectMs }, index) =>
+      html`${laneTitle({ worker, execution: `delivery ${attempt}` }, y(index))}<use href="#shape-effect" x="${place.at(effectMs)}" y="${y(index)}"/>`,
+  );
+  const pauses = everyones.map((fault, index) => drawFault(fault, place, 2 + index * faultRowHeight, band));
+  const stops = spans.map((fault) => drawStop(fault, executions, place, y));
+  return html`<svg height="${band.bottom + 20}" role="img" aria-label="${label}">${drawTicks(place, band)}${pauses}${bars}${stops}${marks}</svg>`;
+}
+
+function drawTicks(place: Place, { top, bottom }: Band): Markup[] {
+  const ticks = scaleLinear().domain([0, place.endMs]).ticks(4);
+  return ticks.map(
+    (ms) =>
+      html`<line class="grid" x1="${place.at(ms)}" x2="${place.at(ms)}" y1="${top}" y2="${bottom}"/><text class="tick" x="${place.at(ms)}" y="${bottom + 15}" text-anchor="${ms === 0 ? "start" : "middle"}">${formatDuration(ms)}</text>`,
+  );
 }
 
 /** Converts times and durations to percentages of the width. A margin keeps marks at the edge from being cut off. */
@@ -68,7 +98,7 @@ export function timeScale(endMs: number): Place {
 const executionText = (execution: string): string =>
   execution.replace(/^(.*)\/(\d+)@[\d.]+$/, (_, job, nth) => `job ${job}${nth === "1" ? "" : `, delivery ${nth}`}`);
 
-const laneTitle = ({ worker, execution }: Lane, y: number): Markup =>
+const laneTitle = ({ worker, execution }: Pick<Lane, "worker" | "execution">, y: number): Markup =>
   html`<text class="label strong halo" x="0" y="${y - 22}">worker ${worker}<tspan class="label" dx="6">${execution === undefined ? "" : clip(executionText(execution), 32)}</tspan></text>`;
 
 function drawLane(lane: Lane, index: number, place: Place, y: number): Markup {
@@ -110,7 +140,12 @@ function drawFault(fault: FaultSpan, place: Place, labelTop: number, { top, bott
 }
 
 /** A fault of one worker, in its lanes alone. */
-function drawStop(fault: FaultSpan, lanes: readonly Lane[], place: Place, y: (index: number) => number): Markup {
+function drawStop(
+  fault: FaultSpan,
+  lanes: readonly Pick<Lane, "worker">[],
+  place: Place,
+  y: (index: number) => number,
+): Markup {
   return html`${lanes.map((lane, index) => lane.worker === fault.worker && html`<rect class="f-worker" x="${place.at(fault.fromMs)}" y="${y(index) - 10}" width="${place.length(fault.fromMs, fault.toMs)}" height="20" fill="url(#p-worker-hatch)"/>${nameOf({ ...fault, ...inLane(fault) }, place, y(index) + 19, "f-worker window-label halo")}`)}`;
 }
 

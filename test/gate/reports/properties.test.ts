@@ -16,7 +16,11 @@ test("the row of a violated property opens to its events", () => {
 });
 
 test("locks for which everything held share their lines on the terminal", () => {
-  const text = reported("terminal", { ...failedLocks(), properties: [...tableOf("a"), ...tableOf("b")] });
+  const text = reported("terminal", {
+    ...failedLocks(),
+    status: "interrupted",
+    properties: [...tableOf("a"), ...tableOf("b")],
+  });
   expect(text).toContain("a, b\n✓ mutual exclusion");
   expect(text).toContain("each: 179 hand-overs, 1,311 schedules");
 });

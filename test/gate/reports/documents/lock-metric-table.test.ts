@@ -5,6 +5,7 @@ import { cellText } from "../../../../reports/document.ts";
 import { lockDocument } from "../../../../reports/documents/lock.ts";
 import { writeHistogram } from "../../../../reports/summary/histogram.ts";
 import { describeConditions, describeTtl } from "../../../../reports/summary/injected.ts";
+import { explainFigures } from "../../../../reports/summary/lock-figures.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 import { meteredResult } from "../../../fixtures/results/metered-result.ts";
@@ -82,8 +83,7 @@ test.each([
   const result = lockResult();
   result.config = { ...result.config, queueOn };
   result.arms.at(-1).acquireInBursts = summariseLatencies([...Array(200).fill(5e6), slowestMs * 1e6]);
-  const { figureNotes } = lockDocument(result);
-  expect(figureNotes.some((note) => note.startsWith("No lock request overlapped a pause"))).toBe(saysSo);
+  expect(explainFigures(result).some((note) => note.startsWith("No lock request overlapped a pause"))).toBe(saysSo);
 });
 
 test("a histogram in text shows a single call, and an empty bin", () => {
@@ -118,12 +118,12 @@ test.each([
   [1_000, "p99"],
 ])("with %d acquires in the latency benchmark, the tail is the %s, and the rate is stated", (count, tail) => {
   const acquire = summariseLatencies(Array(count).fill(1e6));
-  const { figures, figureNotes } = lockDocument({
+  const { figures, sections } = lockDocument({
     ...measured(),
     latency: [{ arm: "set-nx", acquire, perSecond: 300 }],
   });
   expect(labelsOf(figures)).toContain(`Acquire p50 / ${tail}`);
-  expect(figureNotes[0]).toContain("at 300/s");
+  expect(JSON.stringify(sections)).toContain("at 300/s");
 });
 
 test("calls that failed without a fault are on the first screen, with the first error", () => {

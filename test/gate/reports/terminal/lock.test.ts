@@ -10,14 +10,15 @@ import { passedLock } from "../../../fixtures/results/with-properties.ts";
 const options = { width: 110 };
 
 describe("the terminal report of a lock run", () => {
-  it("shows what fails the run before what any lock has", () => {
+  it("shows the violation, and leaves tolerated failures to the report", () => {
     const inherent = { ...overlapFinding(), check: "duplicates", class: "inherent", inherent: true };
     const text = reported(
       "terminal",
       lockResult({ status: "failed", findings: [inherent, overlapFinding()] }),
       options,
     );
-    expect(text).toMatch(/✗ set-nx.*\nNot guaranteed: /s);
+    expect(text).toContain("FAILED  Two workers held the same lock");
+    expect(text).not.toContain("after a crash");
   });
 
   it("shows ten causes and says how many more there are", () => {

@@ -37,14 +37,14 @@ test.each([
   expect(await finish()).toBeUndefined();
 });
 
-test.each([1, 1_000])("%i grants without a write put mutual exclusion in doubt", async (open) => {
+test.each([1, 1_000])("%i grants without a write put locking in doubt", async (open) => {
   const { cycles, finish } = await audited(SET_NX);
   cycles(10_000);
   cycles(open, { writes: 0, keys: 0 });
   const audit = await finish();
   expect(audit).toEqual({ grants: 10_000 + open, writesPerGrant: 2, missingWrites: 2 * open, leftoverKeys: 0 });
   expect(judgeAudits([], [{ arm: "mine", jobsPerSecond: 1, audit }])).toMatchObject([
-    { arm: "mine", property: "mutual exclusion" },
+    { arm: "mine", name: "locking under load", state: "not tested" },
   ]);
 });
 
@@ -52,7 +52,7 @@ test("keys that remain after their release put release in doubt", async () => {
   const { cycles, finish } = await audited(SET_NX);
   cycles(30, { writes: 1, keys: 1 });
   expect(judgeAudits([], [{ arm: "mine", jobsPerSecond: 1, audit: await finish() }])).toMatchObject([
-    { property: "release", message: expect.stringContaining("30 keys remained") },
+    { name: "release under load", message: expect.stringContaining("30 keys remained") },
   ]);
 });
 

@@ -5,7 +5,9 @@ import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/
 
 describe("the headline", () => {
   it("counts the jobs that ran twice or more", () => {
-    expect(headline(lockResult())).toMatch(/^No duplicates with set-nx\. All checks passed\.$/);
+    expect(headline(lockResult())).toMatch(
+      /^No duplicates with set-nx plus the "already done\?" check\. All checks passed\.$/,
+    );
   });
 
   it("of the incident tells how often one job ran", () => {

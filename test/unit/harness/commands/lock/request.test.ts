@@ -2,7 +2,7 @@ import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
 import { lockTable, makeLockRequest } from "../../../../../harness/commands/lock/request.ts";
 import { fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/option.ts";
-import { turnsOf } from "../../../../../harness/lock/run/turns.ts";
+import { turnsInOrder } from "../../../../../harness/lock/run/turns.ts";
 
 const request = (flags: Given["texts"] = {}) =>
   makeLockRequest(resolveOptions(lockTable, [fromFlags({ seed: ["1"], ...flags })]), {
@@ -16,7 +16,7 @@ const PAUSE_MS = 1_000;
 
 test("the default run is planned to take no longer than 90 s", async () => {
   const { plan } = await request();
-  const turns = turnsOf(plan);
+  const turns = turnsInOrder(plan, true);
   expect(turns.map(({ arm }) => arm.name)).toEqual(expect.arrayContaining(["none", "set-nx"]));
   expect(plan.trials?.length).toBeGreaterThan(0);
   const plannedMs = turns.reduce((sum, turn) => sum + turn.plan.roundMs + PAUSE_MS, 0);
@@ -123,4 +123,32 @@ test("a user's server is saturated only with their consent", async () => {
   const redis = ["redis://127.0.0.1:1"];
   expect((await request({ redis })).benchmarks).toEqual(["latency"]);
   expect((await request({ redis, allowSaturation: ["true"] })).benchmarks).toEqual(["latency", "throughput"]);
+});
+
+const handlersOfRound = (plan) =>
+  turnsInOrder(plan, true)
+    .filter(({ round }) => round.round === 1)
+    .map(({ arm, plainHandler }) => [arm.name, plainHandler?.arm.name]);
+
+test("both handlers of a built-in lock share their workers, but those of a user's lock do not", async () => {
+  const { plan } = await request();
+  expect(handlersOfRound(plan)).toEqual([
+    ["none", "none-literal"],
+    ["set-nx", "set-nx, plain handler"],
+  ]);
+  plan.arms[2].lock.path = "/project/my-lock.ts";
+  expect(handlersOfRound(plan)).toEqual([
+    ["none", "none-literal"],
+    ["set-nx", undefined],
+    ["set-nx, plain handler", undefined],
+  ]);
+});
+
+test("BullMQ gets a done marker, unless --ack after is explicit, and the user's queue options win", async () => {
+  const { plan } = await request({ queue: ["bullmq(lockDurationMs=700)"] });
+  expect(plan).toMatchObject({ ack: "after", usesDoneMarker: true, hasPlainHandler: true });
+  expect(plan.queue.options).toMatchObject({ lockDurationMs: 700, stalledIntervalMs: 200 });
+  const { plan: plain } = await request({ queue: ["bullmq"], ack: ["after"] });
+  expect([plain.usesDoneMarker, plain.hasPlainHandler, plain.queue.options]).toEqual([undefined, undefined, undefined]);
+  expect(plain.arms.map(({ look }) => look)).toEqual([false, false]);
 });

@@ -78,7 +78,7 @@ describe("the plan of a lock experiment", () => {
     ]);
   });
 
-  test("leaves the literal control out when acknowledging after the release, and says so", () => {
+  test("has one baseline with --ack after, and no warning about that", () => {
     const plan = makeLockPlan(experiment({ ack: "after", values: { rounds: 4 } }));
     expect(plan.arms.map(({ name, look }) => [name, look])).toEqual([
       ["none", false],
@@ -90,7 +90,7 @@ describe("the plan of a lock experiment", () => {
       [0, 1],
       [1, 0],
     ]);
-    expect(planNotes(plan).join(" ")).toContain("so the second baseline, none-literal, is skipped");
+    expect(planNotes(plan)).toEqual([]);
   });
 
   test("names an arm after its options", () => {

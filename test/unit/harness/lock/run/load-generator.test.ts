@@ -32,7 +32,6 @@ test("no job is sent before its time, and each is written down with its planned 
   const production = produce(arrivals, options);
   await production.sent;
   await production.settled();
-  expect(production.count()).toBe(3);
   for (const { job, atUs } of arrivals) {
     const invoke = events.find((event) => event.job === job && event.phase === "invoke");
     expect(invoke!.detail!.plannedAtNs).toBe(options.loadStartNs + atUs * 1_000);

@@ -1,0 +1,115 @@
+// Connects one turn to real servers: its queues, effect logs, journals and command trace.
+import { unlessAborted } from "../../core/waiting.ts";
+import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
+import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
+import { type ArmRoundPhase, type ArmRoundTrace, type RoundHandler, runArmRound } from "./arm-round.ts";
+import { readEffectLog } from "./effect-log.ts";
+import { watchProcessors } from "./processors.ts";
+import type { RunServers } from "./run-servers.ts";
+import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
+import { handlersOf, loadProducer, type Turn, type TurnHandler, type WorkerSetup } from "./turns.ts";
+import type { RoundWorkers } from "./worker-process.ts";
+
+interface TurnOptions extends WorkerSetup {
+  workers: RoundWorkers;
+  finishGraceMs?: number;
+  signal: AbortSignal;
+  /** Ends the whole run with this error. */
+  breakOff(error: unknown): void;
+  onPhase(phase: ArmRoundPhase): void;
+}
+
+/** The orchestrator buffers its journal for this long, to leave processor time to the workers. */
+const JOURNAL_AFTER_MS = 20;
+
+export async function runTurn(turn: Turn, options: TurnOptions): Promise<void> {
+  const { servers, workers, signal, finishGraceMs, onPhase } = options;
+  const { plan, round, arm } = turn;
+  const startNs = BigInt(options.startedAtMonotonicNs);
+  const opened: RoundHandler[] = [];
+
+  async function openHandler(handler: TurnHandler): Promise<RoundHandler> {
+    const connectProducer = plan.load.kind === "open" ? await loadProducer(plan) : undefined;
+    const connections = {
+      round: handler.round,
+      journal: openOrchestratorJournal(handler, options),
+      queue: connectProducer?.(servers.queueNodes(plan).direct, handler.keyPrefix),
+      witness: readEffectLog(handler.witnessNode),
+    };
+    opened.push(connections);
+    await unlessAborted(signal, connections.witness.empty());
+    return connections;
+  }
+
+  try {
+    await unlessAborted(signal, workers.load());
+    await unlessAborted(signal, servers.empty());
+    const { main, plain } = handlersOf(turn, options);
+    await runArmRound({
+      ...(await openHandler(main)),
+      plainHandler: plain && (await openHandler(plain)),
+      plan,
+      finishGraceMs,
+      arm,
+      workers,
+      signal,
+      onPhase,
+      startNs,
+      trace: plan.trace ? armRoundTrace(servers, startNs) : undefined,
+      readCounters: hasOnlyOwnCommands(plan) ? () => readServerCounters(servers.topology.nodes) : undefined,
+      watchProcessors: round.faults.length === 0 ? watchProcessors : undefined,
+      system: { nodes: servers.topology.nodes, topology: servers.topology, network: servers.network },
+      answers: servers.answers,
+    });
+  } finally {
+    workers.kill();
+    for (const { journal, witness, queue } of opened) {
+      journal.close();
+      witness.close();
+      await queue?.close();
+    }
+  }
+}
+
+function openOrchestratorJournal(
+  { round: { round }, arm, armIndex }: Turn,
+  { folder, startedAtMonotonicNs, breakOff }: TurnOptions,
+): Journal {
+  return openJournal({
+    file: journalPath(folder, round, armIndex, "orchestrator"),
+    startedAtMonotonicNs,
+    round,
+    arm: arm.name,
+    worker: 0,
+    writeAfterMs: JOURNAL_AFTER_MS,
+    onFailure: breakOff,
+  });
+}
+
+/** How long the end of a trace may wait for commands that are still being read, ms. */
+const TRACE_END_MS = 2_000;
+
+function armRoundTrace({ topology, ownersOf, proxyTraces }: RunServers, startNs: bigint): ArmRoundTrace {
+  const { clientNodes, cluster } = topology;
+  let recorder: Promise<TraceRecorder> | undefined;
+  return {
+    async start(templates, journal) {
+      recorder = startTrace({
+        nodes: cluster?.primaries ?? clientNodes,
+        isCluster: cluster !== undefined,
+        templates,
+        journal,
+        startNs,
+        ownersOf,
+        byProxy: proxyTraces,
+      });
+      await recorder;
+    },
+    async stop() {
+      const begun = recorder;
+      recorder = undefined;
+      const running = await begun?.catch(() => undefined);
+      await running?.stop(TRACE_END_MS);
+    },
+  };
+}

@@ -1,0 +1,34 @@
+// What a lock report says about the job handler: which one the verdict judges, and what the lock achieves without it.
+import type { Handler, LockResult } from "../../harness/results/lock-schema.ts";
+import { formatDuration } from "../format.ts";
+
+export const DONE_CHECK = 'the "already done?" check';
+
+/** Results before 0.8 do not store their handler, and never had a marker. */
+export const judgedHandler = ({ plan, config }: LockResult): Handler =>
+  plan.handler ?? (config.ack === "after" ? "plain" : "redelivery check");
+
+const STEPS: Readonly<Record<Exclude<Handler, "plain">, string>> = {
+  "redelivery check": "check that the job is still pending, and acknowledge it.",
+  "done marker": 'skip a job with a "done" marker, or else work and set it.',
+};
+
+const MARKER_CAVEATS = "On a busy lock, throw; set `attempts` to retry. A crash before the marker repeats the job.";
+
+/** What the user's own handler has to do for a pass to apply to it. */
+export function adviseOnHandler(result: LockResult): string[] {
+  const { status, power, arms, plainHandler = [] } = result;
+  const handler = judgedHandler(result);
+  if (status !== "passed" || power === null || handler === "plain") return [];
+  const hasPlainDuplicates = plainHandler.some(
+    ({ arm, duplicated }) => duplicated > 0 && arms.some(({ name, role }) => name === arm && role === "lock"),
+  );
+  const lead = hasPlainDuplicates ? "The lock alone is not enough. Inside it," : "As tested here: inside the lock,";
+  return [`${lead} ${STEPS[handler]}`, ...(handler === "done marker" ? [MARKER_CAVEATS] : [])];
+}
+
+export function describeQueueSettings({ plan: { bullmq } }: LockResult): string[] {
+  if (!bullmq) return [];
+  const [lock, stalled] = [bullmq.lockDurationMs, bullmq.stalledIntervalMs].map((ms) => formatDuration(ms));
+  return [`BullMQ ran with lockDuration ${lock} and stalledInterval ${stalled} (both 30 s by default), and retries.`];
+}
