@@ -15,6 +15,8 @@ import {
  * It also throws if the run has no verdict, for example because there were no faults.
  * @param name if the run had several locks: the lock to judge
  * @throws UsageError if the value is not such a result
+ * @example
+ * assertHolds(await explore({ lock: "./lock.ts", call: "withLock(name, ttlMs, work)" }));
  */
 export function assertHolds(result: HoldResult, name?: string): void {
   const judged = resultOf(result, { judge: "assertHolds", ...holdResults });
@@ -25,6 +27,8 @@ export function assertHolds(result: HoldResult, name?: string): void {
  * Throws an `AssertionError` with the counterexample, unless the replicas converged to the right value.
  * @param name if the run had several data types: the type to judge
  * @throws UsageError if the value is not such a result
+ * @example
+ * assertConverges(await converge({ crdt: "./notes.replicas.ts" }));
  */
 export function assertConverges(result: ConvergeResult, name?: string): void {
   const judged = resultOf(result, { judge: "assertConverges", kinds: ["converge"], makers: "converge" });

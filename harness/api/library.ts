@@ -73,44 +73,103 @@ export type {
 } from "./runs.ts";
 export type { Config, ProcessAdapterOptions };
 
-/** Types a configuration: `export default defineConfig({ lock: { ttl: "15s" } })`. */
+/**
+ * Types the contents of `harness.config.ts`.
+ * @example
+ * export default defineConfig({ lock: { ttl: "15s" } });
+ */
 export const defineConfig = (config: Config): Config => config;
 
-/** Types a user's module: `export default defineReporter({ onResult: (result) => ({ stdout: result.status }) })`. */
+/**
+ * Types a module for `--reporter`.
+ * @example
+ * export default defineReporter({ onResult: (result) => ({ stdout: result.status }) });
+ */
 export function defineReporter(reporter: Reporter<Result>): Reporter<Result> {
   return reporter;
 }
 
-/** The large part of the package is loaded only when something runs. So the module of a lock, which imports only types and helpers, loads fast. */
+// The functions below import their code on first use, so that a user's lock module, which needs only types and helpers, loads fast.
+
+/**
+ * Runs `harness lock`.
+ * @example
+ * const { status } = await runLock({ workers: 4, rate: 1200 });
+ */
 export const runLock: typeof import("./runs.ts").runLock = async (options) =>
   (await import("./runs.ts")).runLock(options);
 
+/**
+ * Runs `harness app`.
+ * @example
+ * await runApp({ command: ["node", "worker.js"], virtual: true, bullmq: "invoices", effect: "sent (\\S+)" });
+ */
 export const runApp = (async (options: never) =>
   (await import("./runs.ts")).runApp(options)) as unknown as typeof import("./runs.ts").runApp;
 
-/** Within a simulation: starts the program, gives it work under faults, and judges it as `harness app --virtual` does. */
+/**
+ * Within a simulation: starts the program, gives it work under faults, and judges it as `harness app --virtual` does.
+ * @example
+ * export default defineSimulation((sim) =>
+ *   simulateApp(sim, { command: "node worker.js", bullmq: "invoices", effect: "sent (\\S+)" }),
+ * );
+ */
 export const simulateApp: (sim: Sim, options: SimulateAppOptions) => Promise<void> = () => {
   throw new UsageError("simulateApp works only in a simulation. Run this file with harness explore, or call runApp.");
 };
 
+/**
+ * Combines shards, as `harness merge` does.
+ * @example
+ * const result = await merge(["shard-1/latest", "shard-2/latest"]);
+ */
 export const merge = (async (shards: never, options: never) =>
   (await import("./runs.ts")).merge(shards, options)) as unknown as typeof import("./runs.ts").merge;
 
+/**
+ * Runs `harness matrix`.
+ * @example
+ * const result = await runMatrix({ lock: ["set-nx"], scenario: ["slow-job"] });
+ */
 export const runMatrix: typeof import("./runs.ts").runMatrix = async (options) =>
   (await import("./runs.ts")).runMatrix(options);
 
+/**
+ * Runs `harness explore`.
+ * @example
+ * const result = await explore({ lock: "./lock.ts", call: "withLock(name, ttlMs, work)" });
+ */
 export const explore = (async (options: never) =>
   (await import("./runs.ts")).explore(options)) as unknown as typeof import("./runs.ts").explore;
 
+/**
+ * Runs `harness converge`.
+ * @example
+ * const result = await converge({ crdt: "./notes.replicas.ts", regions: 3 });
+ */
 export const converge: typeof import("./runs.ts").converge = async (options) =>
   (await import("./runs.ts")).converge(options);
 
+/**
+ * Runs `harness compare`.
+ * @example
+ * const { verdict } = await compare("base/latest/report.html", "head/latest/report.html");
+ */
 export const compare: typeof import("./runs.ts").compare = async (base, head, options) =>
   (await import("./runs.ts")).compare(base, head, options);
 
+/**
+ * Runs a counterexample of `converge` against the current code.
+ * @example
+ * const { failure } = await replay("./counterexample.json");
+ */
 export const replay: typeof import("./runs.ts").replay = async (counterexample, options) =>
   (await import("./runs.ts")).replay(counterexample, options);
 
-/** Makes an adapter for replicas in another language, which run in a child process. Use it in `createAdapter`. */
+/**
+ * Makes an adapter for replicas in another language, which run in a child process. Use it in `createAdapter`.
+ * @example
+ * export const createAdapter = () => processAdapter({ command: ["python3", "counter.py"] });
+ */
 export const processAdapter = async (options: ProcessAdapterOptions): Promise<CrdtAdapter> =>
   (await import("../converge/adapter/process-adapter.ts")).processAdapter(options);

@@ -11,6 +11,8 @@ export function storedIn<Stored extends Result>(result: Stored, folder: string):
 /**
  * The folder of a run, absolute: plan.json, history.ndjson, result.json, report.html.
  * Undefined for a result that was not made by this process.
+ * @example
+ * console.log(`${runFolder(await runLock())}/report.html`);
  */
 export function runFolder(result: Result): string | undefined {
   return folders.get(result);

@@ -40,7 +40,11 @@ function outcome({ verdict, message }: AssertionOutcome, isNot: boolean): { pass
   return { pass: verdict === "unknown" ? isNot : verdict === "yes", message: () => message };
 }
 
-/** A fixture for `test.extend({ redis: redisFixture() })`. Each test that names it gets a Redis of its own. */
+/**
+ * A Vitest fixture. Each test that names it gets its own Redis.
+ * @example
+ * const testWithRedis = test.extend({ redis: redisFixture() });
+ */
 export function redisFixture(options?: TestRedisOptions) {
   // biome-ignore lint/correctness/noEmptyPattern: vitest reads from this pattern which other fixtures are needed
   return async ({}: object, use: (redis: TestRedis) => Promise<void>): Promise<void> => {
@@ -50,5 +54,12 @@ export function redisFixture(options?: TestRedisOptions) {
   };
 }
 
-/** The `test` of vitest, with the fixture `redis`. */
+/**
+ * The `test` of vitest, with the fixture `redis`.
+ * @example
+ * test("answers without Redis", async ({ redis }) => {
+ *   await redis.fault("black-hole");
+ *   expect(await getPrice(redis.url)).toBe(42);
+ * });
+ */
 export const test: TestAPI<{ redis: TestRedis }> = base.extend<{ redis: TestRedis }>({ redis: redisFixture() });

@@ -57,7 +57,13 @@ export interface AppScenario<State = ScenarioTools> {
   ignore?: readonly string[];
 }
 
-/** An export of a file for `harness app --scenario FILE`. */
+/**
+ * An export of a file for `harness app --scenario FILE`.
+ * @example
+ * export default defineScenario({
+ *   actions: { redeem: ({ client }) => client()("/coupons/ONCE", { method: "POST" }) },
+ * });
+ */
 export function defineScenario<State = ScenarioTools>(scenario: AppScenario<State>): AppScenario<State> {
   return scenario;
 }

@@ -316,7 +316,13 @@ export interface CrdtModule<Adapter extends AsyncCrdtAdapter = CrdtAdapter> {
   adapterOptions?: Readonly<Record<string, string>>;
 }
 
-/** Gives a CRDT module its types: `export default defineCrdt({ createAdapter: () => ({ name: "mine", ... }) })`. */
+/**
+ * Types a CRDT module for `harness converge --crdt FILE`.
+ * @example
+ * export default defineCrdt({
+ *   createAdapter: () => ({ name: "stock", fields: [{ name: "stock", type: "counter" }], create, load }),
+ * });
+ */
 export function defineCrdt(module: CrdtModule): CrdtModule;
 export function defineCrdt(module: CrdtModule<AsyncCrdtAdapter>): CrdtModule<AsyncCrdtAdapter>;
 export function defineCrdt(module: CrdtModule<AsyncCrdtAdapter>): CrdtModule<AsyncCrdtAdapter> {

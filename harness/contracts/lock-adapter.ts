@@ -227,8 +227,11 @@ export interface LockModule {
 }
 
 /**
- * Gives a lock module its types: `export default defineLock({ capabilities, createLock })`. For a lock that runs a function while it is
- * held, `defineLock({ using })` is enough.
+ * Types a lock module, which has `capabilities` and `createLock`. For a lock that runs a function while it is held, `using` is enough.
+ * @example
+ * export default defineLock({
+ *   using: ({ keyPrefix }) => ({ run: (name, work, ttlMs) => withLock(keyPrefix + name, ttlMs, work) }),
+ * });
  */
 export function defineLock(module: LockModule | UnclosedLockModule | RoutineLockModule): LockModule {
   // A worker adds the missing `close` when it checks the lock.
@@ -239,7 +242,11 @@ interface UnclosedLockModule extends Omit<LockModule, "createLock"> {
   createLock(context: LockContext): Omit<Lock, "close"> | Promise<Omit<Lock, "close">>;
 }
 
-/** The options for `new Redis()` of ioredis: address, login, TLS and database of the node, and its sentinels if it has any. */
+/**
+ * The options for `new Redis()` of ioredis: address, login, TLS and database of the node, and its sentinels if it has any.
+ * @example
+ * const redis = new Redis(ioredisOptions(context.nodes[0], context));
+ */
 export function ioredisOptions(
   { host, port, db, username, password, localAddress, sentinel, tls, tlsServerName, tlsSkipsVerification }: LockNode,
   { commandTimeoutMs }: Pick<LockContext, "commandTimeoutMs"> = {},

@@ -125,7 +125,15 @@ export interface SimulationDefinition extends SimulationOptions {
   simulate(sim: Sim): unknown;
 }
 
-/** The default export of a file for `harness explore FILE`. The file is evaluated anew for each schedule. */
+/**
+ * The default export of a file for `harness explore FILE`. The file is evaluated anew for each schedule.
+ * @example
+ * export default defineSimulation(async (sim) => {
+ *   const api = sim.spawn("./api.ts", { count: 2 });
+ *   await sim.settle("30s");
+ *   assert.equal((await api.fetch("/")).status, 200);
+ * });
+ */
 export function defineSimulation(
   simulate: SimulationDefinition["simulate"],
   options: SimulationOptions = {},

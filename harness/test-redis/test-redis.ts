@@ -4,7 +4,13 @@ import type { Access } from "./instance.ts";
 import { refusal } from "./refusal.ts";
 import type { TestFault, TestRedis, TestRedisAddress, TestRedisOptions } from "./types.ts";
 
-/** Starts a Redis with faults for a test. If the test's process ends without `close`, the Redis ends with it. */
+/**
+ * Starts a Redis with faults for a test. If the test's process ends without `close`, the Redis ends with it.
+ * @example
+ * const redis = await testRedis();
+ * await redis.fault("black-hole"); // Clients of redis.url now get no answer.
+ * await redis.close();
+ */
 export async function testRedis(options: TestRedisOptions = {}): Promise<TestRedis> {
   const host = hostProcess();
   const named = options?.redisBin ?? process.env.HARNESS_REDIS_BIN;
