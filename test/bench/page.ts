@@ -13,7 +13,7 @@ export interface BenchmarkFigures extends Pick<Benchmark, "name" | "method"> {
 
 const head = `# Benchmarks
 
-Each figure is measured together with a point of comparison, its _peer_, in the same run. **Cost** is the figure's time or memory per operation divided by the peer's, so **lower is always better**: 0.50 means twice as fast. It depends less on the machine than the figures do. For benchmarks with several rounds, it is the median of the rounds' ratios.
+Each figure is measured together with a point of comparison, its _peer_, in the same run. **Cost** is the figure's time or memory per operation divided by the peer's, so **lower is always better**: 0.50 means twice as fast. It depends less on the machine than the figures do.
 
 In a clone, \`npm run bench -- [NAME] [--write]\` runs these and more detailed benchmarks, and updates this page. \`harness bench\` measures individual operations without a clone:
 
