@@ -209,6 +209,7 @@ interface ParsedArgv {
  */
 export function parseArgv(command: Command, argv: readonly string[]): ParsedArgv {
   const keys = new Map(Object.keys(command.options).map((key) => [flagName(key), key]));
+  for (const [key, { alias }] of Object.entries(command.options)) if (alias !== undefined) keys.set(alias, key);
   const isBoolean = (name: string) => command.options[keys.get(name) ?? ""]?.boolean === true;
   const withValue = [...keys.keys()].filter((name) => !isBoolean(name));
   const { argv: parsed, error } = Parser.detailed(argv.map(shield), {
@@ -233,7 +234,8 @@ export function parseArgv(command: Command, argv: readonly string[]): ParsedArgv
     const texts = [value].flat().map(unshield);
     // The parser reads `--no-ttl` as false. But only an option without a value can have `--no-`.
     if (!isBoolean(name)) refuseUnknown(command, value === false ? [`--no-${name}`] : texts);
-    flags[keys.get(name) ?? name] = texts;
+    const key = keys.get(name) ?? name;
+    flags[key] = [...(flags[key] ?? []), ...texts];
   }
   const positionals = [...words, ...afterDashes].map(unshield);
   refuseMisplaced(command, positionals);

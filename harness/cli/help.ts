@@ -52,12 +52,21 @@ const optionRow = (key: string, option: OptionData): Row => [optionText(key, opt
 const optionText = (key: string, option: OptionData): string =>
   option.boolean ? flagText(key, option) : `${flagText(key, option)} ${option.argument ?? "VALUE"}`;
 
-function explanation({ summary, default: preset, whenAbsent, examples = [], repeatable, boolean }: OptionData): string {
+function explanation({
+  summary,
+  default: preset,
+  whenAbsent,
+  examples = [],
+  repeatable,
+  boolean,
+  alias,
+}: OptionData): string {
   const notes: string[] = [];
   if (repeatable) notes.push("repeatable");
   if (!boolean && preset !== undefined)
     notes.push(`default: ${typeof preset === "string" ? preset : preset.join(",")}`);
   else if (whenAbsent !== undefined) notes.push(`default: ${whenAbsent}`);
+  if (alias !== undefined) notes.push(`alias: --${alias}`);
   if (examples.length > 0) notes.push(`such as ${examples.join(" or ")}`);
   return notes.length === 0 ? summary : `${summary} (${notes.join("; ")})`;
 }

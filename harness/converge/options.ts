@@ -135,6 +135,7 @@ export const convergeOptions = {
     summary: "Time to spend on testing each data type",
   }),
   threads: option({
+    alias: "cores",
     group: campaign,
     type: whole(convergeBounds.threads),
     whenAbsent: "one for each core",

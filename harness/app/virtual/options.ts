@@ -20,6 +20,7 @@ export const virtualOptions = {
     summary: "Number of schedules. With the same seed, the findings are the same on any machine",
   }),
   cores: option({
+    alias: "threads",
     group,
     type: whole({ max: 256 }),
     whenAbsent: "all",

@@ -27,6 +27,7 @@ export const command = defineCommand({
     agentQueue: agentOptions.agentQueue,
     name: option({ group, type: word, whenAbsent: "host name and process", summary: "Name of the agent in results" }),
     threads: option({
+      alias: "cores",
       group,
       type: whole({ max: 256 }),
       whenAbsent: "one for each core",

@@ -129,6 +129,7 @@ export const exploreOptions = {
     summary: "Number of schedules. With the same seed, the findings are the same on any machine",
   }),
   cores: option({
+    alias: "threads",
     group: "Search",
     type: whole({ max: 256 }),
     whenAbsent: "one per core, if the search is long enough",

@@ -35,6 +35,8 @@ export interface OptionData {
   inFile?: { key: string; map: true };
   /** Set if another command has an unrelated option of this name. This variable sets only this one. */
   variable?: string;
+  /** A second flag for the same option, without its dashes. */
+  alias?: string;
   /** Set if the value of the option is the name of a preset. */
   presets?: readonly Preset[];
 }

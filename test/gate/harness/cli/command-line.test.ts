@@ -115,3 +115,13 @@ test.each(["price quoted: (\\d+)", "quoted:", "--workers 2 --quiet"])(
     expect(parseArgv(tried, ["locks", "--lock", value]).flags).toEqual({ lock: [value] });
   },
 );
+
+test.each([
+  ["converge", "threads"],
+  ["agent", "threads"],
+  ["explore", "cores"],
+  ["app", "cores"],
+])("%s reads both --threads and --cores as its option %s", async (name, key) => {
+  const command = { ...(await commandIndex.find((entry) => entry.name === name).load()), positionals: [] };
+  for (const flag of ["--threads", "--cores"]) expect(parseArgv(command, [flag, "3"]).flags).toEqual({ [key]: ["3"] });
+});
