@@ -75,6 +75,8 @@ export const isCrashFailure = ({ outcome, excuse }: CrashStep): boolean =>
 
 const crashStepsSchema = z.object({
   steps: z.array(crashStepSchema),
+  /** True if the test was interrupted. `steps` then has the finished steps, whose failures may be unconfirmed. */
+  isPartial: z.boolean().optional(),
   /** Crashes of only the job's child process, and of a worker that holds several jobs. `after` describes the situation. */
   otherCrashes: z.array(crashStepSchema.extend({ kind: z.enum(["child process", "several jobs"]) })).optional(),
   /** The columns and keys that differed after a crash without failing the run, and why. */

@@ -68,8 +68,10 @@ export interface LinkEnds<From extends Sender = Sender> {
 export interface LinkWatcher<From extends Sender = Sender> {
   /** True if `record` needs no statements of PostgreSQL now. */
   skipsStatements?(): boolean;
+  /** Called as soon as the client's bytes arrive, even behind a paused request. Returns the `arrival` number of their requests. */
+  numberArrival?(): number;
   /** Calls `go` when the request may be looked at. */
-  admit(link: Link<From>, kind: string, go: () => void): void;
+  admit(link: Link<From>, kind: string, go: () => void, arrival?: number): void;
   /** The client sends the request now. Returns the fault that has struck at it. */
   sending(link: Link<From>, kind: string, name?: string): CommandFault | undefined;
   /** The server gets the request now. */
@@ -195,6 +197,7 @@ export class Link<From extends Sender = Sender> implements Wire {
     const { onFirstBytes } = this;
     this.onFirstBytes = undefined;
     if (onFirstBytes) return void onFirstBytes();
+    const arrival = this.watcher.numberArrival?.();
     for (const request of this.requestsIn(bytes)) {
       const { kind } = request;
       if (this.watcher.record)
@@ -203,10 +206,11 @@ export class Link<From extends Sender = Sender> implements Wire {
         if (this.isCut) return;
         if (kind === undefined) return this.forward(request);
         const release = this.incoming.hold();
-        this.watcher.admit(this, kind, () => {
+        const go = () => {
           this.send(request, kind);
           release();
-        });
+        };
+        this.watcher.admit(this, kind, go, arrival);
       });
     }
   }

@@ -99,11 +99,12 @@ const MARKS = {
 
 function stepTable(crashes: CrashSteps): Block[] {
   const steps = listCrashes(crashes);
+  const failure = crashes.isPartial ? "not confirmed" : MARKS.violation;
   const rows = steps.map((step): Cell[] => [
     visible(step.after, 60),
     step.outcome,
     step.backAfterMs === undefined ? "" : formatDuration(step.backAfterMs),
-    isCrashFailure(step) ? MARKS.violation : step.excuse ? MARKS.limit : "",
+    isCrashFailure(step) ? failure : step.excuse ? MARKS.limit : "",
   ]);
   const note =
     '"Back within" is an upper bound. Holdfast advances the clocks in jumps, so the job may be picked up again much sooner.';

@@ -18,6 +18,23 @@ const options = "app --listen 0 --only-faults worker-kill --guarantee at-least-o
 const fixture = (name: string) => resolve("test/fixtures/app", name);
 const withProducer = (file: string) => ["--start", `node ${fixture(file)} {id}`, "--", "node", fixture(file)];
 
+async function measureStuckCronLock(): Promise<Figure> {
+  const atMost = 0.4;
+  const args = [
+    ..."app --listen 0 --due 3s --guarantee at-most-once --env PERIOD_MS=3000".split(" "),
+    ...["--effect", "report sent", "--", "node", fixture("virtual/cron.mjs"), "two-steps"],
+  ];
+  const own = await harness(cwd, args);
+  match(own.result.statusReason, /TTL/);
+  // The base mostly waits, so it is stopped once the goal is certain. The ratio is then an upper bound.
+  const base = await harness(cwd, args, Math.ceil(own.seconds / atMost), BASE);
+  const peer = base.result ? "base" : "base, stopped without a verdict";
+  return {
+    ...compare("a cron lock without a TTL, with the default faults", own.seconds, peer, base.seconds, "s", atMost),
+    isPeerEarlierBuild: true,
+  };
+}
+
 export const crashVerdicts: Benchmark = {
   name: "crash-verdicts",
   method:
@@ -27,18 +44,19 @@ export const crashVerdicts: Benchmark = {
   async run() {
     const payments = ["--postgres", fixture("crash-rows.sql"), "--effect-sql", "SELECT invoice FROM payments"];
     const mails = ["--effect", "sent (\\S+)", "--start", "node add-mail.mjs {id}"];
+    // A loss may take longer than in 0.7.0, which did not wait for an hourly sweeper.
     const cases = [
       [
         "a lost job",
         "failed",
-        0.35,
+        2,
         ["--effect", "sent invoice (\\S+)", "--env", "WAY=no sweeper", ...withProducer("crash-queue.mjs")],
       ],
-      ["a half-done job", "failed", 0.35, [...payments, "--env", "WAY=skips", ...withProducer("crash-rows.mjs")]],
+      ["a half-done job", "failed", 2, [...payments, "--env", "WAY=skips", ...withProducer("crash-rows.mjs")]],
       [
         "a passing BullMQ worker with three concurrent jobs",
         "passed",
-        1.3,
+        1,
         [...mails, "--env", "JOBS_PER_WORKER=3", "--", "node simulations/worker.mjs"],
       ],
     ] as const;
@@ -46,17 +64,14 @@ export const crashVerdicts: Benchmark = {
     for (const [name, status, atMost, work] of cases) {
       const own = await harness(cwd, [...options, ...work]);
       ok(own.result.crashSteps && own.result.status === status, own.result.statusReason);
-      // The base mostly waits, so it is stopped once the goal is certain. The ratio is then an upper bound.
-      const limitS = status === "failed" ? Math.ceil(own.seconds / atMost) : 0;
-      const base = await harness(cwd, [...options, ...work], limitS, BASE);
-      ok(!base.result || base.result.status === status, base.result?.statusReason);
-      const peer = base.result ? "base" : "base, stopped without a verdict";
+      const base = await harness(cwd, [...options, ...work], 0, BASE);
+      ok(base.result.status === status, base.result.statusReason);
       figures.push(
-        { ...compare(name, own.seconds, peer, base.seconds, "s", atMost), isPeerEarlierBuild: true },
+        { ...compare(name, own.seconds, "base", base.seconds, "s", atMost), isPeerEarlierBuild: true },
         compare(`memory for ${name}`, Math.max(...own.memoryMb), "limit", 1_000, "MB", 1),
       );
     }
-    return figures;
+    return [...figures, await measureStuckCronLock()];
   },
 };
 

@@ -5,6 +5,7 @@ import { freePort } from "../../harness/core/ports.ts";
 import { atLeastOnce, killAtEachStep, payments } from "../gate/kill-steps.ts";
 import { findGo } from "../support/interpreters.ts";
 import { fixture, home, runApp, sent } from "../support/run-app.ts";
+import { bin } from "../support/run-harness.ts";
 
 const onLinux = describe.runIf(process.platform === "linux").concurrent;
 const atMostOnce = [...sent, "--guarantee", "at-most-once"];
@@ -34,6 +35,10 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
       [],
     ],
     ["a sweeper that runs every 15 minutes", atLeastOnce, ["SWEEP_MS=900000"], []],
+    ["an hourly sweeper", atLeastOnce, ["SWEEP_MS=3600000"], []],
+    ["a counter with a TTL", ["--effect-http", "path"], ["WAY=quota"], ["worker ended"]],
+    ["an expiry that is extended twice", ["--effect-http", "path"], ["WAY=extends"], ["worker ended"]],
+    ["a random number and a rounded time", ["--effect-http", "path"], ["WAY=random values"], []],
     ["a repeat after a slow sweeper", sent, ["SWEEP_MS=15000"], ["worker ended"]],
     ["a timeout of a day", atLeastOnce, ["TIMEOUT_S=86400"], []],
     ["an idempotency key", ["--effect-http", "path"], ["TIMEOUT_S=5"], []],
@@ -67,6 +72,27 @@ onLinux("worker-kill at every step", { timeout: 1_800_000 }, () => {
     const { result, why } = await runApp([...atLeastOnce, ...work, "--env", `WAY=${way}`], ["node", file]);
     expect(result?.status, why).toBe(status);
     expect(JSON.stringify(result.crashSteps)).toMatch(text);
+  });
+
+  test("prints the finished steps if it is interrupted", async ({ expect }) => {
+    const file = fixture("crash-queue.mjs");
+    const work = [
+      "--listen",
+      "0",
+      "--only-faults",
+      "worker-kill",
+      "--env",
+      "WAY=no sweeper",
+      "--start",
+      `node ${file} {id}`,
+    ];
+    const run = execa(process.execPath, [bin, "app", ...atLeastOnce, ...work, "--", "node", file], {
+      cwd: home,
+      reject: false,
+    });
+    run.stderr.on("data", (text) => /snapshot [3-9]|confirming/.test(text) && !run.killed && run.kill("SIGINT"));
+    const { exitCode, stdout } = await run;
+    expect([exitCode, stdout]).toEqual([130, expect.stringMatching(/EVAL.*lost\s+not.confirmed/)]);
   });
 
   test("shows both claims of a job that runs twice", async ({ expect }) => {

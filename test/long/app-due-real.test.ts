@@ -54,3 +54,10 @@ describe.concurrent.skipIf(process.platform !== "linux" || !python)("an hourly j
     },
   );
 });
+
+test("a frequent job whose lock lost its TTL fails without a repeated trial", async ({ expect }) => {
+  const flags = ["--due", "3s", ...hourly.slice(2), "--env", "PERIOD_MS=3000", "--only-faults", "worker-kill,reset"];
+  const { result, states, why } = await runApp(flags, ["node", fixture("virtual/cron.mjs"), "two-steps"]);
+  expect([states.recovery, why]).toEqual(["violated", expect.stringContaining("TTL")]);
+  expect(result.trials.filter(({ fault }) => fault === "worker-kill")).toHaveLength(1);
+});

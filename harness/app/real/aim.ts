@@ -95,6 +95,8 @@ interface ArmedFaults {
   /** Resolves once every fault has begun or given up, with the faults that found no job to hit. */
   fired: Promise<readonly TargetedFault[]>;
   over: Promise<void>;
+  /** Whether a fault has kept a cron job's lock from getting its TTL, so that no further job will start. */
+  isLockedOut(): boolean;
 }
 
 /** Prepares each fault to hit the first worker that reaches the chosen point in a job. Resolves when the caller may start submitting jobs. */
@@ -368,12 +370,23 @@ export async function armTargetedFaults(
     plan.effects !== undefined &&
     !testbed.ledger().some(lacksEffect) &&
     areWorkersIdle(testbed, 0, profile.paceMs);
-  until(ending, isUsedUp, Number.POSITIVE_INFINITY).then(
+  const isLockedOut = () =>
+    testbed.ticker !== undefined &&
+    profile.withoutTtl.size > 0 &&
+    observation.persistentKeys
+      .list()
+      .some(
+        ({ wasRefused, writtenNs, askedNs }) =>
+          wasRefused &&
+          writtenNs < lastHitNs &&
+          askedNs - Math.max(lastHitNs, activity.workedNs()) > 2 * profile.paceMs * 1e6,
+      );
+  until(ending, () => isUsedUp() || isLockedOut(), Number.POSITIVE_INFINITY).then(
     () => noMore.abort(),
     () => {},
   );
   const fired = watching.finally(() => noMore.abort()).then(() => waiting);
   const over = fired.then(async () => void (await Promise.all(injected)));
   over.catch(() => {});
-  return { fired, over };
+  return { fired, over, isLockedOut };
 }

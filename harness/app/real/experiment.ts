@@ -158,6 +158,7 @@ async function runFaultTests(
   for (const sentence of [width.reason, longRun]) if (sentence) tell(sentence);
 
   const running = new Map<number, RoundPhase & { beganMs: number }>();
+  let isLockedOut = false;
   const queue = new RoundQueue(steps, {
     bail,
     tell,
@@ -166,7 +167,7 @@ async function runFaultTests(
       isFailedRunOverdue(
         performance.now() - startedMs,
         longRun !== undefined,
-        profile.ticks !== undefined && options.only.length === 0,
+        (profile.ticks !== undefined || isLockedOut) && options.only.length === 0,
       ),
     discard: (round) => rmSync(journalPath(folder, round, 0, "app"), { force: true }),
     async play({ round, step }, signal, onStarted) {
@@ -180,7 +181,9 @@ async function runFaultTests(
       const { again } = await lanes
         .use((lane) => playRound({ ...options, ...lane, ...own }, { ...step, play }))
         .finally(() => running.delete(round));
-      return { ...(await judgeRound(options, round)), again };
+      const verdict = await judgeRound(options, round);
+      isLockedOut ||= verdict.isLockedOut;
+      return { ...verdict, again: verdict.isLockedOut && verdict.newViolations > 0 ? undefined : again };
     },
   });
   options.onProgress(() => {

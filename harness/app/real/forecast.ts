@@ -13,11 +13,11 @@ const FAILED_RUN_TIME_LIMIT_MS = 210_000;
 /** When a failed run that was expected to be short stops starting trials. Rerunning each trial with a stuck job could otherwise take an hour. */
 const FAILED_SHORT_RUN_TIME_LIMIT_MS = 1_200_000;
 
-/** The limit for a cron job on a fake clock. A lock that is never released fails most trials in the same way, and each waits for five ticks. */
+/** The limit for a cron job that is on a fake clock, or was stopped by a key without a TTL. Such a key fails most trials in the same way. */
 const FAILED_CRON_RUN_TIME_LIMIT_MS = 90_000;
 
-export function isFailedRunOverdue(elapsedMs: number, wasExpectedLong: boolean, skipsToTicks = false): boolean {
-  if (skipsToTicks) return elapsedMs > FAILED_CRON_RUN_TIME_LIMIT_MS;
+export function isFailedRunOverdue(elapsedMs: number, wasExpectedLong: boolean, hasCronLimit = false): boolean {
+  if (hasCronLimit) return elapsedMs > FAILED_CRON_RUN_TIME_LIMIT_MS;
   return elapsedMs > (wasExpectedLong ? FAILED_RUN_TIME_LIMIT_MS : FAILED_SHORT_RUN_TIME_LIMIT_MS);
 }
 

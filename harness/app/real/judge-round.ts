@@ -10,6 +10,7 @@ import type { ViolationReport } from "../record/incidents.ts";
 import { type RunRecord, readRecord } from "../record/read-record.ts";
 import { type ParsedRound, parseRounds } from "../record/read-round.ts";
 import { findAssumptions } from "../result/assumptions.ts";
+import { findBlockingKeys } from "../result/blockers.ts";
 import { findLibraryDefect } from "../result/library-defect.ts";
 import { WARMUP_FAILED_MESSAGE } from "./steps.ts";
 
@@ -30,6 +31,8 @@ export interface RoundVerdict {
   showsSharing: boolean;
   dependsOnLoad: boolean;
   hasMissingWork: boolean;
+  /** True if a key without a TTL has stopped a cron job, so that the round needs no repetition. */
+  isLockedOut: boolean;
   baselineEvents: readonly AppEvent[];
 }
 
@@ -50,18 +53,29 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
   // Ignore signs of CPU overload from the fault-free run, because rerunning this fault test cannot change them.
   const ofBaseline = listCpuLoadAssumptions(plan, rounds.slice(0, 1));
   const guessesLoad = listCpuLoadAssumptions(plan, rounds).some((guess) => !ofBaseline.includes(guess));
+  const isLockedOut = violations.some(({ kind }) => kind === "stuck data") && wereNewWorkersRefused(record);
   return {
+    isLockedOut,
     showsSharing: suggestsSharedState(record),
     // A lost job or missed deadline may be due to CPU load, so it must be confirmed without parallel tests. An observed failure, such as a duplicate, need not be.
     dependsOnLoad:
-      violations.length > 0 ? violations.every((harm) => isLostOrLate(harm) && own.includes(harm)) : guessesLoad,
-    hasMissingWork: fresh.some(isLostOrLate),
+      violations.length > 0
+        ? !isLockedOut && violations.every((harm) => isLostOrLate(harm) && own.includes(harm))
+        : guessesLoad,
+    hasMissingWork: !isLockedOut && fresh.some(isLostOrLate),
     hasBaselineFailed,
     isBaselineInconclusive: ofBaseline.length > 0,
     violations: violations.length,
     newViolations: fresh.length,
     baselineEvents: rounds[0]?.events ?? [],
   };
+}
+
+/** Whether a cron job's restarted workers asked for a lock without a TTL, and were refused. A busy machine cannot explain that. */
+function wereNewWorkersRefused({ rounds: [baseline, round] }: RunRecord): boolean {
+  const restartNs = round?.marks("attempt")[0]?.atNs;
+  if (restartNs === undefined || !round?.marks("tick").length) return false;
+  return findBlockingKeys(round, baseline!, []).some(({ wasRefused, askedNs }) => wasRefused && askedNs > restartNs);
 }
 
 /** Describes the assumptions about machine load that change the verdict of these rounds. */

@@ -72,6 +72,7 @@ export interface Observation {
   listServing(worker: number, sinceNs: number): number[];
   /** Records the last commands of the workers that died, and the keys that are left without a TTL. */
   recordRemains(): Promise<void>;
+  readonly persistentKeys: Pick<PersistentKeys, "list">;
   /** Rejects if the program needs Sentinel or Cluster, but the run has another Redis topology. */
   readonly broken: Promise<never>;
   close(): Promise<void>;
@@ -319,6 +320,7 @@ export async function observeRound(observed: ObservationOptions): Promise<Observ
         (pid) => pid ?? [],
       );
     },
+    persistentKeys,
     async recordRemains() {
       lastCommands.record();
       const listed = persistentKeys.list().slice(0, MAX_RECORDED_KEYS_WITHOUT_TTL);

@@ -13,7 +13,10 @@ export interface PlannedRound {
   confirms?: number;
 }
 
-export type RoundOutcome = Pick<RoundVerdict, "newViolations" | "showsSharing" | "dependsOnLoad" | "hasMissingWork"> & {
+export type RoundOutcome = Pick<
+  RoundVerdict,
+  "newViolations" | "showsSharing" | "dependsOnLoad" | "hasMissingWork" | "isLockedOut"
+> & {
   again: RoundSpec | undefined;
 };
 
@@ -113,7 +116,7 @@ export class RoundQueue {
   }
 
   private async playInLane(planned: PlannedRound, ending: AbortController, onStarted: () => void): Promise<void> {
-    const { play, discard, tell, bail, signal } = this.options;
+    const { play, discard, tell, bail, isOverdue, signal } = this.options;
     const { name } = planned.step;
     // Treat a usage error as interference between parallel tests. If the error is genuine, it recurs when the test is rerun alone.
     const outcome = await play(planned, AbortSignal.any([signal, ending.signal]), onStarted).catch((error: unknown) =>
@@ -135,7 +138,9 @@ export class RoundQueue {
         this.alone.push({ ...planned, round: ++this.lastRound, confirms: planned.round });
         this.suspects.add(planned.step);
       }
-      if (bail && this.violations > 0 && this.disturbed === undefined) ending.abort();
+      // The rounds that are still running probably wait for the same lock.
+      const stopsOthers = bail || (outcome.isLockedOut && isOverdue());
+      if (stopsOthers && this.violations > 0 && this.disturbed === undefined) ending.abort();
     }
   }
 }

@@ -244,7 +244,7 @@ async function injectUntargetedFault(testbed: ProfiledTestbed, { text = "", timi
 async function injectTargetedFaults(testbed: ProfiledTestbed, trial: PlannedTrial): Promise<readonly TargetedFault[]> {
   const { aims = [], graceful } = trial;
   const arm = (hasBacklog = false) => armTargetedFaults(testbed, aims, hasBacklog);
-  const { fired, over } = await (graceful ? withBacklog(testbed, arm) : arm());
+  const { fired, over, isLockedOut } = await (graceful ? withBacklog(testbed, arm) : arm());
   let isAiming = true;
   const submitted = fired.then(async (left) => {
     isAiming = false;
@@ -255,7 +255,10 @@ async function injectTargetedFaults(testbed: ProfiledTestbed, trial: PlannedTria
   const missed = (await fired).filter(({ at }) => at !== "before the TTL");
   const at = missed[0]?.at;
   const what = typeof at === "object" ? `could not be injected after ${at.name}` : "did not hit a running job";
-  if (at) testbed.recorder.mark("missed", { trial: 0, why: `${what}. Give the program more jobs` });
+  const why = isLockedOut()
+    ? "was not injected at every step, because a lock without a TTL had stopped the job"
+    : `${what}. Give the program more jobs`;
+  if (at) testbed.recorder.mark("missed", { trial: 0, why });
   return missed;
 }
 

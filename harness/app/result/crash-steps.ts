@@ -35,14 +35,14 @@ export interface CrashReport {
 
 /** Converts the results of killing a worker at each step of a job into report entries. `trial` is the id for their row in the table of faults. */
 export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: number, replay: string): CrashReport {
-  const { library, fixedClockReason } = crashes;
+  const { library, fixedClockReason, isPartial } = crashes;
   const steps = listCrashes(crashes);
   const guarantee = (plan.guarantee ?? "exactly-once").replaceAll("-", " ");
   const findings: CrashReport["findings"] = [];
   const limits: Limit[] = [];
   for (const same of groupBy(steps, ({ outcome, excuse, kind }) => `${outcome} ${excuse ?? kind}`).values()) {
     const first = same[0]!;
-    if (first.outcome === "safe" || first.outcome === "unknown") continue;
+    if (isPartial || first.outcome === "safe" || first.outcome === "unknown") continue;
     const { text, ...kind } = FINDING_BY_OUTCOME[first.outcome];
     const property = kind.check === "recovery" ? "recovery" : guarantee;
     const what = `A job ${text} if ${describeCrash(crashes.steps, same)}.`;
@@ -71,6 +71,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
   const properties = [guarantee, "recovery"].map((name): Property => {
     const failure = findings.find(({ property }) => property === name);
     if (failure) return { name, state: "violated", message: failure.message };
+    if (isPartial) return { name, state: "not tested", message: "The crash test was interrupted." };
     if (!open)
       return weighEvidence({ name }, { claim: "app: crash steps", evidence: { "crash points": steps.length } });
     const message = !fixedClockReason
@@ -85,7 +86,7 @@ export function reportCrashSteps(plan: AppPlan, crashes: CrashSteps, trial: numb
     twice: countSteps("repeated"),
     harm: findings.length > 0 ? "violation" : limits.length > 0 ? "limit" : undefined,
   };
-  return { findings, properties, limits, row, help: suggestFix(crashes) };
+  return { findings, properties, limits, row, help: isPartial ? undefined : suggestFix(crashes) };
 }
 
 /** Describes the crash that causes a failure, such as `its worker is killed between BLPOP jobs and ZADD reserved`. */
@@ -125,6 +126,8 @@ function suggestFix(crashes: CrashSteps): string | undefined {
     return `Make the parent requeue the job when its child dies${crashes.library === "Celery" ? ": set task_reject_on_worker_lost together with task_acks_late" : ", or give the job a retry"}.`;
   if (step?.outcome === "lost" && step.kind === "several jobs")
     return "Acknowledge each job only after its own work, and requeue all of a dead worker's jobs before you remove its consumer or list.";
+  if (step?.outcome === "lost" && step.storedIn?.length)
+    return `The job survives the crash in ${step.storedIn[0]}, so check why no worker takes it from there. If recovery relies on heartbeats, a new worker with the same name can hide the dead one.`;
   if (!step || !affectsOnlyData(step)) return undefined;
   const atomically = step.differences!.every(({ field }) => field.startsWith("Redis "))
     ? "one MULTI or Lua script"
@@ -160,7 +163,7 @@ function explainCrash(plan: AppPlan, step: CrashStep, { steps, fixedClockReason 
   return [
     `${when}, ${affected.join(" and ")} never happened.`,
     ...showValues(step),
-    places ? `The job's data is still in ${places}.` : "The job is no longer stored anywhere.",
+    places ? `The job's data is still in ${places}.` : "The job was not found in any queue.",
     ...(waitedMs === undefined ? [] : [`A new worker then ran for ${duration(waitedMs * 1e6)} by its own clock.`]),
     ...(places && plan.recoverWithinMs === undefined
       ? [

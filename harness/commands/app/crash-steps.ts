@@ -5,7 +5,7 @@ import { HarnessError, impossible } from "../../core/errors.ts";
 import { endForeign } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { CrashSteps } from "../../results/app-schema.ts";
-import { killAtEachStep } from "../../scenario/crash/search.ts";
+import { killAtEachStep, type SaveSteps } from "../../scenario/crash/search.ts";
 import { CrashTestbed } from "../../scenario/crash/testbed.ts";
 import { JobSource } from "../../scenario/jobs/source.ts";
 import { Deployment } from "../../scenario/real/deployment.ts";
@@ -24,6 +24,7 @@ export async function runCrashSteps(
   redis: RedisInstallation,
   run: Run<"app">,
   io: CommandIo,
+  save: SaveSteps,
 ): Promise<{ crashSteps?: CrashSteps; leftOut: string[] }> {
   const { cwd, signal, progress } = io;
   // With one process for each role, the commands of the job have one order.
@@ -59,7 +60,7 @@ export async function runCrashSteps(
     draw();
   }
   try {
-    return await deployment.runUntilAborted(() => killAtEachStep(testbed, ignore, show));
+    return await deployment.runUntilAborted(() => killAtEachStep(testbed, ignore, show, save));
   } catch (error) {
     if (!(error instanceof HarnessError) || surroundings.stopped.aborted) throw error;
     const [reason] = error.message.split(/\.( |\n|$)/, 1);

@@ -77,8 +77,11 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         request.bail &&
         readFindingsAndCoverage(resultOf([], undefined))!.found.some((found) => !isCoveredBy(known, found));
       if (plan.killsAtEachStep && redis && !shouldBail()) {
-        const stepped = await (await import("./crash-steps.ts")).runCrashSteps(request, redis, run, io);
-        first = { ...first, ...stepped, leftOut: [...(first.leftOut ?? []), ...stepped.leftOut] };
+        const { runCrashSteps } = await import("./crash-steps.ts");
+        const { crashSteps, leftOut } = await runCrashSteps(request, redis, run, io, (steps) => {
+          first.crashSteps = { steps, isPartial: true, sampledCommands: [] };
+        });
+        first = { ...first, crashSteps, leftOut: [...(first.leftOut ?? []), ...leftOut] };
         run.save(NOT_JUDGED);
       }
       if (shouldBail()) {

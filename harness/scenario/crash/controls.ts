@@ -11,6 +11,8 @@ import type { Snapshot } from "./snapshot.ts";
 import type { CrashTestbed } from "./testbed.ts";
 
 const IDLE_TIMEOUT_MARGIN_MS = 400;
+/** Two or three control runs can underestimate the spread of a random value, so an outlier gets this many more. */
+const RERUNS_PER_OUTLIER = 3;
 
 /** Reruns the job from a snapshot without a crash, to verify that restoring works and to learn which data varies between runs. @throws UntestableJob */
 export async function rerunJob(
@@ -71,6 +73,13 @@ export class ControlRuns {
   async explain(state: CrashState, recovery: Recovery): Promise<void> {
     if (!this.isPastClaim) this.learnIfClaim(state, recovery);
     if (this.listSuspectPeriods(state, recovery).length > 0) await this.rerunLate();
+    const hasOutlier = () =>
+      Object.values(this.judge.compare(state, recovery))
+        .flat()
+        .some(({ isOutlier }) => isOutlier);
+    // Rerun at the time of the recovery, because the job may round a time, for example to the next hour.
+    const { timeMs } = recovery.snapshots[this.listSuspectPeriods(state, recovery).length - 1] ?? state.snapshot;
+    for (let reruns = 0; reruns < RERUNS_PER_OUTLIER && hasOutlier(); reruns++) await this.rerunAt(timeMs);
     await this.ageFinishedJob(this.listSuspectPeriods(state, recovery));
   }
 
@@ -118,8 +127,12 @@ export class ControlRuns {
   private async rerunLate(): Promise<void> {
     if (this.hasRerunLate) return;
     this.hasRerunLate = true;
+    await this.rerunAt(this.job.recording.queued.timeMs + JUMPS_MS.at(-1)!);
+  }
+
+  private async rerunAt(timeMs: number): Promise<void> {
     const { queued, finished } = this.job.recording;
-    await this.job.testbed.restartAt(queued.timeMs + JUMPS_MS.at(-1)!, { snapshot: queued });
+    await this.job.testbed.restartAt(timeMs, { snapshot: queued });
     const { snapshot } = await runWorkers(this.job);
     // A program may rightly discard a job that is a day old.
     if (snapshot.effects.length === finished.effects.length) this.judge.learnFromRerun(snapshot);

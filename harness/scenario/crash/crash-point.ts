@@ -6,7 +6,7 @@ import type { Difference, RecoveryChecker } from "./judge.ts";
 import type { CrashState } from "./record.ts";
 import { CrashRecovery, type Recovery } from "./recover.ts";
 import type { TimedJob } from "./run-workers.ts";
-import { listCrashLeftovers, listJobLocations } from "./stored-job.ts";
+import { listCrashLeftovers, listJobHolders } from "./stored-job.ts";
 
 const ALLOWED_FAILURES_BY_GUARANTEE: Record<NonNullable<AppPlan["guarantee"]>, readonly CrashStep["outcome"][]> = {
   "exactly-once": [],
@@ -90,13 +90,12 @@ export class CrashPointTester {
     const { snapshots, blocksQueue, redeliveryCommands, waitedMs } = recovery;
     const last = snapshots.at(-1)!;
     const { missing, repeated } = this.judge.compare(state, recovery);
-    const leftovers = listCrashLeftovers(recording, state.snapshot, last);
-    const storedIn = leftovers.length > 0 ? leftovers : listJobLocations(recording, last);
-    if (blocksQueue) return { outcome: "blocks the queue", storedIn };
+    if (blocksQueue)
+      return { outcome: "blocks the queue", storedIn: listCrashLeftovers(recording, state.snapshot, last) };
     // If the job both omitted one write and repeated another, report whichever of the two the user's delivery guarantee forbids.
     if (missing.length > 0 && (repeated.length === 0 || this.plan.guarantee !== "at-most-once")) {
       const outcome = state.effectsBefore.length + last.effects.length > 0 ? "half-done" : "lost";
-      return { outcome, ...describeDifferences(missing), storedIn, waitedMs };
+      return { outcome, ...describeDifferences(missing), storedIn: listJobHolders(recording, last), waitedMs };
     }
     if (isLate) return { outcome: "late" };
     return repeated.length > 0

@@ -12,6 +12,8 @@ const SERVER_CLOCK_INTERVAL_MS = 10;
 const SNAPSHOT_INTERVAL_MS = 250;
 /** A round trip does not speed up, so workers that poll often are never idle. For them, each packet counts as this much of the wait. */
 const WAIT_PER_PACKET_MS = 100;
+/** The wait for a sweeper that runs every 15 minutes. A sweeper that counts its polls gets this long without the time lost to a busy machine. */
+export const FAST_WAIT_MS = 960_000;
 /** Workers that exit this often cannot run on the fast clock. */
 const MAX_EXITS = 3;
 /** How long the workers get for a job that is ready, by their own clock. */
@@ -42,8 +44,10 @@ export class FastClock {
     const elapsedMs = () => (performance.now() - start.realMs) * SPEED;
     const measureIdleMs = testbed.createIdleMeter();
     let [idleMs, exits, packets, firstPacketMs, lastPacketMs] = [0, 0, 0, 0, 0];
-    // Time that the workers spend starting, or waiting for a CPU, brings no sweep nearer.
-    const waitedMs = () => Math.min(elapsedMs() - firstPacketMs, idleMs * SPEED + packets * WAIT_PER_PACKET_MS);
+    // A timer follows the workers' clock from their start. A count of polls stands still while they wait for a CPU.
+    const hasWaited = () =>
+      elapsedMs() - firstPacketMs >= Math.min(waitMs, MAX_REAL_WAIT_MS * SPEED) &&
+      idleMs * SPEED + packets * WAIT_PER_PACKET_MS >= Math.min(waitMs, FAST_WAIT_MS);
     let snapshot: Snapshot;
     do {
       for (const endMs = performance.now() + SNAPSHOT_INTERVAL_MS; performance.now() < endMs; ) {
@@ -59,7 +63,7 @@ export class FastClock {
       // The workers also log faster, which must not count as an endless loop.
       processes.beginSchedule();
       snapshot = await testbed.takeSnapshot();
-    } while (!isDone(snapshot) && exits < MAX_EXITS && waitedMs() < Math.min(waitMs, MAX_REAL_WAIT_MS * SPEED));
+    } while (!isDone(snapshot) && exits < MAX_EXITS && !hasWaited());
     const isActive = lastPacketMs > (firstPacketMs + elapsedMs()) / 2 || traffic.isBlocked();
     const clients = selectConnected(processes.listPids());
     // Traffic shows that one thread is alive. It says nothing about a sweeper in another thread or process.

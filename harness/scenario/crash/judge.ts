@@ -4,6 +4,7 @@
 // Any other wrong value means that a write is *missing*.
 import { JUMPS_MS } from "../../program/clock-jumps.ts";
 import { subtractMultiset } from "../judge/compare.ts";
+import { TIMESTAMP_SLACK_MS } from "../judge/noise.ts";
 import { toKeyTableName } from "../outcome.ts";
 import {
   type Change,
@@ -17,6 +18,7 @@ import {
   NO_CHANGE,
   subtract,
 } from "./fields.ts";
+import { classifyOutlier, type FieldSample } from "./noise-size.ts";
 import type { CrashState, JobRecording } from "./record.ts";
 import type { JobEffect, Snapshot } from "./snapshot.ts";
 
@@ -33,6 +35,8 @@ export interface Difference {
   subject: string;
   /** Absent for a side effect. */
   data?: { field: string; text: string };
+  /** True if the value also varies between control runs, but by much less. */
+  isOutlier?: boolean;
 }
 
 export interface Mismatch {
@@ -41,6 +45,9 @@ export interface Mismatch {
 }
 
 type Crash = Pick<CrashState, "snapshot" | "effectsBefore">;
+
+/** A key with a shorter TTL is never compared, because on a busy machine it can be written and expire between two snapshots. */
+const MIN_COMPARED_TTL_MS = 15_000;
 
 const REASONS = {
   user: "listed in `ignore`",
@@ -65,10 +72,12 @@ export class RecoveryChecker {
   private readonly recording: JobRecording;
   private readonly ignored: readonly string[] | "all data";
   private readonly fieldsBySnapshot = new WeakMap<Snapshot, Map<string, Field>>();
-  /** The fields whose values vary between control runs, such as ids. Whether they were written, and how often, is still compared. */
+  /** The fields whose values vary between control runs, such as ids. How often they were written is still compared, as is the size of a number or time. */
   private readonly volatile = new Set<string>();
   /** The fields that a control run has shown to be incomparable, with the reason. */
   private readonly noise = new Map<string, string>();
+  /** The data after each further run of the job without a crash. */
+  private readonly reruns: Snapshot[] = [];
   /** The finished job's data after clock jumps without a crash. */
   private readonly aged: Snapshot[] = [];
   /** Whether each key pattern's TTL ends within the clock jumps, the last time that the job had such a key. */
@@ -93,13 +102,17 @@ export class RecoveryChecker {
   /** Whether the job writes any data that is compared. */
   get comparesWrites(): boolean {
     return this.recording.states.some(({ snapshot }) =>
-      [...this.readFields(snapshot)].some(([name, field]) => !this.explainIgnored(name, field, snapshot)),
+      [...this.readFields(snapshot)].some(
+        ([name, field]) =>
+          !this.explainIgnored(name, field) && (!this.isExpiring(field, snapshot) || this.outlivesJob(field)),
+      ),
     );
   }
 
   /** Learns what varies from the end of another run of the job without a crash. */
   learnFromRerun(control: Snapshot): void {
     const { finished } = this.recording;
+    this.reruns.push(control);
     for (const name of diffFields(finished, control).keys()) {
       this.volatile.add(name);
       if (!this.isSame(name, finished, control)) this.noise.set(name, REASONS.volatile);
@@ -111,10 +124,11 @@ export class RecoveryChecker {
   /** Learns what the workers do to the finished job's data when time passes without a crash. */
   learnFromAging(control: Snapshot): void {
     this.aged.push(control);
-    for (const name of diffFields(this.recording.finished, control).keys()) {
+    for (const [name, field] of diffFields(this.recording.finished, control)) {
       const written = this.recording.states.flatMap(({ snapshot }) => [...this.readChange(name, snapshot).keys()]);
+      const isRefreshed = this.isExpiring(field, control) && listAdded(field.change).length > 0;
       // A column such as `closed_at` is null until housekeeping fills it.
-      if (written.every((value) => value === "null")) this.noise.set(name, REASONS.housekeeping);
+      if (isRefreshed || written.every((value) => value === "null")) this.noise.set(name, REASONS.housekeeping);
     }
   }
 
@@ -139,7 +153,7 @@ export class RecoveryChecker {
   /** Whether two snapshots differ only in values that are not compared. */
   differsOnlyInNoise(one: Snapshot, other: Snapshot): boolean {
     return [...diffFields(one, other)].every(
-      ([name, field]) => this.volatile.has(name) || this.explainIgnored(name, field, other),
+      ([name, field]) => this.volatile.has(name) || this.explainIgnored(name, field) || this.isExpiring(field, other),
     );
   }
 
@@ -148,13 +162,21 @@ export class RecoveryChecker {
     const { finished } = this.recording;
     const mismatch = this.compareEffects(crash.effectsBefore, aftermath.snapshots);
     const newestFirst = [crash.snapshot, ...aftermath.snapshots].reverse();
-    const end = newestFirst[0]!;
-    for (const [name, field] of diffFields(finished, end)) {
-      if (this.explainIgnored(name, field, end) || this.isSame(name, end, finished)) continue;
+    const last = newestFirst[0]!;
+    for (const [name, field] of diffFields(finished, last)) {
+      if (this.explainIgnored(name, field)) continue;
+      const history = this.isExpiring(field, last) ? this.selectBeforeExpiry(name, field, newestFirst) : newestFirst;
+      const [end] = history;
+      if (!end) continue;
+      if (this.isSame(name, end, finished)) {
+        const kind = this.compareSize(name, history);
+        if (kind) mismatch[kind].push(this.describeOutlier(name, field, end));
+        continue;
+      }
       // Housekeeping may have removed the evidence, so judge the last value that it does not explain.
       const isAged = (one: Snapshot) =>
         !this.isSame(name, one, finished) && this.aged.some((control) => this.isSame(name, one, control));
-      const judged = newestFirst.find((one) => !isAged(one)) ?? end;
+      const judged = history.find((one) => !isAged(one)) ?? end;
       if (this.isSame(name, judged, finished)) continue;
       const isRepeat = !isAged(judged) && this.isRepeat(name, field, judged, crash.snapshot, aftermath);
       // The job may have finished just before housekeeping ran. Only a field that looks untouched shows no sign of that.
@@ -170,9 +192,8 @@ export class RecoveryChecker {
     const reported = listFieldNames(Object.values(this.compare(crash, aftermath)).flat());
     return [...diffFields(this.recording.finished, end)].flatMap(([name, field]) => {
       if (reported.includes(name)) return [];
-      const reason =
-        this.explainIgnored(name, field, end) ?? REASONS[this.volatile.has(name) ? "volatile" : "housekeeping"];
-      return { field: name, reason };
+      const cause = this.isExpiring(field, end) ? "expiring" : this.volatile.has(name) ? "volatile" : "housekeeping";
+      return { field: name, reason: this.explainIgnored(name, field) ?? REASONS[cause] };
     });
   }
 
@@ -192,6 +213,42 @@ export class RecoveryChecker {
       missing: subtractMultiset(expected, seen).map(({ text }) => ({ subject: text })),
       repeated: subtractMultiset(seen, expected).map(({ text }) => ({ subject: text })),
     };
+  }
+
+  /**
+   * Selects the snapshots from the crash until a key that the dead worker wrote has expired. Selects none if the key was written anew after that.
+   * A key that the dead worker never wrote is like one that has expired, as with a cache.
+   */
+  private selectBeforeExpiry(name: string, field: Field, newestFirst: readonly Snapshot[]): Snapshot[] {
+    const crash = newestFirst.at(-1)!;
+    if (!this.outlivesJob(field) || !this.isWritten(name, crash)) return [];
+    const written = newestFirst.filter((one) => this.isWritten(name, one));
+    return written[0]!.timeMs < crash.timeMs + readTtlMs(field, crash) ? written : [];
+  }
+
+  /** Compares the size of a varying value that the dead worker had written. New workers write any other value just as a control run does. */
+  private compareSize(name: string, newestFirst: readonly Snapshot[]): keyof Mismatch | undefined {
+    const { queued, finished } = this.recording;
+    if (!this.volatile.has(name) || !this.isWritten(name, newestFirst.at(-1)!)) return undefined;
+    const sample = (snapshot: Snapshot): FieldSample => ({
+      change: this.readExactChange(name, snapshot),
+      timeMs: snapshot.timeMs,
+    });
+    const samples = newestFirst.map(sample);
+    // Clock jumps after the value first appeared do not explain it.
+    const seen = samples.findLast(({ change }) => isSameChange(change, samples[0]!.change))!;
+    const aged = this.aged.filter((one) => this.isSame(name, one, finished) && diffFields(finished, one).has(name));
+    const slackMs = TIMESTAMP_SLACK_MS + finished.timeMs - queued.timeMs;
+    return classifyOutlier(seen, [finished, ...this.reruns, ...aged].map(sample), slackMs);
+  }
+
+  private describeOutlier(name: string, { table }: Field, now: Snapshot): Difference {
+    const text = describeValues(
+      name,
+      this.readExactChange(name, now),
+      this.readExactChange(name, this.recording.finished),
+    );
+    return { subject: `the write to ${table}`, data: { field: name, text }, isOutlier: true };
   }
 
   private isRepeat(name: string, { table }: Field, now: Snapshot, crash: Snapshot, aftermath: Aftermath): boolean {
@@ -223,16 +280,27 @@ export class RecoveryChecker {
     return { subject: `the write to ${table}`, data: { field: name, text } };
   }
 
-  private explainIgnored(name: string, { table, place }: Field, now: Snapshot): string | undefined {
+  private explainIgnored(name: string, { table, place }: Field): string | undefined {
     // The redelivery test has a `value` level in the names of Redis fields, and one `ignore` list serves both tests.
     const names = table === place ? [name] : [name, `${table}.value${name.slice(table.length)}`];
     const isListed = (entry: string) => names.some((one) => `${one}.`.startsWith(`${entry}.`));
     if (this.ignored === "all data" || this.ignored.some(isListed)) return REASONS.user;
     if (this.recording.library?.owns(place)) return REASONS.library;
-    // A key that has lost its TTL in the crash is compared.
-    if (this.expires.get(table) !== false && (readExpiries(now).get(table) ?? this.expires.get(table)))
-      return REASONS.expiring;
     return this.noise.get(name);
+  }
+
+  /** Whether the clock jumps expire this key. False if it has lost its TTL in the crash. */
+  private isExpiring({ table }: Field, now: Snapshot): boolean {
+    return this.expires.get(table) !== false && (readExpiries(now).get(table) ?? this.expires.has(table));
+  }
+
+  /** Whether the finished job leaves this key behind, unlike a lock. */
+  private outlivesJob(field: Field): boolean {
+    return readTtlMs(field, this.recording.finished) >= MIN_COMPARED_TTL_MS;
+  }
+
+  private isWritten(name: string, snapshot: Snapshot): boolean {
+    return listAdded(this.readExactChange(name, snapshot)).length > 0;
   }
 
   private isSame(name: string, one: Snapshot, other: Snapshot): boolean {
@@ -240,8 +308,13 @@ export class RecoveryChecker {
   }
 
   /** How a field has changed since the job was enqueued. */
+  private readExactChange(name: string, snapshot: Snapshot): Change {
+    return this.readFields(snapshot).get(name)?.change ?? NO_CHANGE;
+  }
+
+  /** A field's change, with its new values masked if they vary between control runs. */
   private readChange(name: string, snapshot: Snapshot): Change {
-    const change = this.readFields(snapshot).get(name)?.change ?? NO_CHANGE;
+    const change = this.readExactChange(name, snapshot);
     return this.volatile.has(name) ? maskValues(change) : change;
   }
 
@@ -263,6 +336,12 @@ function readExpiries({ keys }: Snapshot): Map<string, boolean> {
     expiries.set(table, expiries.get(table) !== false && ttlMs >= 0 && ttlMs <= Math.max(...JUMPS_MS));
   }
   return expiries;
+}
+
+/** The shortest TTL among a field's keys: Infinity if none has a TTL, and 0 if there is no key. */
+function readTtlMs({ table }: Field, { keys }: Snapshot): number {
+  const own = [...keys.values()].filter(({ key }) => toKeyTableName(String(key)) === table);
+  return own.length > 0 ? Math.min(...own.map(({ ttlMs }) => (ttlMs < 0 ? Infinity : ttlMs))) : 0;
 }
 
 const countValues = (change: Change): number => [...change.values()].reduce((sum, count) => sum + count, 0);

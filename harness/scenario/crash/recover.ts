@@ -9,7 +9,7 @@ import {
 } from "../../program/clock-jumps.ts";
 import { type AppPlan, CRASH_IDS, isReadFromData } from "../../program/plan.ts";
 import { addJob } from "../jobs/producer.ts";
-import { FastClock } from "./fast-clock.ts";
+import { FAST_WAIT_MS, FastClock } from "./fast-clock.ts";
 import { type Aftermath, hasResent, type RecoveryChecker } from "./judge.ts";
 import type { CrashState, JobRecording } from "./record.ts";
 import { DEQUEUE_TIMEOUT_MS, runWorkers, type TimedJob } from "./run-workers.ts";
@@ -27,6 +27,8 @@ export interface Recovery extends Aftermath {
   periods: PlayedPeriod[];
   /** How long new workers ran in the wait for a sweeper, by their own clock. */
   waitedMs?: number;
+  /** True if the job did not return during the full wait on the fast clock. */
+  hasHadFullWait?: boolean;
   /** True if the job did not return within the real wait, although the fast clock or its queue library suggests that it will. */
   isUnconfirmed?: boolean;
   /** An upper bound on the time from the crash until a new worker finished the job. Absent if none did. */
@@ -50,8 +52,8 @@ interface RecoveryOptions {
   onSweeperWait(activity: string): void;
 }
 
-/** How long the workers run on the fast clock, by that clock. It outlasts a sweeper that runs every 15 minutes. */
-const FAST_WAIT_MS = 960_000;
+/** How long the workers run on the fast clock before a loss is reported, by that clock. It outlasts an hourly sweeper. */
+const FULL_FAST_WAIT_MS = 4_200_000;
 /** The wait is repeated while a library that redelivers jobs still holds the job. It may sweep at random, as Dramatiq does once in 1,000 commands. */
 const MAX_FAST_WAITS = 5;
 /** Additional points in time to which the clock is advanced when a failure is confirmed, in case one large jump skipped the moment of redelivery. */
@@ -66,6 +68,8 @@ export class CrashRecovery {
   private readonly fastClock: FastClock;
   /** The interval of the workers' slowest timer, which may be the one that requeues a dead worker's jobs. Undefined until it has been measured. */
   private sweeperMs: number | undefined;
+  /** Whether any wait on the fast clock has brought a job back. Undefined before the first wait. */
+  private hasSweeper: boolean | undefined;
 
   constructor(job: TimedJob, judge: RecoveryChecker) {
     this.job = job;
@@ -135,18 +139,27 @@ export class CrashRecovery {
     /** Resolves with false if the fast clock proved nothing, so that the real wait is needed. */
     const waitOnFastClock = async () => {
       const [before, fromMs] = [recovery.snapshots.at(-1)!, elapsedMs()];
-      const waitMs = Math.max(FAST_WAIT_MS, plan.recoverWithinMs ?? 0) * (earlier ? 2 : 1);
+      // Once a full wait has found no sweeper, another step gets one only to confirm its failure.
+      const isFull = earlier ? !earlier.hasHadFullWait : this.hasSweeper !== false;
+      const waitMs = Math.max(
+        isFull ? FULL_FAST_WAIT_MS : FAST_WAIT_MS,
+        (plan.recoverWithinMs ?? 0) * (earlier ? 2 : 1),
+      );
       onSweeperWait("waiting on a fast clock for the job to be redelivered");
       let run = await this.fastClock.run(waitMs, isResolved);
+      const waitedMs = Math.max(run.elapsedMs, earlier?.waitedMs ?? 0);
       for (let waits = 1; waits < MAX_FAST_WAITS && isOverdue(before, run.snapshot); waits++)
-        run = await this.fastClock.run(waitMs, isResolved);
-      if (this.isPickedUp(state, before, run.snapshot)) {
+        run = await this.fastClock.run(FAST_WAIT_MS * (earlier ? 2 : 1), isResolved);
+      const isPickedUp = this.isPickedUp(state, before, run.snapshot);
+      this.hasSweeper ||= isPickedUp;
+      if (isPickedUp) {
         notePeriod({ fromMs, untilMs: elapsedMs(), isFast: true }, run.snapshot);
         if (!isSettled()) await play({ fromMs: elapsedMs() + RETRY_JUMP_MS, untilMs: 0 });
         return true;
       }
       const isConclusive = run.hasRunTimers && (await this.fastClock.canDoJob());
-      if (isConclusive) recovery.waitedMs = run.elapsedMs;
+      if (isConclusive) recovery.waitedMs = waitedMs;
+      recovery.hasHadFullWait = isFull;
       // Discard whatever else happened on the fast clock.
       await testbed.restartAt(before.timeMs, { snapshot: before, keepsEffects: true });
       await runWorkers(job);

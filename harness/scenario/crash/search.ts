@@ -15,6 +15,8 @@ import { hasOwnData, isLossCausedByQueueLibrary } from "./stored-job.ts";
 import { type CrashTestbed, MixedOutputError } from "./testbed.ts";
 
 type ShowActivity = (activity: string) => void;
+/** Receives the steps that have been tested so far. */
+export type SaveSteps = (steps: CrashStep[]) => void;
 
 const OTHER_CRASHES = [
   { kind: "child process", name: "of only the job's child process", stage: killJobChild },
@@ -26,6 +28,7 @@ export async function killAtEachStep(
   testbed: CrashTestbed,
   ignored: readonly string[],
   show: ShowActivity,
+  save: SaveSteps,
 ): Promise<{ crashSteps: CrashSteps; leftOut: string[] }> {
   show("recording one job");
   await testbed.start();
@@ -36,7 +39,8 @@ export async function killAtEachStep(
   numberRepeatedCommands(recording.states);
   const tester = new CrashPointTester(job, judge);
   await tester.controls.anticipateDates();
-  const steps = await testSteps(job, tester, show);
+  const steps = await testSteps(job, tester, show, save);
+  save(steps);
 
   const { library, sampledCommands } = recording;
   const leftOut = sampledCommands.map((command) => `worker-kill after later repetitions of ${command}`);
@@ -97,6 +101,7 @@ async function testSteps(
   { testbed, recording }: TimedJob,
   tester: CrashPointTester,
   show: ShowActivity,
+  save: SaveSteps,
 ): Promise<CrashStep[]> {
   const { states, library } = recording;
   const { plan } = testbed.deployment.options;
@@ -124,7 +129,10 @@ async function testSteps(
   }
 
   const results: CrashStep[][] = [];
-  for (const state of states) results.push(await test(state, "snapshot"));
+  for (const state of states) {
+    results.push(await test(state, "snapshot"));
+    save(results.flat());
+  }
   function listWithExcuses(index: number): CrashStep[] {
     const isLost = results.map(([first]) => first?.outcome === "lost");
     const isGap = isLost[index] && isLossCausedByQueueLibrary(recording, index, isLost);

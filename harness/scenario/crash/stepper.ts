@@ -26,8 +26,42 @@ export interface JobStep {
   isBackground?: boolean;
 }
 
+/**
+ * Notes the job's side effects whenever a packet arrives, because a job may continue without the reply, as with Celery's early acknowledgement.
+ * Returns a function that selects the next step: the oldest paused packets that no side effect separates.
+ */
+export function watchArrivals({
+  traffic: { gate },
+  processes,
+  effects,
+}: Deployment): () => Promise<{ lastArrival: number; effects: JobEffect[] }> {
+  const effectsByArrival = new Map<number, Promise<JobEffect[]>>();
+  let current = effects.list();
+  let { lastArrival } = gate;
+  gate.onArrival = (arrival) => {
+    const listed = processes
+      .waitUntilIdle(MAX_STDOUT_LAG_MS)
+      .catch(() => {})
+      .then(() => nextTurn())
+      .then(() => nextTurn())
+      .then(() => effects.list());
+    effectsByArrival.set(arrival, listed);
+  };
+  return async () => {
+    current = effectsByArrival.get(gate.oldestArrival) ?? current;
+    const seen = await current;
+    for (const [arrival, listed] of [...effectsByArrival]) {
+      if ((await listed).length > seen.length && arrival > gate.oldestArrival) break;
+      effectsByArrival.delete(arrival);
+      lastArrival = arrival;
+    }
+    return { lastArrival, effects: seen };
+  };
+}
+
 /** Returns a function that forwards the workers' next paused commands to the server. A pipeline is one step, because a kill cannot split it. */
-export function createCommandStepper({ traffic, processes, effects, data }: Deployment): () => Promise<JobStep> {
+export function createCommandStepper(deployment: Deployment): () => Promise<JobStep> {
+  const { traffic, processes, effects, data } = deployment;
   const workers = processes.listWorkerNames("any");
   const listCommands = (from: number) =>
     traffic.log.entries.slice(from).flatMap(({ kind, text }) => (kind === "command" ? text : []));
@@ -35,32 +69,18 @@ export function createCommandStepper({ traffic, processes, effects, data }: Depl
   let blockingReads = listCommands(0)
     .filter((text) => BLOCKING.test(text))
     .slice(-1);
-  // Read the job's side effects as soon as a command is paused, because the job may continue without the reply, as with Celery's early acknowledgement.
-  let effectsAtArrival = effects.list();
-  traffic.gate.onHold = () => {
-    effectsAtArrival = processes
-      .waitUntilIdle(MAX_STDOUT_LAG_MS)
-      .catch(() => {})
-      .then(() => nextTurn())
-      .then(() => nextTurn())
-      .then(() => effects.list());
-  };
+  const selectStep = watchArrivals(deployment);
   let uncommitted: ProxiedCommand[] = [];
   return async () => {
-    let seen = await effects.list();
+    const seen = await effects.list();
     if (!traffic.gate.findNext(workers)) return { effects: seen };
-    for (let awaited: unknown; awaited !== effectsAtArrival; ) {
-      awaited = effectsAtArrival;
-      seen = await effectsAtArrival;
-    }
+    const step = await selectStep();
     const before = {
-      effects: seen,
       entries: traffic.log.entries.length,
       commands: traffic.log.commands.length,
       work: traffic.workCount,
     };
-    traffic.gate.open();
-    traffic.gate.close(workers);
+    traffic.gate.passUpTo(step.lastArrival);
     for (let ms = 0; ms === 0 || (traffic.hasPendingCommand() && ms < REPLY_TIMEOUT_MS); ms += 1) await sleep(1);
     // Ping Redis to be sure that it has served any blocking read, because such reads are not tracked as pending commands.
     await data.redis.ping();
@@ -75,12 +95,17 @@ export function createCommandStepper({ traffic, processes, effects, data }: Depl
         ]
       : [];
     const statements = [...committed.flatMap(({ entries }) => entries[0]?.text ?? []), ...texts];
+    const writeKinds = listWriteKinds([...committed, ...sent]);
     return {
-      effects: before.effects,
+      effects: step.effects,
       command: describeCommands(texts),
       statement: cut([...new Set(statements)].join("; "), MAX_STATEMENT_LENGTH),
-      writeKinds: listWriteKinds([...committed, ...sent]),
-      isBackground: traffic.workCount === before.work,
+      writeKinds,
+      // A heartbeat can share its step with one of the job's reads.
+      isBackground:
+        writeKinds.length > 0
+          ? writeKinds.every((kind) => traffic.isBackgroundKind(kind))
+          : traffic.workCount === before.work,
     };
   };
 }

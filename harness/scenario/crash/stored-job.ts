@@ -1,8 +1,10 @@
 // Tells where a crashed job may still be stored, and so whether it is worth waiting for. This module does no I/O.
 import { hasRole } from "../../program/queues.ts";
 import { keyPattern } from "../../redis/commands.ts";
-import type { JobRecording } from "./record.ts";
-import { isSameItem, type Snapshot } from "./snapshot.ts";
+import { toKeyTableName } from "../outcome.ts";
+import { diffFields, listRemoved } from "./fields.ts";
+import { findDequeue, type JobRecording } from "./record.ts";
+import { isSameItem, listChangedData, type Snapshot } from "./snapshot.ts";
 
 /** Lists the keys and tables that may still hold the job for redelivery. Uncertain ones are included, because that only prolongs the wait. */
 export function listJobLocations({ empty, finished, library, heartbeatPlaces }: JobRecording, now: Snapshot): string[] {
@@ -11,6 +13,31 @@ export function listJobLocations({ empty, finished, library, heartbeatPlaces }: 
     (library?.owns(place) && (hasRole("noJobs", place) || isSameItem(id, now, finished)));
   const stored = [...now.items].filter(([id, { place }]) => !isSameItem(id, now, empty) && !isBookkeeping(id, place));
   return [...new Set(stored.map(([, { place }]) => place))];
+}
+
+const listWords = (json: string): string[] => json.match(/[\p{L}\d]+/gu) ?? [];
+
+/**
+ * Lists the keys and tables that evidently hold the unfinished job, for the report: its queue, and those with a value that the dequeue removed.
+ * Heartbeats, locks and the producer's other data do not hold it.
+ */
+export function listJobHolders(recording: JobRecording, now: Snapshot): string[] {
+  const { empty, queued, finished } = recording;
+  const dequeue = findDequeue(recording);
+  const queues = listChangedData(empty, queued).filter((place) => dequeue?.changed.includes(place));
+  const payloads = [...diffFields(queued, dequeue?.snapshot ?? queued).values()]
+    .flatMap(({ place, change }) => (queues.includes(place) ? listRemoved(change) : []))
+    .filter((json) => !/^(0|null|true|false|"\W*")$/.test(json));
+  function hasPayload(place: string): boolean {
+    const stored =
+      now.tables[place]?.rows ?? now.tables[toKeyTableName(place)]?.rows.find(({ key }) => key === place)?.value;
+    const words = listWords(JSON.stringify(stored ?? ""));
+    return payloads.some((json) => listWords(json).every((word) => words.includes(word)));
+  }
+  const [unfinished, written] = [listChangedData(finished, now), listChangedData(queued, now)];
+  return listJobLocations(recording, now).filter(
+    (place) => unfinished.includes(place) && (queues.includes(place) || (written.includes(place) && hasPayload(place))),
+  );
 }
 
 /** The keys and tables with temporary data of the crashed worker, such as a lock, that no new worker has changed since. */

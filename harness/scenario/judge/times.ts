@@ -4,7 +4,7 @@ import { type FieldMasks, formatRowCells, isTableIgnored, type RowDiff, subtract
 import { collectValuesByField, parseTimestampMs, TIMESTAMP_SLACK_MS } from "./noise.ts";
 
 /** If a future timestamp already varies between sequential runs, because of jitter or month lengths, the tested run may deviate by this multiple of that spread. */
-const JITTER_TOLERANCE_FACTOR = 4;
+export const JITTER_TOLERANCE_FACTOR = 4;
 /** A jittered future timestamp may also be off by this fraction of its distance from now, because a few sample runs can underestimate the jitter. */
 const JITTER_TOLERANCE_FRACTION = 0.25;
 

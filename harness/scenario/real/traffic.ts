@@ -235,7 +235,8 @@ export class TrafficProxy {
         isInTransaction: false,
       } as ProxiedConnection;
       const watcher: LinkWatcher = {
-        admit: (_link, kind, pass) => this.admit(connection, kind, pass),
+        numberArrival: () => this.gate.numberArrival(sender.name),
+        admit: (_link, kind, pass, arrival) => this.admit(connection, kind, pass, arrival),
         sending: (_link, kind) => this.onCommand(connection, kind),
         record: (_link, kind, text) => this.record(connection, kind, text),
         skipsStatements: () => !this.describesStatements,
@@ -256,11 +257,11 @@ export class TrafficProxy {
   }
 
   /** Forwards a command, unless it would be pipelined with a blocking read such as BLPOP. Once queued behind that read inside Redis, it could no longer be paused. */
-  private admit(connection: ProxiedConnection, kind: string, pass: () => void): void {
+  private admit(connection: ProxiedConnection, kind: string, pass: () => void, arrival?: number): void {
     const { link, sender, isBlocking } = connection;
     const mustWait = link.isToRedis && link.awaitsReply && (isBlocking || BLOCKING.test(`${kind} `));
     connection.admitQueued = mustWait ? () => this.admit(connection, kind, pass) : undefined;
-    if (!mustWait) this.gate.admit({ sender: sender.name, connection, pass });
+    if (!mustWait) this.gate.admit({ sender: sender.name, connection, pass }, arrival);
   }
 
   private interceptPackets(connection: ProxiedConnection, accept: Accept): Accept {

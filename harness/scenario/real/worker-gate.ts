@@ -3,22 +3,46 @@
 interface PausedCommand {
   sender: string;
   connection: object;
+  /** The number of the packet that carried the command. */
+  arrival: number;
   pass(): void;
 }
 
 export class WorkerGate {
   /** The processes whose commands Holdfast has delayed in this test run, so that a resulting timeout is not blamed on them. */
   readonly delayed = new Set<string>();
-  onHold: (() => void) | undefined;
+  /** Called when a packet of a paused process arrives, with the packet's number. */
+  onArrival: ((arrival: number) => void) | undefined;
+  lastArrival = 0;
   private closed = new Set<string>();
   private held: PausedCommand[] = [];
+  /** Nonzero only during `passUpTo`, in which a forwarded command makes way for the next one on its connection. */
+  private lastPassingArrival = 0;
+
+  /** Numbers the packets of all connections in the order of their arrival. */
+  numberArrival(sender: string): number {
+    this.lastArrival += 1;
+    if (this.closed.has(sender)) this.onArrival?.(this.lastArrival);
+    return this.lastArrival;
+  }
 
   /** Forwards the command immediately, unless its process is paused. */
-  admit(command: PausedCommand): void {
-    if (!this.closed.has(command.sender)) return void command.pass();
-    this.held.push(command);
+  admit(command: Omit<PausedCommand, "arrival">, arrival = this.numberArrival(command.sender)): void {
+    if (!this.closed.has(command.sender) || arrival <= this.lastPassingArrival) return void command.pass();
+    this.held.push({ ...command, arrival });
     this.delayed.add(command.sender);
-    this.onHold?.();
+  }
+
+  /** The number of the oldest paused packet, or Infinity if there is none. */
+  get oldestArrival(): number {
+    return Math.min(...this.held.map(({ arrival }) => arrival));
+  }
+
+  /** Forwards the paused commands up to the given packet. Their processes stay paused. */
+  passUpTo(lastArrival: number): void {
+    this.lastPassingArrival = lastArrival;
+    for (const { pass } of this.remove(({ arrival }) => arrival <= lastArrival)) pass();
+    this.lastPassingArrival = 0;
   }
 
   /** Forgets which processes were delayed in the previous test run, except those whose commands are still paused. */

@@ -14,3 +14,13 @@ test.each([
   const [{ message }] = reportCrashSteps({ effects: { in: source } }, { steps }, 1, "").findings;
   expect(message.includes("the log line only reports it")).toBe(expected);
 });
+
+test("a job that survives the crash gets no advice to keep it", () => {
+  const suggest = (storedIn) => reportCrashSteps({}, { steps: [{ ...committed[2], storedIn }] }, 1, "").help;
+  expect([["taken"], []].map(suggest)).toEqual([expect.stringContaining("survives the crash in taken"), undefined]);
+});
+
+test("the steps of an interrupted test neither pass nor fail a property", () => {
+  const { findings, properties } = reportCrashSteps({}, { steps: committed, isPartial: true }, 1, "");
+  expect([findings, properties.map(({ state }) => state)]).toEqual([[], ["not tested", "not tested"]]);
+});

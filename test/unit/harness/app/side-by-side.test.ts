@@ -93,6 +93,12 @@ describe("the queue of rounds", () => {
     expect(await playAll(steps, { isOverdue: true })).toMatchObject({ kept: ["a", "b", "c"], leftOut: ["d"] });
   });
 
+  test("ends the other rounds of an overdue run if a lock without a TTL has stopped a cron job", async () => {
+    const steps = { a: () => ({ newViolations: 1, isLockedOut: true }), b: well };
+    expect(await playAll(steps, { isOverdue: true })).toMatchObject({ kept: ["a"], leftOut: ["b"] });
+    expect(await playAll(steps)).toMatchObject({ kept: ["a", "b"] });
+  });
+
   test("gives a fault that misses three tries, and the last one alone", async () => {
     const played = await playAll({ a: () => ({ again: { name: "a" } }), b: well, c: well, d: well, e: well });
     expect(played.kept).toEqual(["a", "b", "c", "d", "e", "a", "a alone"]);

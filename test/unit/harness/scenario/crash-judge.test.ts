@@ -8,6 +8,7 @@ import {
   isHeldByRedeliveringLibrary,
   isLossCausedByQueueLibrary,
   listCrashLeftovers,
+  listJobHolders,
   listJobLocations,
 } from "../../../../harness/scenario/crash/stored-job.ts";
 
@@ -113,6 +114,74 @@ test("a value that varies must still be written", () => {
     "",
     "missing orders.until: 1, expected a new value",
   ]);
+});
+
+const [MINUTE_MS, HOUR_MS, DAY_MS] = [60_000, 3_600_000, 86_400_000];
+const orderAt = (timeMs, value) => ({ ...order({ value }), timeMs });
+
+test.each([10 * MINUTE_MS, HOUR_MS, 30 * DAY_MS, 300 * DAY_MS])(
+  "a time that is extended by %i ms may follow the clock, but not be extended twice",
+  (termMs) => {
+    const paid = (timeMs, untilMs) => orderAt(timeMs, new Date(1.8e12 + untilMs).toISOString());
+    const { judge, describe } = recordSteps([paid(0, -DAY_MS), paid(0, termMs)]);
+    for (const jumpMs of [2 * MINUTE_MS, 25 * HOUR_MS]) judge.learnFromRerun(paid(jumpMs, jumpMs + termMs));
+    expect(describe(1, after(paid(2 * HOUR_MS, 2 * HOUR_MS + termMs)))).toBe("");
+    expect(describe(1, after(paid(2 * MINUTE_MS, 2 * termMs), paid(25 * HOUR_MS, 2 * termMs)))).toMatch(
+      /^repeated orders.value: "20/,
+    );
+  },
+);
+
+test.each([
+  [[0, 100], 102, 103, ""],
+  [[0, 100], 102, 203, "repeated orders.value: 203, expected 100"],
+  [[0, 100], 160, 203, ""],
+  [[500, 400], 402, 301, "repeated orders.value: 301, expected 400"],
+  [[0, 50, 100], 102, 50, "missing orders.value: 50, expected 100"],
+  [[0, 0, 100], 102, 900, ""],
+  [["", "a1"], "b2", "c3", ""],
+])("a value that goes through %j, is %j in a control run, and ends as %j", (values, control, value, expected) => {
+  const { judge, describe } = recordSteps(values.map((one) => orderAt(0, one)));
+  judge.learnFromRerun(orderAt(DAY_MS, control));
+  expect(describe(1, after(orderAt(HOUR_MS, value)))).toBe(expected);
+});
+
+test.each([
+  ["is raised twice before it expires", HOUR_MS, MINUTE_MS, 20, "repeated Redis quota: 20, expected 10"],
+  ["is right until it expires", HOUR_MS, MINUTE_MS, 10, ""],
+  ["is written anew after it has expired", HOUR_MS, 2 * HOUR_MS, 5, ""],
+  ["expires too soon to be observed reliably", 1_500, 500, 20, ""],
+  ["workers also write without a job", HOUR_MS, MINUTE_MS, 20, "", 11],
+])("a value with a TTL that %s", (_, ttlMs, returnMs, value, expected, agedValue = undefined) => {
+  const quota = (timeMs, stored) => ({
+    timeMs,
+    effects: [mail],
+    keys: new Map(stored ? [["quota", { key: "quota", ttlMs }]] : []),
+    tables: stored ? { "Redis quota": { source: "reads", rows: [{ key: "quota", value: stored }] } } : {},
+  });
+  const { judge, describe } = recordSteps([quota(0), quota(0, 10)]);
+  judge.learnFromAging(quota(DAY_MS, agedValue));
+  expect(describe(1, after(quota(returnMs, value), quota(DAY_MS)))).toBe(expected);
+});
+
+test("only the place with the job's payload is named as holding it", () => {
+  const others = { cached: [{ id: 7 }], beats: [{ at: 1 }] };
+  const taken = snapshot({ ...others, beats: [{ at: 2 }], lock: [{ owner: "a" }], taken: [{ job: 7 }] });
+  const { job, steps } = recordSteps([snapshot({ ...others, ready: [{ id: 7 }] }), taken, snapshot(others)]);
+  steps[1].changed = ["ready", "taken"];
+  expect(listJobHolders(job, taken)).toEqual(["taken"]);
+  expect(listJobHolders(job, snapshot({ ...others, beats: [{ at: 3 }] }))).toEqual([]);
+});
+
+test("a heartbeat is also removed from a step that it shares with the job's write", () => {
+  const data = (at, sent) => snapshot({ beats: [{ at }], outbox: [{ sent }] });
+  const { job, judge, steps } = recordSteps([data(1, false), data(2, false), data(3, true)]);
+  Object.assign(job, { empty: job.queued, sampledCommands: [] });
+  Object.assign(steps[1], { changed: ["beats"], isBackground: true });
+  Object.assign(steps[2], { changed: ["beats", "outbox"], writeKinds: ["write 1", "write 2"] });
+  judge.learnFromRerun(data(4, true));
+  removeHeartbeats(job, judge);
+  expect(job.states.slice(1)).toMatchObject([{ changed: ["outbox"], writeKinds: ["write 2"] }]);
 });
 
 test("housekeeping neither causes nor hides a finding", () => {

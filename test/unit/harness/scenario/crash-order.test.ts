@@ -1,0 +1,36 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect, test } from "vitest";
+import { watchArrivals } from "../../../../harness/scenario/crash/stepper.ts";
+import { TrafficProxy } from "../../../../harness/scenario/real/traffic.ts";
+
+test.each([
+  ["beat effect ack", ["beat after 0 effects", "ack after 1 effects"]],
+  ["beat ack effect beat", ["beat,ack after 0 effects", "beat after 1 effects"]],
+  ["effect beat beat ack", ["beat,beat,ack after 1 effects"]],
+])("commands on one paused connection keep their order relative to the effect: %s", async (actions, expected) => {
+  const traffic = new TrafficProxy();
+  const [effects, received, steps] = [[], [], []];
+  let onListed = () => {};
+  const list = async () => {
+    onListed();
+    return [...effects];
+  };
+  const server = () => ({ receive: (bytes) => received.push(String(bytes).split("\r\n")[4]) });
+  const link = traffic.intercept({ name: "worker", group: "worker" }, server, {})({});
+  traffic.gate.close(["worker"]);
+  const selectStep = watchArrivals({ traffic, effects: { list }, processes: { waitUntilIdle: sleep } });
+  for (const action of actions.split(" ")) {
+    if (action === "effect") effects.push({ identity: "7" });
+    else
+      await new Promise((resolve) => {
+        onListed = resolve;
+        link.receive(Buffer.from(`*2\r\n$3\r\nDEL\r\n$${action.length}\r\n${action}\r\n`));
+      });
+  }
+  while (traffic.gate.findNext(["worker"])) {
+    const step = await selectStep();
+    traffic.gate.passUpTo(step.lastArrival);
+    steps.push(`${received.splice(0)} after ${step.effects.length} effects`);
+  }
+  expect(steps).toEqual(expected);
+});
