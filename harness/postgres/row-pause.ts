@@ -1,7 +1,9 @@
 // Pauses a statement between two of its rows. The relay cannot do that, so a row trigger waits for an advisory lock that Holdfast holds.
+
 import type pg from "pg";
 import { JOURNAL_PREFIX } from "./checkpoints.ts";
 import { USER_TABLES } from "./journal.ts";
+import { WRITE_TAG } from "./sql-text.ts";
 
 /** The first key of Holdfast's advisory locks: "Hold" in ASCII. */
 const LOCK_CLASS = 0x486f6c64;
@@ -56,11 +58,11 @@ export async function isPausedAtRow(client: pg.ClientBase | pg.Pool): Promise<bo
 }
 
 /** The CommandComplete of a write, followed by ReadyForQuery. */
-const WRITE_TAG = /(?:INSERT 0|UPDATE|DELETE|MERGE) (\d+)\0(?:Z.{5})?$/s;
+const FINAL_WRITE_TAG = new RegExp(`${WRITE_TAG}\0(?:Z.{5})?$`, "s");
 const TAG_BYTES = 40;
 
 /** How many rows a statement wrote, if this packet ends with its command tag. It reads only the end, because it runs for every reply. */
 export function readRowCount(bytes: Buffer): number | undefined {
-  const count = WRITE_TAG.exec(bytes.toString("latin1", Math.max(0, bytes.length - TAG_BYTES)))?.[1];
+  const count = FINAL_WRITE_TAG.exec(bytes.toString("latin1", Math.max(0, bytes.length - TAG_BYTES)))?.[1];
   return count === undefined ? undefined : Number(count);
 }

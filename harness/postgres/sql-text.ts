@@ -17,6 +17,25 @@ const NOT_CODE = new RegExp(`(${COMMENT})|${QUOTED_NAME}|${STRING}`, "g");
 export const withoutComments = (sql: string): string =>
   sql.replace(NOT_CODE, (whole, comment?: string) => (comment ? " " : whole));
 
+/** Only the start of a longer statement is read, because regular expressions overflow on megabytes. */
+export const READ_CHARACTERS = 100_000;
+const WRITE_VERB =
+  /\b(?:(?:insert|merge)(?=\s+into\b)|delete(?=\s+from\b)|update(?<!\b(?:for|key)\s+update)(?=\s)|truncate(?=\s)|call(?<=(?:^|;)\s*call)\b)/gi;
+
+/**
+ * Lists the verbs by which SQL may change rows, such as `UPDATE`, including those in a WITH clause or a DO block.
+ * The text does not show what a function writes.
+ */
+export function listWriteVerbs(sql: string): string[] {
+  const code = sql.slice(0, READ_CHARACTERS).replace(NOT_CODE, (whole) => (whole.startsWith("$") ? whole : " "));
+  return (code.match(WRITE_VERB) ?? []).map((verb) => verb.toUpperCase());
+}
+
+export const isSqlWrite = (sql: string): boolean => listWriteVerbs(sql).length > 0;
+
+/** The command tag with which PostgreSQL answers a write. It captures the number of rows. */
+export const WRITE_TAG = String.raw`(?:INSERT 0|UPDATE|DELETE|MERGE) (\d+)`;
+
 const STRUCTURE = String.raw`${COMMENT}|${QUOTED_NAME}|${STRING}|[();]|\b(?:begin\s+atomic|case|end)\b`;
 
 /** The offset after the statement that begins at this one. */

@@ -4,7 +4,7 @@ import { cut } from "../core/secrets.ts";
 import type { TimelineEntry } from "../results/simulation-schema.ts";
 import { type Batch, ReplyCutter } from "./batches.ts";
 import { readBoundValues, readColumnTypes, readField, readTexts, readType, readValues } from "./protocol.ts";
-import { STRING, withoutComments } from "./sql-text.ts";
+import { READ_CHARACTERS, STRING, withoutComments } from "./sql-text.ts";
 
 const simplify = (sql: string): string =>
   withoutComments(sql)
@@ -15,8 +15,6 @@ const simplify = (sql: string): string =>
 const VALUE = new RegExp(String.raw`${STRING}|\$?\b\w*\d[\w.]*`, "g");
 const WITHOUT_TABLE = /^(BEGIN|START|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE|SET)$/;
 const MAX_CACHED_CHARACTERS = 2_000_000;
-/** Of a longer statement only the start is read, because regular expressions overflow on megabytes. */
-const READ_CHARACTERS = 100_000;
 const kinds = new Map<string, string>();
 let cachedCharacters = 0;
 

@@ -1,5 +1,5 @@
 // Converts PostgreSQL statements to the same form as Redis requests, so that faults can target both in the same way.
-import { quoteString, STRING, withoutComments } from "../../postgres/sql-text.ts";
+import { listWriteVerbs, quoteString, STRING, WRITE_TAG, withoutComments } from "../../postgres/sql-text.ts";
 import { classifyStatement, showStatement } from "../../postgres/statement-log.ts";
 import type { AnsweredBatch } from "../../postgres/statement-watch.ts";
 import { type Command, kindOf, onlyReads, type Request } from "./redis-commands.ts";
@@ -32,7 +32,7 @@ const TABLE_NAME_PATTERN = /\b(?:from|into|join|(?<!(?:for|key|do) )update) (?:o
 /** Matches the name of a common table expression (`WITH name AS`). */
 const CTE_NAME = /(\w+) as (?:(?:not )?materialized )?\(/gi;
 const NON_TABLE_FROM_PATTERN = /\b(?:extract ?\( ?\S+|distinct) from /gi;
-const SQL_WRITE_PATTERN = /\b(insert into|merge into|(?<!(for|key) )update) /i;
+const ROW_COUNT_TAG = new RegExp(`^${WRITE_TAG}`);
 /** Matches calls of user-defined SQL functions, which may write even when a SELECT calls them. */
 const FUNCTION_CALL = /(?:^ ?call|^ ?select(?!.* from )| from) (?!pg_|now\b|unnest\b|set_config\b)([\w.]+)\(/i;
 
@@ -65,7 +65,7 @@ function readStatement({
   const rows = batch.rows
     .filter((row) => row.some((cell) => cell !== null))
     .map((row) => row.map((cell) => cell ?? ""));
-  const changed = tags.map((tag) => Number(/^(?:INSERT 0|UPDATE|DELETE|MERGE) (\d+)/.exec(tag)?.[1] ?? tag === "CALL"));
+  const changed = tags.map((tag) => Number(ROW_COUNT_TAG.exec(tag)?.[1] ?? tag === "CALL"));
   return {
     commands: read.map(readCommand),
     sql: read.map(inlineParameters).join("; "),
@@ -92,14 +92,15 @@ function readCommand({ sql, values }: ExecutedSql): Command {
   const bound = values.map((value) => value?.slice(0, MAX_SQL_LENGTH) ?? null);
   const [name = "", ...args] = showStatement(sql, bound).split(" ");
   const called = FUNCTION_CALL.exec(code)?.slice(1) ?? [];
-  const withoutMove = /\bdelete from /i.test(code) ? "removes" : "reads";
+  const verbs = listWriteVerbs(code);
+  const withoutMove = verbs.length > 0 ? "removes" : "reads";
   return {
     name,
     args,
     kind: classifyStatement(sql),
     keys: [...new Set([...findTables(code), ...called])],
     values: [...bound.filter((value) => value !== null), ...literals],
-    does: SQL_WRITE_PATTERN.test(code) || called.length > 0 ? "moves" : withoutMove,
+    does: verbs.some((verb) => verb !== "DELETE" && verb !== "TRUNCATE") || called.length > 0 ? "moves" : withoutMove,
   };
 }
 

@@ -1,8 +1,10 @@
 // Intercepts the commands that real processes send to their servers, to record them, pause them or inject faults.
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { type CommandFault, type CommandTrait, effectOf } from "../../contracts/command-fault.ts";
 import type { Accept } from "../../core/wire.ts";
 import { readBoundValues, readTexts, readType, SERVER } from "../../postgres/protocol.ts";
+import { isSqlWrite } from "../../postgres/sql-text.ts";
 import type { SeenCommand } from "../../search/strategy.ts";
 import { BLOCKING } from "../../traffic/join-entries.ts";
 import { Link, type LinkEnds, type LinkWatcher } from "../../traffic/link.ts";
@@ -66,7 +68,6 @@ const MAX_RECORDED_COMMANDS = 20_000;
 const FAILURES_TO_DETECT_LOCK_POLLING = 3;
 const SERIALIZABLE = /\bISOLATION\s+LEVEL\s+SERIALIZABLE\b/i;
 const BLOCKING_ADVISORY_LOCK = /\bpg_advisory_(xact_)?lock\b/i;
-const SQL_WRITE_PATTERN = /^(INSERT|UPDATE|DELETE|MERGE|WITH|CALL) /;
 const LOCK_BUSY_REPLY = /^(nil|0|\((f|null)\)|no rows|\w+( 0)+|(23505|55P03) .*)$/;
 
 /** Matches Redis's reply to a blocking read that timed out, in RESP2 and RESP3. */
@@ -331,7 +332,7 @@ export class TrafficProxy {
     if (!connection.isPaused) connection.lane = this.lane ?? connection.lane;
     // Count the command as real work, unless it is background traffic, a blocking read, or a BEGIN, which idle polling may send too.
     if (!isIdle && !begins && !connection.isBlocking) this.workCount += 1;
-    connection.mayLeaveWork = link.isToPostgres && !isIdle && (commits || SQL_WRITE_PATTERN.test(plainKind));
+    connection.mayLeaveWork = link.isToPostgres && !isIdle && (commits || isSqlWrite(batch?.sql ?? ""));
     this.duePolls.delete(kind);
     if (connection.isBlocking || begins || !this.isRecording) return undefined;
     const at = {

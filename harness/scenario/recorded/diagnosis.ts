@@ -4,6 +4,7 @@ import { stripVTControlCharacters } from "node:util";
 import { cut } from "../../core/secrets.ts";
 import { count } from "../../core/words.ts";
 import { MAIN_DATABASE } from "../../postgres/address.ts";
+import { isSqlWrite } from "../../postgres/sql-text.ts";
 import { type Framework, TEST_SETUP_SNIPPETS } from "./frameworks.ts";
 import type { ForwardingLog } from "./own-process.ts";
 
@@ -18,8 +19,7 @@ export class TestSqlTracker {
     return (sql) => {
       // Count only rollbacks of writes, because many pools send ROLLBACK whenever a connection is returned.
       if (hasWritten && /^\s*ROLLBACK( TRANSACTION)?\s*;?\s*$/i.test(sql)) this.rollbacks += 1;
-      hasWritten =
-        !/^\s*(COMMIT|ROLLBACK(?! TO))/i.test(sql) && (hasWritten || /^\s*(INSERT|UPDATE|DELETE)\b/i.test(sql));
+      hasWritten = !/^\s*(COMMIT|ROLLBACK(?! TO))/i.test(sql) && (hasWritten || isSqlWrite(sql));
       const made = /\bCREATE DATABASE +"?([\w-]+)/i.exec(sql)?.[1];
       if (made && made !== MAIN_DATABASE) this.madeDatabases.add(made);
     };

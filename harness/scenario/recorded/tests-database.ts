@@ -1,9 +1,11 @@
 // Handles tests that create or drop databases: switches the service to the database that they use, and preserves it from their teardown.
+
 import type { Wire } from "../../core/wire.ts";
 import { MAIN_DATABASE } from "../../postgres/address.ts";
 import { IN_USER_SCHEMA } from "../../postgres/journal.ts";
 import { type LoginResolver, Logins } from "../../postgres/logins.ts";
 import { changeSql, Framer } from "../../postgres/protocol.ts";
+import { isSqlWrite } from "../../postgres/sql-text.ts";
 import type { Deployment, TestConnectionHandler } from "../real/deployment.ts";
 
 /** Databases that the user's tests drop are kept for replaying requests, up to this many (about 8 MB each). Requests that used later ones are not tested. */
@@ -18,7 +20,7 @@ const DROP_DATABASE = new RegExp(String.raw`\bDROP\s+DATABASE\s+(?:IF\s+EXISTS\s
 const CREATE_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s+${SQL_IDENTIFIER}`, "i");
 const COPIES_DATABASE = new RegExp(String.raw`\bCREATE\s+DATABASE\s[^;\0]*\bTEMPLATE[\s=]+${SQL_IDENTIFIER}`, "i");
 const DROP_STATEMENT = /\bDROP\s+(TABLE|SCHEMA|DATABASE|OWNED|COLUMN|TYPE|INDEX|CONSTRAINT|EXTENSION|VIEW|SEQUENCE)\b/i;
-const CHANGES_DATA = /\b(INSERT|UPDATE|DELETE|TRUNCATE|CREATE\s+TABLE)\b/i;
+const CREATE_TABLE = /\bCREATE\s+TABLE\b/i;
 
 /** SQL that runs in place of the tests' DROP DATABASE on the main database. A real drop would fail, because their admin connection is routed to that database. */
 const DROP_ALL_SCHEMAS_SQL = `do $$ declare name text; begin
@@ -101,10 +103,11 @@ export class TestDatabaseSwitcher {
       return rewriteMainDatabaseDdl(sql);
     };
     const bytes = Buffer.concat(messages.map((message) => changeSql(message, read)));
+    const changesData = isSqlWrite(text) || CREATE_TABLE.test(text);
     // Delay the tests' own writes until the last request's changes have been read, so that clean-up is not attributed to that request.
-    if ([CHANGES_DATA, DROP_STATEMENT, COPIES_DATABASE].some((pattern) => pattern.test(text)))
+    if (changesData || [DROP_STATEMENT, COPIES_DATABASE].some((pattern) => pattern.test(text)))
       await this.hooks.inTurn(() => this.prepareForDropOrCopy(text));
-    if (CHANGES_DATA.test(text)) [this.lastUsed, this.isDue] = [database, true];
+    if (changesData) [this.lastUsed, this.isDue] = [database, true];
     if (bytes.length > 0) server.receive(bytes);
   }
 

@@ -1,5 +1,6 @@
 import { groupBy } from "../../core/collections.ts";
 import { withoutIds } from "../../core/words.ts";
+import { isSqlWrite } from "../../postgres/sql-text.ts";
 import { isWrite as isRedisWrite } from "../../redis/commands.ts";
 import type { Violation } from "../../search/properties.ts";
 import { BLOCKING, HTTP_REQUEST } from "../../traffic/join-entries.ts";
@@ -21,12 +22,12 @@ const MOST_ALIKE = { faults: 3, lines: 2 };
 const COMPLAINT = /error|fail|cannot|refused/i;
 
 /** These can change something, though Redis gives them no `write` flag or does not know them. */
-const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|insert|update|merge|commit|rollback)$/;
+const OTHER_WRITES = /^(exec|eval|fcall|s?publish|post|put|patch|delete|commit|rollback)$/;
 const NOTHING = /^(nil|0|\[[0 ]*\]|\[0 0( \d+)+…?\]|no rows|\w+ 0|PONG)?$/;
 
 export function isWrite({ kind, text }: Pick<RecordedEntry, "kind" | "text">): boolean {
   const [name = "", subcommand] = text.toLowerCase().split(" ", 2);
-  return kind === "command" && (OTHER_WRITES.test(name) || isRedisWrite(name, subcommand));
+  return kind === "command" && (OTHER_WRITES.test(name) || isRedisWrite(name, subcommand) || isSqlWrite(text));
 }
 
 const isFault = ({ kind, fault }: RecordedEntry): boolean => kind === "fault" || fault !== undefined;

@@ -1,5 +1,6 @@
 import type { FaultDescription, FaultEffects, FaultParameter, FaultParameters } from "../../../contracts/fault.ts";
 import { REFERENCE_WORD, readExpiry } from "../../../redis/commands.ts";
+import { globMatcher } from "../../../redis/glob.ts";
 import type { CommandWatch } from "../../fault.ts";
 import { delayParameters, randomDelays } from "../delay-distribution.ts";
 import {
@@ -11,7 +12,7 @@ import {
   type ReplyAction,
   textParameter,
 } from "../network-fault.ts";
-import { type Command, keyMatcher } from "../resp/command.ts";
+import type { Command } from "../resp/command.ts";
 
 const untilOver = Number.POSITIVE_INFINITY;
 
@@ -225,7 +226,7 @@ function commandMatcher(parameters: FaultParameters): (command: Command) => bool
     .map(formMatcher);
   const script = textParameter(parameters, "script", "").toLowerCase();
   const pattern = textParameter(parameters, "key", "");
-  const matchesKey = keyMatcher(pattern);
+  const matchesKey = globMatcher(pattern);
   return (command) =>
     !isReference(command) &&
     (forms.length === 0 || forms.some((matches) => matches(command))) &&

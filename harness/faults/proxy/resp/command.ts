@@ -208,21 +208,3 @@ const minus = 0x2d;
 const zero = 0x30;
 const carriageReturn = 0x0d;
 const blank = 0x20;
-
-/** Matches keys as the command KEYS does: `*`, `?`, `[a-c]`, `[^x]`, and a backslash before any of them. */
-export function keyMatcher(pattern: string): (key: string) => boolean {
-  const source = pattern.replace(
-    /\\(.)|\[(\^?)((?:\\.|[^\]\\])*)(?:\]|$)|(.)/gsu,
-    (_, escaped?: string, not?: string, set?: string, plain?: string) => {
-      if (set !== undefined) {
-        return `[${not}${set.replace(/\\(.)|[\^[]/gsu, (special, quoted = special) => literal(quoted, /[\\^[\]-]/))}]`;
-      }
-      if (plain === "*") return ".*";
-      return plain === "?" ? "." : literal(escaped ?? plain ?? "", /[\\^$.*+?()[\]{}|/]/);
-    },
-  );
-  const expression = new RegExp(`^${source}$`, "su");
-  return (key) => expression.test(key);
-}
-
-const literal = (character: string, special: RegExp) => (special.test(character) ? `\\${character}` : character);

@@ -1,7 +1,7 @@
 import { exists, getKeyIndexes } from "@ioredis/commands";
+import { globMatcher } from "../../../redis/glob.ts";
 import { MapReply, type Reply } from "../../../redis/resp.ts";
 import { NotSimulatedError } from "../gaps.ts";
-import { globMatcher } from "../glob.ts";
 import { cloneValue, NEVER } from "../keyspace.ts";
 import { currentName, DIRECTIVES, normalValue } from "../settings.ts";
 import { fail, failSyntax, pairsOf, parseChoice, parseInteger, parseOptions } from "./command.ts";

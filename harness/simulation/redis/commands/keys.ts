@@ -1,5 +1,5 @@
+import { globMatcher } from "../../../redis/glob.ts";
 import { OK, type Reply, Status } from "../../../redis/resp.ts";
-import { globMatcher } from "../glob.ts";
 import { type Keyspace, NEVER, typeOf } from "../keyspace.ts";
 import { SortedSet } from "../sorted-set.ts";
 import { parseFloatOrFail } from "./arithmetic.ts";

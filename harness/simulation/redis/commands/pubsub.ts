@@ -1,6 +1,6 @@
+import { globMatcher } from "../../../redis/glob.ts";
 import { Push } from "../../../redis/resp.ts";
 import type { Client } from "../client.ts";
-import { globMatcher } from "../glob.ts";
 import type { Server, ServerCommand } from "./server.ts";
 
 type Kind = "channels" | "patterns" | "shardChannels";

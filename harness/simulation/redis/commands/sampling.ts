@@ -1,5 +1,5 @@
+import { globMatcher } from "../../../redis/glob.ts";
 import { NotSimulatedError } from "../gaps.ts";
-import { globMatcher } from "../glob.ts";
 import { type Call, fail, failSyntax, parseInteger, parseOptions, parseSigned } from "./command.ts";
 
 /** Draws different items. With a negative count, items may come again. */

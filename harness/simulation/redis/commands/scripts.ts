@@ -1,7 +1,7 @@
+import { globMatcher } from "../../../redis/glob.ts";
 import { ErrorReply, MapReply, type Reply, SetReply, Status } from "../../../redis/resp.ts";
 import { Client } from "../client.ts";
 import { NotSimulatedError } from "../gaps.ts";
-import { globMatcher } from "../glob.ts";
 import { compileScript, type Library, loadLibrary, ownerScript, runFunction, runScript, sha1 } from "../lua.ts";
 import type { LuaHost } from "../lua-engine.ts";
 import { fail, parseInteger } from "./command.ts";

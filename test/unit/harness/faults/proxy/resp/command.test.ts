@@ -1,11 +1,7 @@
 import { describe, expect, it } from "vitest";
-import {
-  Command,
-  KnownScripts,
-  keyMatcher,
-  requestArguments,
-} from "../../../../../../harness/faults/proxy/resp/command.ts";
+import { Command, KnownScripts, requestArguments } from "../../../../../../harness/faults/proxy/resp/command.ts";
 import { encodeRequest } from "../../../../../../harness/redis/encode-request.ts";
+import { globMatcher } from "../../../../../../harness/redis/glob.ts";
 
 const command = (...words: string[]) => new Command(encodeRequest(words), new KnownScripts());
 
@@ -69,7 +65,7 @@ it.each([
   ["a\\*(b)", ["a*(b)"], ["ab(b)", "a*b"]],
   ["[ab", ["a", "b"], ["[ab", "[a"]],
 ])("the pattern %s matches keys as in Redis", (pattern, matching, others) => {
-  const matches = keyMatcher(pattern);
+  const matches = globMatcher(pattern);
   expect(matching.filter((key) => !matches(key))).toEqual([]);
   expect(others.filter(matches)).toEqual([]);
 });
