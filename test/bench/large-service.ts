@@ -11,7 +11,7 @@ const PROJECT = process.env.HOLDFAST_BENCH_PARSE;
 /** Another clone of Holdfast, which is built. */
 export const BASE = process.env.HOLDFAST_BENCH_BASE;
 
-/** Parse Server starts as in docs/examples/parse-server. */
+/** Parse Server starts as in examples/services/parse-server. */
 const RECIPE = [
   ...["--virtual", "--cores", "1", "--postgres", "empty", "--request", "POST /parse/classes/Order"],
   ...["--header", "X-Parse-Application-Id: shop", "--data", '{"number":"{id}"}', "--"],

@@ -99,6 +99,7 @@ export const isGenerated = (path: string): boolean => readFileSync(path, "utf8")
 
 export const pagePaths = (): string[] => [
   "README.md",
+  "examples/crdts/README.md",
   ...readdirSync("docs", { recursive: true })
     .map((name) => `docs/${name}`)
     .filter((path) => path.endsWith(".md") && !isGenerated(path))

@@ -19,7 +19,7 @@ export function testPages(paths: readonly string[]): void {
       const page = readPage(readFileSync(path, "utf8"));
       const folder = readersFolder();
       onTestFinished(() => removeFolder(folder));
-      if (path.startsWith("docs/examples/")) cpSync(dirname(path), folder, { recursive: true });
+      if (path.startsWith("examples/")) cpSync(dirname(path), folder, { recursive: true });
       const outcomes = await runPage(page, folder, { full });
       const expected = page.commands.filter(({ directives }) => directives.skip === undefined);
       outcomes.forEach(({ command, exitCode, output }, index) => {

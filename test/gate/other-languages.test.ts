@@ -5,14 +5,14 @@ import { join, resolve } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 
-/** A user's folder with the files of docs/examples/crdts. */
+/** A user's folder with the files of examples/crdts. */
 let folder: string;
 
 beforeAll(() => {
   folder = mkdtempSync(join(tmpdir(), "holdfast-languages-"));
   mkdirSync(join(folder, "node_modules"));
   symlinkSync(resolve("."), join(folder, "node_modules", "holdfast"));
-  cpSync("docs/examples/crdts", folder, { recursive: true });
+  cpSync("examples/crdts", folder, { recursive: true });
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 

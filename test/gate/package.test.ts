@@ -74,7 +74,9 @@ describe("what is packed", () => {
   test("is the built command, the types of the public interface, the examples and the notices; no other sources, no tests, no maps", () => {
     const paths = packed.files.map(({ path }) => path);
     expect(
-      paths.filter((path) => !/^(bin|dist|docs)\/|^(README|CHANGELOG)\.md$|^LICENSE$|^package\.json$/.test(path)),
+      paths.filter(
+        (path) => !/^(bin|dist|docs|examples)\/|^(README|CHANGELOG)\.md$|^LICENSE$|^package\.json$/.test(path),
+      ),
     ).toEqual([]);
     expect(paths.filter((path) => /\.map$|\.test\./.test(path))).toEqual([]);
     // `harness init` copies the shipped simulations, so they stay sources.

@@ -23,7 +23,7 @@ test("every link of the documentation leads somewhere", () => {
     "README.md",
     "CONTRIBUTING.md",
     "CHANGELOG.md",
-    ...["docs", "harness", "reports"].flatMap((folder) =>
+    ...["docs", "examples", "harness", "reports"].flatMap((folder) =>
       readdirSync(folder, { recursive: true }).map((name) => `${folder}/${name}`),
     ),
   ];
