@@ -38,10 +38,16 @@ export function watchArrivals({
   const effectsByArrival = new Map<number, Promise<JobEffect[]>>();
   let current = effects.list();
   let { lastArrival } = gate;
+  let outputWait: Promise<void> | undefined;
   gate.onArrival = (arrival) => {
-    const listed = processes
+    // Packets share a running wait, because one scan of the processes for each heartbeat would starve the proxy.
+    outputWait ??= processes
       .waitUntilIdle(MAX_STDOUT_LAG_MS)
       .catch(() => {})
+      .then(() => {
+        outputWait = undefined;
+      });
+    const listed = outputWait
       .then(() => nextTurn())
       .then(() => nextTurn())
       .then(() => effects.list());

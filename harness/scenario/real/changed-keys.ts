@@ -1,6 +1,7 @@
 // Reads the Redis keys that a request changed, in the same format as table rows, so that both can be compared in the same way.
 
 import type { Redis } from "ioredis";
+import { groupBy } from "../../core/collections.ts";
 import { type KeyCopies, listKeyCopies } from "../../redis/key-copies.ts";
 import { parseBody, type Tables, toKeyTableName } from "../outcome.ts";
 import { shareAnyResource, toKeyId } from "../search/access.ts";
@@ -16,20 +17,27 @@ export async function readChangedKeys(
   leastTtlMs = Number.POSITIVE_INFINITY,
 ): Promise<Tables> {
   const now = await listKeyCopies(redis);
-  const tables: Tables = {};
-  for (const [id, { db, key, ttlMs }] of new Map([...before, ...now])) {
+  const changed = [...new Map([...before, ...now])].flatMap(([id, copy]) => {
     const [was, is] = [before.get(id), now.get(id)];
-    if ((ttlMs > 0 && ttlMs < leastTtlMs) || (was && is && was.dump.equals(is.dump))) continue;
-    if (!shareAnyResource([toKeyId(String(key))], subjects)) continue;
-    const name = toKeyTableName(String(key));
-    tables[name] ??= { source: "reads", rows: [] };
-    tables[name].rows.push({ key: String(key), value: await readValue(redis, db, key) });
+    if ((copy.ttlMs > 0 && copy.ttlMs < leastTtlMs) || (was && is && was.dump.equals(is.dump))) return [];
+    return shareAnyResource([toKeyId(String(copy.key))], subjects) ? copy : [];
+  });
+  const tables: Tables = {};
+  for (const [db, copies] of groupBy(changed, ({ db }) => db)) {
+    await redis.select(db);
+    const rows = await Promise.all(
+      copies.map(async ({ key }) => ({ key: String(key), value: await readValue(redis, key) })),
+    );
+    for (const row of rows) {
+      const name = toKeyTableName(row.key);
+      tables[name] ??= { source: "reads", rows: [] };
+      tables[name].rows.push(row);
+    }
   }
   return tables;
 }
 
-async function readValue(redis: Redis, db: number, key: Buffer): Promise<unknown> {
-  await redis.select(db);
+async function readValue(redis: Redis, key: Buffer): Promise<unknown> {
   const parseAll = (texts: readonly string[]) => texts.map((text) => parseBody(text));
   switch (await redis.type(key)) {
     case "string":

@@ -16,8 +16,6 @@ export class WorkerGate {
   lastArrival = 0;
   private closed = new Set<string>();
   private held: PausedCommand[] = [];
-  /** Nonzero only during `passUpTo`, in which a forwarded command makes way for the next one on its connection. */
-  private lastPassingArrival = 0;
 
   /** Numbers the packets of all connections in the order of their arrival. */
   numberArrival(sender: string): number {
@@ -28,7 +26,7 @@ export class WorkerGate {
 
   /** Forwards the command immediately, unless its process is paused. */
   admit(command: Omit<PausedCommand, "arrival">, arrival = this.numberArrival(command.sender)): void {
-    if (!this.closed.has(command.sender) || arrival <= this.lastPassingArrival) return void command.pass();
+    if (!this.closed.has(command.sender)) return void command.pass();
     this.held.push({ ...command, arrival });
     this.delayed.add(command.sender);
   }
@@ -40,9 +38,9 @@ export class WorkerGate {
 
   /** Forwards the paused commands up to the given packet. Their processes stay paused. */
   passUpTo(lastArrival: number): void {
-    this.lastPassingArrival = lastArrival;
-    for (const { pass } of this.remove(({ arrival }) => arrival <= lastArrival)) pass();
-    this.lastPassingArrival = 0;
+    // Each forwarded command makes way for the next one on its connection.
+    while (this.oldestArrival <= lastArrival)
+      for (const { pass } of this.remove(({ arrival }) => arrival <= lastArrival)) pass();
   }
 
   /** Forgets which processes were delayed in the previous test run, except those whose commands are still paused. */

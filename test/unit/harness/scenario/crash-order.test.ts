@@ -34,3 +34,13 @@ test.each([
   }
   expect(steps).toEqual(expected);
 });
+
+test("thousands of heartbeats can queue up behind a paused command", () => {
+  const traffic = new TrafficProxy();
+  let received = 0;
+  const link = traffic.intercept({ name: "worker", group: "worker" }, () => ({ receive: () => received++ }), {})({});
+  traffic.gate.close(["worker"]);
+  link.receive(Buffer.from("*2\r\n$4\r\nINCR\r\n$4\r\nbeat\r\n".repeat(5_000)));
+  traffic.gate.passUpTo(traffic.gate.lastArrival);
+  expect(received).toBe(5_000);
+});
