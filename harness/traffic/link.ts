@@ -17,6 +17,7 @@ import { kindOfCommand, shownCommand, shownReply } from "./timeline.ts";
 /** One direction of a link. While it is held, everything waits, and keeps its order. */
 class Gate {
   private holds = 0;
+  private isDraining = false;
   private readonly waiting: (() => void)[] = [];
 
   pass(act: () => void): void {
@@ -29,7 +30,14 @@ class Gate {
     this.holds += 1;
     return () => {
       this.holds -= 1;
-      while (this.holds === 0 && this.waiting.length > 0) this.waiting.shift()!();
+      // Each waiting request takes and ends a hold of its own, so draining recursively would overflow the stack.
+      if (this.isDraining) return;
+      this.isDraining = true;
+      try {
+        while (this.holds === 0 && this.waiting.length > 0) this.waiting.shift()!();
+      } finally {
+        this.isDraining = false;
+      }
     };
   }
 }

@@ -50,7 +50,7 @@ export async function crashWorker(recipe: Recipe, bin = BIN) {
     seen: {
       steps: result.crashSteps?.steps.map(toHarm),
       status: result.status,
-      triesBatch: result.crashSteps?.otherCrashes.length > 0,
+      triesBatch: result.crashSteps?.otherCrashes?.length > 0,
     },
   };
 }

@@ -41,6 +41,6 @@ test("thousands of heartbeats can queue up behind a paused command", () => {
   const link = traffic.intercept({ name: "worker", group: "worker" }, () => ({ receive: () => received++ }), {})({});
   traffic.gate.close(["worker"]);
   link.receive(Buffer.from("*2\r\n$4\r\nINCR\r\n$4\r\nbeat\r\n".repeat(5_000)));
-  traffic.gate.passUpTo(traffic.gate.lastArrival);
+  traffic.gate.open();
   expect(received).toBe(5_000);
 });
