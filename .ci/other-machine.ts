@@ -1,12 +1,15 @@
-// Runs the tests that depend on the machine the other way round: with a Redis on the PATH where there was none, or without
-// one; and as another user, if this is root.
+// Runs tests under other conditions than this machine's, and as an ordinary user if this is root.
+//   other-machine.ts mac [ARGUMENT...]   `npm test` with one loopback address and a linked temporary folder, as on macOS
+//   other-machine.ts                     the tests that look for Redis, with one on the PATH only if this machine has none
 import { execFileSync, spawnSync } from "node:child_process";
-import { chmodSync, chownSync, existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { findRedis } from "../harness/redis/find.ts";
 import { linkProgramsWithoutRedis } from "../test/fixtures/redis/programs-without-redis.ts";
+import { alone, canBeAlone } from "../test/support/loopback-namespace.ts";
 
+const [mode, ...testArguments] = process.argv.slice(2);
 const NOBODY = 65_534;
 const isRoot = process.getuid?.() === 0;
 const folder = mkdtempSync(join(tmpdir(), "holdfast-other-"));
@@ -35,32 +38,43 @@ try {
   const copy = join(folder, "checkout");
   execFileSync("sh", ["-c", 'cp -al . "$0" 2>/dev/null || { rm -rf "$0"; cp -a . "$0"; }', copy]);
   chmodSync(copy, 0o755);
-  // Vitest writes its cache of modules there, so the other user needs one of its own.
-  const modules = join(copy, "node_modules/.experimental-vitest-cache");
-  rmSync(modules, { recursive: true, force: true });
-  mkdirSync(modules);
-  if (isRoot) for (const own of [home, modules]) chownSync(own, NOBODY, NOBODY);
-  const [program = "env", ...words] = isRoot
-    ? ["setpriv", `--reuid=${NOBODY}`, `--regid=${NOBODY}`, "--clear-groups"]
-    : [];
-  console.log(`${redis}${isRoot ? ", as another user" : ""}`);
-  const run = (files: readonly string[], ...args: string[]) => {
-    // Vitest runs the files that are there, and says nothing of the others.
-    for (const file of files) if (!existsSync(file)) throw new Error(`There is no test ${file}.`);
-    const vitest = ["node_modules/vitest/vitest.mjs", "run", "--configLoader", "runner", ...files, ...args];
-    const { status } = spawnSync(program, [...words, process.execPath, ...vitest], {
-      cwd: copy,
-      env: { ...process.env, PATH: programs, HOME: home, XDG_CACHE_HOME: "", TMPDIR: "", HOLDFAST_SKIP_BUILD: "1" },
-      stdio: "inherit",
-    });
-    if (status !== 0) process.exitCode = 1;
+  // The tests write these caches, and must not change the linked files.
+  for (const cache of [".experimental-vitest-cache", ".cache", ".vite"])
+    rmSync(join(copy, "node_modules", cache), { recursive: true, force: true });
+  if (isRoot) execFileSync("find", [home, copy, "-type", "d", "-exec", "chown", `${NOBODY}:${NOBODY}`, "{}", "+"]);
+  const asUser = isRoot ? ["setpriv", `--reuid=${NOBODY}`, `--regid=${NOBODY}`, "--clear-groups"] : [];
+  const spawn = ([program, ...args]: readonly string[], variables: NodeJS.ProcessEnv) => {
+    const env = { ...process.env, HOME: home, XDG_CACHE_HOME: "", HOLDFAST_SKIP_BUILD: "1", ...variables };
+    if (spawnSync(program!, args, { cwd: copy, env, stdio: "inherit" }).status !== 0) process.exitCode = 1;
   };
-  run([
-    "test/unit/harness/results/store.test.ts",
-    "test/unit/harness/core/folders.test.ts",
-    "test/long/redis-find.test.ts",
-  ]);
-  run(["test/gate/cli.test.ts"], "-t", "nothing can be made|could not be written");
+  const run = (files: readonly string[], ...args: string[]) => {
+    // Vitest silently ignores files that do not exist.
+    for (const file of files) if (!existsSync(file)) throw new Error(`There is no test ${file}.`);
+    spawn([...asUser, process.execPath, "node_modules/vitest/vitest.mjs", "run", ...files, ...args], {
+      PATH: programs,
+      TMPDIR: "",
+    });
+  };
+  if (mode === "mac") {
+    const network = canBeAlone() ? alone : [];
+    if (network.length === 0)
+      console.log("This machine allows no network namespace, so it keeps its loopback addresses.");
+    const link = join(folder, "tmp");
+    symlinkSync(tmpdir(), link);
+    spawn([...network, ...asUser, "npm", "test", "--", ...testArguments], {
+      PATH: `${programs}:${process.env.PATH}`,
+      TMPDIR: link,
+    });
+  } else {
+    console.log(`${redis}${isRoot ? ", as another user" : ""}`);
+    run([
+      "test/unit/harness/results/store.test.ts",
+      "test/unit/harness/core/folders.test.ts",
+      "test/unit/harness/lock/worker/lock-worker.test.ts",
+      "test/long/redis-find.test.ts",
+    ]);
+    run(["test/gate/cli.test.ts"], "-t", "nothing can be made|could not be written");
+  }
 } finally {
   rmSync(folder, { recursive: true, force: true });
 }

@@ -1,5 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readFileSync, realpathSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import type { Jiti } from "jiti";
@@ -12,7 +12,9 @@ const NOT_LOADED = " could not be loaded: ";
 
 /** The reason in an error of `loadModule`, without the path. For messages that already name the file. */
 export function reasonNotLoaded(error: unknown, path: string): string {
-  return messageOf(error).replace(`${path}${NOT_LOADED}`, "");
+  // The simulation's loader follows symbolic links, and names the file's real path.
+  const realPath = tryOr(() => realpathSync(path), path);
+  return messageOf(error).replace(`${realPath}${NOT_LOADED}`, "").replace(`${path}${NOT_LOADED}`, "");
 }
 
 /**

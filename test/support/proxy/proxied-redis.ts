@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { AbstractConnector, Redis, type RedisOptions } from "ioredis";
 import { freePort } from "../../../harness/core/ports.ts";
 import { type FaultProxy, startFaultProxy } from "../../../harness/faults/proxy/fault-proxy.ts";
-import { sourceAddress } from "../../../harness/faults/proxy/sources.ts";
+import { canComeFrom, sourceAddress } from "../../../harness/faults/proxy/sources.ts";
 import { findRedis } from "../../../harness/redis/find.ts";
 
 export interface ProxiedRedis {
@@ -27,6 +27,10 @@ export interface ProxiedRedis {
 
 type ClientOptions = Omit<RedisOptions, "replyMapping">;
 
+const hasSourceAddresses = await canComeFrom([sourceAddress("client:1")]);
+/** macOS has only 127.0.0.1, so the quick tests must not aim a fault at one source. */
+const addressOf = (source: string) => (hasSourceAddresses ? sourceAddress(source) : "127.0.0.1");
+
 /** ioredis has no option for the local address. */
 function connectorFrom(source: string) {
   return class extends AbstractConnector {
@@ -39,7 +43,7 @@ function connectorFrom(source: string) {
 
     override connect(): Promise<Socket> {
       this.connecting = true;
-      this.stream = createConnection({ port: this.port, host: "127.0.0.1", localAddress: sourceAddress(source) });
+      this.stream = createConnection({ port: this.port, host: "127.0.0.1", localAddress: addressOf(source) });
       return Promise.resolve(this.stream);
     }
   };
@@ -98,7 +102,7 @@ export async function startProxiedRedis({
       const socket = connect({
         port: proxiedPorts[node - 1] as number,
         host: "127.0.0.1",
-        localAddress: sourceAddress(source),
+        localAddress: addressOf(source),
       });
       sockets.push(socket);
       await once(socket, "connect");

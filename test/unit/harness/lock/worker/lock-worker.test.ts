@@ -2,6 +2,7 @@ import { createConnection, createServer, type Server, Socket } from "node:net";
 import { Redis } from "ioredis";
 import { afterEach, expect, test, vi } from "vitest";
 import type { AcquireOutcome, Lock } from "../../../../../harness/contracts/lock-adapter.ts";
+import { canComeFrom } from "../../../../../harness/faults/proxy/sources.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
 import { markConnections, tryLock } from "../../../../../harness/lock/worker/lock-worker.ts";
 import { armOf, planOf } from "../checks/hand-written.ts";
@@ -36,7 +37,7 @@ function askFrom(socket: Socket): Promise<string> {
   });
 }
 
-test.runIf(process.platform === "linux")(
+test.runIf(await canComeFrom(["127.0.1.2"]))(
   "binds connections to the named ports, whichever way they are made",
   async () => {
     const port = await mirror();
@@ -50,7 +51,7 @@ test.runIf(process.platform === "linux")(
   },
 );
 
-test.runIf(process.platform === "linux")("leaves other ports alone", async () => {
+test("leaves other ports alone", async () => {
   const [bound, free] = [await mirror(), await mirror()];
   markConnections({ localAddress: "127.0.1.2", ports: [bound] });
   expect(await askFrom(createConnection({ port: free, host: "127.0.0.1" }))).toBe("+127.0.0.1");
