@@ -43,6 +43,23 @@ export interface PastAction {
 
 /** An application whose replicas sync. It needs one way to sync: a library, `state` and `merge`, `receive`, or `server`. */
 export interface ReplicasDefinition<App = Data, View = Data> {
+  /**
+   * Makes each replica and the server a device, with its own copy of this file and its imports, its own globals, and its own storage.
+   * `fetch` and `WebSocket` then reach `server`. Write the value as a literal, because it is read before the file runs.
+   */
+  environment?: "browser" | "node";
+  /** Replaces imports on each device, by a file's path or by the exports themselves. `"@/*": "./src/*"` defines an alias. */
+  mocks?: Readonly<Record<string, string | object>>;
+  /** Adds globals to each device. A plain object extends a browser's object of that name, such as `navigator`. */
+  globals?: Readonly<Record<string, unknown>>;
+  /** Adds variables to each device's `process.env` and `import.meta.env`. */
+  env?: Readonly<Record<string, string | number | boolean>>;
+  /** Files that each replica runs first, as `<script>` tags do: their top-level declarations become globals. */
+  scripts?: readonly string[];
+  /** Whether devices restart. Default: if they keep their data in storage. */
+  restarts?: boolean;
+
+  /** Starts a replica. Its result is the `app` of the other functions. With `environment`, it is optional, and also runs after a restart. */
   create(context: AppContext): Awaitable<App>;
   /** What a user can do, by name. */
   actions: Readonly<Record<string, (app: App, pick: Picker) => unknown>>;
@@ -70,12 +87,15 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   /** Takes a message that the replica or server with the id `from` gave to `send`. */
   receive?(app: App, message: Data, from: string): unknown;
 
-  /** Makes the server, whose methods the clients call through `api`. */
+  /**
+   * Makes the server, whose methods the clients call through `api`. With `environment`, it may return `{ fetch(request), websocket(socket, request) }`
+   * or a Node listener such as an Express app, or call `listen`.
+   */
   server?(context: AppContext): unknown;
   /** Catches up with the server, or with the replica that has the id `peer`. */
   sync?(app: App, peer: string): unknown;
 
-  /** What survives a restart. Without `save` and `load`, no replica restarts. */
+  /** What survives a restart. Without `environment`, a replica restarts only if it has `save` and `load`. */
   save?(app: App): unknown;
   load?(saved: Data, context: AppContext): Awaitable<App>;
   /** What survives a restart of the server. Without `saveServer` and `loadServer`, it does not restart. */
@@ -101,6 +121,12 @@ export interface ReplicasDefinition<App = Data, View = Data> {
   syncChangesView?: boolean;
 }
 
+/** A definition with `environment`, which needs no `create`. */
+export interface DevicesDefinition<App = Data, View = Data> extends Omit<ReplicasDefinition<App, View>, "create"> {
+  environment: "browser" | "node";
+  create?(context: AppContext): Awaitable<App>;
+}
+
 type Options = Readonly<Record<string, Data>>;
 
 /** The default export of a file for `harness converge --crdt`. */
@@ -112,7 +138,10 @@ export interface ReplicasModule<App = Data, View = Data> {
 
 /** Describes an application for `harness converge`. A function gets the options in `--crdt './file.mjs(mode=x)'`. */
 export function defineReplicas<App, View>(
-  definition: ReplicasModule<App, View>["definedReplicas"],
+  definition:
+    | ReplicasModule<App, View>["definedReplicas"]
+    | DevicesDefinition<App, View>
+    | ((options: Options) => Awaitable<DevicesDefinition<App, View>>),
 ): ReplicasModule<App, View> {
-  return { definedReplicas: definition };
+  return { definedReplicas: definition as ReplicasModule<App, View>["definedReplicas"] };
 }

@@ -69,6 +69,12 @@ const RULES: readonly AssumptionRule[] = [
     override: "save only what is already on disk",
     describe: (subject) => `${subject} shuts down cleanly. Holdfast saved its state just before each restart.`,
   },
+  {
+    unit: "reloads",
+    name: "finished writes",
+    override: "restarts",
+    describe: (subject) => `A device of ${subject} has two seconds to write to its storage before it restarts.`,
+  },
 ];
 
 export function listAssumptions({ name: subject, evidence = {} }: ConvergeCrdt): Assumption[] {

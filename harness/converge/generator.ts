@@ -1,7 +1,7 @@
 import { UsageError } from "../core/errors.ts";
 
 /** The version of the generator, which turns a seed and an index into a schedule. Increase it whenever that mapping changes. */
-export const GENERATOR = 7;
+export const GENERATOR = 8;
 /** The first generator that checks applications against a sequential baseline. */
 const FIRST_BASELINE_GENERATOR = 5;
 export const hasSequentialBaseline = (generator = GENERATOR): boolean => generator >= FIRST_BASELINE_GENERATOR;
@@ -17,6 +17,11 @@ export const hasDriftExperiment = (generator = GENERATOR): boolean => generator 
 /** The first generator that asks the sequential baseline whether a pending timer can explain an action without effect. */
 const FIRST_DEFERRAL_CONTROL_GENERATOR = 7;
 export const hasDeferralControl = (generator = GENERATOR): boolean => generator >= FIRST_DEFERRAL_CONTROL_GENERATOR;
+/** The first generator that begins with systematic schedules, lets no `view()` finish a sync, and lets an absence reach `maxOfflineMs`. */
+const FIRST_OPENING_GENERATOR = 8;
+export const hasOpening = (generator = GENERATOR): boolean => generator >= FIRST_OPENING_GENERATOR;
+/** The sequential baselines of all earlier generators follow the rules of generator 7. */
+export const baselineGeneratorOf = (generator = GENERATOR): number => Math.max(generator, FIRST_OPENING_GENERATOR - 1);
 export const OLDEST_GENERATOR = 2;
 
 /** @throws UsageError if this version of Holdfast cannot make the schedules of the seed */

@@ -94,8 +94,15 @@ function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
     failures: bestFirst(bestOfEachCause(pieces.flatMap((piece) => piece.failures)).map(({ failure }) => failure)),
     alwaysRefused: first.alwaysRefused?.filter((kind) => pieces.every((piece) => piece.alwaysRefused?.includes(kind))),
     offers: first.offers && [...new Set(pieces.flatMap((piece) => piece.offers ?? []))],
+    withSeparateModules: mergeModuleControls(pieces),
     speeds: pieces.flatMap((piece) => piece.speeds ?? []),
   };
+}
+
+function mergeModuleControls(pieces: readonly ConvergeCrdt[]): ConvergeCrdt["withSeparateModules"] {
+  const failing = pieces.filter(({ failed }) => Object.keys(failed).length > 0);
+  if (failing.length === 0) return pieces.find((piece) => piece.withSeparateModules)?.withSeparateModules;
+  return failing.every((piece) => piece.withSeparateModules) ? "passed" : undefined;
 }
 
 /** How many of the schedules 0 to `schedules` - 1 are this shard's: those whose index is `index` modulo `count`. */

@@ -136,6 +136,7 @@ function crdtRunOf(ref: CrdtRef, plan: DecidedPlan, report: CampaignReport): Crd
       failed,
       failures,
       speeds: [...speeds],
+      withSeparateModules: report.withSeparateModules,
     },
     files,
     warnings: [
@@ -290,12 +291,12 @@ export async function runReplay(
 ): Promise<Counterexample> {
   await installVersions([ref]);
   const thread = threads === 0 ? await startInCallersThread() : await startWorkerThread(stepDeadlineMs);
-  const { seed, regions, all } = counterexample;
+  const { seed, index, regions, all } = counterexample;
   const events = "steps" in counterexample ? counterexample.steps.length : eventsIn(counterexample);
   try {
     const oracles = all ? "all" : "tiers";
     const generator = generatorOf(counterexample);
-    await thread.call("open", ref, { ...decidePlan({ crdts: [ref], seed, regions, oracles }), generator });
+    await thread.call("open", ref, { ...decidePlan({ crdts: [ref], seed, regions, oracles, index }), generator });
     const recording = "steps" in counterexample ? counterexample : await thread.call("recordIntegers", counterexample);
     return await thread.call("replayRecording", recording);
   } catch (error) {

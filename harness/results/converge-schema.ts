@@ -12,6 +12,10 @@ const convergeMessageSchema = z.object({
   to: z.int(),
 });
 
+/** A field in which two views differ, such as `[id="v1"].title`. A missing value means that the view lacks the field. */
+const viewChangeSchema = z.object({ place: z.string(), before: z.string().optional(), after: z.string().optional() });
+export type ViewChange = z.infer<typeof viewChangeSchema>;
+
 /** One step of a counterexample, with the state of its region after the step. */
 export const convergeStepSchema = z.object({
   /** `operation`, `clock`, `send`, `deliver`, `again`, `lose`, `cut`, `heal`, `restart`, `amnesia`, `collect`, `forward`, `exchange`, ... */
@@ -34,6 +38,8 @@ export const convergeStepSchema = z.object({
   clock: z.object({ wallMs: z.number(), l: z.number().optional(), c: z.number().optional() }).optional(),
   /** What the region shows after the step, as text. */
   value: z.string().optional(),
+  /** For an application: the first few fields of the view that the step changed. */
+  changes: z.array(viewChangeSchema).optional(),
   /** Why an operation or a message was refused. */
   refused: z.string().optional(),
   /** For an answer of a server: the index of the step whose write it acknowledges. */
@@ -70,6 +76,8 @@ const convergeFailureSchema = z.object({
   comparedWith: z.int().optional(),
   expected: z.string(),
   actual: z.string(),
+  /** For an application: the first few fields in which the wrong view (`after`) differs from the expected one (`before`). */
+  differences: z.array(viewChangeSchema).optional(),
   /** What a new replica shows. */
   valueAtStart: z.string().optional(),
   /** What each region shows at the time of the failure. */
@@ -79,7 +87,7 @@ const convergeFailureSchema = z.object({
   file: z.string().optional(),
 });
 
-/** Something that an application loses, and does not promise to keep. */
+/** A tolerated data loss, which is reported but does not fail the run. */
 const convergeLimitSchema = z.object({
   /** `lost update` or `restore`. */
   kind: z.string(),
@@ -138,6 +146,8 @@ export const convergeCrdtSchema = z.object({
   leftOut: z.array(z.string()).optional(),
   limits: z.array(convergeLimitSchema).optional(),
   agreement: agreementSchema.optional(),
+  /** The outcome of a few schedules in which the replicas shared no modules. Present only if it differs from the search's. */
+  withSeparateModules: z.enum(["passed", "failed"]).optional(),
   /** Only for types that are broken on purpose. */
   mutant: z
     .object({

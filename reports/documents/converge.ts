@@ -22,6 +22,7 @@ import {
   convergeSetting,
   counterexamplesOf,
   crdtVerdict,
+  describeDifferences,
   type Example,
   endText,
   exhaustiveSentences,
@@ -274,15 +275,31 @@ function together(crdts: readonly ConvergeCrdt[]): Counted {
 }
 
 const maxSteps = 30;
+/** An application's step takes about two lines, because it shows a message or a change. */
+const MAX_APPLICATION_STEPS = 16;
+const MAX_DIFFERENCES_SHOWN = 4;
+const ROUTINE_STEP_KINDS: ReadonlySet<string> = new Set(["send", "deliver", "exchange", "timer"]);
 
-/** The last steps of a counterexample as text, with a column for each replica. The failed step is marked. */
+/** Chooses about `maxSteps` steps. A shrunk counterexample of an application keeps every action and fault, and gives up routine messages instead. */
+function chooseSteps(failure: ConvergeFailure, all: readonly ShownStep[]): ShownStep[] {
+  const routine = all.filter(({ step, index }) => ROUTINE_STEP_KINDS.has(step.kind) && index !== failure.failedAt);
+  if (!failure.needs || all.length - routine.length > maxSteps) return all.slice(-maxSteps);
+  const changesView = ({ index }: ShownStep): number => Number(changesOfStep(failure, index).length > 0);
+  const omitted = routine
+    .sort((a, b) => changesView(a) - changesView(b) || b.index - a.index)
+    .slice(0, Math.max(0, all.length - MAX_APPLICATION_STEPS));
+  return all.filter((each) => !omitted.includes(each));
+}
+
+/** The steps of a counterexample as text, with a column for each replica. The failed step is marked. */
 function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint, width: number): string[] {
   const ids = regionIdsOf(crdt, failure).map((id) => visible(id, 20));
   const laneWidth = Math.max(4, ...ids.map(columns)) + 2;
   const all = shownSteps(failure);
-  const left = all.length - maxSteps;
+  const chosen = chooseSteps(failure, all);
+  const left = all.length - chosen.length;
   const indent = " ".repeat(8 + ids.length * laneWidth + 1);
-  const lines = all.slice(-maxSteps).map(({ step, index }) => {
+  const lines = chosen.map(({ step, index }) => {
     const sign = index === failure.failedAt ? paint.tone("bad", "✗") : "●";
     const lanes = ids.map((_, lane) => padEnd(lane === step.region ? sign : paint.quiet("│"), laneWidth));
     const refused = step.refused === undefined ? "" : `refused: ${visible(step.refused, 60)}`;
@@ -302,9 +319,15 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
     );
     lines.push(paragraph(endText(failure, ids), width, indent, `        ${lanes.join("")} `));
   }
+  if (failure.failedAt >= failure.steps.length) {
+    const differences = describeDifferences(failure, ids).slice(0, MAX_DIFFERENCES_SHOWN);
+    lines.push(...differences.map((line) => paragraph(line, width, indent, indent)));
+  }
   return [
     `        ${ids.map((id) => padEnd(id, laneWidth)).join("")}`.trimEnd(),
-    ...(left > 0 ? [paint.quiet(`    ... ${formatNumber(left)} earlier steps are in the report`)] : []),
+    ...(left > 0
+      ? [paint.quiet(`    ... ${formatNumber(left)} ${failure.needs ? "more" : "earlier"} steps are in the report`)]
+      : []),
     ...lines,
   ];
 }

@@ -7,6 +7,7 @@ import type {
   ConvergeFailure,
   ConvergeResult,
   ConvergeStep,
+  ViewChange,
 } from "../../harness/results/converge-schema.ts";
 import { titleOfOracle } from "../evidence/describe.ts";
 import { enumerate, formatDuration, formatNumber, interruptedHeadline, plural, visible } from "../format.ts";
@@ -53,7 +54,15 @@ export function convergeHeadline(result: ConvergeResult): string {
       held.length > 3 ? plural(held.length, "data type") : enumerate(held.map(({ name }) => visible(name, 60)));
     sentences.push(`${who} converged in all ${plural(schedules, "schedule")}${describeLosses(held)}.`);
   }
-  return sentences.join(" ") || "No verdict.";
+  return [...sentences, ...others.flatMap(describeModuleControl)].join(" ") || "No verdict.";
+}
+
+function describeModuleControl({ name, withSeparateModules }: ConvergeCrdt): string[] {
+  if (withSeparateModules === undefined) return [];
+  const outcome = withSeparateModules === "failed" ? "some of these schedules fail" : "the reported schedules pass";
+  return [
+    `But ${visible(name, 60)} shares module-level state between its replicas: with separate modules, as on real devices, ${outcome}. Add \`environment: "node"\` or "browser" to the definition.`,
+  ];
 }
 
 /** Replicas can agree on a view that lacks an update. A pass must say so in its first sentence. */
@@ -165,6 +174,7 @@ export function changesOfStep(
 ): Change[] {
   const step = steps[index];
   if (step?.value === undefined) return [];
+  if (step.changes) return step.changes.map(toChange);
   const before = steps.slice(0, index).findLast(({ region, value }) => region === step.region && value !== undefined);
   const changes = changesBetween(before?.value ?? valueAtStart, step.value).map(focusChange);
   if (before !== undefined || valueAtStart !== undefined || step.kind !== "operation") return changes;
@@ -210,6 +220,23 @@ const patternOf = ({ kind, region, text }: ConvergeStep): string | undefined =>
   kind === "operation" ? `${region} ${text.replace(/"[^"]*"|-?\d+/g, "")}` : undefined;
 
 const LONGEST_VALUE = 80;
+
+const toChange = ({ place, before, after }: ViewChange): Change => focusChange({ place, before, after });
+
+/** The fields in which the wrong view differs from the expected one, one line each. */
+export function describeDifferences(
+  { differences = [], region, comparedWith }: ConvergeFailure,
+  ids: readonly string[],
+): string[] {
+  const [wrong, other] = [region, comparedWith].map((index) => visible(ids[index ?? -1] ?? "", 20));
+  return differences.map(toChange).map(({ place, before, after }) => {
+    const values =
+      comparedWith === undefined
+        ? `${valueText(after)}, expected ${valueText(before)}`
+        : `${valueText(after)} at ${wrong}, ${valueText(before)} at ${other}`;
+    return `${visible(place, 80) || "view"}: ${values}`;
+  });
+}
 
 function focusChange(change: Change): Change {
   if (change.before === undefined || change.after === undefined) return change;
@@ -282,6 +309,8 @@ export function whoRan({ shards, threads }: Pick<ConvergeResult, "shards" | "thr
 /** Says how far a counterexample was shrunk. */
 export function shrunkText({ eventsBefore, eventsAfter, shrinkingCutShort }: ConvergeFailure): string {
   const events = plural(eventsBefore, "event");
+  // Splitting two overlapping calls into consecutive events simplifies a schedule, but adds an event.
+  if (shrinkingCutShort !== true && eventsAfter > eventsBefore) return `simplified to ${plural(eventsAfter, "event")}`;
   if (shrinkingCutShort !== true) return `${events} shrunk to ${formatNumber(eventsAfter)}`;
   if (eventsAfter >= eventsBefore) return `${events}, not shrunk: there was no time left`;
   return `${events} shrunk to ${formatNumber(eventsAfter)} before shrinking was cut short`;

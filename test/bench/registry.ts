@@ -1,6 +1,7 @@
 import { app, redelivery } from "./app.ts";
 import { checks } from "./checks.ts";
 import {
+  convergeDevices,
   convergeEvents,
   convergeExhaustive,
   convergeMemory,
@@ -64,6 +65,7 @@ export const benchmarks: readonly Benchmark[] = [
   convergeLibraries,
   convergeApplication,
   convergeYjs,
+  convergeDevices,
   convergeEvents,
   convergeThreads,
   convergeShrink,

@@ -1,35 +1,38 @@
 export const replicasExample = `import { defineReplicas } from "holdfast";
 
-// \`harness converge --crdt ./my-replicas.ts\` tests these notes. Put your own client and server in their place.
-// To see them fail, let \`sync\` clear the whole outbox after its push.
+// \`harness converge --crdt ./my-replicas.ts\` tests these notes. Import your own client and server in their place.
+// To see them fail, let \`sync\` clear the whole outbox.
 
 type Note = { key: string; text: string; changeId: string };
 
-class Server {
-  log: Note[] = [];
-  push(notes: Note[]) {
-    // A client sends a change again if the answer was lost.
-    this.log.push(...notes.filter((note) => !this.log.some(({ changeId }) => changeId === note.changeId)));
-  }
-  pull(cursor: number) {
-    return this.log.slice(cursor);
-  }
+// Each device, including the server, has its own copy of this file and of its imports.
+const log: Note[] = [];
+let outbox: Note[] = [];
+const isNew = (note: Note) => !log.some(({ changeId }) => changeId === note.changeId);
+
+async function handle(request: Request) {
+  const { notes, cursor } = (await request.json()) as { notes: Note[]; cursor: number };
+  // A client sends a change again if the response was lost.
+  log.push(...notes.filter(isNew));
+  return Response.json(log.slice(cursor));
+}
+
+async function sync() {
+  // Every fetch goes to \`server\`. The request or its response may be late or lost.
+  const response = await fetch("/sync", { method: "POST", body: JSON.stringify({ notes: outbox, cursor: log.length }) });
+  log.push(...((await response.json()) as Note[]));
+  outbox = outbox.filter(isNew);
 }
 
 export default defineReplicas({
-  server: () => new Server(),
-  // Each call of api is a request, which may be late or lost, as may its answer.
-  create: ({ api }) => ({ api, log: [] as Note[], outbox: [] as Note[] }),
-  async sync(client) {
-    const pushed = client.outbox.length;
-    await client.api.push(client.outbox);
-    client.log.push(...(await client.api.pull(client.log.length)));
-    client.outbox.splice(0, pushed);
-  },
+  // A browser has localStorage and IndexedDB. Devices that keep their data there are restarted too.
+  environment: "browser",
+  server: () => ({ fetch: handle }),
+  sync,
   actions: {
-    write: (client, pick) => client.outbox.push({ key: pick(["a", "b"]), text: pick.fresh(), changeId: crypto.randomUUID() }),
+    write: (_, pick) => outbox.push({ key: pick(["a", "b"]), text: pick.fresh(), changeId: crypto.randomUUID() }),
   },
-  view: (client) => Object.fromEntries([...client.log, ...client.outbox].map(({ key, text }) => [key, text])),
+  view: () => Object.fromEntries([...log, ...outbox].map(({ key, text }) => [key, text])),
   // An action that leaves no trace beside a concurrent one fails the run. A newer text of the same note may replace an older one.
   losesNoUpdate: true,
 });

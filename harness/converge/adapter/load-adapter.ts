@@ -11,9 +11,16 @@ import { exportedFunction, loadModule, placeOfError, reasonNotLoaded } from "../
 import { runOrThrow } from "../../core/run-command.ts";
 import { withinTime } from "../../core/waiting.ts";
 import type { CrdtRef } from "../plan.ts";
-import { createAdapterFromDefinition, functionSchema as fn, networkSchema } from "../replicas/definition.ts";
+import {
+  createAdapterFromDefinition,
+  functionSchema as fn,
+  networkSchema,
+  suggestBrowser,
+} from "../replicas/definition.ts";
+import { loadWithoutNetwork } from "../replicas/network-guard.ts";
 import { same, show, valueNumber } from "../values.ts";
 import { type LoadedAdapter, withChanges } from "../world/replica.ts";
+import { scanDefinitionFiles } from "./definition-files.ts";
 
 /** Packages with WebAssembly need seconds on a busy machine. */
 const CREATE_LIMIT_MS = 20_000;
@@ -21,12 +28,56 @@ const CREATE_LIMIT_MS = 20_000;
 /**
  * Loads the module of a CRDT, and creates its adapter.
  * @param ownsThread false: this is the thread of the caller, whose globals change only for an application
+ * @param printsLogs whether the `console` of an application's devices prints
  * @throws UsageError when the module cannot be loaded, or gives no adapter
  * @throws UnavailableError when a package that it imports is not installed
  */
-export async function loadAdapter(ref: CrdtRef, ownsThread = false): Promise<LoadedAdapter> {
-  const adapter = await loadUnnamed(ref, ownsThread);
-  return ref.regionNames === undefined ? adapter : withChanges(adapter, { regionNames: ref.regionNames });
+export async function loadAdapter(ref: CrdtRef, ownsThread = false, printsLogs = false): Promise<LoadedAdapter> {
+  const hints = ref.path.startsWith(builtFile("workloads")) ? undefined : scanDefinitionFiles(ref.path);
+  const load = async (): Promise<LoadedAdapter> =>
+    (await loadIfDevices(ref, hints?.environmentFiles ?? [], printsLogs)) ?? (await loadUnnamed(ref, ownsThread));
+  return withRegionNames(await (hints?.callsDefineReplicas ? loadWithoutNetwork(load, ownsThread) : load()), ref);
+}
+
+/** Loads a definition without `environment`, but gives each replica its own copy of the user's modules. */
+export async function loadWithSeparateModules(ref: CrdtRef): Promise<LoadedAdapter> {
+  const { loadDevices } = await importDeviceLoader();
+  return withRegionNames(await loadDevices(ref, { declaration: undefined, printsLogs: false }), ref);
+}
+
+const withRegionNames = (adapter: LoadedAdapter, { regionNames }: CrdtRef): LoadedAdapter =>
+  regionNames === undefined ? adapter : withChanges(adapter, { regionNames });
+
+/** Only some definitions need this code, which is slow to load. */
+const importDeviceLoader = (): Promise<typeof import("../environment/load-devices.ts")> =>
+  import("../environment/load-devices.ts");
+
+/** Returns undefined unless one of `files` declares an `environment`. */
+async function loadIfDevices(
+  ref: CrdtRef,
+  files: readonly string[],
+  printsLogs: boolean,
+): Promise<LoadedAdapter | undefined> {
+  if (files.length === 0) return undefined;
+  await installVirtualGlobals();
+  const { findDeclaration, loadDevices } = await importDeviceLoader();
+  const declaration = await findDeclaration(files);
+  const checkOptions = (given: unknown): void =>
+    refuseUnknownOptions(ref, typeof given !== "function" || hasNoParameter(given) ? [] : undefined);
+  return declaration && (await loadDevices(ref, { declaration, printsLogs, checkOptions }));
+}
+
+/** Node's errors for an import that only Holdfast's loader can follow, such as TypeScript or a path alias. */
+const NEEDS_OWN_LOADER =
+  /^(ERR_)?(MODULE_NOT_FOUND|UNKNOWN_FILE_EXTENSION|INVALID_MODULE_SPECIFIER|UNSUPPORTED_(DIR_IMPORT|TYPESCRIPT_SYNTAX))$/;
+
+async function loadWithAliases(path: string): Promise<Record<string, unknown>> {
+  try {
+    return await loadModule(path);
+  } catch (error) {
+    if (!NEEDS_OWN_LOADER.test(Object(Object(error).cause).code) || !existsSync(path)) throw error;
+    return await loadModule(path, (await importDeviceLoader()).loadSharedCopy);
+  }
 }
 
 async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAdapter> {
@@ -78,7 +129,7 @@ const FOR_APPLICATIONS =
 
 async function loadCreate(ref: CrdtRef): Promise<Loaded> {
   try {
-    const module = crdtOf(await loadModule(ref.path), ref.name);
+    const module = crdtOf(await loadWithAliases(ref.path), ref.name);
     if ("definedReplicas" in module) {
       const { definedReplicas: given } = module;
       const define = (typeof given === "function" ? given : () => given) as Loaded["create"];
@@ -132,10 +183,13 @@ function failure(ref: CrdtRef, error: unknown, what: string): HarnessError {
       },
     );
   }
-  return new UsageError(`The CRDT ${ref.name} (${ref.path}): ${what}: ${reasonNotLoaded(error, ref.path)}`, {
-    code: "BAD_ADAPTER",
-    cause: error,
-  });
+  return new UsageError(
+    `The CRDT ${ref.name} (${ref.path}): ${what}: ${reasonNotLoaded(error, ref.path)}${suggestBrowser(error)}`,
+    {
+      code: "BAD_ADAPTER",
+      cause: error,
+    },
+  );
 }
 
 /** The name in "Cannot find package 'yjs' imported from ...", from the error or from one of its causes. */

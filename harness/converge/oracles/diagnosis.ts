@@ -248,6 +248,12 @@ function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Like
       fix: "Keep tombstones and log entries until every replica has seen them, or make a replica that returns too late reload everything and keep its unsent changes. If you support only shorter absences, declare the longest as `maxOfflineMs`.",
     };
   }
+  if (oracle === "CONCURRENT-LOSS" && failure.about !== undefined) {
+    return {
+      cause: "Two actions were concurrent, and left a row without a field that neither removes by itself.",
+      fix: "If an edit arrives for a deleted row, either ignore the edit or restore the whole row.",
+    };
+  }
   if (oracle === "CONCURRENT-LOSS")
     return { cause: "Two actions were concurrent, and one of them was lost.", fix: LOST_UPDATE_FIX };
   if (shrinkingCutShort) return undefined;

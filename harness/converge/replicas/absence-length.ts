@@ -2,8 +2,8 @@
 import { count } from "../../core/words.ts";
 
 const MINUTE_MS = 60_000;
-const HOUR_MS = 60 * MINUTE_MS;
-const DAY_MS = 24 * HOUR_MS;
+export const HOUR_MS = 60 * MINUTE_MS;
+export const DAY_MS = 24 * HOUR_MS;
 
 /** Ordinary schedules wait this long too. A failure that shrinks to this length does not depend on a long absence. */
 export const SHORTEST_ABSENCE_MS = MINUTE_MS;

@@ -1,11 +1,19 @@
 // Lets hours, days or months pass, so that retention periods end. An absent replica is suspended meanwhile, like a laptop in a drawer.
-import { formatAbsence, roundAbsenceDown, SHORTEST_ABSENCE_MS } from "./absence-length.ts";
+
+import { hasOpening } from "../generator.ts";
+import { HEARTBEAT } from "../world/heartbeat.ts";
+import { DAY_MS, formatAbsence, HOUR_MS, roundAbsenceDown, SHORTEST_ABSENCE_MS } from "./absence-length.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import { deliverPendingMessages, syncUntilDeadline } from "./full-sync.ts";
 import type { AbsenceStep } from "./steps.ts";
 
-/** An absence takes at most this share of `maxOfflineMs`, because the sync after the replica's return takes time too. */
+/** An absence ends a little before `maxOfflineMs`, because the sync after the replica's return takes time too: at this share, or this long before, if that is later. */
 const USABLE_SHARE_OF_LIMIT = 0.9;
+const TIME_TO_CATCH_UP_MS = HOUR_MS;
+/** The budgets for a day of punctual timers. They allow a cron job that checks the time each second on a server, or each minute on a replica. */
+const MAX_PUNCTUAL_TIMERS = { server: 200_000, replica: 3_000 };
+/** A message is slower to simulate, so it counts as this many timers of its sender and its receiver. */
+const MESSAGE_WEIGHT = 100;
 /** A long period passes in at most this many jumps. A repeating timer fires once per jump, however short its interval is. */
 const MAX_TIME_JUMPS = 32;
 
@@ -13,14 +21,16 @@ const MAX_TIME_JUMPS = 32;
 export async function performAbsence(execution: ScheduleExecution, step: AbsenceStep): Promise<boolean> {
   const { devices, world } = execution;
   const { stepLog, time, network } = devices;
-  const { maxOfflineMs = Number.POSITIVE_INFINITY } = devices.application.definition;
-  const ms = roundAbsenceDown(Math.min(step.ms, USABLE_SHARE_OF_LIMIT * maxOfflineMs - execution.clockSpanMs));
+  const ms = limitAbsence(execution, step.ms);
   if (ms < SHORTEST_ABSENCE_MS) return false;
   execution.beginStep({ ...step, ms });
   const device = execution.find(step.region);
+  devices.setConnected(device, false);
+  devices.web.disconnect(device);
   await execution.settle();
 
   execution.absenceMs += ms;
+  execution.hadPunctualDay = step.hasPunctualDay === true;
   if (ms > SHORTEST_ABSENCE_MS) execution.used.add("absence");
   // Data may expire on purpose during the absence. Only the sequential baseline, in which the same time passes, can tell that from a loss.
   execution.singleWriter.disable();
@@ -36,7 +46,15 @@ export async function performAbsence(execution: ScheduleExecution, step: Absence
   if (stepLog) stepLog.isExchanging = false;
   stepLog?.addStep("wait", device.index, `${device.id} is back after ${formatAbsence(ms)}, and has not synced yet`);
   world.coverage.count("absences");
+  devices.setConnected(device, true);
   return await execution.readViews();
+}
+
+function limitAbsence({ devices, world, clockSpanMs }: ScheduleExecution, wantedMs: number): number {
+  const { maxOfflineMs = Number.POSITIVE_INFINITY } = devices.application.definition;
+  const shareMs = USABLE_SHARE_OF_LIMIT * maxOfflineMs;
+  if (!hasOpening(world.options.generator)) return roundAbsenceDown(Math.min(wantedMs, shareMs - clockSpanMs));
+  return Math.floor(Math.min(wantedMs, Math.max(shareMs, maxOfflineMs - TIME_TO_CATCH_UP_MS) - clockSpanMs));
 }
 
 /** Lets a long time pass. The replicas that are online sync at its start, in its middle and at its end. */
@@ -45,14 +63,51 @@ export async function passTime(execution: ScheduleExecution, ms: number): Promis
   const endNs = time.nowNs + ms * 1e6;
   const middleNs = endNs - Math.floor(ms / 2) * 1e6;
   const jumpNs = Math.ceil(ms / MAX_TIME_JUMPS) * 1e6;
+  const punctualFromNs = execution.hadPunctualDay ? endNs - DAY_MS * 1e6 : endNs;
   await syncUntilDeadline(execution, endNs);
   for (const syncAtNs of [middleNs, endNs]) {
-    while (time.nowNs < syncAtNs) {
-      await time.skipTo(Math.min(syncAtNs, Math.max(time.nextTimerNs(), time.nowNs + jumpNs)));
-      await execution.settle();
-      await deliverPendingMessages(execution);
-    }
+    await jumpTo(execution, Math.min(syncAtNs, punctualFromNs), jumpNs);
+    if (time.nowNs < syncAtNs) await firePunctually(execution, syncAtNs, []);
+    await jumpTo(execution, syncAtNs, jumpNs);
     await execution.readViews();
     await syncUntilDeadline(execution, endNs);
+  }
+}
+
+async function jumpTo(execution: ScheduleExecution, endNs: number, jumpNs: number): Promise<void> {
+  const { time } = execution.devices;
+  while (time.nowNs < endNs) {
+    await time.skipTo(Math.min(endNs, Math.max(time.nextTimerNs(), time.nowNs + jumpNs)));
+    await execution.settle();
+    await deliverPendingMessages(execution);
+  }
+}
+
+/**
+ * Fires each timer on time, so that a job which waits for a time of day runs. A replica that exhausts its budget sleeps until `endNs`.
+ * If the server does, this returns early.
+ * @param spent the used budget of each device
+ */
+async function firePunctually(execution: ScheduleExecution, endNs: number, spent: number[]): Promise<void> {
+  const { devices, world } = execution;
+  const { time, all } = devices;
+  const charge = (index: number, cost: number): void => {
+    spent[index] = (spent[index] ?? 0) + cost;
+  };
+  for (let atNs = time.nextTimerNs(); atNs <= endNs && !world.failure; atNs = time.nextTimerNs()) {
+    const { process } = time.listTimers().find((timer) => timer.atNs === atNs)!;
+    const firstMessage = world.mail.count;
+    world.heartbeat[HEARTBEAT.progress]!++;
+    await time.advanceTo(atNs);
+    charge(
+      all.findIndex((device) => device.process === process),
+      1,
+    );
+    if (world.mail.count > firstMessage) await deliverPendingMessages(execution);
+    for (let message = firstMessage; message < world.mail.count; message++)
+      for (const index of [world.mail.from[message]!, world.mail.to[message]!]) charge(index, MESSAGE_WEIGHT);
+    if (spent[0]! > MAX_PUNCTUAL_TIMERS.server) return;
+    const exhausted = devices.onlineReplicas.find(({ index }) => spent[index]! > MAX_PUNCTUAL_TIMERS.replica);
+    if (exhausted) return await time.whileSuspended(exhausted.process, () => firePunctually(execution, endNs, spent));
   }
 }

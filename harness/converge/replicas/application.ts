@@ -1,4 +1,5 @@
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
+import type { Environment } from "./sandbox.ts";
 
 /** How Holdfast copies state between replicas, for applications that send no messages themselves. */
 export interface StateTransfer {
@@ -21,12 +22,17 @@ export interface Application {
   path: string;
   definition: ReplicasDefinition;
   actions: readonly string[];
+  /** Undefined if the replicas share their modules and globals. */
+  environment: Environment | undefined;
   transfer: StateTransfer | undefined;
   /** Whether the network may drop messages that the application sends with `send`. */
   losesMessages: boolean;
   /** Facts about the application from a fault-free run before the search, such as whether it uses timers. Undefined during that run. */
   profile?: ObservedAppBehavior;
 }
+
+export const canRestartReplicas = ({ definition, profile }: Application): boolean =>
+  definition.environment ? (definition.restarts ?? profile?.persistsData === true) : definition.save !== undefined;
 
 const SYNC_OPTIONS = ["merge", "receive", "sync", "yjs", "automerge", "loro"] as const;
 
@@ -43,4 +49,8 @@ export interface ObservedAppBehavior {
   initialData: { view: unknown } | undefined;
   /** True if the application's data can change merely because time passes, for example when rows have a TTL. */
   hasExpiringData: boolean;
+  /** True if a device keeps the effect of its actions in storage. A restart would otherwise lose unsent changes by design. */
+  persistsData: boolean;
+  /** The number of requests, responses and other messages in a typical sync. 0 if Holdfast transfers the state itself. */
+  messagesPerSync: number;
 }

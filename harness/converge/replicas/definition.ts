@@ -3,9 +3,10 @@ import { relative } from "node:path";
 import { z } from "zod";
 import type { ReplicasDefinition } from "../../contracts/replicas.ts";
 import { nearestName } from "../../core/config/nearest.ts";
-import { UsageError } from "../../core/errors.ts";
+import { messageOf, UsageError } from "../../core/errors.ts";
 import { show } from "../values.ts";
 import type { LoadedAdapter } from "../world/replica.ts";
+import type { Environment } from "./sandbox.ts";
 import { loadTransfer } from "./transfers.ts";
 
 export const functionSchema = z.custom<(...args: never[]) => unknown>(
@@ -19,8 +20,21 @@ export const networkSchema = z.strictObject({
 });
 
 const optionalFunction = functionSchema.optional();
+const mockSchema = z.custom(
+  (value) => typeof value === "string" || Object(value) === value,
+  "must be a file's path, or an object of exports",
+);
+const setupSchema = z.object({
+  mocks: z.record(z.string(), mockSchema, "must be an object").optional(),
+  globals: z.record(z.string(), z.unknown(), "must be an object").optional(),
+  env: z.record(z.string(), z.unknown(), "must be an object").optional(),
+  scripts: z.array(z.string(), "must be a list of paths").optional(),
+});
 const definitionSchema = z.object({
-  create: functionSchema,
+  environment: z.enum(["browser", "node"], 'must be "browser" or "node"').optional(),
+  ...setupSchema.shape,
+  restarts: z.boolean().optional(),
+  create: optionalFunction,
   actions: z
     .record(z.string(), functionSchema, "must be an object of functions")
     .refine((actions) => Object.keys(actions).length > 0, "needs at least one action"),
@@ -60,6 +74,14 @@ export function definitionError(
   return new UsageError(`${place}: ${problem}`, { code: "BAD_ADAPTER" });
 }
 
+/** Returns a sentence to append if an exception shows that the code expects a browser, and otherwise "". */
+export const suggestBrowser = (error: unknown): string =>
+  /\b(window|document|navigator|(local|session)Storage|indexedDB|location|WebSocket) is not defined/.test(
+    messageOf(error),
+  )
+    ? '. Add `environment: "browser"` to the definition'
+    : "";
+
 function findOptionLine(path: string, member: string): string {
   const lines = readFileSync(path, "utf8").split("\n");
   const start = Math.max(
@@ -85,7 +107,12 @@ function findSchemaProblem(given: unknown): OptionProblem | undefined {
       `defineReplicas has no member "${unknown}". ${nearest ? `Did you mean "${nearest}"?` : `It has ${known.join(", ")}.`}`,
     ];
   }
-  const [issue] = definitionSchema.safeParse(given).error?.issues ?? [];
+  const { create, environment } = given as Partial<ReplicasDefinition>;
+  return create || environment ? findInvalidMember(definitionSchema, given) : ["create", "`create` is missing."];
+}
+
+function findInvalidMember(schema: z.ZodType, given: object): OptionProblem | undefined {
+  const [issue] = schema.safeParse(given).error?.issues ?? [];
   if (issue === undefined) return undefined;
   const value = issue.path.reduce<unknown>((part, key) => Object(part)[key], given);
   const name = issue.path.join(".");
@@ -96,6 +123,11 @@ function findSchemaProblem(given: unknown): OptionProblem | undefined {
 }
 
 const OPTION_DEPENDENCIES = [
+  ["mocks", "environment"],
+  ["globals", "environment"],
+  ["env", "environment"],
+  ["scripts", "environment"],
+  ["restarts", "environment"],
   ["state", "merge"],
   ["merge", "state"],
   ["save", "load"],
@@ -137,6 +169,25 @@ function findUnknownAction({ losesNoUpdate, actions }: ReplicasDefinition): Opti
   return ["losesNoUpdate", `\`losesNoUpdate\` names "${unknown}", and the actions are ${names.join(", ")}.`];
 }
 
+/** @throws UsageError if `mocks`, `globals`, `env` or `scripts` is invalid */
+export function checkSetup(setup: object, path: string): void {
+  const problem = findInvalidMember(setupSchema, setup);
+  if (problem) throw definitionError(path, ...problem);
+}
+
+/** @param isOnDevice whether the file was evaluated on a device. @throws UsageError if the definition is invalid */
+export function checkDefinition(given: unknown, path: string, isOnDevice: boolean): void {
+  const definition = given as ReplicasDefinition;
+  const problem = findSchemaProblem(given) ?? findSyncOptionProblem(definition) ?? findUnknownAction(definition);
+  if (problem) throw definitionError(path, ...problem);
+  if (definition.environment && !isOnDevice)
+    throw definitionError(
+      path,
+      "environment",
+      `\`environment\` is read before the file runs. Write it as a literal in this file: environment: "${definition.environment}"`,
+    );
+}
+
 /**
  * Validates a `defineReplicas` definition, and wraps it in the adapter interface that the search uses for all CRDTs.
  * @throws UsageError if the definition is invalid
@@ -144,10 +195,10 @@ function findUnknownAction({ losesNoUpdate, actions }: ReplicasDefinition): Opti
 export async function createAdapterFromDefinition(
   given: unknown,
   { name, path }: { name: string; path: string },
+  environment?: Environment,
 ): Promise<LoadedAdapter> {
+  checkDefinition(given, path, environment !== undefined);
   const definition = given as ReplicasDefinition;
-  const problem = findSchemaProblem(given) ?? findSyncOptionProblem(definition) ?? findUnknownAction(definition);
-  if (problem) throw definitionError(path, ...problem);
   const { network = {}, sync, server } = definition;
   const refuse = (): never => {
     throw new UsageError(
@@ -167,6 +218,7 @@ export async function createAdapterFromDefinition(
     application: {
       path,
       definition,
+      environment,
       actions: Object.keys(definition.actions),
       transfer: await loadTransfer(definition, path),
       losesMessages: network.survivesLoss ?? sync !== undefined,

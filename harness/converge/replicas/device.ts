@@ -44,6 +44,11 @@ export class Device {
   /** The number of this replica's requests that failed because the request or the response was lost. */
   lostRequests = 0;
   answeredRequests = 0;
+  hasReceived = false;
+  /** True once a device has been offline, or has had a failed request or a closed socket. A correct application may throw from then on. */
+  hadConnectionFault = false;
+  /** What a device's `navigator.onLine` shows. */
+  isConnected = true;
   private readonly host: DeviceObserver;
 
   constructor(index: number, incarnation: number, process: ReplicaProcess, host: DeviceObserver) {

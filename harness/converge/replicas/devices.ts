@@ -1,10 +1,11 @@
 // Starts and stops an application's replicas during one schedule, and routes the messages between them.
 import { randomBytes } from "node:crypto";
 import type { AppContext } from "../../contracts/replicas.ts";
+import { HarnessError, messageOf } from "../../core/errors.ts";
 import { hasDriftExperiment } from "../generator.ts";
 import { show } from "../values.ts";
 import { SITUATION } from "../world/coverage.ts";
-import { failByException } from "../world/exception.ts";
+import { failByException, locateError } from "../world/exception.ts";
 import { HEARTBEAT } from "../world/heartbeat.ts";
 import { placeInFlight } from "../world/messages.ts";
 import { listRegionIds } from "../world/region.ts";
@@ -13,15 +14,20 @@ import type { Application } from "./application.ts";
 import { copyMessage } from "./copy.ts";
 import { definitionError } from "./definition.ts";
 import { type ApplicationCall, Device, type DeviceObserver } from "./device.ts";
-import { type ApiRequest, type MessagePayload, Network, NetworkError } from "./network.ts";
+import { Latency } from "./latency.ts";
+import { type ApiRequest, type MessagePayload, Network } from "./network.ts";
+import { type Frame, type HttpResponse, isNetworkError, NetworkError } from "./sandbox.ts";
 import type { StepLog } from "./step-log.ts";
 import { ReplicaProcess, ReplicaVirtualTime } from "./time.ts";
+import { WebTraffic } from "./web-traffic.ts";
 
 /** Thrown to abort the current test case. The error has no details, because the failure is already stored in `World.failure`. */
 export const ABORT_SCHEDULE_ERROR = new Error("The schedule has failed");
 
 /** Timers shorter than this, such as a fake storage delay, fire before the test moves on to its next step. Longer timers stay pending. */
 export const SHORT_TIMER_NS = 20e6;
+/** A `view()` that still waits after this time is taken to wait for a sync, and not for its storage. */
+const MAX_STORAGE_DELAY_NS = 1e9;
 /** A call counts as hung if it is still pending after this many timers and message deliveries. */
 const MAX_EVENTS_BEFORE_HANG = 10_000;
 /** Before the search, a call that is stuck in virtual time gets this much real time to finish, because it may be loading a module. */
@@ -42,7 +48,7 @@ export const getReplicaId = (index: number, { adapter, hasServer }: Pick<World, 
 
 /** TypeError and similar errors indicate a bug, so they fail a schedule even if an injected fault triggered them. */
 export const isProgrammingError = (error: unknown): boolean =>
-  /^(Type|Reference|Syntax|Assertion)Error$/.test(Object(error).name);
+  /^(Type|Reference|Syntax|Assertion)Error$/.test(Object(error).name) && !isNetworkError(error);
 
 /** The `defineReplicas` options that start a replica or server from saved state. */
 export type LoadFunctionName = "load" | "loadServer" | "restoreServer";
@@ -68,6 +74,9 @@ export class DeviceCluster implements DeviceObserver {
   readonly stepLog: StepLog | undefined;
   readonly time = new ReplicaVirtualTime();
   readonly network: Network;
+  readonly web: WebTraffic = new WebTraffic(this);
+  /** Undefined without `environment`, where messages take no time. */
+  readonly latency: Latency | undefined;
   readonly all: Device[] = [];
   /** All broadcast messages and their senders. They are replayed to a late-joining replica that has no `sync` to catch up with. */
   readonly broadcasts: [from: number, letter: MessagePayload][] = [];
@@ -81,6 +90,10 @@ export class DeviceCluster implements DeviceObserver {
   thrown: { error: unknown; call: ApplicationCall | undefined } | undefined;
   /** The name of a call that needed real time to finish, which means that it depends on real I/O. */
   waitedInRealTime: string | undefined;
+  /** The latest exception that a device has caught and logged, or that the server's HTTP handler has thrown. */
+  caughtError: unknown;
+  /** Called when a device gives up a request or loses a socket, which leaves the outcome of its actions unknown. */
+  onConnectionFault: (() => void) | undefined;
   private readonly incarnations: number[] = [];
   private readonly number = ++scheduleCount;
   private isClosing = false;
@@ -90,6 +103,7 @@ export class DeviceCluster implements DeviceObserver {
     this.application = world.adapter.application!;
     this.stepLog = stepLog;
     this.network = new Network(world);
+    this.latency = this.application.definition.environment && new Latency(world);
   }
 
   get replicas(): readonly Device[] {
@@ -97,27 +111,34 @@ export class DeviceCluster implements DeviceObserver {
   }
 
   get onlineReplicas(): readonly Device[] {
-    return this.time.suspended ? this.replicas.filter(({ isOnline }) => isOnline) : this.replicas;
+    return this.time.suspended.size > 0 ? this.replicas.filter(({ isOnline }) => isOnline) : this.replicas;
   }
 
   /** Returns the oldest message in flight that does not have to wait for an offline replica. */
   findDeliverable(): number | undefined {
     const { mail } = this.world;
-    if (!this.time.suspended) return mail.inFlightCount > 0 ? mail.inFlight[0] : undefined;
+    if (this.time.suspended.size === 0) return mail.inFlightCount > 0 ? mail.inFlight[0] : undefined;
     const isOnline = (message: number) => this.all[mail.from[message]!]!.isOnline && this.receiverOf(message).isOnline;
     return this.network.listInFlight().find((message) => isOnline(message) && this.network.canArrive(message));
   }
 
   async boot(index: number, from?: { saved: unknown; member: LoadFunctionName }): Promise<Device> {
     const { world, incarnations } = this;
-    const { definition, transfer, path } = this.application;
+    const { definition, transfer, path, environment } = this.application;
     incarnations[index] = (incarnations[index] ?? 0) + 1;
     const seed = world.randomSeed + 2 ** 16 * index + 2 ** 20 * incarnations[index];
     const process = new ReplicaProcess(getReplicaId(index, world), this.time, this.findClock(index), seed);
     const device = new Device(index, incarnations[index], process, this);
+    const maker = world.hasServer && index === 0 ? "server" : "create";
+    // A restored server must not keep the files that it wrote after its backup.
+    const previous = from?.member === "restoreServer" ? undefined : this.all[index]?.process.sandbox;
+    process.sandbox = environment?.createSandbox(
+      maker === "server" ? "server" : "client",
+      this.web.createUplink(device),
+      previous,
+    );
     this.all[index] = device;
     const context = this.makeContext(device);
-    const maker = world.hasServer && index === 0 ? "server" : "create";
     const member = from?.member ?? maker;
     device.app = await this.callAndWait(device, member, () =>
       from ? definition[from.member]!(from.saved, context) : definition[maker]!(context),
@@ -127,7 +148,51 @@ export class DeviceCluster implements DeviceObserver {
     device.isUp = true;
     if (transfer?.prepare && !this.application.profile)
       await this.callAndWait(device, transfer.member, () => transfer.prepare!(device.app));
+    if (environment) await this.openSockets(device);
     return device;
+  }
+
+  /** Completes the handshakes that a device began while it started, because no user acts that quickly. */
+  private async openSockets({ index }: Device): Promise<void> {
+    const { network, time } = this;
+    for (const type of ["open", "accept"]) {
+      for (const message of network.listInFlight()) {
+        const { connection, body } = network.open(message);
+        if (connection?.client !== index || (body as Frame).type !== type) continue;
+        this.receiverOf(message).start(this.prepareArrival(message));
+        await time.advanceTo(time.nowNs);
+      }
+    }
+  }
+
+  /** Fires `online` or `offline` on each device whose link to the server has changed. */
+  announceLinks(): void {
+    if (!this.application.definition.environment || !this.world.hasServer) return;
+    for (const device of this.onlineReplicas)
+      this.setConnected(device, this.world.cuts === 0 || this.world.reaches(device.index, 0));
+  }
+
+  setConnected(device: Device, isConnected: boolean): void {
+    if (device.isConnected === isConnected || !this.application.definition.environment) return;
+    const { process } = device;
+    device.isConnected = isConnected;
+    device.hadConnectionFault = true;
+    this.time.at(this.time.nowNs, () => process.sandbox!.setOnline(isConnected), process);
+  }
+
+  noteConnectionFault(device: Device): void {
+    device.lostRequests++;
+    device.hadConnectionFault = true;
+    this.onConnectionFault?.();
+  }
+
+  /** Ends the run with a usage error if the exception shows that the device lacks a global or a module, which is no bug of the application. */
+  noteCaughtError(error: unknown): void {
+    const { environment, path } = this.application;
+    const advice = environment?.adviseOn(error);
+    this.caughtError = error;
+    if (advice) this.time.fail(definitionError(path, "environment", advice, locateError(error)));
+    else if (environment && error instanceof HarnessError) this.time.fail(error);
   }
 
   /** Stops a replica. Any later messages and exceptions from it are ignored. */
@@ -137,7 +202,8 @@ export class DeviceCluster implements DeviceObserver {
     device.isUp = false;
     this.isClosing = true;
     const isServer = this.world.hasServer && device.index === 0;
-    if (isUp && (isServer ? typeof Object(app).close === "function" : definition.close)) {
+    const isNodeServer = process.sandbox !== undefined && "listen" in Object(app);
+    if (isUp && (isServer ? typeof Object(app).close === "function" && !isNodeServer : definition.close)) {
       const call: ApplicationCall = {
         name: "close",
         role: "member",
@@ -166,11 +232,54 @@ export class DeviceCluster implements DeviceObserver {
     return result;
   }
 
+  /**
+   * Like `callAndWait`, but lets the call wait for its own timers and requests first, so that it does not finish the sync under test.
+   * Returns undefined if the call needs that sync to finish, and leaves it pending.
+   */
+  async callBesideSync(device: Device, name: string, run: () => unknown): Promise<{ result: unknown } | undefined> {
+    const { time, world, network } = this;
+    let outcome: { result: unknown } | undefined;
+    const onResult = (result: unknown) => {
+      outcome = { result };
+    };
+    const call: ApplicationCall = { name, role: "member", run, onResult };
+    const [firstMessage, lastTimer] = [world.mail.count, time.listTimers().at(-1)?.order ?? 0];
+    const endNs = time.nowNs + MAX_STORAGE_DELAY_NS;
+    const isNewRequest = (message: number) => {
+      const { request } = network.open(message);
+      return request !== undefined && request.message! >= firstMessage && device.requests.includes(request);
+    };
+    device.start(call);
+    await time.advanceTo(time.nowNs);
+    for (let left = MAX_EVENTS_BEFORE_HANG; left > 0 && device.calls.includes(call); left--) {
+      const ownTimers = time
+        .listTimers()
+        .filter(({ process, order }) => process === device.process && order > lastTimer);
+      const timerNs = Math.min(...ownTimers.map(({ atNs }) => atNs));
+      const message = timerNs <= time.nowNs + SHORT_TIMER_NS ? undefined : network.listInFlight().find(isNewRequest);
+      if (message === undefined && timerNs > endNs) break;
+      if (message !== undefined) this.receiverOf(message).start(this.prepareArrival(message));
+      await time.advanceTo(message === undefined ? timerNs : time.nowNs);
+    }
+    const waitsForSync =
+      device.hasPendingCall("sync") &&
+      network.listInFlight().some((message) => device.requests.includes(network.open(message).request!));
+    if (device.calls.includes(call) && !waitsForSync && !(await this.complete(device, call)))
+      this.failByHang(device, call);
+    if (world.failure) throw ABORT_SCHEDULE_ERROR;
+    return outcome;
+  }
+
   /** Delivers the device's requests and responses, and fires timers, until the call finishes. Returns false if the call hangs. */
   async complete(device: Device, call: ApplicationCall): Promise<boolean> {
     const { time, network, world } = this;
     const isOpen = () => device.calls.includes(call);
-    const isOwn = (message: number) => device.requests.includes(network.open(message).request!);
+    const isOwn = (message: number) => {
+      const { request, connection } = network.open(message);
+      return connection
+        ? connection.client === device.index && call.name !== "close"
+        : device.requests.includes(request!);
+    };
     await time.advanceTo(time.nowNs);
     for (let waits = 0; waits < MAX_EVENTS_BEFORE_HANG && isOpen(); waits++) {
       world.heartbeat[HEARTBEAT.progress]!++;
@@ -204,12 +313,21 @@ export class DeviceCluster implements DeviceObserver {
 
   noteError(device: Device, error: unknown, call: ApplicationCall | undefined, hasLostRequest: boolean): void {
     if (this.isClosing && !device.isUp && call?.name !== "close") return;
+    this.noteCaughtError(error);
+    if (this.isReactionToFault(device, error, call)) return;
     // Ignore an injected NetworkError that an application call rethrows to its caller. Outside a call, it is an unhandled rejection that would crash Node.
     if (call && error instanceof NetworkError) return;
     // After a lost request, the application may throw its own error type instead of the NetworkError.
     if (call && hasLostRequest && call.role !== "member" && !isProgrammingError(error)) return;
     if (!this.mayBeDriftGuard(error, call)) this.failByError(device.index, error, call);
     else this.noteRefusal(device, error, call);
+  }
+
+  /** Whether a device may be reporting a failed request or a missing connection. A browser, unlike Node, also survives such an error outside any call. */
+  private isReactionToFault(device: Device, error: unknown, call: ApplicationCall | undefined): boolean {
+    const { environment } = this.application.definition;
+    if (!environment || !device.hadConnectionFault || device.index === 0 || isProgrammingError(error)) return false;
+    return call?.role === "action" || call?.role === "sync" || (environment === "browser" && call?.role !== "member");
   }
 
   failByError(index: number, error: unknown, call: ApplicationCall | undefined): void {
@@ -238,20 +356,24 @@ export class DeviceCluster implements DeviceObserver {
     const { definition, transfer } = this.application;
     const [sender, device] = [this.all[world.mail.from[message]!]!, this.receiverOf(message)];
     const payload = network.open(message);
-    const { kind, body, request } = payload;
+    const { kind, body, request, connection } = payload;
     const place = placeInFlight(world, message);
     const how = place >= 0 ? "" : world.mail.arrivals[message]! > 0 ? " again" : " late";
     const logged = this.stepLog?.addStep(
       place < 0 ? "again" : "deliver",
       device.index,
-      `${device.id} receives m${message} from ${sender.id}${how}`,
+      network.describeStep(message, sender.id, device.id, how),
       {
         received: { number: message, from: sender.index, to: device.index },
         content: network.describe(message),
       },
     );
+    if (request && place >= 0) this.stepLog?.noteRequest(request);
     if (place >= 0) world.mail.takeOut(place);
     network.noteArrival(message);
+    this.latency?.beforeArrival(message);
+    device.hasReceived = true;
+    if (connection) return this.web.prepareFrame(device, connection, body as Frame);
     if (kind === "request") return this.prepareRequest(sender, request!, body as unknown[]);
     if (request) return { name: "api", role: "receive", run: () => request.settle?.(kind === "error", body) };
     const receive = (app: unknown) =>
@@ -275,6 +397,7 @@ export class DeviceCluster implements DeviceObserver {
 
   failRequest(device: Device, request: ApiRequest): void {
     device.lostRequests++;
+    device.hadConnectionFault = true;
     device.start({
       name: "api",
       role: "receive",
@@ -282,12 +405,14 @@ export class DeviceCluster implements DeviceObserver {
     });
   }
 
-  /** Whether an error could be a deliberate rejection of clock drift. An error outside any call is not, because it would crash Node. */
+  /** Whether an error could be a deliberate rejection of clock drift. An error outside any call is not, because it would crash Node, except in a browser. */
   private mayBeDriftGuard(error: unknown, call: ApplicationCall | undefined): boolean {
     const { regions, latestMs, options } = this.world;
     const doClocksAgree = regions.every(({ clock }) => clock.ms >= latestMs);
     if (doClocksAgree || call?.role === "member" || isProgrammingError(error)) return false;
-    return hasDriftExperiment(options.generator) ? call !== undefined : mentionsTime(error);
+    return hasDriftExperiment(options.generator)
+      ? call !== undefined || this.application.definition.environment === "browser"
+      : mentionsTime(error);
   }
 
   /** Keeps a refused call for the experiment. A sync or a retried message needs none, because the final exchange repeats it with correct clocks. */
@@ -303,7 +428,8 @@ export class DeviceCluster implements DeviceObserver {
     if (call?.repeat) this.refusals.push({ index, wallMs: process.wallMs(), call, error });
   }
 
-  private prepareRequest(client: Device, request: ApiRequest, args: unknown[]): ApplicationCall {
+  /** Returns a function that calls the server's method for a request of `api`. */
+  private bindServerMethod(request: ApiRequest, args: unknown[]): () => unknown {
     const name = request.path.join(".");
     const owner = request.path.slice(0, -1).reduce<unknown>((part, key) => Object(part)[key], this.all[0]!.app);
     const method: unknown = name === "" ? owner : Object(owner)[request.path.at(-1)!];
@@ -319,6 +445,12 @@ export class DeviceCluster implements DeviceObserver {
         "server",
         `A client passes a function to api.${name}(), but functions cannot be sent over a network. To push data, call \`send\` on the server, and add \`receive\`.`,
       );
+    return () => method.apply(owner, copyMessage(args));
+  }
+
+  private prepareRequest(client: Device, request: ApiRequest, args: unknown[]): ApplicationCall {
+    const { http } = request;
+    const run = http ? () => this.all[0]!.process.sandbox!.serve(http) : this.bindServerMethod(request, args);
     // The client waits for one response only, so discard the server's response to a duplicate of its request.
     const isCopy = request.hasArrived === true;
     request.hasArrived = true;
@@ -326,13 +458,21 @@ export class DeviceCluster implements DeviceObserver {
       if (request.settle && !isCopy) this.post(0, client.index, { kind, body, request });
     };
     return {
-      name,
+      name: http ? "fetch" : request.path.join("."),
       role: "receive",
-      run: () => method.apply(owner, copyMessage(args)),
+      run,
       onResult: (result) => answer("answer", copyMessage(result)),
-      isExpectedError(error) {
+      isExpectedError: (error) => {
+        this.noteCaughtError(error);
+        request.wasRejected = true;
         // Send the exception to the client as an error response, because throwing is how a server rejects a request.
-        answer("error", error);
+        if (http)
+          answer("answer", {
+            status: 500,
+            headers: [],
+            body: Buffer.from(JSON.stringify({ error: messageOf(error) })),
+          } satisfies HttpResponse);
+        else answer("error", error);
         return !isProgrammingError(error);
       },
     };
@@ -377,22 +517,25 @@ export class DeviceCluster implements DeviceObserver {
     }
   }
 
+  /** Sends a copy of `content` to the server, and returns its response. */
+  sendRequest(device: Device, request: ApiRequest, content: unknown): Promise<unknown> {
+    if (this.stepLog) request.place = locateError(new Error());
+    return new Promise((resolve, reject) => {
+      const body = copyMessage(content);
+      request.settle = (isError, result) => {
+        request.settle = undefined;
+        if (!(result instanceof NetworkError) && !request.isAborted) device.answeredRequests++;
+        device.requests.splice(device.requests.indexOf(request), 1);
+        (isError ? reject : resolve)(result);
+      };
+      request.message = this.world.mail.count;
+      device.requests.push(request);
+      if (!this.isCutOff(device)) this.post(device.index, 0, { kind: "request", body, request });
+    });
+  }
+
   private makeApi(device: Device, path: readonly string[]): unknown {
-    const call = (...args: unknown[]) =>
-      new Promise((resolve, reject) => {
-        const body = copyMessage(args);
-        const request: ApiRequest = {
-          path,
-          settle(isError, result) {
-            request.settle = undefined;
-            if (!(result instanceof NetworkError)) device.answeredRequests++;
-            device.requests.splice(device.requests.indexOf(request), 1);
-            (isError ? reject : resolve)(result);
-          },
-        };
-        device.requests.push(request);
-        if (!this.isCutOff(device)) this.post(device.index, 0, { kind: "request", body, request });
-      });
+    const call = (...args: unknown[]) => this.sendRequest(device, { path, settle: undefined }, args);
     // These properties are not remote methods: `await` reads `then`, JSON.stringify reads `toJSON`, and functions need `bind` and `call`.
     const isLocal = (key: string) => key === "then" || key === "toJSON" || (path.length > 0 && key in call);
     return new Proxy(call, {

@@ -1,6 +1,6 @@
 // Executes the steps of one schedule on an application's replicas, and checks their views after each step.
 import { formatDurationMs } from "../../core/config/units.ts";
-import { hasSequentialBaseline } from "../generator.ts";
+import { hasOpening, hasSequentialBaseline } from "../generator.ts";
 import { KIND } from "../schedule/schedule.ts";
 import { same, show } from "../values.ts";
 import { SITUATION } from "../world/coverage.ts";
@@ -13,6 +13,7 @@ import { copyMessage, copyView } from "./copy.ts";
 import type { ApplicationCall, Device } from "./device.ts";
 import { ABORT_SCHEDULE_ERROR, DeviceCluster, type LoadFunctionName, SHORT_TIMER_NS } from "./devices.ts";
 import { ActionHistory } from "./history.ts";
+import { moveWallClocks } from "./latency.ts";
 import { ArgumentPicker, NOTHING_TO_PICK_ERROR } from "./pick.ts";
 import { SingleWriterCheck } from "./single-writer.ts";
 import type { StepLog } from "./step-log.ts";
@@ -23,6 +24,11 @@ import { andThen } from "./transfers.ts";
 const MAX_TIMERS_FIRED_PER_WAIT = 100;
 /** To race two messages, the second is delivered while the first one's handler awaits a timer. Timers further away than this are not used. */
 const MAX_HANDLER_WAIT_NS = 1e9;
+
+/** Devices start this far apart, because some libraries derive their ids from the start time. */
+const DEVICE_START_GAP_MS = 1_003;
+/** Before a device restarts, its timers that are due within this time fire, so that a debounced save reaches the storage. */
+const SAVE_DELAY_NS = 2.1e9;
 
 export class ScheduleExecution {
   readonly world: World;
@@ -36,8 +42,12 @@ export class ScheduleExecution {
   /** The step that is being executed, in the form that is stored for replay. */
   step: RecordedStep | undefined;
   actions = 0;
+  /** The number of steps that have done something. */
+  performedSteps = 0;
   /** How long a replica has been offline in this test case. */
   absenceMs = 0;
+  /** Whether timers fired on time during the last day of that absence. */
+  hadPunctualDay = false;
   /** The number of times that any replica's view has changed, to detect when syncing makes no more progress. */
   changes = 0;
   /** The wall clock time at which any replica's visible data last changed, used to measure how long convergence takes. */
@@ -62,6 +72,7 @@ export class ScheduleExecution {
     this.devices = new DeviceCluster(world, stepLog);
     this.hasSequentialBaseline = hasSequentialBaseline(world.options.generator);
     this.singleWriter = new SingleWriterCheck(world, !this.hasSequentialBaseline);
+    this.devices.onConnectionFault = () => this.history.noteLoss();
     if (role === "baseline") this.singleWriter.disable();
   }
 
@@ -71,10 +82,8 @@ export class ScheduleExecution {
     return Math.ceil(latestMs + this.devices.time.nowMs - this.earliestMs);
   }
 
-  /** Advances `Date.now()` on every replica without firing any timer. */
   moveClocks(ms: number): void {
-    for (const { clock } of this.world.regions) clock.ms += ms;
-    this.world.latestMs += ms;
+    moveWallClocks(this.world, ms);
   }
 
   /** Calls `view()` on every replica again. After a clock change, time-dependent data can differ even though no replica code has run. */
@@ -84,7 +93,21 @@ export class ScheduleExecution {
   }
 
   async begin(): Promise<void> {
-    for (const { index } of this.world.regions) await this.devices.boot(index);
+    for (const { index } of this.world.regions) await this.boot(index);
+    await this.settle();
+  }
+
+  boot(index: number, from?: { saved: unknown; member: LoadFunctionName }): Promise<Device> {
+    if (this.devices.application.definition.environment) this.moveClocks(DEVICE_START_GAP_MS);
+    return this.devices.boot(index, from);
+  }
+
+  async healLinks(): Promise<void> {
+    const { world, devices } = this;
+    world.cut.fill(0);
+    world.cuts = 0;
+    if (devices.replicas.every(({ isConnected }) => isConnected)) return;
+    devices.announceLinks();
     await this.settle();
   }
 
@@ -161,7 +184,13 @@ export class ScheduleExecution {
       if (world.failure) throw ABORT_SCHEDULE_ERROR;
       // Do not call `view()` on a replica with an unfinished call. `view()` may wait for a lock held by that call, which would end the race under test early.
       if (!device.process.hasRun || device.isBusy) continue;
-      const view = await devices.callAndWait(device, "view", () => this.readView(device));
+      const read = () => this.readView(device);
+      const mayFinishSync = world.hasServer && world.mail.inFlightCount > 0 && hasOpening(world.options.generator);
+      const outcome = mayFinishSync
+        ? await devices.callBesideSync(device, "view", read)
+        : { result: await devices.callAndWait(device, "view", read) };
+      if (outcome === undefined) continue;
+      const view = outcome.result;
       const isNew = !device.hasView || !same(view, device.view);
       if (isNew && device.hasView) this.noteChange();
       device.view = view;
@@ -240,6 +269,7 @@ export class ScheduleExecution {
     const recordsItemNames =
       devices.stepLog !== undefined || (this.hasSequentialBaseline && this.role === "judged" && history.isSequential);
     const choices = new ArgumentPicker(step, action, recordsItemNames, original);
+    devices.latency?.beforeCall(device.index);
     const act = history.begin(step, device, choices);
     const { lostRequests, answeredRequests } = device;
     const end = (outcome: "returned" | "rejected", result: unknown) => {
@@ -291,6 +321,8 @@ export class ScheduleExecution {
     this.startWithOverlap(device, prepare, step.beside);
     await this.settle();
 
+    // A device without a connection may ignore an action, or queue it without showing it.
+    if (device.hadConnectionFault) history.noteLoss();
     // An action that left a timer pending, such as a debounced write, may change the view later. A later change then cannot be blamed on a sync.
     const mayBeIncomplete = this.changes === changesBefore || this.timersLeft !== undefined;
     if (mayBeIncomplete && !device.isBusy && (devices.time.listTimers().at(-1)?.order ?? 0) > lastTimer)
@@ -367,7 +399,8 @@ export class ScheduleExecution {
   }
 
   private prepareSync(device: Device, peer: Device): ApplicationCall {
-    const { stepLog, application } = this.devices;
+    const { stepLog, application, latency } = this.devices;
+    latency?.beforeCall(device.index);
     stepLog?.addStep("send", device.index, `${device.id}: sync(${this.world.hasServer ? "" : `"${peer.id}"`})`);
     return { name: "sync", role: "sync", run: () => application.definition.sync!(device.app, peer.id) };
   }
@@ -419,6 +452,7 @@ export class ScheduleExecution {
   private repeat(message: number): boolean | Promise<boolean> {
     const { mail, fifo, causal, coverage } = this.world;
     const { kind, request } = this.devices.network.open(message);
+    if (kind === "frame") return false;
     const isDuplicate = mail.arrivals[message]! > 0;
     const mayRepeat = this.devices.network.mayRepeat(kind);
     const isPossible = isDuplicate ? mayRepeat : !fifo && !causal && (!request || kind === "request");
@@ -433,17 +467,18 @@ export class ScheduleExecution {
     const { devices, world } = this;
     const place = placeInFlight(world, message);
     if (place < 0) return false;
-    const { kind, request } = devices.network.open(message);
+    const { kind, request, connection } = devices.network.open(message);
     if (!(kind === "message" ? devices.application.losesMessages : world.survivesLoss)) return false;
     const [from, to] = [devices.all[world.mail.from[message]!]!, devices.receiverOf(message)];
     const affected = kind === "request" ? from : to;
-    devices.stepLog?.addStep("lose", affected.index, `m${message} from ${from.id} to ${to.id} is lost`, {
+    devices.stepLog?.addStep("lose", affected.index, devices.network.describeStep(message, from.id, to.id, "lost"), {
       received: { number: message, from: from.index, to: to.index },
       content: devices.network.describe(message),
     });
     this.used.add("loss");
     this.history.noteLoss();
     world.mail.takeOut(place);
+    if (connection) devices.web.breakConnection(connection);
     if (request?.settle) devices.failRequest(affected, request);
     return this.settle();
   }
@@ -474,12 +509,15 @@ export class ScheduleExecution {
     return EVENTS[KIND.clock]!.perform(world) === true;
   }
 
-  private setLink(event: "cut" | "heal", one: Device, other: Device): boolean {
+  private setLink(event: "cut" | "heal", one: Device, other: Device): boolean | Promise<boolean> {
     Object.assign(this.world.action, { region: one.index, peer: other.index });
     if (!EVENTS[KIND[event]]!.perform(this.world)) return false;
     const text = `the link between ${one.id} and ${other.id} ${event === "cut" ? "breaks" : "heals"}`;
     this.devices.stepLog?.addStep(event, one.index, text, { peer: other.index });
-    return true;
+    if (!this.devices.application.definition.environment) return true;
+    this.used.add("offline");
+    this.devices.announceLinks();
+    return this.settle();
   }
 
   private async restart(device: Device): Promise<boolean> {
@@ -487,12 +525,29 @@ export class ScheduleExecution {
     const saver = isServer ? "saveServer" : "save";
     if (!this.devices.application.definition[saver]) this.refuse(`there is no ${saver}()`);
     await this.finishPendingWrites();
+    const isReload = !isServer && this.devices.application.definition.environment !== undefined;
     // Do not restart during a handler: its message would be lost, and the sender has no reason to resend it.
-    if (device.isBusy) return false;
-    this.devices.stepLog?.addStep("restart", device.index, `${device.id} restarts from what it saved`);
+    if (isReload ? device.hasPendingCall("receive") || !device.isConnected : device.isBusy) return false;
+    if (isReload) await this.unload(device);
+    const how = isReload ? ", and keeps only its storage" : " from what it saved";
+    this.devices.stepLog?.addStep("restart", device.index, `${device.id} restarts${how}`);
     this.used.add(isServer ? "server restart" : "restart");
-    this.world.coverage.count("clean restarts");
+    this.world.coverage.count(isReload ? "reloads" : "clean restarts");
     return await this.reboot(device, await this.save(device, saver), isServer ? "loadServer" : "load");
+  }
+
+  /** Closes a device's page or program. Its requests stay in flight, so a sync is interrupted, and a pending action may or may not have its effect. */
+  private async unload(device: Device): Promise<void> {
+    const { time } = this.devices;
+    const { process } = device;
+    const endNs = time.nowNs + SAVE_DELAY_NS;
+    if ((device.findNextTimer()?.atNs ?? endNs) < endNs) await time.advanceTo(endNs);
+    time.at(time.nowNs, () => process.sandbox!.unload(), process);
+    await this.settle();
+    for (const call of device.calls.filter(({ role }) => role === "action")) {
+      call.onError?.(new Error("the device restarted"));
+      this.singleWriter.disable();
+    }
   }
 
   /** Lets writes that are waiting on a short timer finish before a replica's state is saved, because a restart models a clean shutdown. */
@@ -532,7 +587,8 @@ export class ScheduleExecution {
   private async reboot(device: Device, saved: unknown, member: LoadFunctionName): Promise<true> {
     this.history.noteLoss();
     await this.devices.shutDown(device);
-    this.singleWriter.noteRestart(await this.devices.boot(device.index, { saved, member }));
+    this.devices.web.disconnect(device);
+    this.singleWriter.noteRestart(await this.boot(device.index, { saved, member }));
     return await this.settle();
   }
 

@@ -3,19 +3,20 @@ import { hasAbsences } from "../generator.ts";
 import type { SometimesKey } from "../world/coverage.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
+import { type Application, canRestartReplicas } from "./application.ts";
 import { getReplicaId } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
 
 export function summarizeAppForReport({ adapter, hasServer, fifo, causal, survivesDuplicates }: World) {
   const { definition, actions, losesMessages } = adapter.application!;
-  const { check, checkAtRest, save, saveServer, restoreServer, receive, maxClockSkewMs, syncChangesView, network } =
+  const { check, checkAtRest, saveServer, restoreServer, receive, maxClockSkewMs, syncChangesView, network } =
     definition;
   const sometimes: (SometimesKey | false)[] = [
     !hasServer && survivesDuplicates && "duplicateLate",
     !hasServer && !fifo && !causal && "outOfOrder",
   ];
   const leftOut = [
-    !save && "restarts (add save and load)",
+    !canRestartReplicas(adapter.application!) && `restarts (${explainNoRestarts(adapter.application!)})`,
     !check && !checkAtRest && "your own invariants on converged views (add check or checkAtRest)",
     hasServer && !saveServer && "restarts of the server (add saveServer and loadServer)",
     saveServer && !restoreServer && "a server that is restored from a backup (add restoreServer)",
@@ -35,6 +36,13 @@ export function summarizeAppForReport({ adapter, hasServer, fifo, causal, surviv
   };
 }
 
+function explainNoRestarts({ definition }: Application): string {
+  if (!definition.environment) return "add save and load";
+  return definition.restarts === false
+    ? "restarts: false"
+    : "no action's effect was kept in storage; add restarts: true";
+}
+
 const COMMON_FAULT_NAMES = ["clock", "loss", "duplicate", "reordering", "overlap", "restart"];
 
 /** Lists the actions and faults that did not occur in a schedule, and so cannot have caused its failure. */
@@ -42,6 +50,7 @@ export function listUnusedActionsAndFaults({ used, devices, world }: ScheduleExe
   const { actions, definition } = devices.application;
   const declared = [
     hasAbsences(world.options.generator) && "absence",
+    definition.environment && "offline",
     definition.saveServer && "server restart",
     definition.restoreServer && "restore",
     definition.network?.repeatsRequests && "repeated request",

@@ -8,6 +8,7 @@ import type { Device } from "./device.ts";
 import { ABORT_SCHEDULE_ERROR, getReplicaId } from "./devices.ts";
 import { confirmDriftGuards, ruleOutOtherCause } from "./drift-guard.ts";
 import type { ScheduleExecution } from "./execution.ts";
+import type { HttpMessage } from "./sandbox.ts";
 
 /** Replicas seed their random numbers with the current step's id. The sync at the end of a test is not a step, so it uses this fixed id. */
 const FINAL_SYNC_STEP_ID = 2 ** 20;
@@ -37,13 +38,12 @@ export async function checkFinalState(execution: ScheduleExecution): Promise<voi
   const { stepLog, application } = devices;
   execution.step = undefined;
   devices.time.stepId = FINAL_SYNC_STEP_ID;
-  world.cut.fill(0);
-  world.cuts = 0;
   if (execution.used.has("clock") && devices.time.hadClockReads) world.coverage.count("clock corrections");
   if (application.transfer || application.definition.sync) world.coverage.count("final syncs");
   for (const { clock } of world.regions) clock.ms = world.latestMs;
   if (stepLog) stepLog.isFinal = true;
   stepLog?.beginExchange("the final exchange begins: all replicas sync without faults, until nothing changes");
+  await execution.healLinks();
   const exchange = new FullSync(execution);
   const healedAtMs = devices.all[0]!.process.wallMs();
   const hadDiffered = !viewsAgree(devices.replicas);
@@ -101,10 +101,9 @@ export async function performFullSync(execution: ScheduleExecution, step: Record
 }
 
 /** Heals partitions, and syncs until nothing changes. Returns whether the replicas agree; under clock skew, they may legitimately differ. */
-export function syncUntilIdle(execution: ScheduleExecution): Promise<boolean> {
-  execution.world.cut.fill(0);
-  execution.world.cuts = 0;
-  return new FullSync(execution, "midway").tryToAgree(() => false);
+export async function syncUntilIdle(execution: ScheduleExecution): Promise<boolean> {
+  await execution.healLinks();
+  return await new FullSync(execution, "midway").tryToAgree(() => false);
 }
 
 /** Syncs the replicas that are online. Waits only for timers that are due soon, and for none after `deadlineNs`. */
@@ -165,11 +164,16 @@ function failIfViewsDiffer(execution: ScheduleExecution, oracle: string): void {
     actual,
   );
   world.failure!.comparedWith = usual.index;
+  world.failure!.expectedViews = [usual.view];
   throw ABORT_SCHEDULE_ERROR;
 }
 
 const viewsAgree = (replicas: readonly Device[]): boolean =>
   replicas.every(({ view, isBusy }) => !isBusy && same(view, replicas[0]!.view));
+
+/** Polls that differ only in the current time bring no progress. */
+const withoutTimestamps = (url: string, { body }: HttpMessage): string =>
+  `${url} ${Buffer.from(body).toString("latin1")}`.replaceAll(/\b\d{13}\b|\d{4}-\d\d-\d\dT[\d:.%A]+Z/g, "");
 
 class FullSync {
   /** For the time-to-convergence statistic: the sync round in which all replicas first agreed, and the time of the last change before that. */
@@ -255,7 +259,7 @@ class FullSync {
     devices.stepLog?.addStep("join", index, `${getReplicaId(index, world)} joins as a new replica`);
     world.coverage.count("broadcasts replayed to a late joiner", missed.length);
     for (const [from, payload] of missed) if (world.isLinked(from, index)) devices.post(from, index, payload);
-    const joiner = await devices.boot(index);
+    const joiner = await execution.boot(index);
     await execution.settle();
     if (devices.application.transfer) await execution.sync(devices.all[world.finishBits % index]!, joiner);
     else await execution.sync(joiner, devices.all[0]!);
@@ -346,7 +350,14 @@ class FullSync {
       const { body, request } = network.open(message);
       const before = seen.size + execution.changes;
       if (!application.transfer?.isOpaque)
-        seen.add(fingerprint([mail.from[message], mail.to[message], request?.path, body]));
+        seen.add(
+          fingerprint([
+            mail.from[message],
+            mail.to[message],
+            request?.path,
+            request?.http ? withoutTimestamps(request.http.url, body as HttpMessage) : body,
+          ]),
+        );
       const { driftRefusals } = execution.devices;
       await execution.deliver(message);
       if (this.when === "midway" && execution.devices.driftRefusals > driftRefusals) throw NEVER_IDLE_ERROR;

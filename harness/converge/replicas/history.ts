@@ -18,6 +18,8 @@ export interface ActionRecord {
   readonly concurrentActions: readonly ActionRecord[];
   /** True if all replicas had synced just before this action, and the acting replica's view had not changed since. */
   readonly beganFullySynced: boolean;
+  /** True if the replica had received any message or response before this action. */
+  readonly hadReceived: boolean;
   readonly viewBefore: unknown;
   /** The replica's visible data right after the action finished. Absent until it has been read. */
   after?: { view: unknown };
@@ -73,6 +75,7 @@ export class ActionHistory {
       concurrentActions: isSequential ? this.listUnseenActions(device.index) : records.slice(0, 2),
       beganFullySynced:
         isSequential && lastFullSync !== undefined && unsynced.length === 0 && same(device.view, lastFullSync.view),
+      hadReceived: device.hasReceived,
       viewBefore: device.view,
       outcome: "open",
       isAnswered: false,

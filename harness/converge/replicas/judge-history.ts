@@ -53,6 +53,7 @@ async function checkSequentialHistory(execution: ScheduleExecution): Promise<voi
   }
   const sentence = `as in the sequential baseline of the same actions, ${showBeside(expected, view)}`;
   world.fail("CALM-RUN", index, sentence, showBeside(view, expected));
+  world.failure!.expectedViews = baseline.views;
 }
 
 /** Whether a correct application may end without the last action's effect. A pending timer is no excuse if the baseline shows that effect immediately. */

@@ -1,4 +1,5 @@
 // Detects lost updates: one of two concurrent actions leaves no trace, although it affects the result in both sequential orders.
+import { hasOpening } from "../generator.ts";
 import { same, show, showBeside } from "../values.ts";
 import { differsFromAll, splitByKeyOrIndex } from "./compare-views.ts";
 import { listKeysAndPrimitives } from "./copy.ts";
@@ -6,6 +7,7 @@ import type { ScheduleExecution } from "./execution.ts";
 import type { ActionRecord } from "./history.ts";
 import { identifyItem } from "./pick.ts";
 import { SequentialBaseline } from "./sequential-baseline.ts";
+import { findLostField } from "./view-differences.ts";
 
 /** Each of two concurrent actions is also run alone, up to this many times. Few runs are needed, because they only identify timestamps and random ids. */
 const MAX_SINGLE_ACTION_RUNS = 4;
@@ -28,6 +30,7 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
   const serial = [pair, pair.toReversed()].map((order) => new SequentialBaseline(execution, [...earlier, ...order]));
   const alone = pair.map((act) => new SequentialBaseline(execution, [...earlier, act]));
   let lost: ActionRecord[] = [];
+  let lostField: string | undefined;
   do {
     for (const baseline of serial) {
       if (!(await baseline.addRun())) return;
@@ -44,11 +47,15 @@ export async function checkForLostUpdate(execution: ScheduleExecution): Promise<
       alone: alone.map(({ views }) => views),
     };
     lost = pair.filter((act, side) => isUpdateLost(outcomes, pair, side) && !wasRejectedByServer(act, alone[side]!));
+    if (hasOpening(world.options.generator))
+      lostField = findLostField(view, outcomes.before, [outcomes.serial, outcomes.alone].flat(2));
+    if (lostField !== undefined) lost = pair;
     if (lost.length === 0) return world.coverage.count("concurrent pairs");
   } while (!serial.every(({ isComplete }) => isComplete));
   world.coverage.count("concurrent pairs");
   // If the server rejected either action, nothing is reported: when both have the same effect, we cannot tell which one is missing.
-  if (!pair.some((act, side) => wasRejectedByServer(act, alone[side]!))) reportLostUpdate(execution, lost, serial);
+  if (!pair.some((act, side) => wasRejectedByServer(act, alone[side]!)))
+    reportLostUpdate(execution, lost, serial, lostField);
 }
 
 function isUpdateLost(outcomes: ViewsByExecutionOrder, pair: readonly ActionRecord[], side: number): boolean {
@@ -106,6 +113,7 @@ function reportLostUpdate(
   { world, devices, history }: ScheduleExecution,
   lost: readonly ActionRecord[],
   serial: readonly SequentialBaseline[],
+  lostField: string | undefined,
 ): void {
   const { view, index } = devices.replicas[0]!;
   const { losesNoUpdate = false } = devices.application.definition;
@@ -116,12 +124,16 @@ function reportLostUpdate(
     Array.isArray(losesNoUpdate) ? losesNoUpdate.includes(step.name) : losesNoUpdate,
   );
   if (forbidden) {
-    const expected = `${forbidden.device.id}'s ${forbidden.choices.describe()} takes effect, as it does sequentially: ${sequentialViews}`;
+    const kept = lostField
+      ? `the row keeps ${lostField} or disappears`
+      : `${forbidden.device.id}'s ${forbidden.choices.describe()} takes effect`;
+    const expected = `${kept}, as it does sequentially: ${sequentialViews}`;
     world.fail("CONCURRENT-LOSS", index, expected, showBeside(view, serial[0]!.views[0]));
+    Object.assign(world.failure!, { expectedViews: serial[0]!.views, about: lostField && "a row that lacks a field" });
     return;
   }
   const start = records.length > 2 ? `after ${describeActions(records.slice(0, -2), ", ")}, ` : "";
-  const example = `${start}${describeActions(records.slice(-2), " and ")} end as ${show(view)} when concurrent, but sequentially as ${sequentialViews}`;
+  const example = `${start}${describeActions(records.slice(-2), " and ")} end as ${show(view)} when concurrent, ${lostField ? `without ${lostField}, ` : ""}but sequentially as ${sequentialViews}`;
   for (const { step } of lost)
     world.coverage.noteLimit({ kind: "lost update", action: step.name, actions: records.length, example });
 }

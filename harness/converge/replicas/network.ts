@@ -4,21 +4,33 @@ import { show } from "../values.ts";
 import { canArrive } from "../world/messages.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { World } from "../world/world.ts";
+import type { Connection, Frame, HttpRequest, HttpResponse } from "./sandbox.ts";
 import type { MessageId } from "./steps.ts";
 
-/** A client's call to a server method through the `api` proxy. */
+/** A client's call to a server method through the `api` proxy, or its HTTP request. */
 export interface ApiRequest {
   /** The property path of the server method: `["notes", "push"]` for `api.notes.push()`. */
   path: readonly string[];
   /** Resolves or rejects the client's promise. Undefined once it is settled, or the client has restarted. */
   settle: ((isError: boolean, result: unknown) => void) | undefined;
+  /** The number of the message that carries the request. */
+  message?: number;
   hasArrived?: boolean;
+  isAborted?: boolean;
+  /** True if the server threw, or responded with an error status. */
+  wasRejected?: boolean;
+  http?: HttpRequest;
+  /** The file and line that made the request. Only a run that is described for the report has it. */
+  place?: string | undefined;
 }
 
 export interface MessagePayload {
-  kind: "state" | "message" | "request" | "answer" | "error";
+  kind: "state" | "message" | "request" | "answer" | "error" | "frame";
   body: unknown;
   request?: ApiRequest | undefined;
+  /** For a frame: its connection, and the file and line that sent it. */
+  connection?: Connection | undefined;
+  place?: string | undefined;
   /** The value that failure reports show in place of `body`, if `body` is binary. */
   shown?: unknown;
 }
@@ -29,17 +41,31 @@ interface MessageEnvelope extends MessagePayload {
   causes: readonly number[];
 }
 
-/** The error that a client's `api` call throws if its request or response is lost. */
-export class NetworkError extends Error {
-  override readonly name = "NetworkError";
-  readonly code = "ECONNRESET";
-}
-
 /** Formats a message body for display. JSON text is parsed first, because its escaped quotes are hard to read. */
 function formatBody(body: unknown): string {
   if (typeof body !== "string" || !/^\s*[[{]/.test(body)) return show(body);
   const parsed = tryParseJson(body);
   return parsed === undefined ? show(body) : `JSON ${show(parsed)}`;
+}
+
+function formatBytes(data: string | Uint8Array): string {
+  const text = Buffer.from(data).toString();
+  if (/[^\P{Cc}\s]|\uFFFD/u.test(text)) return `${data.length} bytes`;
+  return text && show(tryParseJson(text) ?? text);
+}
+
+/** Formats a request as `POST /sync`. Credentials in its query are hidden. */
+export function describeRequestLine({ method, url }: HttpRequest): string {
+  const { pathname, search } = new URL(url);
+  return `${method} ${pathname}${search.replaceAll(/(?<=(token|api_?key|secret|password|auth|signature)=)[^&]*/gi, "***")}`;
+}
+
+export const describeRequest = ({ http, path }: ApiRequest): string =>
+  http ? describeRequestLine(http) : `${path.join(".")}()`;
+
+function describeFrame(frame: Frame): string {
+  if (frame.type === "message") return formatBytes(frame.data);
+  return `WebSocket ${frame.type}${frame.type === "open" ? ` ${new URL(frame.request.url).pathname}` : ""}`;
 }
 
 const EMPTY_VECTOR_CLOCK: readonly number[] = [];
@@ -55,13 +81,22 @@ export class Network {
   }
 
   post(from: number, to: number, payload: MessagePayload, sentIn: number): number {
-    const { kind, body, request, shown } = payload;
+    const { kind, body, request, shown, connection, place } = payload;
     const { mail, causal } = this.world;
     // A broadcast posts the same payload once per receiver. Advance the sender's vector clock only for the first copy.
     if (causal && payload !== this.lastPayload) this.causesAt(from)[from] = mail.count;
     this.lastPayload = payload;
     const causes = causal ? this.causesAt(from).slice() : EMPTY_VECTOR_CLOCK;
-    return mail.post(from, 0, to, 0, 0, { kind, body, request, shown, sentIn, causes } satisfies MessageEnvelope);
+    return mail.post(from, 0, to, 0, 0, {
+      kind,
+      body,
+      request,
+      shown,
+      connection,
+      place,
+      sentIn,
+      causes,
+    } satisfies MessageEnvelope);
   }
 
   open(message: number): MessageEnvelope {
@@ -78,7 +113,10 @@ export class Network {
   canArrive(message: number): boolean {
     const { mail, causal } = this.world;
     if (!canArrive(this.world, message)) return false;
-    const { causes } = this.open(message);
+    const { causes, connection } = this.open(message);
+    const isEarlierFrame = (other: number) =>
+      other < message && mail.to[other] === mail.to[message] && this.open(other).connection === connection;
+    if (connection && this.listInFlight().some(isEarlierFrame)) return false;
     const isCause = (other: number) =>
       other < message &&
       mail.to[other] === mail.to[message] &&
@@ -131,9 +169,35 @@ export class Network {
     return this.listInFlight().find(isOnLink);
   }
 
+  /** Describes what happens to a message in a counterexample. @param fate how it arrives, or "lost" */
+  describeStep(message: number, from: string, to: string, fate: "" | " again" | " late" | "lost"): string {
+    const { kind, body, request, place = request?.place } = this.open(message);
+    const where = place ? ` (${place})` : "";
+    const isLost = fate === "lost";
+    if (kind === "frame")
+      return isLost
+        ? `a frame from ${from} to ${to} is lost, and its socket closes${where}`
+        : `${to} receives a frame from ${from}${where}`;
+    if (!request?.http) {
+      const text = isLost
+        ? `m${message} from ${from} to ${to} is lost`
+        : `${to} receives m${message} from ${from}${fate}`;
+      return kind === "request" ? text + where : text;
+    }
+    const line = describeRequestLine(request.http);
+    if (kind === "request")
+      return isLost ? `${from}: ${line} is lost${where}` : `${to} receives ${line} from ${from}${fate}${where}`;
+    const response = `${line} → ${(body as HttpResponse).status}`;
+    return isLost || !request.settle
+      ? `${to} never gets the response ${response}${where}`
+      : `${to} receives ${response}${where}`;
+  }
+
   /** Describes a message's content for a counterexample, such as `pull(17)`. */
-  describe(message: number): string {
+  describe(message: number): string | undefined {
     const { kind, body, request, shown } = this.open(message);
+    if (kind === "frame") return describeFrame(body as Frame);
+    if (request?.http) return formatBytes((body as HttpRequest | HttpResponse).body) || undefined;
     const method = request?.path.join(".");
     const { transfer } = this.world.adapter.application!;
     if (kind === "state")

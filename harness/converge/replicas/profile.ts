@@ -1,17 +1,20 @@
 // Runs an application once without faults or concurrent writes, to learn its behavior and to report mistakes in its `defineReplicas` definition early.
 import { createHook } from "node:async_hooks";
 import { relative } from "node:path";
+import { messageOf } from "../../core/errors.ts";
+import { Random } from "../../core/random-stream.ts";
 import { DECADES_MS, START_MS } from "../schedule/schedule.ts";
 import { same } from "../values.ts";
 import { locateError } from "../world/exception.ts";
 import { REGION_IDS } from "../world/region.ts";
 import type { PreparedAdapter } from "../world/replica.ts";
 import { World } from "../world/world.ts";
-import type { ObservedAppBehavior } from "./application.ts";
-import { definitionError } from "./definition.ts";
+import { canRestartReplicas, type ObservedAppBehavior } from "./application.ts";
+import { definitionError, suggestBrowser } from "./definition.ts";
 import { ScheduleExecution } from "./execution.ts";
 import { checkFinalState, syncUntilIdle, syncUntilViewsAgree } from "./full-sync.ts";
-import { runWithReplicas } from "./run-schedule.ts";
+import { OpeningPlanner } from "./opening.ts";
+import { performStep, runWithReplicas } from "./run-schedule.ts";
 import { makeWaitStep } from "./steps.ts";
 import { runningReplica } from "./time.ts";
 
@@ -56,10 +59,21 @@ export async function profileApplication(
       if (what && runningReplica()) real ??= { what, place: locateError(new Error()) };
     },
   }).enable();
-  const { devices } = await play(runEveryAction).finally(() => hook.disable());
+  const checked = await play(runEveryAction).finally(() => hook.disable());
+  const { devices } = checked;
   if (real || devices.waitedInRealTime) {
     const problem = `The application waits for ${real?.what ?? "work outside its thread"}, whose timing Holdfast cannot control. Use in-memory storage, and communicate through \`send\` or \`api\`.`;
     throw definitionError(devices.application.path, devices.waitedInRealTime ?? "create", problem, real?.place);
+  }
+  throwIfNothingSyncs(checked);
+  let persistsData = false;
+  const { environment, restarts } = devices.application.definition;
+  if (environment && restarts === undefined) {
+    // If the restart throws, the search must try restarts too, and report that.
+    persistsData = true;
+    await play(async (execution) => {
+      persistsData = await keepsDataInStorage(execution);
+    });
   }
   let hasExpiringData = false;
   // These runs only detect whether data expires. Their failures are ignored, because the search will find them again and report them with their steps.
@@ -69,8 +83,17 @@ export async function profileApplication(
       hasExpiringData = await viewChangesWithTime(execution, run);
     });
   }
+  let messagesPerSync = 0;
+  if (!devices.application.transfer) {
+    begin();
+    await runWithReplicas(new ScheduleExecution(world, undefined, "baseline"), async (execution) => {
+      messagesPerSync = await countMessagesPerSync(execution);
+    });
+  }
   return {
+    messagesPerSync,
     hasExpiringData,
+    persistsData,
     isAsync: devices.isAsync || devices.time.hadTimers || world.hasServer,
     readsClock: devices.time.hadClockReads,
     hasTimers: devices.time.hadTimers,
@@ -91,13 +114,57 @@ async function runEveryAction(execution: ScheduleExecution): Promise<void> {
     other.process.hasRun = true;
     await execution.settle();
     if (execution.world.mail.pastCount === pastCount && !same(other.view, before) && same(other.view, writer.view)) {
-      const problem = `${name}() at one replica changed the view of another without a message, so the replicas share storage. Give each replica separate storage in create(), or name the database with \`storageName\`.`;
+      const problem = `${name}() at one replica changed the view of another without a message, so the replicas share storage. Add \`environment: "browser"\` or "node", give each replica separate storage in create(), or name the database with \`storageName\`.`;
       throw definitionError(path, "create", problem);
     }
   }
-  if (definition.save) await execution.perform({ event: "restart", region });
+  if (canRestartReplicas(devices.application)) await execution.perform({ event: "restart", region });
   if (definition.saveServer) await execution.perform({ event: "restart", region: REGION_IDS[0]! });
   await checkFinalState(execution);
+}
+
+async function countMessagesPerSync(execution: ScheduleExecution): Promise<number> {
+  const steps = new OpeningPlanner(execution, new Random().seed(0, 0)).measureSync();
+  for (;;) {
+    const { done, value } = steps.next();
+    if (done) return value;
+    await performStep(execution, value);
+  }
+}
+
+/** A debounced save is expected within this time. */
+const SAVE_WAIT_MS = 10_000;
+
+/** False also if a restart undoes all actions, as when storage holds only a cursor, and an in-memory mock holds the data. */
+async function keepsDataInStorage(execution: ScheduleExecution): Promise<boolean> {
+  const { all, application } = execution.devices;
+  const { disk } = all[1]!.process.sandbox!;
+  const firstView = all[1]!.view;
+  await syncUntilIdle(execution);
+  const [writesBefore, syncedView] = [disk.writes, all[1]!.view];
+  for (const [at, name] of application.actions.entries())
+    await execution.perform({ event: "action", id: at + 1, region: REGION_IDS[1]!, name, seed: 2 * at, picks: [] });
+  await execution.perform(makeWaitStep(application.actions.length + 1, SAVE_WAIT_MS));
+  if (!disk.hasDatabase && disk.writes === writesBefore) return false;
+  const showsActions = (): boolean => [firstView, syncedView].every((view) => !same(view, all[1]!.view));
+  if (!showsActions()) return true;
+  await execution.perform({ event: "restart", region: REGION_IDS[1]! });
+  await execution.perform(makeWaitStep(application.actions.length + 2, SAVE_WAIT_MS));
+  return showsActions();
+}
+
+/** Devices that never get through to their server, even without faults, are not set up correctly. Their divergence says nothing about the sync code. */
+function throwIfNothingSyncs({ world, devices: { web, application, caughtError, network } }: ScheduleExecution): void {
+  const usesApi = Array.from({ length: world.mail.count }, (_, message) => network.open(message)).some(
+    ({ request, connection }) => !request?.http && !connection,
+  );
+  if (!application.definition.environment || web.hasAcceptedUpload || usesApi) return;
+  if (world.failure ? world.failure.oracle !== "DIVERGED" : !web.lastErrorResponse || world.hasChanged) return;
+  const response = web.lastErrorResponse ? ` The last error response was ${web.lastErrorResponse}.` : "";
+  const place = locateError(caughtError);
+  const logged = caughtError ? ` The last exception was: ${messageOf(caughtError)}${place ? ` (${place})` : ""}.` : "";
+  const problem = `The server accepted no upload, even without faults.${response}${logged} Check the server's routes, and that each device signs in and syncs. --index 0 prints the devices' logs.`;
+  throw definitionError(application.path, "server", problem);
 }
 
 const YEAR_MS = 366 * 86_400_000;
@@ -138,11 +205,19 @@ function throwIfDefinitionError({ world: { failure }, devices }: ScheduleExecuti
   const isInFile = failure.place?.startsWith(`${relative(process.cwd(), path)}:`) ?? true;
   const isCodingError = error instanceof TypeError || error instanceof ReferenceError;
   const lacksPrivate = isCodingError && /private (member|method)/.test(error.message);
-  if (!((isCodingError && isInFile) || lacksPrivate || (!hasBegun && failure.oracle === "CRASH"))) return;
+  if (
+    !((isCodingError && isInFile) || suggestBrowser(error) || lacksPrivate || (!hasBegun && failure.oracle === "CRASH"))
+  )
+    return;
   const hint = lacksPrivate
     ? " Private class fields are lost when a value is copied, so send and save only plain data."
     : !hasBegun && error === undefined && definition.receive
       ? " A replica receives messages only after create() has returned, so create() must not wait for the first sync."
       : "";
-  throw definitionError(path, call?.name ?? "create", `${failure.actual.replace(/\.$/, "")}.${hint}`, failure.place);
+  throw definitionError(
+    path,
+    call?.name ?? "create",
+    `${failure.actual.replace(/\.$/, "")}${suggestBrowser(error)}.${hint}`,
+    failure.place,
+  );
 }

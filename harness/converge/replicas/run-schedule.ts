@@ -56,6 +56,7 @@ export function runAppSchedule(
       try {
         did = step !== undefined && (await performStep(execution, step));
       } finally {
+        execution.performedSteps += Number(did);
         if (did) hooks.recorded?.push(execution.step!);
       }
       if (!did) world.coverage.skipped++;
@@ -68,7 +69,7 @@ export function runAppSchedule(
   });
 }
 
-function performStep(execution: ScheduleExecution, step: RecordedStep): boolean | Promise<boolean> {
+export function performStep(execution: ScheduleExecution, step: RecordedStep): boolean | Promise<boolean> {
   if (step.event === "rest") return performFullSync(execution, step);
   return step.event === "absence" ? performAbsence(execution, step) : execution.perform(step);
 }

@@ -1,5 +1,6 @@
 // The sequential baseline repeats a schedule's actions one at a time, with correct clocks, no faults, and a full sync after each action.
 import { Random } from "../../core/random-stream.ts";
+import { baselineGeneratorOf, hasOpening } from "../generator.ts";
 import { World } from "../world/world.ts";
 import { passTime } from "./absence.ts";
 import { ABORT_SCHEDULE_ERROR } from "./devices.ts";
@@ -69,6 +70,7 @@ export class SequentialBaseline {
     baseline.begin({ pool: baseline.poolNumber(0), finishBits: world.finishBits, randomSeed, startMs }, 0, false);
     const execution = new ScheduleExecution(baseline, undefined, "baseline");
     const { time } = execution.devices;
+    execution.hadPunctualDay = this.execution.hadPunctualDay;
     time.stopsWallClocks = variation.minimisesElapsedTime;
     let run: BaselineRun | undefined;
     await runWithReplicas(execution, async () => {
@@ -110,8 +112,10 @@ export class SequentialBaseline {
 
 function getBaselineWorld(world: World): World {
   const { adapter, regions, heartbeat } = world;
+  const generator = baselineGeneratorOf(world.options.generator);
   const baseline =
-    baselineSimulationCache.get(world) ?? new World(adapter, { regions: regions.length, maxEvents: 1, heartbeat });
+    baselineSimulationCache.get(world) ??
+    new World(adapter, { regions: regions.length, maxEvents: 1, heartbeat, generator });
   baselineSimulationCache.set(world, baseline);
   return baseline;
 }
@@ -127,7 +131,13 @@ async function runSequentially(
   const assertIdle = (isIdle: boolean) => {
     if (!isIdle) throw ABORT_SCHEDULE_ERROR;
   };
-  if (devices.application.profile?.initialData) assertIdle(await syncUntilIdle(execution));
+  // An application may allow no action before its first sync.
+  const { profile, transfer } = devices.application;
+  const hadSynced =
+    (records[0]?.hadReceived || records[0]?.beganFullySynced) &&
+    !transfer &&
+    hasOpening(execution.world.options.generator);
+  if (profile?.initialData || hadSynced) assertIdle(await syncUntilIdle(execution));
   execution.moveClocks(SHORT_ACTION_GAP_MS);
   for (const [turn, { step, choices, device }] of records.entries()) {
     const viewBefore = readView();

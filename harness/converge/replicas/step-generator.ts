@@ -8,16 +8,18 @@ import {
   HEAD,
   HEADER,
   KIND,
+  readOpeningNumber,
   SAME_OPERATION,
   STRIDE,
 } from "../schedule/schedule.ts";
 import { EVENTS } from "../world/events.ts";
 import { type RecordedStep, recordStep } from "../world/recorded-steps.ts";
 import { REGION_IDS } from "../world/region.ts";
-import type { Application } from "./application.ts";
+import { type Application, canRestartReplicas } from "./application.ts";
 import type { DeviceCluster } from "./devices.ts";
 import type { ScheduleExecution } from "./execution.ts";
 import type { ActionHistory } from "./history.ts";
+import { OpeningPlanner } from "./opening.ts";
 import { CLOCK_LAG_CHOICES_MS, planAbsence, planLaggingOverwrite } from "./planned-steps.ts";
 import { MessageRaceGenerator } from "./race.ts";
 import {
@@ -30,7 +32,7 @@ import {
   WAIT_DURATIONS_MS,
 } from "./steps.ts";
 
-export const listEventKinds = ({ definition }: Application): ReadonlySet<EventKind> =>
+export const listEventKinds = (application: Application): ReadonlySet<EventKind> =>
   new Set<EventKind>([
     "operation",
     "clock",
@@ -40,8 +42,8 @@ export const listEventKinds = ({ definition }: Application): ReadonlySet<EventKi
     "lose",
     "cut",
     "heal",
-    ...(definition.save || definition.saveServer ? (["restart"] as const) : []),
-    ...(definition.restoreServer ? (["backup", "restore"] as const) : []),
+    ...(canRestartReplicas(application) || application.definition.saveServer ? (["restart"] as const) : []),
+    ...(application.definition.restoreServer ? (["backup", "restore"] as const) : []),
   ]);
 
 /** Test cases with more steps than this mostly repeat one action, so that the data grows to hundreds of rows. */
@@ -104,8 +106,11 @@ export class StepGenerator {
   private readonly race: MessageRaceGenerator | undefined;
   /** The first steps of the test case, if they are not random (see planned-steps.ts). */
   private plannedSteps: readonly RecordedStep[] = [];
+  /** All steps of the test case, if it belongs to the opening. */
+  private readonly opening: Iterator<RecordedStep, void> | undefined;
 
-  constructor({ devices, history, hasSequentialBaseline }: ScheduleExecution, schedule: Int32Array) {
+  constructor(execution: ScheduleExecution, schedule: Int32Array) {
+    const { devices, history, hasSequentialBaseline } = execution;
     const events = eventCount(schedule);
     const { actions, profile } = devices.application;
     const random = new Random().seed(schedule[HEAD.random]!, schedule[HEAD.finish]!);
@@ -126,6 +131,11 @@ export class StepGenerator {
       hasPendingTimers(devices.world.options.generator) &&
       !isLong &&
       schedule[HEAD.random]! % LEAVE_TIMERS_PENDING_ONE_IN === 0;
+    const openingNumber = readOpeningNumber(schedule);
+    if (openingNumber !== undefined) {
+      this.opening = new OpeningPlanner(execution, random).plan(openingNumber);
+      return;
+    }
     if (hasAbsences(devices.world.options.generator) && !isLong) this.planFirstSteps();
     if (this.plannedSteps.length > 0) return;
     // Choose the kind of test case with a separate random generator. Drawing from the main one would change the test cases that users' older seeds produce.
@@ -156,6 +166,7 @@ export class StepGenerator {
 
   /** Generates the step at index `event` of the test case. Returns undefined if that step is skipped. */
   choose(event: number): RecordedStep | undefined {
+    if (this.opening) return this.opening.next().value ?? undefined;
     if (event < this.plannedSteps.length) return this.plannedSteps[event];
     const step = this.chooseStep(event);
     const { application, time } = this.devices;
@@ -186,8 +197,9 @@ export class StepGenerator {
       return this.chooseAction(id, this.hasOneWriter && this.last ? this.last.region : region, b === SAME_OPERATION);
     if (kind === "backup" || kind === "restore") return { event: kind, region: REGION_IDS[0]! };
     if (kind === "restart") {
-      const { save, saveServer } = this.devices.application.definition;
-      return { event: kind, region: saveServer && (!save || b % 2 === 0) ? REGION_IDS[0]! : region };
+      const { application } = this.devices;
+      const isServer = application.definition.saveServer && (!canRestartReplicas(application) || b % 2 === 0);
+      return { event: kind, region: isServer ? REGION_IDS[0]! : region };
     }
     if (kind === "send") {
       const peer = world.hasServer ? 0 : (index + 1 + (b % (replicas.length - 1))) % replicas.length;

@@ -63,8 +63,8 @@ export const appStepSchemas = [
   z.strictObject({ event: z.literal("rest"), id, region }),
   // Lets time pass on all replicas. `region` (a replica id) is unused here, but code that reads stored steps requires either that or a message.
   z.strictObject({ event: z.literal("wait"), id, region, ms: wholeNumber, maxTimers }),
-  // One replica is offline for a long time, while the others sync.
-  z.strictObject({ event: z.literal("absence"), id, region, ms: wholeNumber }),
+  // One replica is offline for a long time, while the others sync. With `hasPunctualDay`, their timers fire on time during its last day.
+  z.strictObject({ event: z.literal("absence"), id, region, ms: wholeNumber, hasPunctualDay: z.boolean().optional() }),
 ] as const;
 
 export type AppStep = z.infer<(typeof appStepSchemas)[number]>;
@@ -93,7 +93,10 @@ export const makeFullSyncStep = (stepId: number): AppStep => ({ event: "rest", i
 /** Lists simpler variants of a step for the shrinker to try, simplest first. */
 export function simplifyAppStep(step: AppStep, actions: readonly string[]): AppStep[] {
   if (step.event === "rest") return [];
-  if (step.event === "absence") return listShorterAbsences(step.ms).map((ms) => ({ ...step, ms }));
+  if (step.event === "absence") {
+    const { hasPunctualDay, ...quick } = step;
+    return [...(hasPunctualDay ? [quick] : []), ...listShorterAbsences(step.ms).map((ms) => ({ ...step, ms }))];
+  }
   const { maxTimers: limit, ...firingAllTimers } = step;
   return [...(limit === undefined ? [] : [firingAllTimers]), ...listSimplerStepVariants(step, actions)];
 }

@@ -3,11 +3,23 @@ import { Random } from "../../core/random-stream.ts";
 import { type Simulation, setSimulation } from "../../simulation/time/current-simulation.ts";
 import { timersById } from "../../simulation/time/timers.ts";
 import { ORCHESTRATOR, type VirtualEvent, VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
+import type { Sandbox } from "./sandbox.ts";
 
 let currentReplica: ReplicaProcess | undefined;
 
 /** Returns the replica whose code is running, or undefined while Holdfast's own code runs. */
 export const runningReplica = (): ReplicaProcess | undefined => currentReplica;
+
+/** Runs synchronous work of Holdfast, such as translating a module, with the real clock and globals. */
+export function outsideReplicas<Value>(work: () => Value): Value {
+  const replica = currentReplica;
+  currentReplica = undefined;
+  try {
+    return work();
+  } finally {
+    currentReplica = replica;
+  }
+}
 
 class TestDriverProcess extends VirtualProcess {
   override enter(): void {
@@ -26,8 +38,8 @@ export class ReplicaVirtualTime extends VirtualTime {
   stopsWallClocks = false;
   private readonly orchestrator = new TestDriverProcess(ORCHESTRATOR, this);
   private timers: VirtualEvent[] = [];
-  /** The process of a replica that is offline. */
-  suspended: VirtualProcess | undefined;
+  /** The processes of the replicas that are offline. */
+  readonly suspended = new Set<VirtualProcess>();
 
   override at(atNs: number, run: () => void, process?: VirtualProcess): VirtualEvent {
     const event = super.at(atNs, run, process);
@@ -42,7 +54,7 @@ export class ReplicaVirtualTime extends VirtualTime {
   listTimers(): readonly VirtualEvent[] {
     if (this.timers.length > 0)
       this.timers = this.timers.filter(({ run, process }) => run && process.state !== "ended");
-    return this.suspended ? this.timers.filter(({ process }) => process !== this.suspended) : this.timers;
+    return this.suspended.size > 0 ? this.timers.filter(({ process }) => !this.suspended.has(process)) : this.timers;
   }
 
   nextTimerNs(): number {
@@ -65,12 +77,12 @@ export class ReplicaVirtualTime extends VirtualTime {
 
   /** Runs no code of `process` until `work` has ended. */
   async whileSuspended(process: VirtualProcess, work: () => Promise<void>): Promise<void> {
-    this.suspended = process;
+    this.suspended.add(process);
     process.stop();
     try {
       await work();
     } finally {
-      this.suspended = undefined;
+      this.suspended.delete(process);
       process.resume();
     }
   }
@@ -98,6 +110,8 @@ export class ReplicaProcess extends VirtualProcess implements Simulation {
   declare readonly time: ReplicaVirtualTime;
   /** True if the replica's code has run since its view was last read. */
   hasRun = false;
+  /** Undefined if the replicas share their modules and globals. */
+  sandbox: Sandbox | undefined;
   private readonly clock: { ms: number };
   private readonly seed: number;
   private readonly numbers = new Random();

@@ -14,7 +14,7 @@ export const HEAD = {
   pool: 0,
   /** Encodings and orders of the final exchange. */
   finish: 1,
-  /** If this number is divisible by `DEEP_EVERY`, the schedule runs the slow checks. */
+  /** If this number is divisible by `DEEP_EVERY`, the schedule runs the slow checks. See also `readOpeningNumber`. */
   deep: 2,
   /** Seed of `context.random`. */
   random: 3,
@@ -48,6 +48,10 @@ export const KIND = Object.fromEntries(EVENT_KINDS.map((kind, number) => [kind, 
 >;
 
 export const eventCount = (schedule: Int32Array): number => (schedule.length - HEADER) / STRIDE;
+
+/** The position of an application's schedule in the opening, or undefined for a random one. Applications have no slow checks, so that field holds it. */
+export const readOpeningNumber = (schedule: Int32Array): number | undefined =>
+  schedule[HEAD.deep]! < 0 ? ~schedule[HEAD.deep]! : undefined;
 
 /** The relative frequency of each kind of event. Half of the schedules use these weights unchanged. */
 const EVENT_WEIGHTS: Readonly<Record<EventKind, number>> = {
@@ -103,6 +107,8 @@ export interface GeneratorOptions {
   regions: readonly number[];
   /** The first region is a server. */
   hasServer?: boolean;
+  /** How many schedules an application's opening has (see replicas/opening.ts). */
+  openingSchedules?: number;
   /** The server writes late. */
   writesLate?: boolean;
   /**
@@ -117,6 +123,8 @@ export interface GeneratorOptions {
 const TABLES = 32;
 const FACTORS: readonly number[] = [0, 0, 0.3, 1, 1, 3];
 const EARLY_SCHEDULES = 2_000;
+/** During the opening, one schedule in this many is random, so that even a very short search has some. */
+const RANDOM_IN_OPENING_EVERY = 4;
 const FIRST_WIDE_VERSION = 4;
 /** One of this many schedules is wide. */
 const WIDE_EVERY = 12;
@@ -149,6 +157,11 @@ export class Generator {
   /** The schedule with this index. The next call overwrites the array, so copy it to keep it. */
   generate(index: number): Int32Array {
     const schedule = this.generateNarrow(index);
+    const openingNumber = index - Math.floor(index / RANDOM_IN_OPENING_EVERY);
+    if (openingNumber < (this.options.openingSchedules ?? 0) && (index + 1) % RANDOM_IN_OPENING_EVERY !== 0) {
+      schedule[HEAD.deep] = ~openingNumber;
+      schedule[HEAD.regions] = this.options.regions[0]!;
+    }
     // This draws last, so that the other schedules are those of generator 3.
     return (this.options.version ?? FIRST_WIDE_VERSION) < FIRST_WIDE_VERSION
       ? schedule

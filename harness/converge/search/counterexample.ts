@@ -3,6 +3,7 @@ import type { ConvergeFailure, ConvergeStep } from "../../results/converge-schem
 import { LAW_ORACLES } from "../oracles/end-oracles.ts";
 import { listDefinedSyncOptions } from "../replicas/application.ts";
 import { StepLog } from "../replicas/step-log.ts";
+import { listDifferences } from "../replicas/view-differences.ts";
 import { cellNames } from "../schedule/pool.ts";
 import {
   EVENT_KINDS,
@@ -128,8 +129,11 @@ function* describe(runner: Runner, run: Run, described: Described): Task<Counter
       needs: [...runner.scene.used].sort(),
       lacks: failure?.lacks,
       syncsBy: listDefinedSyncOptions(runner.scene.devices.application),
+      ...(failure?.expectedViews && {
+        differences: listDifferences(failure.expectedViews, runner.scene.devices.all[failure.region]!.view),
+      }),
     }),
-    eventsBefore: Math.min(described.events, (failure?.event ?? described.events) + 1),
+    eventsBefore: failure?.performedSteps ?? Math.min(described.events, (failure?.event ?? described.events) + 1),
     eventsAfter: described.events,
     steps,
     failedAt,

@@ -6,6 +6,7 @@ import { addFailures, countFailures, crashOf, type FoundFailure, MAX_BROKEN } fr
 import { Coverage } from "../world/coverage.ts";
 import { absoluteNowMs, BrokenThread, OUT_OF_MEMORY } from "../world/heartbeat.ts";
 import { type ReportedFailure, reportFailures, shrinkTimeMs } from "./failures.ts";
+import { runModuleControl } from "./module-control.ts";
 import { withOpenPool } from "./open-pool.ts";
 import type { PooledThread, StartThread, ThreadPool } from "./replica-thread.ts";
 import type { AdapterFacts, Chunk, ChunkReport } from "./replica-worker.ts";
@@ -44,6 +45,8 @@ export interface CampaignReport {
   wasStarved: boolean;
   /** The failures to report, shrunk and described, in the order of `bestFirst`. */
   failures: readonly ReportedFailure[];
+  /** The outcome of a control in which replicas share no modules, if it differs from the search's. */
+  withSeparateModules?: "passed" | "failed" | undefined;
 }
 
 /** The time that a chunk should take. It is long compared with the wait for the next chunk: 1 to 2 ms if all cores are busy. */
@@ -98,7 +101,7 @@ export class Campaign {
     const wasStarved = await this.workLongEnough(pool.threads);
     const elapsedMs = performance.now() - this.startedMs;
     const broken = this.brokenSchedules.toSorted((a, b) => a.index - b.index);
-    return {
+    const report: CampaignReport = {
       facts,
       coverage: this.coverage,
       counts: addCountsByName([this.found.counts, countFailures(broken).counts]),
@@ -114,6 +117,9 @@ export class Campaign {
         onReported: () => this.noteProgress("shrink"),
       }),
     };
+    if (!facts.actions || signal?.aborted || broken.length > 0) return report;
+    const search = { schedules: this.coverage.schedules, elapsedMs, failed: this.found.best.map(({ index }) => index) };
+    return { ...report, withSeparateModules: await runModuleControl(pool.threads[0]!, this.ref, this.plan, search) };
   }
 
   /** Works until a limit is reached. Returns true if the machine was too busy for a verdict. */

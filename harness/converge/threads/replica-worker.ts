@@ -3,13 +3,15 @@ import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
 import { unhinderedNowMs } from "../../core/process-state.ts";
 import { writeWhole, writing } from "../../core/storage-error.ts";
-import { loadAdapter } from "../adapter/load-adapter.ts";
+import { loadAdapter, loadWithSeparateModules } from "../adapter/load-adapter.ts";
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
 import { NOTHING_PROBED, narrowAdapter, type Probed, probeAdapter, probeWarnings } from "../adapter/probe-adapter.ts";
 import { type Integers, recordIntegers } from "../format-1.ts";
+import { hasOpening } from "../generator.ts";
 import type { CrdtRef, DecidedPlan } from "../plan.ts";
 import { offeredProperties } from "../properties.ts";
 import { summarizeAppForReport } from "../replicas/facts.ts";
+import { countOpeningSchedules } from "../replicas/opening.ts";
 import { profileApplication } from "../replicas/profile.ts";
 import { listEventKinds } from "../replicas/step-generator.ts";
 import { countDeclaredKeys, POOLS } from "../schedule/pool.ts";
@@ -93,7 +95,7 @@ export class ReplicaWorker {
    */
   async open(ref: CrdtRef, plan: DecidedPlan, probed = NOTHING_PROBED): Promise<AdapterFacts> {
     this.close();
-    const loaded = await loadAdapter(ref, this.ownsThread);
+    const loaded = await loadAdapter(ref, this.ownsThread, plan.index !== undefined);
     if (loaded.application) {
       if (plan.mode !== "fuzz")
         throw impossible(
@@ -105,6 +107,19 @@ export class ReplicaWorker {
     this.plan = plan;
     if (plan.journal !== undefined) this.journal = new Journal(plan.journal);
     return this.narrow(probed);
+  }
+
+  /** From now on, each replica has its own copy of the application's modules. Returns false if that does not apply. */
+  async separateModules(ref: CrdtRef): Promise<boolean> {
+    const { profile, environment } = this.adapter!.application ?? {};
+    // Devices replace parts of `node:fs`, which the caller's thread has not asked for.
+    if (!profile || environment || !this.ownsThread) return false;
+    const loaded = await loadWithSeparateModules(ref);
+    // With the same profile, each number gives the same schedule.
+    loaded.application!.profile = profile;
+    this.close();
+    this.adapter = loaded as PreparedAdapter;
+    return true;
   }
 
   probe(): Promise<Probed> {
@@ -328,6 +343,7 @@ export class ChunkRunner {
       pools: POOLS,
       declaredKeys: countDeclaredKeys(adapter),
       kinds,
+      openingSchedules: adapter.application && hasOpening(generator) ? countOpeningSchedules(adapter.application) : 0,
       regions: regions === undefined ? VARIED_REGIONS : [regions],
       hasServer: this.runner.world.hasServer,
       writesLate: this.runner.world.writesLate,
@@ -371,7 +387,7 @@ export class ChunkRunner {
           about,
           index,
           ...(lacks && { lacks }),
-          eventsBefore: Math.min(event + 1, eventCount(schedule)),
+          eventsBefore: failure.performedSteps ?? Math.min(event + 1, eventCount(schedule)),
         });
         if (stopAt?.includes(failure.oracle)) {
           ran++;

@@ -60,6 +60,7 @@ export type Unit =
   | "clock corrections"
   | "final syncs"
   | "clean restarts"
+  | "reloads"
   | "exceptions under clock skew"
   | "exceptions taken for a drift guard";
 

@@ -2,6 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { Random } from "../../core/random-stream.ts";
 import { StorageError } from "../../core/storage-error.ts";
+import { hasOpening } from "../generator.ts";
 import { reloadRegion } from "../oracles/end-oracles.ts";
 import { ReplicaCopies } from "../oracles/replica-copies.ts";
 import type { ScheduleExecution } from "../replicas/execution.ts";
@@ -121,6 +122,7 @@ export class Runner {
     const scene = await runAppSchedule(world, source, hooks, endMs);
     this.scene = scene;
     if (scene.hasSequentialBaseline && scene.isIdle && !world.failure) await compareWithSequentialRun(scene);
+    if (world.failure && hasOpening(world.options.generator)) world.failure.performedSteps = scene.performedSteps;
     if (world.failure) world.failure.lacks = listUnusedActionsAndFaults(scene);
     else if (scene.wasCutShort) return undefined;
     coverage.schedules++;

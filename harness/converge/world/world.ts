@@ -456,6 +456,10 @@ export interface Failure {
   place?: string | undefined;
   /** For an application: the actions and faults that the schedule has not had. */
   lacks?: string[];
+  /** For an application: how many steps ran. A planned schedule uses only a few of its events. */
+  performedSteps?: number;
+  /** For an application: samples of the expected view, if the failure is that `region` shows another. */
+  expectedViews?: readonly unknown[];
 }
 
 /** The arguments and the outcome of the running event. All events reuse this object. Each kind reads only its own properties. */

@@ -41,7 +41,7 @@ export interface EscapeOptions {
 
 let usualAdvice = "Run it on real processes: without --virtual";
 
-const DNS_QUERIES = /^(lookup|resolve|reverse)/;
+export const DNS_QUERIES = /^(lookup|resolve|reverse)/;
 
 /**
  * The functions that cannot be simulated, by their module. New primes come from a source of randomness that cannot be

@@ -35,7 +35,15 @@ export interface LoaderHost {
   willLoad?(file: string): void;
   /** Stands for the process that runs now, where a thread has several. */
   findProcess?(): object | undefined;
+  /** Leads an import to another file, or gives its exports. Undefined: it resolves as usual. */
+  redirect?(name: string, from: string, way: "import" | "require"): Found | undefined;
+  findRewrite?(file: string): Rewrite | undefined;
 }
+
+type Found = { file: string } | { exports: unknown };
+
+/** Changes a file's translated code. The result is compiled once for each such function and file. */
+export type Rewrite = (code: string, isAsync: boolean) => string;
 
 interface LoadedModule {
   id: string;
@@ -61,6 +69,7 @@ const PARAMETERS = "exports require module __filename __dirname jitiImport jitiE
 const nodeRequire = createRequire(import.meta.url);
 type Compiled = { evaluate: Evaluate; isEsm: boolean };
 const compiled = { forImport: new Map<string, Compiled>(), forRequire: new Map<string, Compiled>() };
+const rewritten = new WeakMap<Rewrite, Map<string, Compiled>>();
 const searchPaths = new Map<string, string[] | null>();
 const namespaces = new WeakMap<object, object>();
 let jiti: Jiti;
@@ -72,22 +81,28 @@ export async function prepareLoader(): Promise<void> {
   areLed = true;
 }
 
-/** @param isAsync true: the module may use `await` at its top level */
-function compile(file: string, isAsync: boolean): Compiled {
+function compileModule(file: string, code: string, isAsync: boolean): Evaluate {
+  // In the inner function, a module may declare `require` or `__dirname` itself.
+  const head = `const $mport = jitiImport; return (${isAsync ? "async " : ""}function () {`;
+  // The source map of a minified file needs its columns. So `$mport` is as long as `import`.
+  const position = { filename: file, columnOffset: -head.length };
+  return compileFunction(`${head}${code}\n}).call(this)`, PARAMETERS.split(" "), position) as Evaluate;
+}
+
+/** Turns a file into CommonJS, and compiles it. @param mayAwait true: the module may use `await` at its top level */
+export function translate(file: string, mayAwait: boolean): Compiled & { code: string; isAsync: boolean } {
   const source = readFileSync(file, "utf8").replace(/^\uFEFF?(#!.*)?/, "");
-  const wrap = (code: string, prefix: string) => {
-    // In the inner function, a module may declare `require` or `__dirname` itself.
-    const head = `const $mport = jitiImport; return (${prefix}function () {`;
-    // The source map of a minified file needs its columns. So `$mport` is as long as `import`.
-    const position = { filename: file, columnOffset: -head.length };
-    return compileFunction(`${head}${code}\n}).call(this)`, PARAMETERS.split(" "), position) as Evaluate;
-  };
-  if (file.endsWith(".json"))
-    return { evaluate: wrap(`module.exports = JSON.parse(${JSON.stringify(source)})`, ""), isEsm: false };
+  const wrap = (code: string, isAsync = false, isEsm = false) => ({
+    code,
+    isAsync,
+    isEsm,
+    evaluate: compileModule(file, code, isAsync),
+  });
+  if (file.endsWith(".json")) return wrap(`module.exports = JSON.parse(${JSON.stringify(source)})`);
   const ts = TYPESCRIPT.test(file);
   if (!ts && !file.endsWith(".mjs")) {
     try {
-      return { evaluate: wrap(source.replace(DYNAMIC_IMPORT, "$$mport("), ""), isEsm: false };
+      return wrap(source.replace(DYNAMIC_IMPORT, "$$mport("));
     } catch {
       // It is an ES module, or the translation will say what is wrong with it.
     }
@@ -95,17 +110,23 @@ function compile(file: string, isAsync: boolean): Compiled {
   try {
     const code = jiti.transform({
       filename: file,
-      async: isAsync,
+      async: mayAwait,
       retainLines: true,
+      ...(/\.[jt]sx$/.test(file) && { jsx: { runtime: "automatic" } }),
       ...(ts ? asTypeScript(source, file) : withPlugins(source, [lateImportsPlugin])),
     });
     const problem = /^exports\.__JITI_ERROR__ = (.*)/s.exec(code)?.[1];
     if (problem) throw new Error(syntaxErrorOf(problem));
     const isEsm = code.includes('"__esModule"') || !/\b(module\.)?exports\b/.test(source);
-    return { evaluate: wrap(code.replace(/\bimport\.meta\b/g, "jitiMeta"), isAsync ? "async " : ""), isEsm };
+    return wrap(code.replace(/\bimport\.meta\b/g, "jitiMeta"), mayAwait, isEsm);
   } catch (error) {
     throw new UsageError(`${file} could not be loaded: ${messageOf(error)}`, { code: "BAD_SIMULATION" });
   }
+}
+
+function compile(file: string, mayAwait: boolean, rewrite?: Rewrite): Compiled {
+  const { code, isAsync, isEsm, evaluate } = translate(file, mayAwait);
+  return { isEsm, evaluate: rewrite ? compileModule(file, rewrite(code, isAsync), isAsync) : evaluate };
 }
 
 function asTypeScript(source: string, file: string): TransformOptions {
@@ -270,9 +291,9 @@ export class Loader {
   }
 
   require(name: string, from: string): unknown {
-    const known = this.withoutFile(name);
-    if (known !== undefined) return known;
-    const file = this.find(name, from, "require");
+    const found = this.find(name, from, "require");
+    if ("exports" in found) return found.exports;
+    const { file } = found;
     if (isBuiltin(file)) return this.withoutFile(file);
     if (this.isNodes(file)) return this.fromNode(file);
     const { exports, isEsm } = this.modules.get(file) ?? this.evaluate(file, false, [], this.modules.get(from));
@@ -283,9 +304,9 @@ export class Loader {
   /** @param chain the files that wait for this import */
   private async import(name: string, chain: readonly string[]): Promise<unknown> {
     const from = chain.at(-1)!;
-    const known = this.withoutFile(name);
-    if (known !== undefined) return namespaceOf(known, from);
-    const file = this.find(name, from, importsByRequire(from) ? "require" : "import");
+    const found = this.find(name, from, importsByRequire(from) ? "require" : "import");
+    if ("exports" in found) return namespaceOf(found.exports, from);
+    const { file } = found;
     if (isBuiltin(file)) return namespaceOf(this.withoutFile(file), from);
     if (this.isNodes(file)) {
       try {
@@ -299,11 +320,15 @@ export class Loader {
     return module.isEsm ? module.exports : namespaceOf(module.exports, from);
   }
 
-  private find(name: string, from: string, way: "import" | "require"): string {
+  private find(name: string, from: string, way: "import" | "require"): Found {
+    const redirected = this.host.redirect?.(name, from, way);
+    if (redirected) return redirected;
+    const exports = this.withoutFile(name);
+    if (exports !== undefined) return { exports };
     let file: string | undefined;
     try {
       file = resolveInProcess(name, from, way);
-      return file;
+      return { file };
     } finally {
       this.host.willLoad?.(file ?? resolvePath(dirname(from), name));
     }
@@ -347,9 +372,12 @@ export class Loader {
   }
 
   private evaluate(file: string, isAsync: boolean, chain: readonly string[], parent?: LoadedModule): LoadedModule {
-    const { evaluate, isEsm } = remembered(isAsync ? compiled.forImport : compiled.forRequire, file, () => {
+    const rewrite = this.host.findRewrite?.(file);
+    const unchanged = isAsync ? compiled.forImport : compiled.forRequire;
+    const cache = rewrite ? remembered(rewritten, rewrite, () => new Map<string, Compiled>()) : unchanged;
+    const { evaluate, isEsm } = remembered(cache, file, () => {
       if (SLOW_TO_LOAD.test(file) || TYPESCRIPT.test(file) || !IN_PACKAGE.test(file)) loadedFiles.add(file);
-      return this.host.outside(() => onDisk(() => compile(file, isAsync)));
+      return this.host.outside(() => onDisk(() => compile(file, isAsync, rewrite)));
     });
     const path = dirname(file);
     const importing = parent ?? this.modules.get(chain.at(-1)!);

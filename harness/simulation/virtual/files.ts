@@ -3,6 +3,7 @@ import { syncBuiltinESMExports } from "node:module";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { isOnDisk, offDisk, onDisk } from "../../core/disk.ts";
+import { tryOr } from "../../core/try-or.ts";
 import { takeStack } from "../../traffic/places/caller.ts";
 import { confinement } from "../node/confinement.ts";
 import { refuseCall, replace } from "../node/escapes.ts";
@@ -23,19 +24,28 @@ const LEAST_MEMORY_DESCRIPTOR = 2 ** 30;
 const ADVICE =
   "This call would use the real disk, and a simulation keeps its files in memory. Remove it from the simulation.";
 
-let overlay: Overlay | undefined;
-/** The paths that this schedule has changed. */
-const changed = new Set<string>();
+/** The files that one machine has written. */
+export interface FileSpace {
+  overlay: Overlay | undefined;
+  /** The paths that this schedule has changed. */
+  readonly changed: Set<string>;
+}
+
+let space: FileSpace = { overlay: undefined, changed: new Set() };
+
+/** Switches to another machine's files. */
+export function useFileSpace(next: FileSpace): void {
+  space = next;
+}
 
 /** Forgets the files of an earlier run. */
 export function resetFiles(): void {
-  overlay = undefined;
-  changed.clear();
+  useFileSpace({ overlay: undefined, changed: new Set() });
 }
 
 /** Modules are translated once for all schedules, so they must be those of the disk. */
 export function refuseChangedModule(file: string): void {
-  if (changed.has(file))
+  if (space.changed.has(file))
     refuseCall(
       `import or require of the changed file ${file}`,
       "Create the file before the simulation starts, or read it with fs.",
@@ -104,7 +114,8 @@ function refuseOtherWriters(): void {
   const builtin = (name: string) => {
     const { emitWarning } = process;
     process.emitWarning = () => {};
-    const module = process.getBuiltinModule(`node:${name}`);
+    // A worker thread cannot load `trace_events` at all.
+    const module = tryOr(() => process.getBuiltinModule(`node:${name}`), undefined);
     process.emitWarning = emitWarning;
     return module;
   };
@@ -137,8 +148,8 @@ function isRead(name: string, [, second]: unknown[]): boolean {
 }
 
 function inMemory(name: string, args: unknown[]): unknown {
-  overlay ??= new Overlay();
-  const { memory } = overlay;
+  space.overlay ??= new Overlay();
+  const { memory } = space.overlay;
   // `cp` calls a filter.
   return offDisk(() => Reflect.apply(Reflect.get(memory, `${name}Sync`), memory, args.map(withoutUnsetOptions)));
 }
@@ -171,8 +182,9 @@ export function callInOverlay(name: string, args: unknown[], real: (...args: unk
     return name === "close" ? real(...args) : refuseCall(`fs.${name} on the descriptor ${descriptor}`, ADVICE);
   }
   // An open file must show later changes, so it is in memory even if it is only read.
-  if (reads && name !== "open" && !overlay) return real(...args);
-  overlay ??= new Overlay();
+  if (reads && name !== "open" && !space.overlay) return real(...args);
+  space.overlay ??= new Overlay();
+  const { overlay, changed } = space;
   if (name === "glob" || !(`${name}Sync` in overlay.memory)) return refuseCall(`fs.${name}`, ADVICE);
   const path = toAbsolute(name === "symlink" ? second : first);
   if (path === undefined) return reads ? real(...args) : inMemory(name, args);

@@ -16,6 +16,7 @@ const SECONDS_EACH = 35;
 const WARM_UP_SECONDS = 5;
 
 const YJS_APPLICATION = "./test/fixtures/converge/apps/board.mjs";
+const YJS_DEVICES = "./test/fixtures/converge/devices/board.mjs";
 
 /** A built checkout to compare with. */
 const BASE = process.env.HOLDFAST_BENCH_BASE;
@@ -30,6 +31,20 @@ export const convergeYjs: Benchmark = {
   name: "converge: Yjs",
   method: "`harness converge` on a Yjs application of `defineReplicas`, on one thread, median of 3 runs",
   run: async () => [await measureEvents("a Yjs application", YJS_APPLICATION, 1_500, 0.9)],
+};
+
+export const convergeDevices: Benchmark = {
+  name: "converge: devices",
+  method: "The same schedules of a board on Yjs with and without `environment`, on one thread, median of 3 runs",
+  async run() {
+    const limits = ["--seed", "1", "--threads", "1", "--schedules", String(sized(1_500, 30))];
+    const measureMs = async (crdt: string) => (await harness("--crdt", crdt, ...limits)).crdts[0]!.elapsedMs;
+    const rounds: number[][] = [];
+    while (rounds.length < sized(3, 1)) rounds.push([await measureMs(YJS_DEVICES), await measureMs(YJS_APPLICATION)]);
+    const [devicesMs = 0, sharedMs = 0] = [0, 1].map((side) => median(rounds.map((round) => round[side]!)));
+    const [measured, peer] = [`${Math.round(devicesMs)} ms`, `shared modules ${Math.round(sharedMs)} ms`];
+    return [{ name: "a board on Yjs with devices", measured, peer, ratio: devicesMs / sharedMs, goal: { atMost: 2 } }];
+  },
 };
 
 async function measureEvents(name: string, crdt: string, schedules: number, atLeast: number): Promise<Figure> {
@@ -214,6 +229,10 @@ export const convergeMemory: Benchmark = {
       {
         name: "defineReplicas on Yjs, growth in 20,000 schedules",
         measured: await measureGrowth(20_000, sized(20_000, 100), board),
+      },
+      {
+        name: "devices with storage and fetch, growth in 5,000 schedules",
+        measured: await measureGrowth(5_000, sized(5_000, 20), resolve("examples/sync-push-pull/replicas.js")),
       },
     ];
   },

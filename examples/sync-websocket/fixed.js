@@ -1,0 +1,29 @@
+export const items = new Set();
+const outbox = new Set();
+let socket;
+
+export function add(item) {
+  items.add(item);
+  outbox.add(item);
+  flush();
+}
+
+function flush() {
+  if (socket.readyState !== WebSocket.OPEN || outbox.size === 0) return;
+  socket.send(JSON.stringify([...outbox]));
+}
+
+function connect() {
+  socket = new WebSocket("wss://list.example/items");
+  socket.onopen = flush;
+  socket.onclose = () => setTimeout(connect, 1000);
+  socket.onmessage = ({ data }) => {
+    for (const item of JSON.parse(data)) {
+      items.add(item);
+      // An item leaves the outbox only when the server has sent it back.
+      outbox.delete(item);
+    }
+  };
+}
+
+connect();

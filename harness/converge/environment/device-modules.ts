@@ -1,0 +1,122 @@
+// The modules of one device, from its start until it stops.
+import { createRequire, isBuiltin } from "node:module";
+import { defineReplicas } from "../../contracts/replicas.ts";
+import { builtFile } from "../../core/folders.ts";
+import { remembered } from "../../core/remembered.ts";
+import { Loader, type LoaderHost, type Rewrite } from "../../simulation/scene/loader.ts";
+import { resolveFile } from "../../simulation/scene/resolve.ts";
+import { packageNameOf } from "../../simulation/scene/workspace-sources.ts";
+import { refuseRun } from "../replicas/network-guard.ts";
+import { outsideReplicas } from "../replicas/time.ts";
+import type { Role } from "./definition-source.ts";
+import { asClassicScript, type Mocks, type Project } from "./project.ts";
+import type { SocketOwner } from "./web-socket.ts";
+import { createWsPackage } from "./ws-package.ts";
+
+const nodeRequire = createRequire(import.meta.url);
+
+/** The `holdfast` package. A definition rarely needs more than `defineReplicas`, and the rest is slow to load. */
+export const PROVIDED_MODULES = {
+  holdfast: new Proxy<Record<PropertyKey, unknown>>(
+    { defineReplicas, __esModule: true, [Symbol.toStringTag]: "Module" },
+    {
+      get: (own, name) =>
+        name in own || name === "then"
+          ? own[name]
+          : outsideReplicas(() => nodeRequire(builtFile("harness/api/library.js")))[name],
+    },
+  ),
+};
+
+export class DeviceModules implements LoaderHost {
+  readonly provided = PROVIDED_MODULES;
+  readonly outside = outsideReplicas;
+  readonly global: Record<PropertyKey, unknown>;
+  mocks: Mocks | undefined;
+  private readonly loader = new Loader(this);
+  private readonly project: Project;
+  private readonly role: Role;
+  private readonly device: SocketOwner;
+  private readonly replacements = new Map<string, unknown>();
+  private script: string | undefined;
+
+  constructor(project: Project, role: Role, device: SocketOwner) {
+    this.project = project;
+    this.role = role;
+    this.device = device;
+    this.global = device.scope.global;
+  }
+
+  loadDefinitionFile(): Promise<unknown> {
+    return this.loader.load(this.project.path);
+  }
+
+  runScript(path: string): void {
+    const { setupFile } = this.project;
+    this.script = resolveFile(path, setupFile, "require");
+    this.loader.require(this.script, setupFile);
+  }
+
+  isShared(file: string): boolean {
+    return file !== this.script && this.project.isShared(file);
+  }
+
+  /** No module outlives its device, so packages see the device's `globalThis` too. */
+  isLasting(): boolean {
+    return false;
+  }
+
+  findRewrite(file: string): Rewrite | undefined {
+    return file === this.script ? asClassicScript : this.project.findRewrite(file, this.role);
+  }
+
+  redirect(name: string, from: string, way: "import" | "require"): { file: string } | { exports: unknown } | undefined {
+    if (Object.hasOwn(this.provided, name)) return undefined;
+    const target = this.project.resolve(name, from, way, this.role, this.mocks);
+    if (target === "empty") return { exports: {} };
+    if ("mock" in target)
+      return {
+        exports: remembered(this.replacements, `mock ${target.mock}`, () => toModule(this.mocks![target.mock])),
+      };
+    if (target.file.endsWith(".node")) return { exports: refuseAddon(target.file) };
+    const key = isBuiltin(target.file) ? target.file.replace(/^(node:)?/, "node:") : target.file;
+    const exports = remembered(this.replacements, key, () => this.createReplacement(key, name));
+    return exports === undefined ? target : { exports };
+  }
+
+  private createReplacement(file: string, name: string): unknown {
+    const { device, global } = this;
+    if (name === "better-sqlite3" && this.isShared(file))
+      return device.disk.wrapSqlite(outsideReplicas(() => nodeRequire(file)));
+    switch (file) {
+      case "ws":
+        return createWsPackage(device);
+      case "node-fetch":
+      case "cross-fetch":
+        return Object.assign(fetch.bind(undefined), { default: fetch, fetch, Headers, Request, Response });
+      case "server-only":
+        return {};
+      case "node:process":
+        return global.process;
+      case "node:sqlite":
+        return { ...nodeRequire(file), DatabaseSync: device.disk.wrapSqlite(nodeRequire(file).DatabaseSync) };
+      default:
+        return undefined;
+    }
+  }
+}
+
+/** Exports whose functions end the run, because native code could use real files and sockets. Packages often import an addon that they never call. */
+function refuseAddon(file: string): object {
+  const name = packageNameOf(file.split(/node_modules[/\\]/).at(-1)!) || file;
+  function refuse(): never {
+    return refuseRun(
+      `${name} is a native module, which cannot be simulated. Replace it: mocks: { "${name}": "./stub.js" }`,
+    );
+  }
+  return new Proxy({}, { get: (_, key) => (key === "then" || key === "__esModule" ? undefined : refuse) });
+}
+
+/** An object with a `default` is an ES module. Anything else is `module.exports`, and so also the default export. */
+const toModule = (mock: unknown): unknown =>
+  "default" in Object(mock) ? { ...Object(mock), __esModule: true, [Symbol.toStringTag]: "Module" } : mock;

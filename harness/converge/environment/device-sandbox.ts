@@ -1,0 +1,177 @@
+// One device from its start until it stops: its globals, its modules, its sockets, and its copy of the definition.
+import { EventEmitter } from "node:events";
+import type http from "node:http";
+import { syncBuiltinESMExports } from "node:module";
+import net from "node:net";
+import type { ReplicasDefinition } from "../../contracts/replicas.ts";
+import { confinement } from "../../simulation/node/confinement.ts";
+import { useSynchronousFilePromises, useSynchronousTwins } from "../../simulation/node/escapes.ts";
+import { useSynchronousWebAssembly, useSynchronousZlibStreams } from "../../simulation/node/native-work.ts";
+import { callInOverlay, simulateFiles, useFileSpace } from "../../simulation/virtual/files.ts";
+import type { Connection, Frame, HttpRequest, HttpResponse, Sandbox, Uplink } from "../replicas/sandbox.ts";
+import { runningReplica } from "../replicas/time.ts";
+import { type Role, SETUP_GLOBAL, type SETUP_MEMBERS } from "./definition-source.ts";
+import { DeviceModules } from "./device-modules.ts";
+import { Disk } from "./disk.ts";
+import { createRequestClass, fetchFromServer } from "./fetch.ts";
+import { type GlobalScope, GlobalsTemplate } from "./global-scope.ts";
+import { BrowserEventTarget, createBroadcastChannel, PAGE_GLOBALS, unloadPage } from "./page.ts";
+import type { Project } from "./project.ts";
+import { WebServer } from "./web-server.ts";
+import { createWebSocketClass, SocketEnd } from "./web-socket.ts";
+import { createXmlHttpRequestClass } from "./xml-http-request.ts";
+
+export type Setup = Pick<ReplicasDefinition, (typeof SETUP_MEMBERS)[number]>;
+
+const { console: threadConsole, process: threadProcess } = globalThis;
+/** What a production build of Vite has in `import.meta.env`. */
+const VITE_ENV = { BASE_URL: "/", MODE: "production", PROD: true };
+
+export const runningSandbox = (): DeviceSandbox | undefined => runningReplica()?.sandbox as DeviceSandbox | undefined;
+
+export class DeviceSandbox implements Sandbox {
+  readonly project: Project;
+  readonly uplink: Uplink;
+  readonly disk: Disk;
+  readonly scope: GlobalScope;
+  readonly isBrowser: boolean;
+  readonly sockets = new Map<Connection, SocketEnd>();
+  readonly server = new WebServer();
+  isOnline = true;
+  /** The device's copy of the definition, once `load` has finished. */
+  definition!: ReplicasDefinition;
+  /** Checks the hoisted members before they are used. One device does this for all. */
+  checkSetup: ((setup: Setup) => void) | undefined;
+  private readonly role: Role;
+  private readonly modules: DeviceModules;
+  private windowEvents: EventTarget | undefined;
+
+  constructor(project: Project, role: Role, uplink: Uplink, previous?: DeviceSandbox) {
+    this.project = project;
+    this.role = role;
+    this.uplink = uplink;
+    previous?.disk.recoverAfterRestart();
+    this.disk = previous?.disk ?? new Disk();
+    this.isBrowser = project.hasBrowserGlobals(role);
+    this.scope = findTemplate(this.isBrowser).createScope(this);
+    this.modules = new DeviceModules(project, role, this);
+  }
+
+  get events(): EventTarget {
+    this.windowEvents ??= new BrowserEventTarget(this.scope.global);
+    return this.windowEvents;
+  }
+
+  /** Evaluates the definition's file, and returns the argument of `defineReplicas`. */
+  async load(): Promise<unknown> {
+    const exports = Object(await this.modules.loadDefinitionFile());
+    return (exports.default ?? exports).definedReplicas;
+  }
+
+  /** The definition's file calls this before its imports. */
+  setUp(setup: Setup): void {
+    this.checkSetup?.(setup);
+    const { mocks = {}, globals = {}, env, scripts = [] } = setup;
+    const { global } = this.scope;
+    this.modules.mocks = mocks;
+    if (env) Object.assign(process.env, env);
+    for (const [name, value] of Object.entries(globals)) {
+      const isExtension =
+        Object(value).constructor === Object && typeof global[name] === "object" && name in PAGE_GLOBALS;
+      if (isExtension) Object.defineProperties(global[name], Object.getOwnPropertyDescriptors(value));
+      else global[name] = value;
+    }
+    if (this.role === "client") for (const script of scripts) this.modules.runScript(script);
+  }
+
+  serve(request: HttpRequest): Promise<HttpResponse> {
+    return this.server.serve(request);
+  }
+
+  receiveFrame(connection: Connection, frame: Frame): void {
+    if (frame.type === "open") this.server.accept(new SocketEnd(this, connection), frame.request);
+    else this.sockets.get(connection)?.receiveFrame(frame);
+  }
+
+  setOnline(isOnline: boolean): void {
+    this.isOnline = isOnline;
+    if (this.isBrowser) this.events.dispatchEvent(new Event(isOnline ? "online" : "offline"));
+  }
+
+  unload(): void {
+    if (this.isBrowser) unloadPage(this);
+  }
+}
+
+/** A `process` with its own variables and listeners. */
+function createProcess({ project, isBrowser }: DeviceSandbox): object {
+  const own = {
+    ...new EventEmitter(),
+    env: { ...(isBrowser && VITE_ENV), ...project.env },
+    exit(code: unknown): never {
+      throw new Error(`process.exit(${code ?? ""}) was called`);
+    },
+  };
+  return Object.setPrototypeOf(own, threadProcess);
+}
+
+/** A `console` that reports logged exceptions, because sync code often catches and logs the error that shows a missing global. */
+function createConsole({ project, uplink }: DeviceSandbox): object {
+  const wrap =
+    (print: (...args: unknown[]) => void) =>
+    (...args: unknown[]): void => {
+      for (const value of args) if (value instanceof Error) uplink.noteCaughtError(value);
+      if (project.printsLogs) print(...args);
+    };
+  const methods = Object.entries(threadConsole).filter(([name]) => name !== "Console" && name !== "createTask");
+  return { Console: threadConsole.Console, ...Object.fromEntries(methods.map(([name, print]) => [name, wrap(print)])) };
+}
+
+const COMMON_GLOBALS: Readonly<Record<string, (sandbox: DeviceSandbox) => unknown>> = {
+  [SETUP_GLOBAL]: (sandbox) => sandbox.setUp.bind(sandbox),
+  process: createProcess,
+  console: createConsole,
+  fetch: (sandbox) => fetchFromServer.bind(undefined, sandbox),
+  WebSocket: (sandbox) => createWebSocketClass(sandbox, "blob"),
+  BroadcastChannel: createBroadcastChannel,
+};
+const BROWSER_GLOBALS = {
+  ...COMMON_GLOBALS,
+  ...PAGE_GLOBALS,
+  Request: createRequestClass,
+  XMLHttpRequest: createXmlHttpRequestClass,
+};
+
+const templates = new Map<boolean, GlobalsTemplate<DeviceSandbox>>();
+
+function findTemplate(isBrowser: boolean): GlobalsTemplate<DeviceSandbox> {
+  if (templates.size === 0) confineDevices();
+  const template =
+    templates.get(isBrowser) ?? new GlobalsTemplate<DeviceSandbox>(isBrowser ? BROWSER_GLOBALS : COMMON_GLOBALS);
+  templates.set(isBrowser, template);
+  return template;
+}
+
+/** Keeps each device's files and servers in memory, and moves the work of Node's thread pool to this thread, where virtual time waits for it. */
+function confineDevices(): void {
+  confinement.isHarness = () => runningSandbox() === undefined;
+  confinement.giveUp = (error) => runningReplica()?.time.fail(error);
+  useSynchronousTwins();
+  useSynchronousFilePromises();
+  useSynchronousZlibStreams();
+  useSynchronousWebAssembly();
+  simulateFiles((name, args, real) => {
+    const { disk } = runningSandbox()!;
+    if (/^(write|append)/.test(name)) disk.writes++;
+    useFileSpace(disk.files);
+    return callInOverlay(name, args, real);
+  });
+  const { listen } = net.Server.prototype;
+  net.Server.prototype.listen = function (this: net.Server, ...args: unknown[]) {
+    const sandbox = runningSandbox();
+    if (sandbox === undefined) return Reflect.apply(listen, this, args);
+    sandbox.server.listen(this as http.Server, args);
+    return this;
+  };
+  syncBuiltinESMExports();
+}

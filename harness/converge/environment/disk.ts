@@ -1,0 +1,99 @@
+// The storage of one device. It is in memory, and survives the device's restarts.
+import { IDBFactory } from "fake-indexeddb";
+import { CookieJar } from "tough-cookie";
+import { remembered } from "../../core/remembered.ts";
+import type { FileSpace } from "../../simulation/virtual/files.ts";
+
+/** The internals of fake-indexeddb, which has no public way to end a page's connections. */
+interface RawDatabase {
+  connections: unknown[];
+  transactions: { _state: string; _rollbackLog: (() => void)[] }[];
+}
+
+type DatabaseClass = new (path: unknown, options?: object) => { close(): void };
+
+export class Disk {
+  readonly localStorage = new Map<string, string>();
+  readonly files: FileSpace = { overlay: undefined, changed: new Set() };
+  /** The number of writes to `localStorage` and to files. */
+  writes = 0;
+  private readonly sqliteDatabases = new Map<string, object>();
+  private factory: object | undefined;
+  private jar: CookieJar | undefined;
+
+  get indexedDB(): object {
+    this.factory ??= new IDBFactory() as object;
+    return this.factory;
+  }
+
+  /** IndexedDB and SQLite exist only to persist data, so opening a database counts as much as a write. */
+  get hasDatabase(): boolean {
+    return this.sqliteDatabases.size + this.rawDatabases.size > 0;
+  }
+
+  readCookies(url: string): string {
+    return this.jar?.getCookieStringSync(url) ?? "";
+  }
+
+  storeCookie(cookie: string, url: string): void {
+    this.jar ??= new CookieJar();
+    this.jar.setCookieSync(cookie, url, { ignoreError: true });
+  }
+
+  /** Rolls back unfinished IndexedDB transactions and closes all connections, as a browser does when a page goes away. */
+  recoverAfterRestart(): void {
+    for (const database of this.rawDatabases.values()) {
+      for (const { _state, _rollbackLog } of database.transactions.toReversed())
+        if (_state !== "finished") for (const undo of _rollbackLog.toReversed()) undo();
+      database.transactions = [];
+      database.connections = [];
+    }
+    // A factory queues its `open` requests, and an unfinished one would block all later ones.
+    if (this.factory) this.factory = Object.assign(new IDBFactory() as object, { _databases: this.rawDatabases });
+  }
+
+  /** Wraps a native SQLite class, so that a database file is kept in memory. Native code would otherwise write to the real disk. */
+  wrapSqlite(Database: DatabaseClass): DatabaseClass {
+    const open = ([path, options = {}]: unknown[]): object => {
+      if (typeof path !== "string" || path === ":memory:") return new Database(path, Object(options));
+      return remembered(this.sqliteDatabases, path, () => Object.assign(new Database(":memory:"), { close() {} }));
+    };
+    return new Proxy(Database, { construct: (_, args) => open(args), apply: (_, __, args) => open(args) });
+  }
+
+  private get rawDatabases(): Map<string, RawDatabase> {
+    return Object(this.factory)._databases ?? new Map();
+  }
+}
+
+/** Implements Web Storage on `items`, including access by property, as in `localStorage.token`. */
+export function createWebStorage(items: Map<string, string>, onWrite?: () => void): object {
+  const setItem = (key: unknown, value: unknown): void => {
+    items.set(String(key), String(value));
+    onWrite?.();
+  };
+  const storage = {
+    getItem: (key: unknown) => items.get(String(key)) ?? null,
+    setItem,
+    removeItem: (key: unknown) => void items.delete(String(key)),
+    clear: () => items.clear(),
+    key: (index: number) => [...items.keys()][index] ?? null,
+    get length(): number {
+      return items.size;
+    },
+  };
+  return new Proxy(storage, {
+    get: (_, key: string) => (key in storage ? Reflect.get(storage, key) : items.get(key)),
+    // Some applications wrap `setItem` to notice their own writes.
+    set(_, key: string, value) {
+      if (key in storage) return Reflect.set(storage, key, value);
+      setItem(key, value);
+      return true;
+    },
+    has: (_, key: string) => key in storage || items.has(key),
+    deleteProperty: (_, key: string) => items.delete(key) || true,
+    ownKeys: () => [...items.keys()],
+    getOwnPropertyDescriptor: (_, key: string) =>
+      items.has(key) ? { value: items.get(key), enumerable: true, configurable: true, writable: true } : undefined,
+  });
+}

@@ -1,0 +1,178 @@
+// Loads a definition whose file is evaluated once for each device. The search gets one definition, whose functions call the running device's copy.
+import { realpathSync } from "node:fs";
+import type { AppContext, ReplicasDefinition } from "../../contracts/replicas.ts";
+import { HarnessError, messageOf } from "../../core/errors.ts";
+import { Loader, prepareLoader, translate } from "../../simulation/scene/loader.ts";
+import { IN_PACKAGE } from "../../simulation/scene/workspace-sources.ts";
+import type { CrdtRef } from "../plan.ts";
+import {
+  checkDefinition,
+  checkSetup,
+  createAdapterFromDefinition,
+  definitionError,
+  suggestBrowser,
+} from "../replicas/definition.ts";
+import { NetworkError, type Uplink } from "../replicas/sandbox.ts";
+import { ReplicaProcess, ReplicaVirtualTime } from "../replicas/time.ts";
+import { START_MS } from "../schedule/schedule.ts";
+import { locateError } from "../world/exception.ts";
+import type { LoadedAdapter } from "../world/replica.ts";
+import { DefinitionSource, SETUP_MEMBERS } from "./definition-source.ts";
+import { PROVIDED_MODULES } from "./device-modules.ts";
+import { DeviceSandbox, runningSandbox } from "./device-sandbox.ts";
+import { type Declaration, Project } from "./project.ts";
+
+type Member = (...args: unknown[]) => unknown;
+
+/** A file's top-level code may wait for this many timers. */
+const MAX_TIMERS_WHILE_LOADING = 10_000;
+
+/** Returns the first of these files that has a definition with `environment`. */
+export async function findDeclaration(files: readonly string[]): Promise<Declaration | undefined> {
+  await prepareLoader();
+  for (const file of files.map((path) => realpathSync(path))) {
+    const source = DefinitionSource.find(translate(file, true).code);
+    if (source) return { file, source };
+  }
+  return undefined;
+}
+
+/** Loads one copy of a file for all replicas, with TypeScript and path aliases. */
+export async function loadSharedCopy(file: string): Promise<unknown> {
+  await prepareLoader();
+  const isShared = (path: string) => IN_PACKAGE.test(path);
+  return await new Loader({ isShared, outside: (work) => work(), provided: PROVIDED_MODULES, global: globalThis }).load(
+    file,
+  );
+}
+
+export interface DeviceOptions {
+  /** Undefined: the definition has no `environment`, and its replicas only get separate copies of its modules. */
+  declaration: Declaration | undefined;
+  printsLogs: boolean;
+  /** Gets the argument of `defineReplicas`, and throws if it does not take the options of `--crdt`. */
+  checkOptions?(given: unknown): void;
+}
+
+/** @throws UsageError if the file cannot be loaded, or its definition is invalid */
+export async function loadDevices(
+  ref: CrdtRef,
+  { declaration, printsLogs, checkOptions }: DeviceOptions,
+): Promise<LoadedAdapter> {
+  await prepareLoader();
+  const project = new Project(realpathSync(ref.path), declaration, printsLogs);
+  const evaluate = async (sandbox: DeviceSandbox, check?: (given: unknown) => void): Promise<ReplicasDefinition> => {
+    const given = await sandbox.load();
+    if (given === undefined)
+      throw definitionError(ref.path, "environment", "Write `export default defineReplicas({ ... })`.");
+    check?.(given);
+    return typeof given === "function" ? await given(ref.options ?? {}) : (given as ReplicasDefinition);
+  };
+  const sample = await evaluateOffline(project, (sandbox) => evaluate(sandbox, checkOptions));
+  checkDefinition(sample, ref.path, true);
+  const late = SETUP_MEMBERS.find((member) => sample[member] !== undefined);
+  if (late)
+    throw definitionError(
+      ref.path,
+      late,
+      `\`${late}\` is needed before the imports run. Write it in the same object literal as \`environment\`.`,
+    );
+  return await createAdapterFromDefinition(forwardToDevices(sample, evaluate), ref, {
+    createSandbox: (role, uplink, previous) =>
+      new DeviceSandbox(project, role, uplink, previous as DeviceSandbox | undefined),
+    adviseOn: (error) => adviseOnMissingGlobal(error, project),
+  });
+}
+
+const OFFLINE: Uplink = {
+  request: () => Promise.reject(new NetworkError("the server has not started")),
+  connect: () => ({ client: 1 }),
+  sendFrame() {},
+  noteDisconnect() {},
+  noteCaughtError() {},
+};
+
+/** Evaluates the file on a device without a network, to learn the definition's actions and options. */
+async function evaluateOffline(
+  project: Project,
+  evaluate: (sandbox: DeviceSandbox) => Promise<ReplicasDefinition>,
+): Promise<ReplicasDefinition> {
+  const time = new ReplicaVirtualTime();
+  const process = new ReplicaProcess("sample", time, { ms: START_MS }, 0);
+  const sandbox = new DeviceSandbox(project, "client", OFFLINE);
+  sandbox.checkSetup = (setup) => checkSetup(setup, project.setupFile);
+  process.sandbox = sandbox;
+  // Background work may fail on this device. If it also fails with a network, the search reports that.
+  process.onCrash = () => {};
+  let outcome: PromiseSettledResult<ReplicasDefinition> | undefined;
+  const start = async (): Promise<void> => {
+    [outcome] = await Promise.allSettled([evaluate(sandbox)]);
+  };
+  await time.drive(async () => {
+    time.at(0, start, process);
+    await time.advanceTo(0);
+    for (let left = MAX_TIMERS_WHILE_LOADING; left > 0 && !outcome && time.listTimers().length > 0; left--)
+      await time.advanceTo(time.nextTimerNs());
+    process.end();
+  });
+  if (outcome?.status === "fulfilled") return outcome.value;
+  const error: unknown = outcome?.reason;
+  if (error instanceof HarnessError) throw error;
+  const problem =
+    outcome === undefined || Object(error).cause instanceof NetworkError
+      ? 'Top-level code waits for the server. Load that module in `create`: create: () => import("./app.js")'
+      : (adviseOnMissingGlobal(error, project) ?? `The definition could not be loaded: ${messageOf(error)}`);
+  throw definitionError(project.path, "environment", problem, locateError(error));
+}
+
+function forwardToDevices(
+  sample: ReplicasDefinition,
+  evaluate: (sandbox: DeviceSandbox) => Promise<ReplicasDefinition>,
+): ReplicasDefinition {
+  const forwardAll = (members: object, findOwner: () => object) => {
+    const forward = (name: string, source: unknown): Member =>
+      // Reports read an action's source to tell its arguments from its preconditions.
+      Object.assign((...args: unknown[]) => Object(findOwner())[name](...args), { toString: () => String(source) });
+    const entries = Object.entries(members);
+    return Object.fromEntries(
+      entries.map(([name, value]) => [name, typeof value === "function" ? forward(name, value) : value]),
+    );
+  };
+  const startWith =
+    (member: "create" | "load" | "server" | "loadServer" | "restoreServer"): Member =>
+    async (...args) => {
+      const sandbox = runningSandbox()!;
+      sandbox.definition = await evaluate(sandbox);
+      const app = await (sandbox.definition[member] as Member | undefined)?.(...args);
+      if (member !== "create" && member !== "load") sandbox.server.setApp(app);
+      return Object(app) === app ? app : {};
+    };
+  const create = startWith("create");
+  const restartsFromStorage = sample.environment !== undefined && !sample.save;
+  const starters = (["load", "server", "loadServer", "restoreServer"] as const).filter((member) => sample[member]);
+  return {
+    ...sample,
+    ...forwardAll(sample, () => runningSandbox()!.definition),
+    ...Object.fromEntries(starters.map((member) => [member, startWith(member)])),
+    ...(restartsFromStorage && { save() {}, load: (_: unknown, context: AppContext) => create(context) }),
+    ...(sample.save && { restarts: sample.restarts ?? true }),
+    create,
+    actions: forwardAll(sample.actions, () => runningSandbox()!.definition.actions),
+  };
+}
+
+function adviseOnMissingGlobal(error: unknown, { isBrowser }: Project): string | undefined {
+  if (!(error instanceof ReferenceError || error instanceof TypeError)) return undefined;
+  const { message, stack = "" } = error;
+  const [, owner, method] =
+    /^(document|navigator|location)\.(\w+) is not a function$/.exec(message.replace(/^window\./, "")) ?? [];
+  if (owner) return `${message}. Add it to the definition: globals: { ${owner}: { ${method}: () => ({}) } }`;
+  const name = (/^([\w$]+) is not defined$/.exec(message) ??
+    /^(?:window|self)\.([\w$]+) is not a (?:function|constructor)$/.exec(message))?.[1];
+  if (name === undefined) return undefined;
+  if (/^.*\n +at \$setup /.test(stack))
+    return `${message}. ${SETUP_MEMBERS.join(", ")} are evaluated first, so they can use only the file's top-level declarations.`;
+  if (suggestBrowser(error) && !isBrowser) return `${message}${suggestBrowser(error)}.`;
+  const stub = /^[A-Z][a-z]/.test(name) ? "class extends EventTarget {}" : "() => {}";
+  return `${message}. If it is a global, add it to the definition: globals: { ${name}: ${stub} }`;
+}

@@ -1,0 +1,153 @@
+// What all devices of one definition have in common: how their imports resolve, and how their files are rewritten.
+import { isBuiltin } from "node:module";
+import { dirname, relative } from "node:path";
+import { onDisk } from "../../core/disk.ts";
+import { UsageError } from "../../core/errors.ts";
+import { builtFile } from "../../core/folders.ts";
+import { remembered } from "../../core/remembered.ts";
+import { tryOr } from "../../core/try-or.ts";
+import { type Rewrite, SLOW_TO_LOAD } from "../../simulation/scene/loader.ts";
+import { resolveFile } from "../../simulation/scene/resolve.ts";
+import { IN_PACKAGE, packageNameOf } from "../../simulation/scene/workspace-sources.ts";
+import { outsideReplicas } from "../replicas/time.ts";
+import { resolveForBrowser } from "./browser-resolve.ts";
+import { type DefinitionSource, listTopLevelNames, type Role } from "./definition-source.ts";
+
+/** All devices share these packages, like those of SLOW_TO_LOAD. They take long to evaluate, and keep their state in the objects that they create. */
+const SHARED_PACKAGES =
+  /[/\\]node_modules[/\\](yjs|@automerge[/\\]automerge|loro-crdt|better-sqlite3|happy-dom|jsdom|linkedom|hono|body-parser|lodash-es)[/\\](?!.*node_modules)/;
+/** The browser build of sql.js would fetch its WebAssembly from the server. */
+const NEEDS_NODE_BUILD = /^sql\.js\b/;
+/** Files that a bundler turns into a URL or a style sheet. */
+const ASSET = /\.(css|s[ac]ss|less|svg|png|jpe?g|gif|webp|avif|ico|woff2?|mp3|wav)(\?.*)?$/;
+
+/** Where an import leads: to a file or one of Node's modules, to the exports in `mocks` under this key, or to an empty module. */
+export type ImportTarget = { file: string } | { mock: string } | "empty";
+export type Mocks = Readonly<Record<string, unknown>>;
+
+/** The file that has the `environment` member, which is the definition's file or one that it imports. */
+export interface Declaration {
+  file: string;
+  source: DefinitionSource;
+}
+
+export class Project {
+  readonly path: string;
+  /** Undefined for a definition without `environment`. Its copies only separate the user's own modules. */
+  readonly declaration: Declaration | undefined;
+  /** Whether the devices' `console` prints. A search would repeat the same lines thousands of times. */
+  readonly printsLogs: boolean;
+  readonly env: Readonly<Record<string, unknown>> = { ...process.env };
+  private readonly browserRoles: readonly Role[];
+  private readonly rewrites: Readonly<Record<Role, Rewrite>>;
+  private readonly targets = new Map<string, ImportTarget>();
+
+  constructor(path: string, declaration: Declaration | undefined, printsLogs: boolean) {
+    this.path = path;
+    this.declaration = declaration;
+    this.printsLogs = printsLogs;
+    const isShared = declaration?.file !== path || declaration.source.sharesClientCode;
+    this.browserRoles = this.isBrowser ? (isShared ? ["client", "server"] : ["client"]) : [];
+    this.rewrites = {
+      client: (_, isAsync) => declaration!.source.rewrite("client", isAsync),
+      server: (_, isAsync) => declaration!.source.rewrite("server", isAsync),
+    };
+  }
+
+  get isBrowser(): boolean {
+    return this.declaration?.source.environment === "browser";
+  }
+
+  /** The file to which the paths in `mocks` and `scripts` are relative. */
+  get setupFile(): string {
+    return this.declaration?.file ?? this.path;
+  }
+
+  hasBrowserGlobals(role: Role): boolean {
+    return this.browserRoles.includes(role);
+  }
+
+  findRewrite(file: string, role: Role): Rewrite | undefined {
+    return file === this.declaration?.file ? this.rewrites[role] : undefined;
+  }
+
+  isShared(file: string): boolean {
+    if (!IN_PACKAGE.test(file)) return file.startsWith(LIBRARY_FOLDER);
+    return !this.declaration || SHARED_PACKAGES.test(file) || SLOW_TO_LOAD.test(file);
+  }
+
+  /** @param mocks undefined until the device has evaluated them. All devices have the same keys and paths, so the result is cached */
+  resolve(name: string, from: string, way: "import" | "require", role: Role, mocks: Mocks | undefined): ImportTarget {
+    return remembered(this.targets, `${role} ${way} ${!mocks} ${from} ${name}`, () =>
+      outsideReplicas(() => onDisk(() => this.findTarget(name, from, way, role, mocks ?? {}))),
+    );
+  }
+
+  private findTarget(name: string, from: string, way: "import" | "require", role: Role, mocks: Mocks): ImportTarget {
+    const locate = (specifier: string, importer: string): string | undefined => {
+      const aliased = applyAliases(specifier, mocks);
+      if (isBuiltin(specifier)) return specifier.replace(/^(node:)?/, "node:");
+      return tryOr(() => resolveFile(aliased ?? specifier, aliased ? this.setupFile : importer, way), undefined);
+    };
+    const file = locate(name, from);
+    const isMatch = (key: string): boolean => {
+      const mocked = locate(key, this.setupFile);
+      return mocked === undefined || !key.startsWith(".")
+        ? key === name || (!!file && mocked === file)
+        : mocked === file;
+    };
+    const key = Object.keys(mocks).find(isMatch);
+    const mock = key === undefined ? undefined : mocks[key];
+    if (key !== undefined && typeof mock !== "string") return { mock: key };
+    const replacement = typeof mock === "string" ? resolveFile(mock, this.setupFile, way) : undefined;
+    // A replacement may import the module that it replaces.
+    if (replacement !== undefined && replacement !== from) return { file: replacement };
+
+    if (ASSET.test(name) || (this.isBrowser && name === "fake-indexeddb/auto")) return "empty";
+    if (REPLACED_PACKAGES.includes(name) && this.declaration) return { file: name };
+    const isBundled =
+      this.isBrowser &&
+      role === "client" &&
+      !NEEDS_NODE_BUILD.test(name) &&
+      !applyAliases(name, mocks) &&
+      !(file && this.isShared(file));
+    const chosen = isBundled ? tryOr(() => resolveForBrowser(name, from, way), file) : file;
+    if (chosen === undefined) throw this.describeMissing(name, from, way);
+    return chosen === false ? "empty" : { file: chosen };
+  }
+
+  private describeMissing(name: string, from: string, way: "import" | "require"): Error {
+    const alias = /^(@|~|\$lib|src)\//.exec(name)?.[0];
+    const install = /^[./]|:/.test(name) ? "Replace it" : `Run \`npm install ${packageNameOf(name)}\`, or replace it`;
+    const advice = alias
+      ? `No tsconfig.json maps this alias. Add it: mocks: { "${alias}*": "./src/*" }`
+      : `${install}: mocks: { "${name}": {} }`;
+    const error = new UsageError(
+      `Cannot find module '${name}', which ${relative(process.cwd(), from)} imports. ${advice}`,
+    );
+    return Object.assign(error, { code: way === "import" ? "ERR_MODULE_NOT_FOUND" : "MODULE_NOT_FOUND" });
+  }
+}
+
+const LIBRARY_FOLDER = dirname(builtFile("harness"));
+
+/** Each device has its own version of these packages, whether or not they are installed. */
+export const REPLACED_PACKAGES: readonly string[] = ["ws", "node-fetch", "cross-fetch", "server-only"];
+
+/** Applies an entry of `mocks` such as `"@/*": "./src/*"`. */
+function applyAliases(name: string, mocks: Mocks): string | undefined {
+  const key = Object.keys(mocks).find((each) => each.endsWith("*") && name.startsWith(each.slice(0, -1)));
+  return key && String(mocks[key]).replace("*", () => name.slice(key.length - 1));
+}
+
+/** Runs a file as a `<script>` tag does: its top-level declarations become globals, and it sees no module system. */
+export const asClassicScript: Rewrite = (code) => {
+  const accessors = listTopLevelNames(code).map(
+    (name) => `${name}: { configurable: true, get: () => ${name}, set: ($value) => { ${name} = $value; } }`,
+  );
+  const expose = `Object.defineProperties(globalThis, { ${accessors} });`;
+  // `var App = App || {}` must see the value that an earlier script gave to the global.
+  const inherited = [...new Set(Array.from(code.matchAll(/^var\s+([\w$]+)/gm), ([, name]) => name))];
+  const values = inherited.map((name) => `globalThis.${name}`);
+  return `var module, exports, require; (function (${inherited}) { ${expose}${code}\n}).call(globalThis, ${values});`;
+};

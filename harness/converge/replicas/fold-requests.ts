@@ -1,0 +1,60 @@
+// Shortens a counterexample's requests. Real sync code signs in, lists folders and polls, and those requests would bury the few that matter.
+import type { ConvergeStep } from "../../results/converge-schema.ts";
+import { listGeneratedStrings } from "./copy.ts";
+import { type ApiRequest, describeRequest } from "./network.ts";
+
+/** A step of a counterexample. `request` is set if the step delivers a request or its response. */
+export interface RequestLine {
+  step: ConvergeStep;
+  hadEffect: boolean;
+  request?: ApiRequest | undefined;
+}
+
+/** Fewer idle steps in a row are shown one by one. */
+const MIN_FOLDED_STEPS = 3;
+const MAX_NAMES_IN_FOLD = 3;
+
+/** Shows an HTTP request and its response as one step, if nothing happened between them. */
+export function joinRoundTrips<Line extends RequestLine>(lines: readonly Line[]): Line[] {
+  const isRoundTrip = (first: Line | undefined, second: Line | undefined): boolean =>
+    first?.request?.http !== undefined &&
+    first.request === second?.request &&
+    first.step.region === 0 &&
+    second.step.region !== 0 &&
+    !first.step.overlaps;
+  return lines.flatMap((line, at) => {
+    if (isRoundTrip(line, lines[at + 1])) return [];
+    if (!isRoundTrip(lines[at - 1], line)) return [line];
+    const [sent, received] = [lines[at - 1]!.step.content, line.step.content];
+    const content = [sent && `sent ${sent}`, received && `got ${received}`].filter(Boolean).join(", ") || undefined;
+    return [{ ...line, step: { ...line.step, text: line.step.text.replace(" receives ", ": "), content } }];
+  });
+}
+
+/** A request is idle if it succeeds, changes no view, and carries nothing that an action wrote. */
+export const isIdleRequest = ({ step, request, hadEffect }: RequestLine): boolean =>
+  request !== undefined &&
+  !request.wasRejected &&
+  !hadEffect &&
+  !step.overlaps &&
+  listGeneratedStrings(step.content).length === 0;
+
+/** Replaces each run of idle requests by one step. */
+export function foldIdleRequests(lines: readonly RequestLine[]): ConvergeStep[] {
+  const runs: RequestLine[][] = [];
+  for (const [at, line] of lines.entries()) {
+    // The last step may be the one that fails.
+    if (at > 0 && at < lines.length - 1 && isIdleRequest(line) && isIdleRequest(lines[at - 1]!))
+      runs.at(-1)!.push(line);
+    else runs.push([line]);
+  }
+  return runs.flatMap((run) => (run.length < MIN_FOLDED_STEPS ? run.map(({ step }) => step) : summarize(run)));
+}
+
+function summarize(run: readonly RequestLine[]): ConvergeStep {
+  const requests = [...new Set(run.map(({ request }) => request!))];
+  const names = [...new Set(requests.map((request) => describeRequest(request).replace(/\?.*/, "")))];
+  const shown = `${names.slice(0, MAX_NAMES_IN_FOLD).join(", ")}${names.length > MAX_NAMES_IN_FOLD ? ", ..." : ""}`;
+  const { kind, received, sent } = run.at(-1)!.step;
+  return { kind, region: 0, text: `${requests.length} requests change no view: ${shown}`, received, sent };
+}

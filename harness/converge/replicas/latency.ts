@@ -1,0 +1,37 @@
+// Code takes no virtual time, so a whole sync and the next edit would get the same timestamp, which cannot happen on real devices. So on devices, wall
+// clocks advance by 1 ms between a cause and its effect. Independent events, such as edits on two devices, can still have the same timestamp.
+import type { World } from "../world/world.ts";
+
+/** Advances `Date.now()` on every replica without firing any timer. */
+export function moveWallClocks(world: World, ms: number): void {
+  for (const { clock } of world.regions) clock.ms += ms;
+  world.latestMs += ms;
+}
+
+export class Latency {
+  private readonly world: World;
+  /** The first message that was sent in the current millisecond, and the devices that have been active in it. */
+  private firstMessage = 0;
+  private readonly activeDevices = new Set<number>();
+
+  constructor(world: World) {
+    this.world = world;
+  }
+
+  beforeArrival(message: number): void {
+    if (message >= this.firstMessage) this.tick();
+    this.activeDevices.add(this.world.mail.to[message]!);
+  }
+
+  /** Call it before an action or a sync starts on the device with this index. */
+  beforeCall(index: number): void {
+    if (this.activeDevices.has(index)) this.tick();
+    this.activeDevices.add(index);
+  }
+
+  private tick(): void {
+    moveWallClocks(this.world, 1);
+    this.firstMessage = this.world.mail.count;
+    this.activeDevices.clear();
+  }
+}

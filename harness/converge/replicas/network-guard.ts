@@ -1,0 +1,84 @@
+// Keeps an application off the real network. Applications have their production address built in, so a call is refused before it sends anything.
+import childProcess from "node:child_process";
+import dgram from "node:dgram";
+import dns from "node:dns";
+import { syncBuiltinESMExports } from "node:module";
+import net from "node:net";
+import workerThreads from "node:worker_threads";
+import { UsageError } from "../../core/errors.ts";
+import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
+import { DNS_QUERIES, replace } from "../../simulation/node/escapes.ts";
+import { locateError } from "../world/exception.ts";
+import { runningReplica } from "./time.ts";
+
+const ADVICE_WITHOUT_ENVIRONMENT =
+  'To send `fetch` and `WebSocket` to your `server`, add `environment: "browser"` or "node". Otherwise, communicate through `send` or `api`.';
+const ADVICE_FOR_DEVICE =
+  'Only `fetch` and `WebSocket` reach your `server`. Replace the module that makes this call: `mocks: { "MODULE": "./stub.js" }`.';
+
+let isInstalled = false;
+/** True if code outside any replica is refused too: the definition's top-level code, and the timers that it starts. */
+let guardsThread = false;
+let refusalOutsideReplicas: UsageError | undefined;
+
+/** Ends the run with a usage error that names the caller's line, even if the application catches the exception. */
+export function refuseRun(problem: string): never {
+  const place = locateError(new Error());
+  const error = new UsageError(place ? `${place}: ${problem}` : problem, { code: "BAD_ADAPTER" });
+  const replica = runningReplica();
+  if (replica) replica.time.fail(error);
+  else refusalOutsideReplicas ??= error;
+  throw error;
+}
+
+function refuseNetwork(what: string): void {
+  const replica = runningReplica();
+  if (!replica && !guardsThread) return;
+  const advice = replica?.sandbox ? ADVICE_FOR_DEVICE : ADVICE_WITHOUT_ENVIRONMENT;
+  refuseRun(`The application ${what}, but must not use the real network. Nothing was sent. ${advice}`);
+}
+
+/** Runs `load` without access to the network. @param ownsThread if true, the thread stays without access afterwards */
+export async function loadWithoutNetwork<Value>(load: () => Promise<Value>, ownsThread: boolean): Promise<Value> {
+  installNetworkGuard();
+  guardsThread = true;
+  refusalOutsideReplicas = undefined;
+  return await load().finally(() => {
+    guardsThread = ownsThread;
+    if (refusalOutsideReplicas) throw refusalOutsideReplicas;
+  });
+}
+
+/** Call it before loading the application, because libraries capture `fetch` at import time. */
+export function installNetworkGuard(): void {
+  if (isInstalled) return;
+  isInstalled = true;
+  // Guarding sockets is not enough for `fetch`, which may reuse an open connection. The message omits the path and query, which may hold a secret.
+  guard(globalThis, /^fetch$/, ([input]) => {
+    const url = String(Object(input).url ?? input);
+    if (!/^(data|blob):/.test(url))
+      refuseNetwork(`calls fetch()${URL.canParse(url) ? ` for ${new URL(url).origin}` : ""}`);
+  });
+  interceptConnect(net.Socket.prototype, (_, { host, port, path }) => {
+    refuseNetwork(`opens a socket to ${path ?? `${host ?? "localhost"}:${port}`}`);
+    return undefined;
+  });
+  guard(dgram.Socket.prototype, /^(bind|connect|send)$/, () => refuseNetwork("opens a UDP socket"));
+  for (const owner of [dns, dns.promises, dns.Resolver.prototype, dns.promises.Resolver.prototype])
+    guard(owner, DNS_QUERIES, ([host]) => net.isIP(String(host)) || refuseNetwork(`looks up ${host}`));
+  // Another process or thread would be outside the guard. Top-level code may start one, as compilers do.
+  const refuseInReplica = (what: string) => () => runningReplica() && refuseNetwork(`starts another ${what}`);
+  guard(childProcess.ChildProcess.prototype, /^spawn$/, refuseInReplica("process"));
+  guard(childProcess, /Sync$/, refuseInReplica("process"));
+  guard(workerThreads, /^Worker$/, refuseInReplica("thread"));
+  syncBuiltinESMExports();
+}
+
+function guard(owner: object, names: RegExp, check: (args: unknown[]) => unknown): void {
+  for (const name of Object.getOwnPropertyNames(owner).filter((each) => names.test(each))) {
+    replace(owner, name, (args, real) => {
+      check(args);
+      return real();
+    });
+  }
+}

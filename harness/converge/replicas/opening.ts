@@ -1,0 +1,184 @@
+// The opening: the first schedules of a search, which try the usual causes of sync bugs systematically. Real applications run only a few schedules per
+// second, and random steps rarely hit, say, the tenth request of a sync.
+import type { Random } from "../../core/random-stream.ts";
+import type { RecordedStep } from "../world/recorded-steps.ts";
+import { REGION_IDS } from "../world/region.ts";
+import { ABSENCE_CHOICES_MS } from "./absence-length.ts";
+import { type Application, canRestartReplicas } from "./application.ts";
+import type { Device } from "./device.ts";
+import type { ScheduleExecution } from "./execution.ts";
+import type { ArgumentPicker } from "./pick.ts";
+import { CLOCK_LAG_CHOICES_MS } from "./planned-steps.ts";
+import { type ActionStep, DELIVER_ALL_MESSAGES, makeFullSyncStep, makeWaitStep, type RecordedChoice } from "./steps.ts";
+
+/** What happens while a message of a sync is in flight: it is lost, the user edits, another replica edits and syncs, or the replica restarts. */
+type Interruption = "loss" | "edit" | "rival" | "restart";
+
+type Experiment = { kind: Interruption; message: number } | { kind: "lagging clock" | "absence"; action: string };
+
+/** The experiments repeat with other actions and data, until either limit is reached. Each runs at least once. */
+const MAX_OPENING_SCHEDULES = 75;
+const MAX_REPETITIONS = 6;
+/** For an application that syncs from its own timers, this many may fire before the sync begins. */
+const MAX_TIMERS_BEFORE_SYNC = 4;
+const MAX_WAIT_FOR_SYNC_MS = 60_000;
+
+function listExperiments(application: Application): Experiment[] {
+  const { actions, definition, profile } = application;
+  const atEachMessage = (kind: Interruption): Experiment[] =>
+    Array.from({ length: profile?.messagesPerSync ?? 0 }, (_, message) => ({ kind, message }));
+  const withEachAction = (kind: "lagging clock" | "absence", limitMs: number | undefined): Experiment[] =>
+    limitMs !== 0 && (profile?.readsClock || profile?.hasTimers) ? actions.map((action) => ({ kind, action })) : [];
+  return [
+    ...atEachMessage("loss"),
+    ...withEachAction("lagging clock", definition.maxClockSkewMs),
+    ...atEachMessage("edit"),
+    ...atEachMessage("rival"),
+    ...(canRestartReplicas(application) ? atEachMessage("restart") : []),
+    ...withEachAction("absence", definition.maxOfflineMs),
+  ];
+}
+
+export function countOpeningSchedules(application: Application): number {
+  const { length } = listExperiments(application);
+  return Math.max(length, Math.min(MAX_OPENING_SCHEDULES, MAX_REPETITIONS * length));
+}
+
+/** Plans one schedule of the opening. Each step is chosen after the previous one has run, because it may refer to a message in flight. */
+export class OpeningPlanner {
+  private readonly execution: ScheduleExecution;
+  private readonly random: Random;
+  /** The replica whose sync is under test, and another one. */
+  private readonly subject: Device;
+  private readonly other: Device;
+  /** Actions with this seed pick the same item. */
+  private readonly seed: number;
+  private lastId = 0;
+
+  constructor(execution: ScheduleExecution, random: Random) {
+    const { replicas } = execution.devices;
+    const first = random.below(replicas.length);
+    this.execution = execution;
+    this.random = random;
+    this.subject = replicas[first]!;
+    this.other = replicas[(first + 1) % replicas.length]!;
+    this.seed = random.below(2 ** 25);
+  }
+
+  /** @param number the schedule's position in the opening */
+  *plan(number: number): Generator<RecordedStep, void> {
+    const experiments = listExperiments(this.execution.devices.application);
+    const experiment = experiments[number % experiments.length]!;
+    const repetition = Math.floor(number / experiments.length);
+    yield* this.createSharedData();
+    if ("message" in experiment) yield* this.interruptSync(experiment.kind, experiment.message, repetition);
+    else if (experiment.kind === "absence") yield* this.stayOffline(experiment.action, repetition);
+    else yield* this.overwriteWithLaggingClock(experiment.action, repetition);
+  }
+
+  /** Runs a sync that has data to push and to pull, and returns its number of messages. */
+  *measureSync(): Generator<RecordedStep, number> {
+    const { mail } = this.execution.world;
+    const [action] = this.execution.devices.application.actions;
+    yield* this.createSharedData();
+    yield this.act(this.other, action!);
+    yield* this.sync(this.other, DELIVER_ALL_MESSAGES);
+    const deliveredBefore = mail.pastCount;
+    yield this.act(this.subject, action!);
+    yield* this.sync(this.subject, DELIVER_ALL_MESSAGES);
+    return Math.min(mail.pastCount - deliveredBefore, DELIVER_ALL_MESSAGES);
+  }
+
+  /** Most applications define the action that creates data first. */
+  private *createSharedData(): Generator<RecordedStep, void> {
+    yield makeFullSyncStep(++this.lastId);
+    yield this.act(this.other, this.execution.devices.application.actions[0]!);
+    yield makeFullSyncStep(++this.lastId);
+  }
+
+  private *interruptSync(kind: Interruption, message: number, repetition: number): Generator<RecordedStep, void> {
+    const { subject, other, random } = this;
+    const { network, application } = this.execution.devices;
+    const { actions } = application;
+    const drawAction = (): string => actions[random.below(actions.length)]!;
+    // In every third repetition, the sync also has something to pull.
+    if (repetition % 3 === 1) {
+      yield { ...this.act(other, drawAction()), seed: random.below(2 ** 25) };
+      yield* this.sync(other, DELIVER_ALL_MESSAGES);
+    }
+    yield this.act(subject, actions[repetition % actions.length]!);
+    yield* this.sync(subject, message);
+    const inFlight = this.findMessageOf(subject);
+    if (kind === "edit") yield this.act(subject, drawAction());
+    else if (kind === "rival") {
+      yield { ...this.act(other, drawAction()), ...(repetition % 2 === 1 && { seed: random.below(2 ** 25) }) };
+      yield* this.sync(other, DELIVER_ALL_MESSAGES);
+    } else {
+      if (kind === "restart") yield { event: "restart", region: REGION_IDS[subject.index]! };
+      if (inFlight !== undefined) yield { event: "drop", id: ++this.lastId, ...network.name(inFlight) };
+    }
+  }
+
+  private *overwriteWithLaggingClock(action: string, repetition: number): Generator<RecordedStep, void> {
+    const { subject, other, execution } = this;
+    const { maxClockSkewMs = Number.POSITIVE_INFINITY } = execution.devices.application.definition;
+    const lagMs = CLOCK_LAG_CHOICES_MS.at(-1 - (repetition % CLOCK_LAG_CHOICES_MS.length))!;
+    yield this.act(other, action);
+    yield makeFullSyncStep(++this.lastId);
+    yield { event: "clock", region: REGION_IDS[subject.index]!, ms: -Math.floor(Math.min(lagMs, maxClockSkewMs)) };
+    yield {
+      ...this.act(subject, action),
+      picks: pickAnotherValue(execution.history.records.at(-1)?.choices, repetition),
+    };
+  }
+
+  private *stayOffline(action: string, repetition: number): Generator<RecordedStep, void> {
+    const { subject, other } = this;
+    yield this.act(repetition % 2 === 0 ? other : subject, action);
+    const region = REGION_IDS[subject.index]!;
+    // A day of punctual timers is slow, so only the first repetitions have one.
+    yield {
+      event: "absence",
+      id: ++this.lastId,
+      region,
+      ms: ABSENCE_CHOICES_MS.at(-1)!,
+      hasPunctualDay: repetition < 2,
+    };
+    yield* this.sync(subject, DELIVER_ALL_MESSAGES);
+  }
+
+  private act({ index }: Device, name: string): ActionStep {
+    return { event: "action", id: ++this.lastId, region: REGION_IDS[index]!, name, seed: this.seed, picks: [] };
+  }
+
+  /** Starts a sync, or waits for the application to start one, and delivers this many of its messages. */
+  private *sync(device: Device, deliveries: number): Generator<RecordedStep, void> {
+    const { time, world, application } = this.execution.devices;
+    const syncsItself = !application.definition.sync && !application.transfer;
+    for (
+      let left = MAX_TIMERS_BEFORE_SYNC;
+      syncsItself && left > 0 && this.findMessageOf(device) === undefined;
+      left--
+    ) {
+      const waitMs = Math.ceil(((device.findNextTimer()?.atNs ?? Number.POSITIVE_INFINITY) - time.nowNs) / 1e6);
+      if (waitMs <= MAX_WAIT_FOR_SYNC_MS) yield makeWaitStep(++this.lastId, Math.max(1, waitMs));
+    }
+    const peer = world.hasServer ? 0 : (device === this.subject ? this.other : this.subject).index;
+    yield { event: "sync", id: ++this.lastId, region: REGION_IDS[device.index]!, to: REGION_IDS[peer]!, deliveries };
+  }
+
+  private findMessageOf({ index }: Device): number | undefined {
+    const { network, world } = this.execution.devices;
+    return network.listInFlight().find((each) => world.mail.from[each] === index || world.mail.to[each] === index);
+  }
+}
+
+/**
+ * Repeats an action's picks, except for the last one, which usually is the written value. Writing the same value again would hide a lost write.
+ * A single pick may be either the item or the value, so repetitions try both.
+ */
+function pickAnotherValue(choices: ArgumentPicker | undefined, repetition: number): RecordedChoice[] {
+  if (!choices || choices.fresh.length > 0 || choices.made.length <= repetition % 2) return [];
+  const { index = 0 } = choices.made.at(-1)!;
+  return choices.made.with(-1, { index: index > 0 ? index - 1 : 1 });
+}

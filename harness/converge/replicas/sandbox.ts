@@ -1,0 +1,71 @@
+// The boundary between the search and `../environment/`, which gives each replica its own modules, globals and storage.
+
+export interface HttpMessage {
+  headers: [name: string, value: string][];
+  body: Uint8Array;
+}
+
+export interface HttpRequest extends HttpMessage {
+  method: string;
+  url: string;
+}
+
+export interface HttpResponse extends HttpMessage {
+  status: number;
+}
+
+export type Frame =
+  | { type: "open"; request: HttpRequest }
+  | { type: "accept"; protocol: string }
+  | { type: "message"; data: string | Uint8Array }
+  | { type: "ping" | "pong" }
+  | { type: "close"; code: number; reason: string };
+
+/** A WebSocket connection between a replica and the server. Its frames arrive in order, and at most once. */
+export interface Connection {
+  /** The index of the replica that opened it. */
+  readonly client: number;
+}
+
+/** A sandbox's access to the simulated network. */
+export interface Uplink {
+  /** Rejects with `NetworkError` if the request or its response is lost. */
+  request(request: HttpRequest, signal: AbortSignal | undefined): Promise<HttpResponse>;
+  connect(): Connection;
+  sendFrame(connection: Connection, frame: Frame): void;
+  /** Reports that a socket has closed, after which a correct application may throw. */
+  noteDisconnect(): void;
+  /** Reports an exception that the application has caught and logged, or that the server has turned into a 500 response. */
+  noteCaughtError(error: unknown): void;
+}
+
+/** The modules, globals and storage of a replica or server, from its start until it stops. Call its methods in the replica's process. */
+export interface Sandbox {
+  /** Passes a request to the server's handler. */
+  serve(request: HttpRequest): Promise<HttpResponse>;
+  receiveFrame(connection: Connection, frame: Frame): unknown;
+  setOnline(isOnline: boolean): void;
+  /** Fires the events with which a browser announces that a page closes. */
+  unload(): void;
+  /** The storage that survives a restart: how often `localStorage` or a file was written, and whether a database exists. */
+  readonly disk: { readonly writes: number; readonly hasDatabase: boolean };
+}
+
+export interface Environment {
+  /** @param previous the sandbox before a restart, whose storage the new one takes over */
+  createSandbox(role: "client" | "server", uplink: Uplink, previous: Sandbox | undefined): Sandbox;
+  /** Returns the line to add to the definition, if an exception shows that a global or a module is missing. */
+  adviseOn(error: unknown): string | undefined;
+}
+
+/** The error that a client's `api` call throws if its request or response is lost. A failed `fetch` has it as its `cause`. */
+export class NetworkError extends Error {
+  override readonly name = "NetworkError";
+  readonly code = "ECONNRESET";
+}
+
+export const isNetworkError = (error: unknown): boolean =>
+  error instanceof NetworkError || (error instanceof TypeError && error.cause instanceof NetworkError);
+
+/** The frame that both ends get when their connection breaks. RFC 6455 reserves the code for this. */
+export const ABNORMAL_CLOSE = { type: "close", code: 1006, reason: "" } as const satisfies Frame;

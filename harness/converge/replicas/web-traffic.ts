@@ -1,0 +1,121 @@
+// Carries the HTTP requests and WebSocket frames of devices over the simulated network.
+import { locateError } from "../world/exception.ts";
+import { placeInFlight } from "../world/messages.ts";
+import type { World } from "../world/world.ts";
+import type { ApplicationCall, Device } from "./device.ts";
+import { type ApiRequest, describeRequestLine, type MessagePayload, type Network } from "./network.ts";
+import { refuseRun } from "./network-guard.ts";
+import {
+  ABNORMAL_CLOSE,
+  type Connection,
+  type Frame,
+  type HttpRequest,
+  type HttpResponse,
+  type Uplink,
+} from "./sandbox.ts";
+import type { StepLog } from "./step-log.ts";
+
+interface Cluster {
+  readonly world: World;
+  readonly network: Network;
+  readonly all: readonly Device[];
+  readonly stepLog: StepLog | undefined;
+  post(from: number, to: number, payload: MessagePayload): void;
+  sendRequest(device: Device, request: ApiRequest, body: unknown): Promise<unknown>;
+  noteConnectionFault(device: Device): void;
+  noteCaughtError(error: unknown): void;
+}
+
+export class WebTraffic {
+  /** The latest response with an error status, as in `POST /sync → 404`. */
+  lastErrorResponse: string | undefined;
+  /** True once the server has accepted a request other than a GET, or a socket. */
+  hasAcceptedUpload = false;
+  private readonly cluster: Cluster;
+  private readonly connections = new Set<Connection>();
+
+  constructor(cluster: Cluster) {
+    this.cluster = cluster;
+  }
+
+  createUplink(device: Device): Uplink {
+    const { cluster, connections } = this;
+    return {
+      request: (request, signal) => this.request(device, request, signal),
+      connect: () => {
+        const connection = { client: device.index };
+        if (this.reachesServer(device, "opens a WebSocket")) connections.add(connection);
+        return connection;
+      },
+      sendFrame: (connection, body) => {
+        if (!connections.has(connection)) return;
+        this.hasAcceptedUpload ||= body.type === "accept";
+        const to = device.index === 0 ? connection.client : 0;
+        cluster.post(device.index, to, { kind: "frame", body, connection, place: this.locateCaller() });
+      },
+      noteDisconnect: () => cluster.noteConnectionFault(device),
+      noteCaughtError: (error) => cluster.noteCaughtError(error),
+    };
+  }
+
+  prepareFrame({ process }: Device, connection: Connection, frame: Frame): ApplicationCall {
+    return { name: "WebSocket", role: "receive", run: () => process.sandbox!.receiveFrame(connection, frame) };
+  }
+
+  /** Drops a connection's frames, and closes it at both ends, as TCP does when it gives up. */
+  breakConnection(connection: Connection): void {
+    const { world, network, all } = this.cluster;
+    this.connections.delete(connection);
+    for (const message of network.listInFlight())
+      if (network.open(message).connection === connection) world.mail.takeOut(placeInFlight(world, message));
+    for (const device of [all[connection.client]!, all[0]!])
+      device.start(this.prepareFrame(device, connection, ABNORMAL_CLOSE));
+  }
+
+  /** Breaks all connections of a replica or of the server. */
+  disconnect({ index }: Device): void {
+    for (const connection of this.connections)
+      if (index === 0 || connection.client === index) this.breakConnection(connection);
+  }
+
+  private async request(device: Device, http: HttpRequest, signal: AbortSignal | undefined): Promise<HttpResponse> {
+    if (!this.reachesServer(device, `calls fetch() for ${new URL(http.url).origin}`))
+      return await new Promise(() => {});
+    const request: ApiRequest = { path: [], http, settle: undefined };
+    const abort = () => {
+      if (request.settle === undefined) return;
+      request.isAborted = true;
+      this.cluster.stepLog?.addStep("timer", device.index, `${device.id} aborts ${describeRequestLine(http)}`);
+      this.cluster.noteConnectionFault(device);
+      request.settle(true, signal!.reason);
+    };
+    signal?.addEventListener("abort", abort);
+    const response = (await this.cluster
+      .sendRequest(device, request, http)
+      .finally(() => signal?.removeEventListener("abort", abort))) as HttpResponse;
+    if (response.status >= 400) {
+      request.wasRejected = true;
+      device.hadConnectionFault = true;
+      this.lastErrorResponse = `${describeRequestLine(http)} → ${response.status}`;
+    } else this.hasAcceptedUpload ||= http.method !== "GET";
+    return response;
+  }
+
+  /** False for client code that the server evaluates only because the definition's file imports it. Its calls stay pending, so it never acts as a replica. */
+  private reachesServer(device: Device, what: string): boolean {
+    if (!this.cluster.world.hasServer)
+      refuseRun(
+        `The application ${what}, but the definition has no server. Nothing was sent. Add \`server: () => ({ fetch: (request) => Response.json({}) })\`, or replace the calling module in \`mocks\`.`,
+      );
+    if (device.index === 0 && device.isBusy)
+      refuseRun(
+        `The server ${what}, but must not use the real network. Nothing was sent. Replace the calling module: \`mocks: { "MODULE": "./stub.js" }\`.`,
+      );
+    return device.index > 0;
+  }
+
+  /** Stack traces are slow, so only a run that is described for the report takes them. */
+  private locateCaller(): string | undefined {
+    return this.cluster.stepLog && locateError(new Error());
+  }
+}

@@ -1,0 +1,144 @@
+import { cpSync, existsSync, symlinkSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { expect, test } from "vitest";
+import { defineTags, searchFiles } from "../../fixtures/converge/search-files.ts";
+import { search } from "../../fixtures/converge/search-fixture.ts";
+import { folderForTest } from "../../support/run-harness.ts";
+import { findTool } from "../../tools/find-tool.ts";
+
+const PASSED = { causes: [], status: "passed" };
+const searchPath = (path, options, plan) => search("", {}, { crdts: [{ name: "app", path, options }], ...plan });
+
+test.each([
+  ["push-pull", 5, /GET \/changes\?since=0 → 200 \(examples.*broken.js:5\)/],
+  ["websocket", 0, /is lost, and its socket closes \(examples.*broken.js:13\)/],
+  ["shared-file", 12, /PUT \/bookmarks.json → 204 \(examples.*broken.js:7\)/],
+])("the example sync-%s fails, and its fix passes", async (name, index, line) => {
+  const path = resolve(`examples/sync-${name}/replicas.js`);
+  const { causes } = await searchPath(path, {}, { index });
+  expect(causes[0].steps.map(({ text }) => text).join("\n")).toMatch(line);
+  expect(await searchPath(path, { fixed: true }, { schedules: 24 })).toMatchObject(PASSED);
+});
+
+test("Dexie, idb, Express, aliases and mocks work across restarts", async () => {
+  const folder = folderForTest();
+  cpSync("test/fixtures/converge/devices/libraries", folder, { recursive: true });
+  symlinkSync(join(findTool("dexie"), ".."), join(folder, "node_modules"));
+  const run = await searchPath(join(folder, "replicas.ts"), {}, { schedules: 11 });
+  expect(run).toMatchObject(PASSED);
+  expect(run.crdt.evidence.reloads).toBeGreaterThan(1);
+}, 120_000);
+
+test("each device has its own modules, globals, variables, files and start time", async () => {
+  const run = await searchFiles(
+    {
+      "node_modules/counter/package.json": '{ "main": "node.js", "browser": "browser.js" }',
+      "node_modules/counter/node.js": 'throw new Error("not the browser build")',
+      "node_modules/counter/browser.js": "exports.starts = [];",
+      "one.js": "var App = App || { one: 1 }; let count = 0;",
+      "two.js": "var App = App || {}; function increment() { return ++count + App.one; }",
+      "replicas.mjs": defineTags(
+        `environment: "browser", scripts: ["./one.js", "./two.js"], globals: { navigator: { vendor: "x" } },
+      async create({ id }) {
+        const file = new URL("data.txt", import.meta.url);
+        await fs.appendFile(file, id);
+        assert.equal(await fs.readFile(file, "utf8"), id);
+        assert.deepEqual([starts.push(id), increment(), navigator.vendor, navigator.onLine], [1, 2, "x", true]);
+        assert.deepEqual([window.owner ??= id, owner, process.env.OWNER ??= id, localStorage.owner ??= id], [id, id, id, id]);
+        new BroadcastChannel("tabs").onmessage = ({ data }) => assert.equal(data, id);
+        new BroadcastChannel("tabs").postMessage(id);
+        return {};
+      },
+      state: (app) => [app, startMs], merge(app, [theirs, ms]) { assert.notEqual(ms, startMs); Object.assign(app, theirs); }`,
+        'import fs from "node:fs/promises"; import { starts } from "counter"; const startMs = Date.now();',
+      ),
+    },
+    { schedules: 12 },
+  );
+  expect(run).toMatchObject(PASSED);
+  expect(existsSync(join(run.folder, "data.txt"))).toBe(false);
+});
+
+test("a restart keeps the storage, and loses an outbox that is only in memory", async () => {
+  const text = defineTags(
+    `environment: "browser", create: () => ({ outbox: {} }), view: () => ({ ...localStorage }),
+    server: (_, all = {}) => ({ fetch: async (request) => Response.json(Object.assign(all, await request.json())) }),
+    sync: async ({ outbox }) => Object.assign(localStorage, await (await fetch("/", { method: "POST", body: JSON.stringify(outbox) })).json()),
+    actions: { tag({ outbox }, pick) { const tag = pick.fresh(); outbox[tag] = localStorage[tag] = "1"; } }`,
+  );
+  const { causes } = await searchFiles({ "replicas.mjs": text }, { index: 8 });
+  expect(causes).toMatchObject([{ oracle: "DIVERGED", needs: ["restart", "tag()"] }]);
+});
+
+test("a Node server with ws gets cookies, redirects, binary data and online events", async () => {
+  const run = await searchFiles(
+    {
+      "server.cjs": `const all = {};
+      const server = require("http").createServer((request, response) => {
+        if (request.url === "/login") response.writeHead(303, { "set-cookie": "user=ann", location: "/me" });
+        response.end(request.method + request.headers.cookie);
+      }).listen(80);
+      const sockets = new (require("ws").Server)({ server, verifyClient: ({ req }) => req.headers.cookie === "user=ann" });
+      sockets.on("connection", (socket) => socket.on("message", (data) => {
+        for (const client of sockets.clients) client.send(Buffer.from(JSON.stringify(Object.assign(all, JSON.parse(data)))));
+      }));`,
+      "replicas.mjs": defineTags(
+        `environment: "browser", server: () => import("./server.cjs"), sync: undefined,
+      async create() {
+        const app = {};
+        const request = new XMLHttpRequest();
+        await new Promise((resolve) => { request.onload = resolve; request.open("POST", "/login"); request.send("x"); });
+        assert.equal(request.responseText, "GETuser=ann");
+        (function connect() {
+          const socket = new WebSocket("/live");
+          window.push = socket.onopen = window.ononline = () => navigator.onLine && socket.readyState === 1 && socket.send(new Blob([JSON.stringify(app)]));
+          socket.onmessage = async ({ data }) => Object.assign(app, JSON.parse(await data.text()));
+          socket.onclose = () => setTimeout(connect, 500);
+        })();
+        return app;
+      },
+      actions: { tag(app, pick) { app[pick.fresh()] = 1; push(); }, whileOffline: (_, pick) => pick(navigator.onLine ? [] : [1]) }`,
+      ),
+    },
+    { schedules: 100 },
+  );
+  expect(run).toMatchObject(PASSED);
+});
+
+test("a user's edits have different timestamps, and reach the server later", async () => {
+  const text = defineTags(
+    `environment: "node", maxClockSkewMs: 0,
+    server: (_, all = {}) => async (request) => {
+      const tags = await request.json();
+      assert(Object.values(tags).every((ms) => ms < Date.now()));
+      return Response.json(Object.assign(all, tags));
+    },
+    actions: { tag(app, pick) { assert(Object.values(app).every((ms) => ms < Date.now())); app[pick.fresh()] = Date.now(); } }`,
+  );
+  expect(await searchFiles({ "replicas.mjs": text }, { schedules: 8 })).toMatchObject(PASSED);
+});
+
+test("a definition without environment can import TypeScript through an alias", async () => {
+  const run = await searchFiles(
+    {
+      "tsconfig.json": '{ "compilerOptions": { "paths": { "@/*": ["./src/*"] } } }',
+      "src/merge.ts": "export const merge = (app: object, theirs: object) => Object.assign(app, theirs);",
+      "replicas.mjs": defineTags("merge", 'import { merge } from "@/merge";'),
+    },
+    { schedules: 12 },
+  );
+  expect(run).toMatchObject(PASSED);
+});
+
+test.each([
+  ['environment: "browser"', "matchMedia();", /:2: matchMedia is not defined.*globals: \{ matchMedia/],
+  ['environment: "browser", check() { try { toast(); } catch (error) { console.error(error); } }', "", /:3: toast is/],
+  ['environment: "browser"', 'import "expo-sqlite";', /npm install expo-sqlite.*mocks: \{ "expo-sqlite"/],
+  ["", "localStorage.clear();", /Add `environment: "browser"`/],
+  ["environment", 'const environment = "node";', /Write it as a literal/],
+  ['environment: "node", mocks: { auth: 3 }', "", /`mocks.auth` is 3/],
+  ['environment: "node", server: () => ({ fetch: () => Response.json({}, { status: 401 }) })', "", /POST \/tags → 401/],
+])("the setup mistake `%s` `%s` gets exit 64 and advice", async (members, head, advice) => {
+  const error = await searchFiles({ "replicas.mjs": defineTags(members, head) }).catch((thrown) => thrown);
+  expect(error).toMatchObject({ exitCode: 64, message: expect.stringMatching(advice) });
+});
