@@ -133,6 +133,11 @@ export class Run<Kind extends Result["kind"]> {
     this.startedAt = options.startedAt ?? new Date();
   }
 
+  hasKnownFindings(subject: string): boolean {
+    const { kind, request } = this.#options;
+    return (request.accepted ?? []).some((entry) => entry.command === kind && entry.subject === subject);
+  }
+
   /** The run's folder. It is created at the first use, so that a refused request leaves no folder. */
   get folder(): RunFolder {
     if (this.#folder === undefined) {

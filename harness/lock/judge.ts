@@ -8,6 +8,7 @@ import type { Limit, Property } from "../verdict/property.ts";
 import { unreached, whyNotAsPlanned, whyTooLate } from "./checks/as-planned.ts";
 import type { Checker } from "./checks/checker.ts";
 import { findingsOf, type SortedCase } from "./checks/findings.ts";
+import { withIncidents } from "./checks/incidents.ts";
 import { jobs, lostJobs } from "./checks/jobs.ts";
 import { checkers, gravestFirst } from "./checks/registry.ts";
 import { type LockRound, lockRoundOf } from "./checks/round.ts";
@@ -92,7 +93,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
   }
   const { rows, leftOut } = tableOf(locks, checks, scenario !== undefined);
   return {
-    properties: markInconclusive(withViolations(rows, findings), doubts),
+    properties: markInconclusive(withIncidents(withViolations(rows, findings), judged), doubts),
     leftOut,
     findings: gravestFirst(findings),
     warnings,

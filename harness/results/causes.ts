@@ -33,6 +33,12 @@ export const tagOf = ({ check, class: kind }: Pick<Finding, "check" | "class">):
 /** The consequences if two workers hold one lock. */
 export const HARM: readonly string[] = ["duplicates: concurrent", "lost work: lost update"];
 
+/** The cause of a lock that fails open. */
+export const GRANT_WITHOUT_KEY = "validity: no key";
+
+/** These findings show one mistake, and differ only in what else was in Redis at the time. */
+export const WITHOUT_KEY: readonly string[] = [GRANT_WITHOUT_KEY, "validity: no majority", "validity: another's key"];
+
 /** The titles of these findings also say why two workers held one lock. */
 const WITH_REASON = ["exclusion: same holder", "exclusion: released early", "exclusion: worker's clock"];
 

@@ -1,4 +1,5 @@
 // Which counterexamples show the same mistake. A shrunk one needs each of its steps, so its faults and actions say much about the cause.
+import type { FindingKey } from "../verdict/finding-key.ts";
 import { type ConvergeFailure, type ConvergeStep, causeOf } from "./converge-schema.ts";
 
 const FAULT_STEPS: ReadonlySet<string> = new Set([
@@ -19,9 +20,18 @@ function nameNeed({ kind, overlaps, text }: ConvergeStep): string[] {
 
 const listNeeds = ({ needs, steps }: ConvergeFailure): readonly string[] => needs ?? steps.flatMap(nameNeed);
 
+const isAction = (need: string): boolean => need.endsWith("()");
+
 /** Whether the shrunk counterexample of an application has only actions. Users meet such a failure on a healthy network. */
 export const needsNoFault = ({ needs, shrinkingCutShort }: ConvergeFailure): boolean =>
-  needs !== undefined && !shrinkingCutShort && needs.every((need) => need.endsWith("()"));
+  needs !== undefined && !shrinkingCutShort && needs.every(isAction);
+
+/** What a known finding must match besides its oracle: the faults, and an application's actions or an adapter's type of field. */
+export function keyByCause({ needs, steps, fieldType }: ConvergeFailure): Pick<FindingKey, "faults" | "causes"> {
+  if (needs) return { faults: needs.filter((need) => !isAction(need)), causes: needs.filter(isAction) };
+  const faults = steps.flatMap(nameNeed).filter((need) => need === "overlap" || FAULT_STEPS.has(need));
+  return { faults: [...new Set(faults)].sort(), causes: fieldType === undefined ? [] : [fieldType] };
+}
 
 const needsAllOf = (failure: ConvergeFailure, other: ConvergeFailure): boolean =>
   listNeeds(other).every((need) => listNeeds(failure).includes(need));

@@ -1,7 +1,7 @@
 import { blankSecretsIn } from "../core/secrets.ts";
 import { count } from "../core/words.ts";
 import { COUNT_THRESHOLD, rateRatio95 } from "../statistics/intervals.ts";
-import { covers, type KnownFinding, pickKey } from "../verdict/finding-key.ts";
+import { covers, describeKey, type KnownFinding } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import { tagOf } from "./causes.ts";
@@ -57,11 +57,18 @@ export function applyAccepted<Judged extends Result>(given: Judged, accepted: re
   const known = entries.map((entry): KnownFinding => {
     const hasOccurred = tested.found.some((found) => isCoveredBy([{ ...entry, size: undefined }], found));
     const outcome = hasOccurred ? "occurred" : tested.hasTried(entry) ? "no harm" : "not tested";
-    return { subject: entry.subject, ...pickKey(entry), size: entry.size, reason: entry.reason, outcome };
+    const { command: _, ...key } = entry;
+    return { ...key, outcome };
   });
+  const warnings = [...new Set([...result.warnings, ...warnOfWideEntries(entries, tested.found)])];
   // A search has judged its known findings itself. A regression test fails while its counterexample does.
   if (result.kind === "simulation")
-    return { ...result, known, simulations: result.simulations?.map((member) => applyAccepted(member, entries)) };
+    return {
+      ...result,
+      known,
+      warnings,
+      simulations: result.simulations?.map((member) => applyAccepted(member, entries)),
+    };
   const properties = result.properties?.map((row): Property => {
     if (row.state !== "violated") return row;
     const own = tested.found.filter(
@@ -76,10 +83,33 @@ export function applyAccepted<Judged extends Result>(given: Judged, accepted: re
       ? `A known finding of ${found.subject} now affects ${describeSize(found)} jobs, but only ${describeSize(entry)} were accepted.`
       : [];
   });
-  const marked = putNewFirst({ ...result, properties, known, warnings: [...new Set([...result.warnings, ...grown])] });
+  const marked = putNewFirst({ ...result, properties, known, warnings: [...new Set([...warnings, ...grown])] });
   const status = verdictOf(properties ?? []);
   if (result.status !== "failed" || status === "failed") return marked;
   return { ...marked, status, statusReason: explainKnownOnly(marked) };
+}
+
+/** An entry without `faults` may have been written for a rare fault, and now hide a bug that needs none. */
+function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly KeyedFinding[]): string[] {
+  const narrow = entries.filter(({ faults }) => faults !== undefined);
+  const hidden = found.filter((one) => one.faults?.length === 0 && !isCoveredBy(narrow, one));
+  const wide = entries.filter((entry) => hidden.some((one) => isCoveredBy([entry], one)));
+  if (wide.length === 0) return [];
+  return [
+    `Known findings that list no faults hide violations that occur without any fault: ${wide.map(describeKey).join(", ")}. To narrow these entries, delete them, rerun the test on a version that you trust, and run \`npx harness accept\`. To keep them, add \`faults: [none]\` to each.`,
+  ];
+}
+
+/** The fewest entries that cover these findings. The symptoms of a lock's cause share an entry, which is named after the cause. */
+export function toEntries(found: readonly KeyedFinding[]): KeyedFinding[] {
+  const isCause = ({ kind, cause }: KeyedFinding): number => Number(kind === cause);
+  const all = found
+    .toSorted((a, b) => (a.cause && b.cause ? isCause(b) - isCause(a) : 0))
+    .map((one) => (one.cause === undefined ? one : { ...one, kind: undefined, causes: undefined }));
+  // Of equal entries, the first stays.
+  return all.filter(
+    (one, index) => !all.some((other, at) => isCoveredBy([other], one) && (at < index || !isCoveredBy([one], other))),
+  );
 }
 
 /** The reason of a verdict if each violation is known. */
@@ -101,6 +131,7 @@ function putNewFirst<Judged extends Result>(marked: Judged): Judged {
     return { ...marked, findings, help: findings[0] === result.findings[0] ? result.help : null };
   }
   if (result.kind !== "explore") return marked;
-  const isKnown = (index: number) => known.some(({ kind }) => kind === tagOf(result.findings[index]!));
-  return { ...marked, defects: knownLast(result.defects, (one) => one.inherent || one.findings.some(isKnown)) };
+  const newKinds = listNewFindings(result).map(({ kind }) => kind);
+  const isKnown = (index: number) => !newKinds.includes(tagOf(result.findings[index]!));
+  return { ...marked, defects: knownLast(result.defects, (one) => one.inherent || isKnown(one.findings[0]!)) };
 }

@@ -5,6 +5,7 @@ import { type FindingKey, nameFaults } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import type { AppResult } from "./app-schema.ts";
 import { tagOf } from "./causes.ts";
+import { keyByCause } from "./converge-causes.ts";
 import type { ConvergeResult } from "./converge-schema.ts";
 import type { ExploreResult } from "./explore-schema.ts";
 import { lockMetrics, measurementsOf } from "./lock-metrics.ts";
@@ -68,7 +69,8 @@ function readSimulation(result: SimulationResult): FindingsAndCoverage {
   for (const one of counterexample ? [counterexample, ...(result.further ?? [])].reverse() : []) {
     const { property, alike = [], schedule, message, foundAfter } = one;
     // On warm processes, a finding is known by its actions or its route, whichever fault shows it first.
-    const faults = result.isWarm ? undefined : nameFaults(schedule.faults);
+    // One without such a name, such as a crash, is known by its faults, or its entry would cover the whole service.
+    const faults = result.isWarm && one.kind !== undefined ? undefined : nameFaults(schedule.faults);
     found.unshift(...[one.kind, ...alike].map((kind) => ({ subject, property, kind, faults, message, foundAfter })));
   }
   return {
@@ -156,11 +158,19 @@ function readApp(result: AppResult): FindingsAndCoverage {
   };
 }
 
-/** The faults of these runs overlap, and many of them bring out the same mistake. So the class of the mistake stands for them. */
+/** One finding for each incident of a violated property, or else for each class of its findings. */
 function keyByClass({ properties = [], findings }: Result): KeyedFinding[] {
   const ofRow = (row: Property): KeyedFinding[] => {
     if (row.state !== "violated") return [];
     const { arm: subject = "", name: property, findings: tags = [] } = row;
+    if (row.incidents)
+      return row.incidents.map(({ causes, ...incident }) => ({
+        subject,
+        property,
+        ...incident,
+        cause: causes.at(-1),
+        causes,
+      }));
     if (tags.length === 0) return [{ subject, property, message: row.message }];
     return tags.map((kind) => {
       const { message } = findings.find((one) => one.arm === subject && tagOf(one) === kind) ?? row;
@@ -194,7 +204,11 @@ function readConverge(result: ConvergeResult): FindingsAndCoverage {
   return {
     command: "converge",
     subjects: listArms(result),
-    found: keyByClass(result),
+    found: keyByClass(result).flatMap((found) => {
+      const { failures = [] } = result.crdts.find(({ name }) => name === found.subject) ?? {};
+      const own = failures.filter(({ oracle }) => found.kind?.startsWith(`${oracle}: `));
+      return own.length === 0 ? found : own.map((failure) => ({ ...found, ...keyByCause(failure) }));
+    }),
     hasTried: (finding) => isJudged(result, finding),
   };
 }

@@ -7,8 +7,10 @@ export const findingKeySchema = z.object({
   kind: z.string().optional(),
   /** The names of the faults that it needs. Empty: it needs none. Absent: the run cannot tell, as its faults overlap. */
   faults: z.array(z.string()).optional(),
-  /** Only a search's own findings have it. It tells apart mistakes that break a property in one way, as by the server that failed. */
+  /** Tells apart mistakes that break a property in one way: by the server that failed, a replica's actions, or a lock's earlier findings. */
   causes: z.array(z.string()).optional(),
+  /** A lock's root cause, as `check: class`. A key that has one stands for all its symptoms, whichever property they violate. */
+  cause: z.string().optional(),
 });
 
 export type FindingKey = z.infer<typeof findingKeySchema>;
@@ -27,7 +29,9 @@ export type KnownFinding = z.infer<typeof knownFindingSchema>;
 
 /** A violation that needs the faults of `known` and further ones is a case of `known`: without these faults, it would not happen. */
 export const covers = (known: FindingKey, found: FindingKey): boolean =>
-  known.property === found.property &&
+  (known.cause === undefined
+    ? known.property === found.property
+    : [found.cause, ...(found.causes ?? [])].includes(known.cause)) &&
   (known.kind === undefined || known.kind === found.kind) &&
   (known.faults ?? []).every((name) => found.faults?.includes(name)) &&
   (known.causes ?? []).every((cause) => found.causes?.includes(cause));
@@ -39,7 +43,7 @@ export const nameFaults = (faults: readonly { name: string }[]): string[] =>
 export const pickKey = ({ property, kind, faults }: FindingKey): FindingKey => ({ property, kind, faults });
 
 /** `"exactly once" (duplicates) with worker-kill` */
-export function describeKey({ property, kind, faults }: FindingKey): string {
-  const cause = faults === undefined ? "" : faults.length === 0 ? " without a fault" : ` with ${faults.join(" + ")}`;
-  return `"${property}"${kind === undefined ? "" : ` (${kind})`}${cause}`;
+export function describeKey({ property, cause, kind = cause, faults }: FindingKey): string {
+  const needs = faults === undefined ? "" : faults.length === 0 ? " without a fault" : ` with ${faults.join(" + ")}`;
+  return `"${property}"${kind === undefined ? "" : ` (${kind})`}${needs}`;
 }

@@ -1,5 +1,6 @@
 import { z } from "zod";
 import { knownFindingSchema } from "./finding-key.ts";
+import { incidentSchema } from "./incident.ts";
 
 const named = {
   /** What must hold, in the words of the field: `mutual exclusion`. */
@@ -23,6 +24,8 @@ export const propertySchema = z.discriminatedUnion("state", [
     message: z.string(),
     /** The findings whose events prove it, as `check: class`. */
     findings: z.array(z.string()).optional(),
+    /** For a lock: the causes and faults of these findings. Absent before 0.8. */
+    incidents: z.array(incidentSchema).optional(),
     /** Proof that is no event of a history, such as the output of a user's check. One line each. */
     evidence: z.array(z.string()).optional(),
     /** True: each of its findings is a known one, so it does not fail the run. */

@@ -1,4 +1,5 @@
 import { groupBy } from "../core/collections.ts";
+import { type Incident, uniteIncidents } from "./incident.ts";
 import type { Property } from "./property.ts";
 
 export type Verdict = "passed" | "failed" | "unknown";
@@ -27,6 +28,8 @@ function mergeTwo(first: Property, second: Property): Property {
   if (first.state === "violated" && second.state === "violated") {
     if (first.isKnown && !second.isKnown) return second;
     const findings = [...new Set([...(first.findings ?? []), ...(second.findings ?? [])])];
+    if (first.incidents || second.incidents)
+      return { ...first, findings, incidents: uniteIncidents([first, second].flatMap(listIncidents)) };
     return findings.length === 0 ? first : { ...first, findings };
   }
   if (first.state === "held" && second.state === "held") {
@@ -36,5 +39,13 @@ function mergeTwo(first: Property, second: Property): Property {
   }
   return WEIGHT[second.state] > WEIGHT[first.state] ? second : first;
 }
+
+/** A finding that was not traced, such as a crash in a benchmark, is an incident without a cause. */
+export const listIncidents = ({
+  incidents,
+  findings = [],
+  message,
+}: Extract<Property, { state: "violated" }>): Incident[] =>
+  incidents ?? findings.map((kind) => ({ kind, causes: [], message }));
 
 const WEIGHT = { "not tested": 0, held: 1, violated: 2 } as const;

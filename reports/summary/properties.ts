@@ -127,8 +127,8 @@ const KNOWN_WORDS = {
 } as const;
 
 function listKnown(known: readonly KnownFinding[], namesSubjects: boolean): KnownLine[] {
-  const alike = groupBy(known, ({ outcome, subject, property, kind, reason, faults }) =>
-    JSON.stringify([outcome, subject, property, kind, reason, Boolean(faults?.length)]),
+  const alike = groupBy(known, ({ outcome, subject, property, kind, cause, causes, reason, faults }) =>
+    JSON.stringify([outcome, subject, property, kind, cause, causes, reason, Boolean(faults?.length)]),
   );
   return [...alike.values()].map((same) => {
     const { outcome, subject, reason, ...key } = same[0]!;

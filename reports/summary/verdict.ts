@@ -1,6 +1,6 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
-import { capital } from "../../harness/results/causes.ts";
-import { listNewFindings } from "../../harness/results/known.ts";
+import { capital, GRANT_WITHOUT_KEY } from "../../harness/results/causes.ts";
+import { listNewFindings, toEntries } from "../../harness/results/known.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { describeKey } from "../../harness/verdict/finding-key.ts";
 import type { SpokenVerdict } from "../document.ts";
@@ -15,9 +15,22 @@ import { explainFailure, headline as lockHeadline, lockReason } from "./lock.ts"
 import { mainCause, matrixSentences, matrixWord } from "./matrix.ts";
 
 export function spokenVerdict(result: Result): SpokenVerdict {
-  const spoken = speakOfFindings(result);
+  const spoken = offerAccept(speakOfFindings(result), result);
   if (result.kind !== "lock" || !result.lacksRedis) return spoken;
   return { ...spoken, headline: `${spoken.headline} This run was in virtual time, because no Redis was found.` };
+}
+
+/** Many locks fail open by design. The command accepts all of a run's findings, so it is offered only if there is no other. */
+function offerAccept(spoken: SpokenVerdict, result: Result): SpokenVerdict {
+  const found = result.status === "failed" ? listNewFindings(result) : [];
+  const failsOpen = found.every(
+    ({ cause, faults }) => cause === GRANT_WITHOUT_KEY && faults?.includes("redis-unavailable"),
+  );
+  if (found.length === 0 || !failsOpen) return spoken;
+  const { fix = "Grant the lock only if Redis answers OK." } = spoken;
+  const where = result.argv.some((word) => /^--out(=|$)/.test(word)) ? " with the same --out" : "";
+  const offer = `If the lock deliberately fails open, run \`npx harness accept --reason 'Fails open'\`${where}.`;
+  return { ...spoken, fix: `${fix} ${offer}` };
 }
 
 function speakOfFindings(result: Result): SpokenVerdict {
@@ -26,7 +39,7 @@ function speakOfFindings(result: Result): SpokenVerdict {
   if (!hasKnown || result.kind === "simulation" || result.status === "interrupted") return speakByKind(result);
   if (result.status !== "failed")
     return { word: undefined, headline: visible(result.statusReason, 1000), reason: undefined };
-  const found = listNewFindings(result);
+  const found = toEntries(listNewFindings(result));
   return {
     word: undefined,
     headline: visible(

@@ -174,6 +174,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     budget,
     skipFaults,
     cores,
+    hasKnownFindings: run.hasKnownFindings(subject.lock.name),
     known: schedule && named && { schedule, defect: named },
     failsOnRealProcesses: schedule ? undefined : controlRunOf(subject, run, io),
     signal: io.signal,

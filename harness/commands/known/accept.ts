@@ -4,7 +4,7 @@ import { plural, visible } from "../../../reports/format.ts";
 import { impossible } from "../../core/errors.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import { startSupervisor } from "../../core/supervisor/parent.ts";
-import { type AcceptedFinding, isCoveredBy, selectAccepted } from "../../results/known.ts";
+import { isCoveredBy, selectAccepted, toEntries } from "../../results/known.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { readResult } from "../../results/store.ts";
 import { type KeyedFinding, readFindingsAndCoverage } from "../../results/tested.ts";
@@ -48,25 +48,19 @@ export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<
     const known = [...entries, ...found].filter(({ subject }) => subject === search.simulation);
     found.push(...(await searchOn(search, known, { ...request, folder: join(request.folder, search.folder) }, io)));
   }
-  const added = dropCovered(blankSecretsIn(found), entries);
+  const added = toEntries(blankSecretsIn(found).filter((one) => !isCoveredBy(entries, one)));
   if (added.length === 0)
     return `${result.id} has no ${found.length > 0 ? "new " : ""}finding. ${shown} is unchanged.\n`;
   addToKnownFile(path, tested.command, added, request.reason);
   const lines = added.map(({ subject, message, ...key }) => {
     const about = tested.subjects.length > 1 ? `${subject}: ` : "";
-    return `  ${visible(about + describeKey(key), 300)}: ${visible(message.split("\n")[0]!, 200)}\n`;
+    const involves = key.causes?.length ? `, involving ${key.causes.join(" and ")}` : "";
+    return `  ${visible(about + describeKey(key) + involves, 300)}: ${visible(message.split("\n")[0]!, 200)}\n`;
   });
+  if (added.some(({ faults }) => faults?.length === 0))
+    lines.push("A finding without a fault occurs in normal operation. Its entry also accepts it under every fault.\n");
   const next = request.reason === "" ? "Add a reason for each finding to the file, and commit it." : "Commit the file.";
   return `Added ${plural(added.length, "known finding")} to ${shown}:\n${lines.join("")}${next}\n`;
-}
-
-/** Leaves out what an entry covers, or another finding. Of equal ones, the first stays. */
-function dropCovered(found: readonly KeyedFinding[], entries: readonly AcceptedFinding[]): KeyedFinding[] {
-  return found.filter(
-    (one, index) =>
-      !isCoveredBy(entries, one) &&
-      !found.some((other, at) => isCoveredBy([other], one) && (at < index || !isCoveredBy([one], other))),
-  );
 }
 
 const DEFAULT_TIME_MS = 20_000;

@@ -17,6 +17,15 @@ const entrySchema = z.strictObject({
   subject: z.string().min(1).describe("The command of the program, or the name of the simulation, lock or data type"),
   property: z.string().min(1),
   kind: z.string().min(1).optional().describe("The kind of violation to accept. If omitted, all kinds are accepted"),
+  cause: z
+    .string()
+    .min(1)
+    .optional()
+    .describe("For a lock: a finding type. Every violation that follows from it is accepted, whatever its property"),
+  involves: z
+    .array(z.string().min(1))
+    .optional()
+    .describe("For replicas: the actions, or the type of field, that the violation must involve"),
   faults: z
     .array(
       z
@@ -77,6 +86,7 @@ function openFile(path: string): { document: Document; entries: AcceptedFinding[
 
 function splitByFault({
   example: _,
+  involves: causes,
   faults,
   reason,
   size: written,
@@ -85,7 +95,13 @@ function splitByFault({
   const sets = faults?.map((text) => (text === NO_FAULT ? [] : text.split("+").map((name) => name.trim())));
   const [seen = 0, n] = written?.split(" of ").map(Number) ?? [];
   const size = n === undefined ? undefined : { seen, n };
-  return (sets ?? [undefined]).map((names) => ({ ...entry, size, faults: names, reason: reason?.trim() || undefined }));
+  return (sets ?? [undefined]).map((names) => ({
+    ...entry,
+    causes,
+    size,
+    faults: names,
+    reason: reason?.trim() || undefined,
+  }));
 }
 
 /** A file that does not exist has no entries. @throws UsageError */
@@ -104,11 +120,11 @@ export function addToKnownFile(
   const old = document.get("findings", true);
   const list = isSeq(old) ? old : document.createNode([]);
   if (list.items.length === 0) list.flow = false;
-  const alike = groupBy(blankSecretsIn(findings), ({ subject, property, kind }) =>
-    JSON.stringify([subject, property, kind]),
+  const alike = groupBy(blankSecretsIn(findings), ({ subject, property, kind, cause, causes }) =>
+    JSON.stringify([subject, property, kind, cause, causes]),
   );
   for (const same of alike.values()) {
-    const { subject, property, kind, message } = same[0]!;
+    const { subject, property, kind, cause, causes, message } = same[0]!;
     const example = message.split("\n")[0]!.slice(0, EXAMPLE_LENGTH);
     const texts = same.flatMap((one) => (one.faults ? one.faults.join(" + ") || NO_FAULT : []));
     const faults = texts.length > 0 ? texts : undefined;
@@ -117,6 +133,8 @@ export function addToKnownFile(
       subject,
       property,
       kind,
+      cause,
+      involves: causes?.length ? causes : undefined,
       faults,
       size: describeSize(same[0]!),
       example,

@@ -65,6 +65,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
       budget: { schedules },
       cores: 1,
       isBrief: true,
+      hasKnownFindings: run.hasKnownFindings(lock.name),
       failsOnRealProcesses: controlRunOf(subject, run, { ...io, signal }),
     };
     const explored = await explore(subject, { ...options, signal, supervisor: await run.supervisor() });

@@ -63,7 +63,7 @@ interface Link {
 }
 
 /** The case that this one follows from. Its class says which kinds can cause it, and the events say whether one did. */
-function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | undefined {
+export function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | undefined {
   const { round, text, executions, atNs } = found;
   const candidates = (text.followsFrom ?? []).flatMap((name) =>
     cases.filter(

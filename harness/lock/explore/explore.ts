@@ -21,7 +21,10 @@ import { isBeyondSimulation } from "./unsimulated.ts";
 
 export interface ExploreOptions
   extends ProcessOwner,
-    Pick<SearchOptions, "seed" | "budget" | "skipFaults" | "isBrief" | "onProgress" | "onDefects"> {
+    Pick<
+      SearchOptions,
+      "seed" | "budget" | "skipFaults" | "isBrief" | "hasKnownFindings" | "onProgress" | "onDefects"
+    > {
   /** How many processes run schedules. Default: one for each core, if the search is long enough to pay for their start. */
   cores?: number | undefined;
   /** What an emitted test gives: a defect, and the schedule that once showed it. */

@@ -1,5 +1,5 @@
 import type { Finding } from "../../contracts/check.ts";
-import { HARM, tagOf } from "../../results/causes.ts";
+import { HARM, tagOf, WITHOUT_KEY } from "../../results/causes.ts";
 import { classOf } from "../checks/registry.ts";
 import { outlivesLease, type Schedule } from "./schedule.ts";
 
@@ -44,8 +44,6 @@ function isConsequence(seen: Seen, known: Seen): boolean {
   const harm = seen.findings.filter(({ kind }) => kind !== "warning");
   return known.schedule.faults.length === 0 && harm.every((finding) => hasFinding(known, tagOf(finding)));
 }
-
-const WITHOUT_KEY = ["validity: no key", "validity: no majority", "validity: another's key"];
 
 /** Mistakes that do harm in many ways. Such a mistake explains a harm only if the schedule has the trouble that the mistake needs. */
 const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen, known: Seen): boolean }[] = [

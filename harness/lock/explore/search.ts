@@ -37,6 +37,8 @@ export interface SearchOptions extends Pick<DefectsOptions, "confirm" | "onDefec
   budget: Budget;
   /** No schedule has these faults. */
   skipFaults?: readonly LockSearchFaultName[] | undefined;
+  /** True: a violation may be a known finding, so the search must be complete even after one. */
+  hasKnownFindings?: boolean | undefined;
   runners: readonly (Runner<Schedule, Ran> | Promise<Runner<Schedule, Ran>>)[];
   onProgress?(progress: SearchProgress): void;
 }
@@ -164,6 +166,7 @@ class Search {
       const { outcome, cpuMs = 0 } = (await runner(schedule).catch(this.noteFailure)) ?? {};
       this.cpuMs += cpuMs;
       this.showProgress();
+      if (outcome) this.table.addIncidents(schedule, outcome);
       return outcome;
     };
     this.defects = new Defects({ ...options, ...rules, play, cpuMs: () => this.cpuMs });
@@ -188,7 +191,7 @@ class Search {
       defects.firstViolationAtMs + AFTER_VIOLATION_MS,
       "timeMs" in budget ? 2 * budget.timeMs : 0,
     );
-    if (cpuMs <= deadlineMs) return;
+    if (cpuMs <= deadlineMs || this.options.hasKnownFindings) return;
     await defects.reportWaiting();
     if (defects.hasViolation) this.earlyEnd ??= "the lock had already failed";
   }
@@ -235,6 +238,7 @@ class Search {
     this.showProgress();
     this.checkError ??= outcome.checkError;
     this.table.add(schedule, outcome, this.accepts);
+    this.table.addIncidents(schedule, outcome);
     for (const command of outcome.commands) this.commands.add(command);
     await defects.collect(schedule, outcome, tried.schedules);
     defects.aimAtWarnings(schedule, outcome, role === "provocation");
@@ -257,7 +261,8 @@ class Search {
     const { tried, defects, table } = this;
     const suspicions = await defects.suspicions();
     if (this.failure && !defects.hasViolation) throw this.failure;
-    const doubt = defects.doubt() ?? this.checkError;
+    const unfinished = this.options.hasKnownFindings ? this.failure?.message : undefined;
+    const doubt = defects.doubt() ?? this.checkError ?? unfinished;
     const { leftOut, ...judged } = table.result(defects.all);
     const { skipFaults = [], ownTimes } = this.options;
     if (this.earlyEnd) leftOut.push(`the remaining schedules, because ${this.earlyEnd}`);

@@ -1,11 +1,13 @@
 import type { Finding } from "../../contracts/check.ts";
 import { remembered } from "../../core/remembered.ts";
-import { tagOf } from "../../results/causes.ts";
+import { GRANT_WITHOUT_KEY, tagOf, WITHOUT_KEY } from "../../results/causes.ts";
+import { type Incident, uniteIncidents } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
 import { checkers } from "../checks/registry.ts";
 import type { Defect } from "./defects.ts";
 import type { Outcome } from "./observe.ts";
+import { isSameMistake, type Seen } from "./same-mistake.ts";
 import { type Schedule, stepsOf } from "./schedule.ts";
 
 /** The judge's tables of all schedules of a search, merged. */
@@ -17,6 +19,33 @@ export class SearchTable {
   private unviolated: Property[] = [];
   /** The first violation of each property. */
   private readonly violations = new Map<string, Finding>();
+  /** By property. `seen` is absent if the schedule has no finding with the name of the cause. */
+  private readonly incidents = new Map<string, (Incident & { seen: Seen | undefined })[]>();
+
+  /** Takes the shrinker's schedules too, because they show which faults an incident does not need. */
+  addIncidents(schedule: Schedule, { properties, findings }: Outcome): void {
+    for (const row of properties) {
+      if (row.state !== "violated" || !row.incidents) continue;
+      const added = row.incidents.map((incident) => {
+        const root = findings.find((one) => !one.inherent && tagOf(one) === incident.causes[0]);
+        return { seen: root && { tag: tagOf(root), findings: [root], schedule }, ...incident };
+      });
+      this.incidents.set(row.name, uniteIncidents([...(this.incidents.get(row.name) ?? []), ...added]));
+    }
+  }
+
+  /** An incident whose own events prove no cause is attributed to the defect that explains it. */
+  private withIncidents(row: Property, defects: readonly Defect[]): Property {
+    const incidents = this.incidents.get(row.name)?.map(({ seen, ...incident }): Incident => {
+      if (!seen || seen.findings[0]!.diagnosis?.certainty === "proven" || seen.tag === GRANT_WITHOUT_KEY)
+        return incident;
+      const mistakes = defects.filter(({ inherent }) => !inherent);
+      const { tag } =
+        mistakes.find((one) => one.tag === seen.tag) ?? mistakes.find((one) => isSameMistake(seen, one)) ?? seen;
+      return { ...incident, causes: [...new Set([seen.tag, WITHOUT_KEY.includes(tag) ? GRANT_WITHOUT_KEY : tag])] };
+    });
+    return row.state === "violated" && incidents ? { ...row, incidents } : row;
+  }
 
   /** @param counts whether a violation with this tag is looked for */
   add(
@@ -64,7 +93,7 @@ export class SearchTable {
     const leftOut = [...this.leftOut].flatMap(([name, line]) =>
       properties.some((row) => row.name === name) ? [] : line,
     );
-    return { properties, leftOut, further };
+    return { properties: properties.map((row) => this.withIncidents(row, defects)), leftOut, further };
   }
 }
 

@@ -1,0 +1,74 @@
+// Traces every violation to its cause and its faults, so that accepting one mistake does not excuse another with the same symptom.
+import type { FaultEffects } from "../../contracts/fault.ts";
+import { groupBy } from "../../core/collections.ts";
+import { faultWindows } from "../../history/fault-windows.ts";
+import { GRANT_WITHOUT_KEY, HARM, WITHOUT_KEY } from "../../results/causes.ts";
+import { type Incident, uniteIncidents } from "../../verdict/incident.ts";
+import type { Property } from "../../verdict/property.ts";
+import { linkOf, type SortedCase } from "./findings.ts";
+
+/** Faults of one kind look alike to a lock. For example, a timeout turns any delay into an error. */
+const FAULT_KINDS: Readonly<Record<string, (effects: FaultEffects) => unknown>> = {
+  clock: ({ clock }) => clock,
+  "lost-keys": ({ takesKeys }) => takesKeys,
+  "lost-scripts": ({ forgetsScripts, server }) => forgetsScripts || server === "gone",
+  "redis-unavailable": ({ server, link, holdsReplies }) => server || link || holdsReplies,
+  "worker-exit": ({ worker }) => worker === "killed" || worker === "told to end",
+  "worker-pause": ({ worker }) => worker === "stopped" || worker === "blocked",
+};
+
+/** Tracing takes quadratic time. A round's earliest violations are traced, because they follow the fewest faults. */
+const MAX_TRACED = 200;
+
+/** Adds the distinct incidents to each violated property. */
+export function withIncidents(rows: readonly Property[], cases: readonly SortedCase[]): Property[] {
+  return rows.map((row) => {
+    if (row.state !== "violated") return row;
+    const own = cases.filter(
+      ({ kind, property, round }) =>
+        kind === "violation" && property === row.name && round.index.armRound.arm === row.arm,
+    );
+    const alike = groupBy(own, ({ round, tag }) => `${round.index.armRound.round} ${tag}`);
+    const traced = [...alike.values()].flatMap((same) => same.sort((a, b) => a.atNs - b.atNs).slice(0, MAX_TRACED));
+    return own.length === 0 ? row : { ...row, incidents: uniteIncidents(traced.map((one) => toIncident(one, cases))) };
+  });
+}
+
+function toIncident(found: SortedCase, cases: readonly SortedCase[]): Incident {
+  return {
+    kind: found.tag,
+    causes: [findCause(found, cases)],
+    faults: listFaultKinds(found),
+    message: found.message(),
+  };
+}
+
+/** The first finding in the chain of proven links. */
+function findCause(found: SortedCase, cases: readonly SortedCase[]): string {
+  if (WITHOUT_KEY.includes(found.tag)) return GRANT_WITHOUT_KEY;
+  const link = linkOf(found, cases);
+  if (link?.isProven) return findCause(link.reason, cases);
+  const isOverlap = found.tag === "exclusion: broken promise" || HARM.includes(found.tag);
+  return isOverlap && hasHolderWithoutKey(found) ? GRANT_WITHOUT_KEY : found.tag;
+}
+
+/** The check of grants skips a holder if another key existed meanwhile, because a lock may hand its key on. */
+function hasHolderWithoutKey({ round, executions }: SortedCase): boolean {
+  const holds = executions.flatMap(({ key = "" }) => round.holdsNamed(key));
+  // While Redis refuses all writes, the trace shows no key to follow.
+  const areKeysKnown = round.isFollowed || (round.capabilities.isSimulated === true && round.entries.length === 0);
+  return (
+    areKeysKnown &&
+    holds.some((hold) => executions.includes(hold.execution) && round.keysOf(hold).length < round.quorum)
+  );
+}
+
+/** Every fault that began before the affected jobs ended, because its harm can show long after it has healed. */
+function listFaultKinds({ round, atNs, executions }: SortedCase): string[] {
+  const endNs = executions.reduce((latestNs, { last }) => Math.max(latestNs, last.atNs), atNs);
+  const begun = faultWindows(round.index).filter(({ startNs }) => startNs <= endNs);
+  return [
+    ...(round.plan.job.name === "fails-once" ? ["job-error"] : []),
+    ...Object.entries(FAULT_KINDS).flatMap(([name, has]) => (begun.some(({ effects }) => has(effects)) ? name : [])),
+  ];
+}

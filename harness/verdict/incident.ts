@@ -1,0 +1,29 @@
+import { z } from "zod";
+
+/** One way in which a lock violated a property. Known findings are matched against these. */
+export const incidentSchema = z.object({
+  /** The symptom, as `check: class`. */
+  kind: z.string(),
+  /** The findings that it follows from, with the root cause last. Empty if it was not traced. */
+  causes: z.array(z.string()),
+  /** The kinds of fault that preceded it, such as `redis-unavailable`. Absent if it was not traced. */
+  faults: z.array(z.string()).optional(),
+  message: z.string(),
+});
+
+export type Incident = z.infer<typeof incidentSchema>;
+
+/** Drops repeats. An incident that also occurred with a subset of its faults does not need the other faults. */
+export function uniteIncidents<Some extends Incident>(incidents: readonly Some[]): Some[] {
+  let kept: Some[] = [];
+  for (const incident of incidents) {
+    if (kept.some((other) => repeats(incident, other))) continue;
+    kept = [...kept.filter((other) => !repeats(other, incident)), incident];
+  }
+  return kept;
+}
+
+const repeats = (incident: Incident, other: Incident): boolean =>
+  incident.kind === other.kind &&
+  incident.causes.join() === other.causes.join() &&
+  (other.faults ?? []).every((name) => incident.faults?.includes(name));
