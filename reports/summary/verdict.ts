@@ -46,7 +46,7 @@ function speakOfFindings(result: Result): SpokenVerdict {
       `New, in addition to the known findings: ${enumerate([...new Set(found.map(describeKey))])}.`,
       400,
     ),
-    reason: found[0]?.message,
+    reason: found[0] && capital(found[0].message),
   };
 }
 

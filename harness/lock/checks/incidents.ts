@@ -67,7 +67,9 @@ function hasHolderWithoutKey({ round, executions }: SortedCase): boolean {
 function listFaultKinds({ round, atNs, executions }: SortedCase): string[] {
   const endNs = executions.reduce((latestNs, { last }) => Math.max(latestNs, last.atNs), atNs);
   const begun = faultWindows(round.index).filter(({ startNs }) => startNs <= endNs);
+  const { arrivals = [] } = round.plan.rounds.find((one) => one.round === round.index.armRound.round) ?? {};
   return [
+    ...(arrivals.some(({ durationUs }) => durationUs >= 1_000 * round.plan.ttlMs) ? ["long-job"] : []),
     ...(round.plan.job.name === "fails-once" ? ["job-error"] : []),
     ...Object.entries(FAULT_KINDS).flatMap(([name, has]) => (begun.some(({ effects }) => has(effects)) ? name : [])),
   ];
