@@ -1,5 +1,7 @@
-import { readFileSync } from "node:fs";
+import { constants } from "node:buffer";
+import { readFileSync, statSync } from "node:fs";
 import JSON5 from "json5";
+import { UsageError } from "./errors.ts";
 import { tryOr } from "./try-or.ts";
 
 /** Every text file of a user enters here. Editors, shells and Git save the same text in many ways. */
@@ -10,8 +12,16 @@ export function utf16Of([first, second]: Uint8Array): "utf-16le" | "utf-16be" | 
   return (first === 0xfe && second === 0xff) || (first === 0 && second) ? "utf-16be" : undefined;
 }
 
-/** The text of a file, without a byte order mark, and with `\n` at the end of lines. */
+const inMegabytes = (bytes: number): string => `${Math.floor(bytes / 1e6).toLocaleString("en-US")} MB`;
+
+/** The text of a file, without a byte order mark, and with `\n` at the end of lines. @throws UsageError if no string can hold it */
 export function readTextFile(path: string): string {
+  const { size = 0 } = statSync(path, { throwIfNoEntry: false }) ?? {};
+  if (size > constants.MAX_STRING_LENGTH)
+    throw new UsageError(
+      `${path} is too large: it has ${inMegabytes(size)}, and the limit is ${inMegabytes(constants.MAX_STRING_LENGTH)}. Check that you named the right file.`,
+      { code: "TOO_LARGE" },
+    );
   const bytes = readFileSync(path);
   let text: string;
   try {

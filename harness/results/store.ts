@@ -106,7 +106,8 @@ export function readResult(path: string): Result {
     let text: string;
     try {
       text = readTextFile(file);
-    } catch {
+    } catch (error) {
+      if (error instanceof UsageError) throw error;
       continue;
     }
     return parseResult(text, file);
