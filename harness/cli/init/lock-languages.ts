@@ -10,6 +10,8 @@ interface Toolchain {
   /** The file that lists a project's packages, and the command that installs them. */
   manifest: string;
   install: string;
+  /** True: the packages go into the checkout, so the base needs its own. */
+  isLocal?: boolean;
   example: string;
 }
 
@@ -26,15 +28,24 @@ const TOOLCHAINS: Readonly<Record<BridgedLanguage["name"], Toolchain>> = {
     install: "bundle install",
     example: "gem install redis",
   },
-  php: { manifest: "composer.json", install: "composer install", example: "composer require predis/predis" },
+  php: {
+    manifest: "composer.json",
+    install: "composer install",
+    isLocal: true,
+    example: "composer require predis/predis",
+  },
 };
 
+export interface LanguageSetup {
+  steps: object[];
+  /** What to run in the base's checkout, if it has this manifest. Paths are relative to the repository. */
+  inBase?: { folder: string; manifest: string; install: string } | undefined;
+  note: string;
+}
+
 /** The steps that install a language and the project's packages for it, and a note about what is left to the user. */
-export function planLanguageSetup(
-  language: BridgedLanguage["name"],
-  { root, folder }: Project,
-): { steps: object[]; note: string } {
-  const { setup, manifest, install, example } = TOOLCHAINS[language];
+export function planLanguageSetup(language: BridgedLanguage["name"], { root, folder }: Project): LanguageSetup {
+  const { setup, manifest, install, isLocal, example } = TOOLCHAINS[language];
   const steps = setup ? [setup] : [];
   const home = [folder, "."].find((one) => existsSync(join(root, one, manifest)));
   if (home === undefined)
@@ -44,6 +55,7 @@ export function planLanguageSetup(
     };
   return {
     steps: [...steps, { run: install, "working-directory": home }],
-    note: `The workflow installs ${posix.join(home, manifest)} once, from the head. If your lock needs a specific ${language} version or a virtual environment, set it up in each job.`,
+    inBase: isLocal ? { folder: home, manifest, install } : undefined,
+    note: `The workflow installs ${posix.join(home, manifest)} ${isLocal ? "for both base and head" : "once, from the head"}. If your lock needs a specific ${language} version or a virtual environment, set it up in each job.`,
   };
 }

@@ -1,4 +1,5 @@
 // Turns the latest runs of a project into the commands of a workflow.
+
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { hasSteadyLoad } from "../../../reports/compare/stored-speed.ts";
@@ -9,10 +10,12 @@ import { findLatestAppPlan, readAppPlan } from "../../commands/app/stored-option
 import { SERVICE_OPTIONS } from "../../commands/app/virtual/read-options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
 import { newestOf } from "../../commands/stored-run.ts";
-import { parseLockPlan } from "../../contracts/lock-plan.ts";
+import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import { BRIDGED_LANGUAGES, type BridgedLanguage } from "../../contracts/module-ref.ts";
 import { flagName, shellCommand } from "../../core/config/option.ts";
+import { isBuiltIn } from "../../core/folders.ts";
 import { onlyReal } from "../../lock/options.ts";
+import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { readStoredPlan } from "../../results/stored-document.ts";
@@ -28,6 +31,8 @@ export interface Subject {
   gate: string;
   /** The command whose reports are compared between base and head. Absent: that of the gate. */
   compared?: string;
+  /** The command that `compare --run` repeats if those reports are inconclusive. Absent: their timings are not real. */
+  interleaved?: string | undefined;
   nightly: { name: string; command: string }[];
   /** What follows all options: `-- node server.js`. */
   program: string;
@@ -85,13 +90,31 @@ function describeRun(
   const subject = { id, name, gate: words.join(" "), nightly, program: "", languages: listLanguages(result.config) };
   if (result.kind !== "lock" || result.simulated) return subject;
   // Real runs also see processor time. Their references make them comparable, but only at a steady load.
-  const compared = hasSteadyLoad(result) ? { compared: subject.gate } : undefined;
+  const real = { ...subject, interleaved: result.sweep ? undefined : writeInterleaved(words) };
   const plan = readStoredPlan(join(folder, PLAN_FILE), "lock", parseLockPlan);
   const obstacle = notSimulated(plan.topology === "external" ? { ...plan, topology: "single" } : plan);
-  if (obstacle === undefined) return { ...subject, ...compared, gate: `${subject.gate} --virtual` };
-  if (compared) return subject;
-  const note = `${obstacle} cannot be simulated. The generated workflow therefore detects only large slowdowns. To detect smaller ones, add harness compare --run.`;
+  if (obstacle === undefined && wasSimulated(plan, result)) {
+    const gate = `${subject.gate} --virtual`;
+    return hasSteadyLoad(result) ? { ...real, compared: subject.gate, gate } : { ...subject, gate };
+  }
+  if (!result.sweep) return real;
+  const why = obstacle ? `${obstacle} cannot be simulated.` : "The lock has not run in virtual time.";
+  const note = `${why} The generated workflow therefore detects only large slowdowns. To detect smaller ones, add harness compare --run.`;
   return { ...subject, note };
+}
+
+/** Only a completed search shows that a user's lock works in virtual time. */
+const wasSimulated = ({ arms }: LockPlan, { explored = [] }: LockResult): boolean =>
+  arms.every(({ name, lock }) => isBuiltIn(lock) || explored.some(({ arm }) => arm === name));
+
+/** The comparison sets the seed and the length of each round. Faults would only add noise. */
+function writeInterleaved(words: readonly string[]): string {
+  const kept = withoutOptions(words, ["seed", "rounds", "duration", "faults"]).filter(
+    (word) => !/^--(no-)?control$/.test(word),
+  );
+  // The default load has too few calls for a percentile in a short round.
+  const hasOwnLoad = kept.some((word) => /^--(rate|keys|job|job-time|preset|config)$/.test(word));
+  return [...kept, "--faults none", ...(hasOwnLoad ? [] : ["--rate 6000 --job-time 5ms"])].join(" ");
 }
 
 /** The options that the workflow repeats. The others name things of this machine, or say how long one run is. */

@@ -3,7 +3,7 @@ import { posix } from "node:path";
 import { stringify } from "yaml";
 import { enumerate } from "../../../reports/format.ts";
 import { shellLiteral } from "../../core/config/option.ts";
-import { planLanguageSetup } from "./lock-languages.ts";
+import { type LanguageSetup, planLanguageSetup } from "./lock-languages.ts";
 import type { MissingPackage, Project } from "./project.ts";
 import { listVariables, type Subject } from "./subjects.ts";
 import type { Template } from "./templates.ts";
@@ -44,7 +44,12 @@ export function makeWorkflow(subjects: readonly Subject[], project: Project): Te
     ...(folder !== "." && { defaults: { run: { "working-directory": folder } } }),
     jobs: {
       gate: makeJob("gate", ["pull_request", "push"], [...first, ...listGateSteps(subjects)], project),
-      compare: makeJob("comparison", ["pull_request"], [...first, ...listCompareSteps(subjects, project)], project),
+      compare: makeJob(
+        "comparison",
+        ["pull_request"],
+        [...first, ...listCompareSteps(subjects, setups, project)],
+        project,
+      ),
       nightly: makeJob(
         "nightly",
         ["schedule", "workflow_dispatch"],
@@ -122,7 +127,11 @@ const listNightlySteps = (subject: Subject): object[] =>
   }));
 
 /** The base has a checkout and packages of its own, so that a new version of a dependency counts as a change. */
-function listCompareSteps(subjects: readonly Subject[], { folder, install, build }: Project): object[] {
+function listCompareSteps(
+  subjects: readonly Subject[],
+  setups: readonly LanguageSetup[],
+  { folder, install, build }: Project,
+): object[] {
   const inBase = (path: string) => `"$RUNNER_TEMP"/${shellLiteral(posix.join("base", path))}`;
   const prepare = script(
     `git worktree add --detach ${inBase(".")} HEAD^1`,
@@ -131,6 +140,9 @@ function listCompareSteps(subjects: readonly Subject[], { folder, install, build
     install.command,
     build && `cd ${inBase(folder)}`,
     build,
+    ...setups.map(
+      ({ inBase: one }) => one && `cd ${inBase(one.folder)}\nif [ -f ${one.manifest} ]; then ${one.install}; fi`,
+    ),
   );
   const compare = (subject: Subject) => {
     const runSide = (side: string) =>
@@ -145,7 +157,8 @@ function listCompareSteps(subjects: readonly Subject[], { folder, install, build
       `  echo "::warning::The base cannot test ${subject.name}, so nothing was compared."`,
       "  exit 0",
       "fi",
-      `${HARNESS} compare harness-results/${subject.id}/base.html harness-results/${subject.id}/head.html ${REPORTS}`,
+      `${HARNESS} compare harness-results/${subject.id}/base.html harness-results/${subject.id}/head.html --out harness-results ${REPORTS}`,
+      ...listSecondMeasurement(subject, inBase(folder)),
     );
   };
   return [
@@ -155,5 +168,23 @@ function listCompareSteps(subjects: readonly Subject[], { folder, install, build
       if: EVEN_AFTER_FAILURE,
       run: compare(subject),
     })),
+  ];
+}
+
+const IS_INCONCLUSIVE = `node -e 'process.exit(require("./harness-results/latest/result.json").verdict === "inconclusive" ? 0 : 1)'`;
+
+/** What follows a comparison that passed. GitHub runs a step with `bash -e`, so one that did not pass has ended the step. */
+function listSecondMeasurement({ name, interleaved }: Subject, baseFolder: string): string[] {
+  const unlessClear = `${IS_INCONCLUSIVE} || exit 0`;
+  const again = [
+    "# The reports were inconclusive. Interleaved runs cancel most of the runner's noise.",
+    `options=$(printf '%q ' ${interleaved})`,
+    `${HARNESS} compare --run "$(printf %q ${baseFolder})" . --common "$options" --out harness-results ${REPORTS}`,
+    unlessClear,
+  ];
+  return [
+    unlessClear,
+    ...(interleaved ? again : []),
+    `echo "::warning title=Holdfast::The comparison of ${name} is inconclusive, so a regression may have gone undetected. See the job summary."`,
   ];
 }

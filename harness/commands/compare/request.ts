@@ -65,7 +65,7 @@ export async function makeTurnsRequest(
     throw new UsageError(
       calibrate
         ? "--calibrate compares one configuration with itself. Name one configuration, or none."
-        : "--run needs two arguments, BASE and HEAD. Each is a configuration file, options in quotes, or a build folder.",
+        : "--run needs two arguments, BASE and HEAD. Each is a configuration file, options in quotes, or the folder of a project or build.",
       { code: "MISSING_ARGUMENT" },
     );
   }
@@ -142,8 +142,8 @@ const decided: Readonly<Record<ComparedKind, readonly string[]>> = {
 const always = ["seed", "json", "out", "reporter", "dryRun", "printConfig", "quiet"];
 
 /**
- * Reads a side: `[BUILD] [lock|converge|matrix|bench] [CONFIG FILE] [OPTIONS]`. The common options come first. A build is the folder of a built
- * checkout, or a `bin.js`.
+ * Reads a side: `[BUILD|PROJECT] [lock|converge|matrix|bench] [CONFIG FILE] [OPTIONS]`. The common options come first. A build is the folder of a built
+ * checkout, or a `bin.js`. The path of any other folder names a project, in which the side runs.
  */
 export function readSide(text: string, common: string | undefined, cwd: string): Side {
   const [shared, own] = [readWords(splitWords(common ?? ""), cwd), readWords(splitWords(text), cwd)];
@@ -157,11 +157,19 @@ export function readSide(text: string, common: string | undefined, cwd: string):
   refuseDecided(kind, args);
   const build = own.bin ?? shared.bin;
   const label = text.trim() === "" ? (common ?? `harness ${kind}`) : text;
-  return { label, kind, bin: build ?? builtFile("harness/cli/bin.js"), foreign: build !== undefined, args };
+  return {
+    label,
+    kind,
+    bin: build ?? builtFile("harness/cli/bin.js"),
+    foreign: build !== undefined,
+    args,
+    cwd: own.project ?? shared.project,
+  };
 }
 
 interface Words {
   bin: string | undefined;
+  project: string | undefined;
   kind: ComparedKind | undefined;
   args: string[];
 }
@@ -169,7 +177,8 @@ interface Words {
 function readWords(words: readonly string[], cwd: string): Words {
   const rest = [...words];
   const bin = rest[0] === undefined ? undefined : buildAt(resolve(cwd, rest[0]));
-  if (bin !== undefined) rest.shift();
+  const project = bin === undefined ? projectAt(rest[0] ?? "", cwd) : undefined;
+  if ((bin ?? project) !== undefined) rest.shift();
   const kind = comparedKinds.find((name) => name === rest[0]);
   if (kind !== undefined) rest.shift();
   const config = rest[0] !== undefined && isFile(resolve(cwd, rest[0])) ? resolve(cwd, rest[0]) : undefined;
@@ -177,17 +186,24 @@ function readWords(words: readonly string[], cwd: string): Words {
   // For `harness bench`, such words are names of benchmarks.
   if (rest[0] !== undefined && !rest[0].startsWith("-") && kind !== "bench") {
     throw new UsageError(
-      `"${rest[0]}" is not recognized. Expected a build (a folder with dist/harness/cli/bin.js), a configuration file, a command (${comparedKinds.join(", ")}) or an option.`,
+      `"${rest[0]}" is not recognized. Expected a build (a folder with dist/harness/cli/bin.js), a project's path, a configuration file, a command (${comparedKinds.join(", ")}) or an option.`,
       { code: "BAD_VALUE" },
     );
   }
-  return { bin, kind, args: [...(config === undefined ? [] : ["--config", config]), ...rest] };
+  return { bin, project, kind, args: [...(config === undefined ? [] : ["--config", config]), ...rest] };
 }
 
 function buildAt(path: string): string | undefined {
   if (/bin\.[cm]?js$/.test(path) && isFile(path)) return path;
   const bin = join(path, "dist", "harness", "cli", "bin.js");
   return existsSync(bin) ? bin : undefined;
+}
+
+/** A bare name is never a project, because it may be a command or a benchmark. Nor is a Holdfast checkout that was not built. */
+function projectAt(word: string, cwd: string): string | undefined {
+  const path = resolve(cwd, word);
+  const isFolder = /^\.|\//.test(word) && existsSync(path) && statSync(path).isDirectory();
+  return isFolder && !existsSync(join(path, "harness", "cli")) ? path : undefined;
 }
 
 function isFile(path: string): boolean {

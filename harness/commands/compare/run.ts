@@ -47,6 +47,8 @@ export interface Side {
   bin: string;
   /** True: the user named a build for this side. */
   foreign: boolean;
+  /** The project folder in which it runs. Default: the comparison's own. */
+  cwd?: string | undefined;
   /** Its options, without those that the comparison decides. */
   args: readonly string[];
 }
@@ -145,7 +147,7 @@ async function refuseUnplannable(
 
 /** The plan, for --dry-run and for plan.json. */
 export function planOf({ base, head, roundMs, calibrate, seed, pairs }: TurnsRequest) {
-  const side = ({ label, kind, bin, args }: Side) => ({ label, kind, bin, args: [...args] });
+  const side = ({ label, kind, bin, cwd, args }: Side) => ({ label, kind, bin, cwd, args: [...args] });
   return {
     schema: "harness.plan/1",
     kind: "compare",
@@ -387,7 +389,7 @@ interface ProcessContext {
 async function runSide(order: RoundOrder, context: ProcessContext): Promise<Result> {
   const { side, folder } = order;
   writing(folder, () => makeFolders(folder));
-  const { code, stdout, stderr } = await run([side.bin, side.kind, ...side.args, ...roundArgs(order)], context);
+  const { code, stdout, stderr } = await run(side, [...side.args, ...roundArgs(order)], context);
   context.signal.throwIfAborted();
   if (stdout.trim() === "") throw failureOf(side, code, stderr);
   const result = parseResult(stdout, `The result of ${side.label}`);
@@ -399,7 +401,7 @@ async function runSide(order: RoundOrder, context: ProcessContext): Promise<Resu
 /** Whether a build has an option. So an older version can be compared with a newer one. */
 async function hasOption(side: Side, flag: string, context: ProcessContext): Promise<boolean> {
   // A release without --help-all shows all options for --help.
-  const { stdout } = await run([side.bin, side.kind, "--help", "--help-all"], context);
+  const { stdout } = await run(side, ["--help", "--help-all"], context);
   return stdout.includes(flag);
 }
 
@@ -407,7 +409,7 @@ async function hasOption(side: Side, flag: string, context: ProcessContext): Pro
 async function planRound(order: RoundOrder, context: ProcessContext): Promise<void> {
   const { side } = order;
   if (side.foreign && !(await hasOption(side, "--dry-run", context))) return;
-  const ended = await run([side.bin, side.kind, ...side.args, ...roundArgs(order), "--dry-run"], context);
+  const ended = await run(side, [...side.args, ...roundArgs(order), "--dry-run"], context);
   context.signal.throwIfAborted();
   if (ended.code !== 0) throw failureOf(side, ended.code, ended.stderr);
 }
@@ -435,10 +437,24 @@ interface Ended {
   stderr: string;
 }
 
-async function run(args: readonly string[], { supervisor, cwd, environment, signal }: ProcessContext): Promise<Ended> {
+async function run(
+  side: Side,
+  args: readonly string[],
+  { supervisor, cwd, environment, signal }: ProcessContext,
+): Promise<Ended> {
   // After SIGTERM, the run undoes the faults and stores what it has. The supervisor removes the rest.
-  const options = { cwd, env: environment, stdin: "ignore", buffer: true, cancelSignal: signal } as const;
-  const { exitCode = null, stdout, stderr } = await spawnOwned(supervisor, process.execPath, args, options);
+  const options = {
+    cwd: side.cwd ?? cwd,
+    env: environment,
+    stdin: "ignore",
+    buffer: true,
+    cancelSignal: signal,
+  } as const;
+  const {
+    exitCode = null,
+    stdout,
+    stderr,
+  } = await spawnOwned(supervisor, process.execPath, [side.bin, side.kind, ...args], options);
   return { code: exitCode, stdout: String(stdout), stderr: String(stderr) };
 }
 
