@@ -73,6 +73,10 @@ const comparedMetricSchema = z.object({
   rule: z.enum(["exact", "count", "timing"]).optional(),
   /** The plain round trip, or the throughput without the lock, in the unit of the metric. */
   reference: z.object({ base: z.number(), head: z.number() }).optional(),
+  /** Set if `effect` compares ratios: each value is divided by its number of calls or jobs, or by its run's reference. */
+  divisors: z.object({ base: z.number(), head: z.number() }).optional(),
+  /** True: its interval includes the threshold, but it shows no sign of a regression. It does not make the comparison inconclusive. */
+  isImprecise: z.boolean().optional(),
   /** The smallest slowdown that would have failed: from the best value that unchanged code may have in the head, to the value that fails. */
   smallestSeen: z.object({ from: z.number(), to: z.number() }).optional(),
 });

@@ -1,6 +1,8 @@
 // Every metric of a lock run at a fixed rate. The terminal, the page, Markdown, the exports and `harness compare` all read this table.
+
 import type { Proportion } from "../statistics/intervals.ts";
 import { hasGrowingBacklog } from "./add-figures.ts";
+import { capital } from "./causes.ts";
 import type { ArmResult, FullLoad, Latency, LatencyBenchmark, LockCosts, LockResult } from "./lock-schema.ts";
 
 /** The phases that measure. Reports group the metrics by them, in this order. */
@@ -48,6 +50,8 @@ interface Metric<Value> {
 /** Failed jobs or calls. A significant rise fails a comparison. */
 export interface CountMetric extends Metric<Proportion> {
   kind: "count";
+  /** How many of them a stall of the machine can explain. */
+  readStalled?(from: Measurements): number | undefined;
 }
 
 export interface LatencyMetric extends Metric<Latency> {
@@ -79,7 +83,13 @@ export interface ExactMetric extends Metric<number> {
   describeChange(head: string, base: string): string;
 }
 
-export type LockMetric = CountMetric | LatencyMetric | RateMetric | ExactMetric;
+/** Processor time, which is compared as a multiple of the reference's. Waiting for a busy machine does not add to it. */
+export interface CpuMetric extends Metric<number> {
+  kind: "cpu";
+  unit: "ms";
+}
+
+export type LockMetric = CpuMetric | CountMetric | LatencyMetric | RateMetric | ExactMetric;
 
 export const hasValue = (metric: LockMetric, from: Measurements): boolean =>
   metric.kind === "latency" ? Boolean(metric.read(from)?.count) : metric.read(from) !== undefined;
@@ -115,6 +125,7 @@ function failedInPause(name: "errors" | "unfinished", label: string): CountMetri
       if (!acquire || errors === undefined || unfinished === undefined) return undefined;
       return { seen: { errors, unfinished }[name], n: acquire.count + errors + unfinished };
     },
+    readStalled: ({ latency }) => latency?.stalledCalls?.[name],
     isOnScreen: ({ latency }) => Boolean(latency?.underPause?.[name]),
   };
 }
@@ -147,6 +158,26 @@ function costsOf(call: "acquire" | "release"): ExactMetric[] {
       describeChange: (head, base) => `${call} now runs ${head} Redis commands instead of ${base}`,
     },
   ];
+}
+
+function leakOf(resource: "timer" | "listener" | "connection", state: string): ExactMetric {
+  const read = ({ latency }: Measurements): number | undefined => latency?.leaks?.[`${resource}s`];
+  // A pool or a shared timer grows once, and not with each call.
+  const floor = 0.15;
+  return {
+    kind: "exact",
+    name: `leaks.${resource}s`,
+    label: `${capital(resource)}s left per acquire`,
+    phase: "latency",
+    unit: "",
+    floor,
+    threshold: 0.5,
+    isOptional: true,
+    read,
+    isOnScreen: (from) => (read(from) ?? 0) > floor,
+    describeChange: (head, base) =>
+      `each acquire now leaves ${head === "1" ? `one ${resource}` : `${head} ${resource}s`} ${state}${base === "0" ? "" : ` instead of ${base}`}`,
+  };
 }
 
 export const lockMetrics = {
@@ -250,9 +281,23 @@ export const lockMetrics = {
     label: "Failed or refused calls",
     phase: "latency",
     read: ({ latency }) => latency?.failures && { seen: latency.failures.count, n: latency.failures.cycles },
+    readStalled: ({ latency }) => latency?.stalledCalls?.failures,
     isOptional: true,
     isOnScreen: ({ latency }) => Boolean(latency?.failures?.count),
   },
+  cpu: {
+    kind: "cpu",
+    name: "cpu",
+    label: "CPU per acquire and release",
+    unit: "ms",
+    phase: "latency",
+    threshold: 0.5,
+    isOptional: true,
+    read: ({ latency }) => latency?.cpu?.cycleMs,
+  },
+  leakedTimers: leakOf("timer", "running"),
+  leakedListeners: leakOf("listener", "attached"),
+  leakedConnections: leakOf("connection", "open"),
   pause: {
     kind: "latency",
     name: "pause",

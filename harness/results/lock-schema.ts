@@ -399,6 +399,20 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
       unfinished: z.int().optional(),
     })
     .optional(),
+  /** How many of the unsuccessful calls above a stall of the machine can explain. Absent before 0.8. */
+  stalledCalls: z.object({ failures: z.int(), errors: z.int().optional(), unfinished: z.int().optional() }).optional(),
+  /** A worker's processor time for one acquire and release. Absent for a lock in another language, and before 0.8. */
+  cpu: z
+    .object({
+      cycleMs: z.number(),
+      /** The same for two PINGs, in a process without the lock. */
+      referenceMs: z.number(),
+      /** The 95% interval of `cycleMs / referenceMs`. */
+      interval: z.tuple([z.number(), z.number()]),
+    })
+    .optional(),
+  /** What one acquire and release leave behind, on average. Only for a user's JavaScript lock, and absent before 0.8. */
+  leaks: z.object({ timers: z.number(), listeners: z.number(), connections: z.number() }).optional(),
   /** How much the machine disturbed the measurement. Absent before 0.7. */
   stalls: z
     .object({

@@ -6,11 +6,12 @@ import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { MatrixCell, MatrixResult } from "../../harness/results/matrix-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
+import { readFindingsAndCoverage } from "../../harness/results/tested.ts";
 import { causeOfDefect } from "../documents/explore.ts";
 import { textOfFinding } from "../evidence/describe.ts";
 import { formatNumber } from "../format.ts";
 import { crdtVerdict, oracleTitle } from "../summary/converge.ts";
-import { compareFindings, NOT_TESTED } from "./findings.ts";
+import { compareCauses, compareFindings, NOT_TESTED } from "./findings.ts";
 import { compareMargins } from "./searches.ts";
 import { comparedArms } from "./series.ts";
 
@@ -27,6 +28,19 @@ interface Failure<Result> {
  * has vanished, the report says so. No statistics are needed.
  */
 export function compareCorrectness(base: RunResult, head: RunResult): Correctness[] {
+  // The symptoms of an accepted cause vary from run to run, and a new bug can have the same ones.
+  if (head.known?.some(({ cause }) => cause) && hasCauses(base))
+    return [
+      ...compareCauses(base, head),
+      ...compareByKind(base, head).filter(({ change }) => change === "worsened" || change === "improved"),
+    ];
+  return compareByKind(base, head);
+}
+
+const hasCauses = (result: RunResult): boolean =>
+  readFindingsAndCoverage(result)?.found.some(({ cause }) => cause) === true;
+
+function compareByKind(base: RunResult, head: RunResult): Correctness[] {
   if (base.kind === "lock" && head.kind === "lock")
     return compareFailures(base, head, (result) => lockFailures(result, base));
   if (base.kind === "app" && head.kind === "app")

@@ -1,7 +1,8 @@
 import { groupBy } from "../../harness/core/collections.ts";
 import type { AppResult } from "../../harness/results/app-schema.ts";
 import type { Correctness } from "../../harness/results/compare-schema.ts";
-import { isCoveredBy } from "../../harness/results/known.ts";
+import { isCoveredBy, toEntries } from "../../harness/results/known.ts";
+import type { RunResult } from "../../harness/results/result-schema.ts";
 import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
 import { type KeyedFinding, readFindingsAndCoverage } from "../../harness/results/tested.ts";
 import { covers, describeKey } from "../../harness/verdict/finding-key.ts";
@@ -44,4 +45,26 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
     });
   const rows = groupBy([...ofBase, ...ofHead], ({ group, what }) => `${group}\n${what}`);
   return [...rows.values()].map((same) => same[0]!);
+}
+
+/** Matches the findings of two runs of a lock by cause and kind of fault, as if the base's findings had been accepted. */
+export function compareCauses(base: RunResult, head: RunResult): Correctness[] {
+  const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
+  const sole = before.subjects.length === 1 && after.subjects.length === 1;
+  const explains = (old: KeyedFinding, found: KeyedFinding): boolean =>
+    (sole || old.subject === found.subject) && covers(old, found);
+  const ofBase = toEntries(before.found);
+  const name = (found: KeyedFinding) => ({ group: found.subject, what: describeKey(found) });
+  return [
+    ...ofBase.map((old): Correctness => {
+      const row = { ...name(old), base: "violated", fails: false };
+      if (after.found.some((found) => explains(old, found))) return { ...row, change: "remained", head: "violated" };
+      return base.seed === head.seed && after.hasTried(old)
+        ? { ...row, change: "vanished", head: "none" }
+        : { ...row, change: "unknown", head: NOT_TESTED };
+    }),
+    ...toEntries(after.found.filter((found) => !ofBase.some((old) => explains(old, found)))).map(
+      (found): Correctness => ({ ...name(found), change: "appeared", base: "none", head: "violated", fails: true }),
+    ),
+  ];
 }

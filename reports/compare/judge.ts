@@ -175,6 +175,10 @@ function judge(
   const [lo, hi] = (isRange ? range : [shift.lo, shift.hi]).map(Math.expm1) as [number, number];
   const shown = (series: MetricSeries, rounds: number[]) =>
     series.hasTooFewSamples ? null : ((options.paired ? undefined : series.overall) ?? medianOf(rounds));
+  const [before, after] = [shown(pair.base, base), shown(pair.head, head)];
+  // Only pairs of timings need an estimate. Any other change follows from the two values beside it.
+  const isOfPairs = by !== "count" && (options.paired || options.simulated);
+  const effect = !isOfPairs && before && after ? after / before - 1 : Math.expm1(shift.estimate);
   return {
     name: pair.base.group === pair.head.group ? `${group}: ${name}` : `${group} → ${pair.head.group}: ${name}`,
     group,
@@ -183,11 +187,11 @@ function judge(
     unit,
     better,
     gated: by !== undefined || isFar,
-    base: shown(pair.base, base),
-    head: shown(pair.head, head),
+    base: before,
+    head: after,
     baseRounds: base,
     headRounds: head,
-    effect: pair.base.hasTooFewSamples ? null : Math.expm1(shift.estimate),
+    effect: pair.base.hasTooFewSamples ? null : effect,
     lo: Number.isFinite(lo) && lo > -1 ? lo : null,
     hi: Number.isFinite(hi) ? hi : null,
     isRange: isRange || undefined,

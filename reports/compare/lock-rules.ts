@@ -4,14 +4,16 @@ import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import {
   allLockMetrics,
   type CountMetric,
+  type CpuMetric,
   comparedPercentiles,
   type ExactMetric,
   type LatencyMetric,
+  lockMetrics,
   type Measurements,
   type RateMetric,
 } from "../../harness/results/lock-metrics.ts";
 import { COUNT_THRESHOLD, rateRatio95 } from "../../harness/statistics/intervals.ts";
-import { formatNumber } from "../format.ts";
+import { formatMs, formatNumber } from "../format.ts";
 import { findSaturation } from "../summary/bottleneck.ts";
 import { isDisturbed } from "../summary/lock-benchmarks.ts";
 import { summariseThroughput } from "../summary/throughput.ts";
@@ -22,7 +24,7 @@ import { compareQuantile, listBenchmarkSlices } from "./stored-tail.ts";
 export const DEFAULT_THRESHOLD = 0.15;
 /** The limit of a timing is multiplied by one of these. */
 export const MARGINS = { otherMachine: 1.5, disturbed: 2.5 } as const;
-export const DISTURBED = "the machine disturbed a run";
+export const DISTURBED = "the machine disturbed a latency benchmark";
 
 export type Sides = readonly [base: Measurements, head: Measurements];
 export type LockRow = Omit<ComparedMetric, "group">;
@@ -36,78 +38,85 @@ export const judgeCounts = (sides: Sides, thresholds: Thresholds = {}): LockRow[
     return metric.kind === "count" ? judgeCount(metric, sides, thresholds) : [];
   });
 
-export const judgeTimings = (sides: Sides, thresholds: Thresholds = {}): LockRow[] =>
-  allLockMetrics
-    .flatMap((metric) => {
-      if (metric.kind === "latency") return compareLatency(metric, sides);
-      return metric.kind === "rate" ? compareRate(metric, sides) : [];
-    })
-    .map((change) => judgeTiming(change, sides, thresholds));
+export function judgeTimings(sides: Sides, thresholds: Thresholds = {}): LockRow[] {
+  const judge = (change: Change): LockRow => judgeTiming(change, sides, thresholds);
+  const cpu = compareCpu(lockMetrics.cpu, sides)
+    .map(judge)
+    .map((row) => explainCpu(row, thresholds));
+  const burdensWorkers = [...cpu, ...judgeExact(lockMetrics.leakedTimers, sides, thresholds)].some(
+    ({ gated, verdict }) => gated && verdict === "regressed",
+  );
+  const others = allLockMetrics.flatMap((metric) => {
+    if (metric.kind === "latency") return compareLatency(metric, sides).map(judge);
+    if (metric.kind !== "rate") return [];
+    const rows = compareRate(metric, sides).map(judge);
+    // A lock that burdens its workers also slows the slices without it. Those then cannot show that its throughput is the same.
+    return burdensWorkers && rows[0]?.verdict !== "regressed" ? comparePlainRate(metric, sides).map(judge) : rows;
+  });
+  return [...others, ...cpu];
+}
 
 export function nameRows(rows: readonly LockRow[], sides: Sides): ComparedMetric[] {
   const locks = [...new Set(sides.map(({ arm }) => arm.name))].join(" → ");
   return rows.map((row) => ({ ...row, group: sides[0].arm.name, name: `${locks}: ${row.name}` }));
 }
 
-interface Change extends Pick<LockRow, "metric" | "name" | "unit"> {
+interface Change extends Pick<LockRow, "metric" | "name" | "unit" | "divisors"> {
   better?: "higher";
   threshold?: number | undefined;
   base: number;
   head: number;
-  /** head / base, if the change is measured in another way than that. */
-  ratio?: number;
   /** The lowest and the highest ratio that the measurements allow. */
   interval: readonly [number, number];
-  /** True: nothing recorded whether the machine disturbed it. */
-  isUnmetered?: boolean;
+  /** How the machine may have changed a timing beyond its interval. `unknown`: its phase has neither a control nor a stall meter. */
+  noise?: "stalls" | "other speed" | "unknown" | undefined;
 }
 
-/** A metric has changed only if its whole interval lies beyond the threshold. */
-function judgeChange(change: Change, threshold: number): LockRow {
-  const {
-    metric,
-    name,
-    unit,
-    better = "lower",
-    base,
-    head,
-    ratio = head === base ? 1 : head / base,
-    interval: [low, high],
-  } = change;
+/**
+ * A metric has changed only if its whole interval lies beyond the threshold, and is the same only if its interval excludes a regression.
+ * @param margin widens the limit for a change, but not the limit for "the same"
+ */
+function judgeChange(change: Change, threshold: number, margin = 1): LockRow {
+  const { metric, name, unit, better = "lower", base, head, divisors, interval } = change;
+  const [low, high] = interval;
+  const [before, after] = [base / (divisors?.base ?? 1), head / (divisors?.head ?? 1)];
+  const ratio = after === before ? 1 : after / before;
   const [least, likely, most] = better === "lower" ? [low, ratio, high] : [1 / high, 1 / ratio, 1 / low];
   const limit = 1 + threshold;
-  const looksWorse = least > 1 && least <= limit && likely > limit;
-  const clearVerdict = least > limit ? "regressed" : most < 1 / limit ? "improved" : "unchanged";
   const relative = (value: number): number | null => (Number.isFinite(value) ? value - 1 : null);
-  const values = {
-    base,
-    head,
-    baseRounds: [base],
-    headRounds: [head],
-    effect: relative(ratio),
-    lo: relative(low),
-    hi: relative(high),
-  };
   const row: LockRow = {
     metric,
     name,
     unit,
     better,
-    ...values,
+    base,
+    head,
+    divisors,
+    baseRounds: [base],
+    headRounds: [head],
+    effect: relative(ratio),
+    lo: relative(low),
+    hi: relative(high),
     gated: true,
     p: null,
     pAdjusted: null,
-    threshold,
-    verdict: clearVerdict,
+    threshold: margin === 1 ? threshold : margin * limit - 1,
+    verdict: "unchanged",
     note: null,
   };
-  return looksWorse ? { ...inconclusive(row, "worse, but perhaps within the threshold"), looksWorse } : row;
+  if (least > margin * limit) return { ...row, verdict: "regressed" };
+  if (most < 1 / (margin * limit)) return { ...row, verdict: "improved" };
+  if (most <= limit) return row;
+  if (least > 1 && likely > limit)
+    return { ...inconclusive(row, "worse, but perhaps within the threshold"), looksWorse: true };
+  return { ...inconclusive(row, "the interval includes a regression"), isImprecise: most < MARGINS.disturbed };
 }
 
 const inconclusive = (row: LockRow, note: string): LockRow => ({
   ...row,
   verdict: "inconclusive",
   looksWorse: false,
+  isImprecise: false,
   note,
 });
 
@@ -122,44 +131,79 @@ function judgeExact(metric: ExactMetric, sides: Sides, thresholds: Thresholds): 
     own ?? metric.threshold ?? DEFAULT_THRESHOLD,
   );
   const note = row.verdict === "unchanged" ? null : metric.describeChange(formatNumber(head, 2), formatNumber(base, 2));
-  const gated = own !== undefined || (ownThresholdOf(explains, thresholds) ?? 0) <= DEFAULT_THRESHOLD;
-  return [{ ...row, gated, note, rule: "exact" }];
+  return [{ ...row, gated: isCauseGated(name, explains, thresholds), note, rule: "exact" }];
 }
 
-function judgeCount({ name, label, phase, read }: CountMetric, sides: Sides, thresholds: Thresholds): LockRow[] {
+/** A user who raises the threshold of a timing accepts its causes too, unless they have a threshold of their own. */
+const isCauseGated = (name: string, explains: string, thresholds: Thresholds): boolean =>
+  ownThresholdOf(name, thresholds) !== undefined || (ownThresholdOf(explains, thresholds) ?? 0) <= DEFAULT_THRESHOLD;
+
+function judgeCount(
+  { name, label, phase, read, readStalled }: CountMetric,
+  sides: Sides,
+  thresholds: Thresholds,
+): LockRow[] {
   const [base, head] = sides.map(read);
   if (!base || !head || (base.seen + head.seen === 0 && !(phase === "rounds" && areMetered(sides)))) return [];
-  const ratio = base.seen + head.seen === 0 ? 1 : head.seen / head.n / (base.seen / base.n);
-  const change = {
+  const threshold = ownThresholdOf(name, thresholds) ?? COUNT_THRESHOLD;
+  const change: Change = {
     metric: name,
     name: label,
     unit: "",
     base: base.seen,
     head: head.seen,
-    ratio,
+    divisors: { base: base.n, head: head.n },
     interval: rateRatio95(base, head),
   };
-  const row: LockRow = { ...judgeChange(change, ownThresholdOf(name, thresholds) ?? COUNT_THRESHOLD), rule: "count" };
+  const row: LockRow = { ...judgeChange(change, threshold), rule: "count" };
   if (row.verdict === "unchanged") return [row];
+  // Small counts always have wide intervals. A head without any failure cannot be worse.
+  if (row.verdict === "inconclusive" && !row.looksWorse)
+    return [head.seen === 0 ? { ...row, verdict: "unchanged", note: null } : { ...row, isImprecise: true }];
   if (!hasSameNetwork(sides[0].result, sides[1].result)) return [inconclusive(row, "the runs had different faults")];
-  // A benchmark's calls time out more often on a busy machine.
-  return [phase !== "rounds" && sides.some(isDisturbed) ? inconclusive(row, DISTURBED) : row];
+  const unexplained = { ...head, seen: head.seen - (readStalled?.(sides[1]) ?? 0) };
+  const isExplained = row.verdict === "regressed" && rateRatio95(base, unexplained)[0] <= 1 + threshold;
+  return [
+    isExplained ? { ...inconclusive(row, "these calls overlapped stalls of the machine"), looksWorse: true } : row,
+  ];
 }
 
 function judgeTiming(change: Change, sides: Sides, thresholds: Thresholds): LockRow {
+  const { metric, noise, threshold = DEFAULT_THRESHOLD } = change;
   const [before, after] = sides.map(({ result: { environment } }) => `${environment.cpu} ${environment.cores}`);
-  const wasDisturbed = sides.some(isDisturbed);
-  const margin = wasDisturbed || change.isUnmetered ? MARGINS.disturbed : before === after ? 1 : MARGINS.otherMachine;
+  const quietMargin = before !== after || noise === "other speed" ? MARGINS.otherMachine : 1;
+  const margin = noise === "stalls" || noise === "unknown" ? MARGINS.disturbed : quietMargin;
   // A slowdown that the user allows for the median also moves the tail.
-  const inherited = Math.max(
-    change.threshold ?? DEFAULT_THRESHOLD,
-    ownThresholdOf(change.metric.replace(/p9\d$/, "p50"), thresholds) ?? 0,
-  );
+  const inherited = Math.max(threshold, ownThresholdOf(metric.replace(/p9\d$/, "p50"), thresholds) ?? 0);
   const row: LockRow = {
-    ...judgeChange(change, margin * (1 + (ownThresholdOf(change.metric, thresholds) ?? inherited)) - 1),
+    ...judgeChange(change, ownThresholdOf(metric, thresholds) ?? inherited, margin),
     rule: "timing",
   };
-  return wasDisturbed && !change.isUnmetered && row.verdict !== "regressed" ? inconclusive(row, DISTURBED) : row;
+  if (noise !== "stalls" || row.verdict === "regressed") return row;
+  return { ...inconclusive(row, DISTURBED), looksWorse: row.looksWorse === true };
+}
+
+function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: Sides): Change[] {
+  const [base, head] = sides.map(({ latency }) => latency?.cpu);
+  if (!base || !head) return [];
+  return [
+    {
+      metric: name,
+      name: label,
+      unit,
+      threshold,
+      base: base.cycleMs,
+      head: head.cycleMs,
+      divisors: { base: base.referenceMs, head: head.referenceMs },
+      interval: [head.interval[0] / base.interval[1], head.interval[1] / base.interval[0]],
+    },
+  ];
+}
+
+function explainCpu(row: LockRow, thresholds: Thresholds): LockRow {
+  const cause = `each acquire and release now uses ${formatMs(row.head)} of processor time instead of ${formatMs(row.base)}`;
+  const gated = ["acquire.p50", "release.p50"].every((timing) => isCauseGated(row.metric, timing, thresholds));
+  return { ...row, gated, looksWorse: gated && row.looksWorse, note: row.verdict === "regressed" ? cause : row.note };
 }
 
 function compareLatency(metric: LatencyMetric, sides: Sides): Change[] {
@@ -170,34 +214,63 @@ function compareLatency(metric: LatencyMetric, sides: Sides): Change[] {
     const calls = read(side);
     return calls ? [{ calls, reference: undefined }] : [];
   });
+  const noise = phase !== "latency" ? "unknown" : sides.some(isDisturbed) ? "stalls" : undefined;
   return comparedPercentiles(metric).flatMap((percentile) => {
-    const compared = compareQuantile(base, head, percentile / 100, sides.some(isDisturbed));
+    const compared = compareQuantile(base, head, percentile / 100, noise === "stalls");
     return compared
       ? {
           ...compared,
           metric: `${name}.p${percentile}`,
           name: `${label} p${percentile}`,
           unit: "ms",
-          isUnmetered: phase !== "latency",
+          noise,
         }
       : [];
   });
 }
 
-/** Peak throughput is compared as a share of the throughput without the lock, which the same workers measured at the same time. */
-function compareRate({ name, label, unit, phase, threshold, read }: RateMetric, sides: Sides): Change[] {
+function comparePlainRate({ name, label, unit, threshold, read }: RateMetric, sides: Sides): Change[] {
   const [base, head] = sides.map(read);
   if (!base || head === undefined) return [];
-  const change = { metric: name, name: label, unit, better: "higher", threshold, base, head } as const;
+  const ratio = head / base;
+  return [
+    {
+      metric: name,
+      name: label,
+      unit,
+      better: "higher",
+      threshold,
+      base,
+      head,
+      interval: [ratio, ratio],
+      noise: "unknown",
+    },
+  ];
+}
+
+/** Peak throughput is compared as a share of the throughput without the lock, which the same workers measured at the same time. */
+function compareRate(metric: RateMetric, sides: Sides): Change[] {
   const [before, after] = sides.map(({ fullLoad }) => {
-    const { change: cost = 0, interval } = (fullLoad?.slices && summariseThroughput(fullLoad.slices)) ?? {};
-    return interval && { share: 1 + cost, error: (interval[1] - cost) / (1 + cost) || 0 };
+    const {
+      change: cost = 0,
+      interval,
+      withoutLock = 0,
+    } = (fullLoad?.slices && summariseThroughput(fullLoad.slices)) ?? {};
+    return interval && { withoutLock, share: 1 + cost, error: (interval[1] - cost) / (1 + cost) || 0 };
   });
-  if (phase !== "saturation" || !before || !after)
-    return [{ ...change, interval: [head / base, head / base], isUnmetered: true }];
-  const [ratio, error] = [after.share / before.share, 1 + Math.hypot(before.error, after.error)];
-  // A lock that mostly waits does not get faster with the machine, so its own rate must have changed too.
-  const { machine } = sides[0].fullLoad ?? {};
-  const ends = machine && findSaturation(machine) ? [ratio] : [ratio, head / base];
-  return [{ ...change, ratio, interval: [Math.min(...ends) / error, Math.max(...ends) * error] }];
+  return comparePlainRate(metric, sides).map((plain): Change => {
+    if (metric.phase !== "saturation" || !before || !after) return plain;
+    const [ratio, error] = [after.share / before.share, 1 + Math.hypot(before.error, after.error)];
+    // A lock that mostly waits does not get faster with the machine, so its own rate must have changed too.
+    const { machine } = sides[0].fullLoad ?? {};
+    const ends = machine && findSaturation(machine) ? [ratio] : [ratio, plain.head / plain.base];
+    // The share depends on how many cores the workers really had.
+    const speed = after.withoutLock / before.withoutLock;
+    return {
+      ...plain,
+      divisors: { base: before.withoutLock, head: after.withoutLock },
+      interval: [Math.min(...ends) / error, Math.max(...ends) * error],
+      noise: Math.max(speed, 1 / speed) > MARGINS.otherMachine ? "other speed" : undefined,
+    };
+  });
 }

@@ -27,7 +27,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
   const worsened = having("worsened").filter(({ blocks }) => !blocks);
   const gated = metrics.filter((metric) => metric.gated);
   const regressed = gated.filter(({ verdict }) => verdict === "regressed");
-  const inconclusive = gated.filter(({ verdict }) => verdict === "inconclusive");
+  const inconclusive = gated.filter(isOpen);
   const left = notJudged(metrics);
   if (broken.length > 0)
     return outcome(
@@ -88,8 +88,17 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
       sentences([whyInconclusive(gated, rounds, options), left]),
     );
   if (gated.length === 0) return outcome("unchanged", "passed", sentences(["Performance was not tested.", left]));
-  return outcome("unchanged", "passed", sentences([`Tested: ${listMetrics(gated)}.`, left]));
+  const unclear = gated.filter(({ isImprecise }) => isImprecise);
+  const tested = gated.length <= MAX_NAMED ? `Tested: ${listMetrics(gated)}.` : "The report lists the tested metrics.";
+  const which = unclear.length <= MAX_NAMED ? listMetrics(unclear) : plural(unclear.length, "other metric");
+  const reason = unclear.length === 0 ? tested : `Too imprecise to exclude a regression: ${which}.`;
+  return outcome("unchanged", "passed", sentences([reason, left]));
 }
+
+/** A longer list of metrics is left to the table. */
+const MAX_NAMED = 4;
+
+const isOpen = ({ verdict, isImprecise }: ComparedMetric): boolean => verdict === "inconclusive" && !isImprecise;
 
 export const isAdjustedForMachine = ({ judgedBy, rule }: ComparedMetric): boolean =>
   judgedBy === "reference" || rule === "timing";
@@ -160,7 +169,7 @@ function whyInconclusive(
     const next = paired ? ` Use --pairs ${needed + 1}.` : "";
     return `Not enough rounds: ${had}. Detecting a change in ${plural(gated.length, "metric")} requires ${needed}.${next}`;
   }
-  const open = gated.filter(({ verdict }) => verdict === "inconclusive");
+  const open = gated.filter(isOpen);
   const reasons = [...new Set(open.map(({ note }) => note ?? ""))].map((reason) => {
     return `${capital(reason)}: ${listMetrics(open.filter(({ note }) => (note ?? "") === reason))}.`;
   });

@@ -9,8 +9,8 @@ import {
   isContrary,
   largestFirst,
   metricTones,
-  metricValue,
   shortNames,
+  sideValue,
   spreadName,
   thresholdFlags,
 } from "../summary/compare.ts";
@@ -29,6 +29,7 @@ const MAIN_METRICS = [
   "acquire.p99",
   "pause.p50",
   "fullLoad",
+  "cpu",
   "busyKeyWait",
   "acquire.roundTrips",
   "cycles",
@@ -66,9 +67,9 @@ export function changeTable(result: CompareResult, maxRows?: number): Block[] {
   );
   const isAdjusted = metrics.some(({ judgedBy }) => judgedBy === "reference");
   const change = isAdjusted
-    ? "Adjusted change"
+    ? "Change (adjusted)"
     : metrics.some(({ gated }) => gated)
-      ? `Change (${spreadName(result)})`
+      ? `${result.paired || result.simulated ? "Change per pair" : "Change"} (${spreadName(result)})`
       : "";
   return rows.length === 0 ? [] : [{ table: { head: ["", "Base", "Head", change, "Verdict"], align: "trrrl", rows } }];
 }
@@ -87,9 +88,12 @@ const METRIC_WORDS = { regressed: "Worse", improved: "Better", unchanged: "Same"
 function metricRow(metric: ComparedMetric, name = metric.name): Cell[] {
   const { gated, looksWorse, verdict, judgedBy, effect, base, head } = metric;
   const isTested = gated || looksWorse;
-  const values = [base, head].map((value) => (isTested && isContrary(metric) ? "" : metricValue(metric, value)));
+  const values = (["base", "head"] as const).map((side) =>
+    isTested && isContrary(metric) ? "" : sideValue(metric, side),
+  );
   if (!isTested) return [visible(name, 80), ...values, "", "Not tested"];
-  const change = judgedBy === "reference" ? formatChange(effect ?? 0) : effectText(metric);
+  const plain = base && head !== null ? `${formatChange(head / base - 1)} ` : "";
+  const change = judgedBy === "reference" ? `${plain}(${formatChange(effect ?? 0)})` : effectText(metric);
   return [
     visible(name, 80),
     ...values,

@@ -17,6 +17,7 @@ import {
   pText,
   shortNames,
   sideNames,
+  sideValue,
   spreadName,
   thresholdFlags,
 } from "../summary/compare.ts";
@@ -163,8 +164,8 @@ const metricTable = (metrics: readonly ComparedMetric[], result: CompareResult):
   align: "lrrrrrlt",
   rows: metrics.map((metric) => [
     visible(metric.name, 100),
-    metricValue(metric, metric.base),
-    metricValue(metric, metric.head),
+    sideValue(metric, "base"),
+    sideValue(metric, "head"),
     effectText(metric),
     `±${formatShare(metric.threshold)}`,
     pText(metric),

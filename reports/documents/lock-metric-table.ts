@@ -76,7 +76,7 @@ function rowsOf(metric: LockMetric, columns: readonly Measurements[]): Row[] {
     if (metric.kind === "count") return countCell(metric, from);
     const value = metric.read(from);
     if (value === undefined) return quiet();
-    if (metric.kind === "exact") return plain(`${formatNumber(value, 2)} ${metric.unit}`.trim());
+    if (metric.kind !== "rate") return plain(`${formatNumber(value, 2)} ${metric.unit}`.trim());
     return plain(metric.phase === "saturation" ? formatJobsPerSecond(value) : formatNumber(value));
   });
   return [[metric.label, ...cells]];

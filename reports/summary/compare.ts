@@ -49,10 +49,11 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
   }
 }
 
-/** The worst change, and the exact costs that explain it. */
+/** The worst change, and the costs that explain it. */
 function describeRegression(regressed: readonly ComparedMetric[]): string {
-  const causes = enumerate(shorten(regressed.flatMap(({ rule, note }) => (rule === "exact" && note) || [])));
-  const [worst] = regressed.filter(({ rule }) => rule !== "exact").sort(largestFirst);
+  const isCause = ({ rule, metric }: ComparedMetric): boolean => rule === "exact" || metric === "cpu";
+  const causes = enumerate(shorten(regressed.flatMap((one) => (isCause(one) && one.note) || [])));
+  const [worst] = regressed.filter((one) => !isCause(one)).sort(largestFirst);
   if (causes === "") return inBrief(regressed);
   return worst ? `${inBrief([worst])}. ${capital(causes)}` : causes;
 }
@@ -181,10 +182,15 @@ export function describeSensitivity({ metrics, differences }: CompareResult): st
     const wasDisturbed = metrics.some(({ note }) => note === DISTURBED);
     const isOther = !wasDisturbed && differences.some(({ what }) => what === "CPU" || what === "cores");
     const margin = isOther ? `, which includes a margin of ${MARGINS.otherMachine} times for different machines` : "";
-    const hasPeak = metrics.some(({ metric, lo, hi }) => metric === "fullLoad" && lo !== hi);
+    const hasPeak = metrics.some(({ metric, divisors }) => metric === "fullLoad" && divisors);
     return [
-      ...(wasDisturbed ? ["The machine disturbed a run, so only a large slowdown can fail."] : []),
-      ...(hasPeak ? ["The change in peak jobs/s is relative to each run's own peak without the lock."] : []),
+      ...(wasDisturbed
+        ? ["The machine disturbed a latency benchmark, so its timings fail only on a large slowdown."]
+        : []),
+      ...(hasPeak ? ["Peak jobs/s is compared as a share of each run's own peak without the lock."] : []),
+      ...(metrics.some(({ metric }) => metric === "cpu")
+        ? ["CPU is compared as a multiple of the processor time of two PINGs."]
+        : []),
       `Acquire p50 fails if its whole interval exceeds ${formatChange(timing.threshold)}${margin}. The report lists every threshold.`,
     ];
   }
@@ -295,7 +301,8 @@ export function effectText({ metric, effect, lo, hi, isRange, rule }: ComparedMe
   if (rule && (lo === hi || hi === null)) return formatChange(effect);
   if (lo === null || hi === null) return `${formatChange(effect)} (no interval: too few rounds)`;
   // A count stands among intervals, and needs none.
-  if (isRange && metric === "commands") return `${formatChange(effect)} (exact count)`;
+  if (isRange && metric === "commands")
+    return lo === hi ? `${formatChange(effect)} (exact count)` : formatChange(effect);
   const [from, to] = [formatChange(lo), formatChange(hi)];
   const unit = / (%|times)$/.exec(to)?.[0] ?? "";
   return `${formatChange(effect)} (${unit !== "" && from.endsWith(unit) ? from.slice(0, -unit.length) : from} to ${to})`;
@@ -307,6 +314,15 @@ export function metricValue({ unit }: Pick<ComparedMetric, "unit">, value: numbe
   if (unit === "ms") return formatMs(value);
   const size = Math.abs(value);
   return `${formatNumber(value, size >= 100 ? 0 : size >= 1 ? 2 : 4)} ${visible(unit, 20)}`.trim();
+}
+
+/** The value of one side, with the ratio from which the change is computed: "2,800 (70.0%)". */
+export function sideValue(metric: ComparedMetric, side: "base" | "head"): string {
+  const [value, divisor] = [metric[side], metric.divisors?.[side]];
+  if (value === null || divisor === undefined) return metricValue(metric, value);
+  if (metric.rule === "count") return `${formatNumber(value)} of ${formatNumber(divisor)}`;
+  if (metric.unit === "ms") return `${formatMs(value)} (${formatNumber(value / divisor, 2)}×)`;
+  return `${formatNumber(value)} (${formatShare(value / divisor)})`;
 }
 
 export function pText({ p, pAdjusted }: ComparedMetric): string {

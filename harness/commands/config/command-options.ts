@@ -42,11 +42,10 @@ export const compareOptions = {
     group: verdict,
     type: metricThreshold,
     inFile: { key: "thresholds", map: true },
-    whenAbsent:
-      "5%, or 10% for p90 and p99. Saved reports of real runs have higher thresholds, which this option can only raise",
+    whenAbsent: "5%, or 10% for p90 and p99. For saved reports of real runs, 15% for latencies and 25% for counts",
     examples: ["p99=15", "acquire.p50=8"],
     summary:
-      "The slowdown, in percent, above which a metric fails. For harness converge, schedules=N sets the threshold for schedules per second",
+      "Raises or lowers the slowdown, in percent, above which a metric fails. For harness converge, schedules=N sets the threshold for schedules per second",
   }),
   strict: flag({ group: verdict, summary: "Exit with code 2 if the result is inconclusive" }),
   force: flag({ group: verdict, summary: "Compare even if the load, the faults or the versions differ" }),

@@ -45,14 +45,14 @@ test("timings of a disturbed run are inconclusive, and the reason says so", () =
   expect(judge({}, { slower: 1.65, disturbedShare: 0.9 })).toMatchObject({
     status: "passed",
     verdict: "inconclusive",
-    statusReason: expect.stringContaining("The machine disturbed a run"),
+    statusReason: expect.stringContaining("The machine disturbed a latency benchmark"),
   });
 });
 
 test("a comparison that fails for an exact cost still says that its timings were disturbed", () => {
   const notesOf = (disturbedShare) =>
     describeSensitivity(judge({}, { disturbedShare, acquire: { roundTrips: 2 } })).join(" ");
-  expect(notesOf(0.9)).toContain("The machine disturbed a run");
+  expect(notesOf(0.9)).toContain("The machine disturbed a latency benchmark");
   expect(notesOf(0.04)).not.toContain("disturbed");
 });
 
