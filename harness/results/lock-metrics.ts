@@ -288,7 +288,7 @@ export const lockMetrics = {
   cpu: {
     kind: "cpu",
     name: "cpu",
-    label: "CPU per acquire and release",
+    label: "CPU time per lock",
     unit: "ms",
     phase: "latency",
     threshold: 0.5,

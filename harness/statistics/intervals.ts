@@ -134,3 +134,18 @@ export function rateRatio95(base: Proportion, head: Proportion): [lower: number,
 
 /** One pause hits several jobs together, so counts vary more than independent jobs would. A rise must certainly exceed this share. */
 export const COUNT_THRESHOLD = 0.25;
+
+export interface Estimate {
+  value: number;
+  interval: readonly [low: number, high: number];
+}
+
+/** The interval of the ratio of two independent, positive estimates. Their relative errors add in quadrature. */
+export function intervalOfRatio(numerator: Estimate, denominator: Estimate): [low: number, high: number] {
+  const logError = ({ value, interval }: Estimate, end: 0 | 1): number => Math.log(interval[end] / value);
+  const ratio = numerator.value / denominator.value;
+  return [
+    ratio / Math.exp(Math.hypot(logError(numerator, 0), logError(denominator, 1))),
+    ratio * Math.exp(Math.hypot(logError(numerator, 1), logError(denominator, 0))),
+  ];
+}

@@ -12,7 +12,7 @@ import {
   type Measurements,
   type RateMetric,
 } from "../../harness/results/lock-metrics.ts";
-import { COUNT_THRESHOLD, rateRatio95 } from "../../harness/statistics/intervals.ts";
+import { COUNT_THRESHOLD, intervalOfRatio, rateRatio95 } from "../../harness/statistics/intervals.ts";
 import { formatMs, formatNumber } from "../format.ts";
 import { findSaturation } from "../summary/bottleneck.ts";
 import { isDisturbed } from "../summary/lock-benchmarks.ts";
@@ -184,7 +184,9 @@ function judgeTiming(change: Change, sides: Sides, thresholds: Thresholds): Lock
 }
 
 function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: Sides): Change[] {
-  const [base, head] = sides.map(({ latency }) => latency?.cpu);
+  const [base, head] = sides.map(
+    ({ latency: { cpu } = {} }) => cpu && { ...cpu, value: cpu.cycleMs / cpu.referenceMs },
+  );
   if (!base || !head) return [];
   return [
     {
@@ -195,7 +197,7 @@ function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: Sides): 
       base: base.cycleMs,
       head: head.cycleMs,
       divisors: { base: base.referenceMs, head: head.referenceMs },
-      interval: [head.interval[0] / base.interval[1], head.interval[1] / base.interval[0]],
+      interval: intervalOfRatio(head, base),
     },
   ];
 }

@@ -175,6 +175,11 @@ export const failureWords = {
 /** The metrics whose detection limits the summary names. The table of metrics has the thresholds of the others. */
 const LIMITS_SHOWN = ["acquire.p10", "acquire.p95", "acquire.p99", "fullLoad"];
 
+const RATIOS: Readonly<Record<string, string>> = {
+  fullLoad: "peak to peak without the lock",
+  cpu: "CPU time to that of two PINGs",
+};
+
 /** The smallest slowdowns that a comparison of stored runs could have detected. With several locks, the least sensitive one counts. */
 export function describeSensitivity({ metrics, differences }: CompareResult): string[] {
   const timing = metrics.find(({ rule, metric }) => rule === "timing" && metric === "acquire.p50");
@@ -182,15 +187,12 @@ export function describeSensitivity({ metrics, differences }: CompareResult): st
     const wasDisturbed = metrics.some(({ note }) => note === DISTURBED);
     const isOther = !wasDisturbed && differences.some(({ what }) => what === "CPU" || what === "cores");
     const margin = isOther ? `, which includes a margin of ${MARGINS.otherMachine} times for different machines` : "";
-    const hasPeak = metrics.some(({ metric, divisors }) => metric === "fullLoad" && divisors);
+    const ratios = [...new Set(metrics.flatMap(({ metric, divisors }) => (divisors && RATIOS[metric]) || []))];
     return [
       ...(wasDisturbed
         ? ["The machine disturbed a latency benchmark, so its timings fail only on a large slowdown."]
         : []),
-      ...(hasPeak ? ["Peak jobs/s is compared as a share of each run's own peak without the lock."] : []),
-      ...(metrics.some(({ metric }) => metric === "cpu")
-        ? ["CPU is compared as a multiple of the processor time of two PINGs."]
-        : []),
+      ...(ratios.length > 0 ? [`The change compares the ratios in brackets: ${ratios.join(", and ")}.`] : []),
       `Acquire p50 fails if its whole interval exceeds ${formatChange(timing.threshold)}${margin}. The report lists every threshold.`,
     ];
   }

@@ -1,6 +1,6 @@
 import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { parse } from "yaml";
 import { folderForTest, latestRun, startHarness } from "../support/run-harness.ts";
 
@@ -130,4 +130,23 @@ describe("known findings of other commands", { timeout: 300_000 }, () => {
     expect((await converge("broken/wall-clock-lww", "--known", "missing.yaml")).exitCode).toBe(64);
     expect((await converge("broken/tie-keeps-local")).exitCode).toBe(1);
   });
+});
+
+test("one accepted cause passes a lock that fails open with any seed, and hides none of ten bugs", {
+  timeout: 900_000,
+}, async () => {
+  const { harness, entries } = project("test/fixtures/known");
+  const explore = (...more) =>
+    harness("explore", "--lock", "./fails-open.mjs", "--call", "withLock(name, ttlMs, work)", ...more);
+  expect((await explore("--seed", "1", "--time", "1ms")).stdout).toMatch(/harness\saccept/);
+  await harness("accept");
+  expect(entries()).toMatchObject([{ cause: "validity: no key", faults: ["redis-unavailable"] }]);
+  for (const seed of ["2", "3"]) expect((await explore("--seed", seed, "--schedules", "250")).exitCode).toBe(0);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const bugs =
+    "admits-all no-nx check-then-set late-expire short-ttl plain-del get-then-del wrong-token same-token no-await";
+  for (const bug of bugs.split(" ")) {
+    vi.stubEnv("LOCK_BUG", bug);
+    expect((await explore("--seed", "1", "--time", "1ms")).exitCode, bug).toBe(1);
+  }
 });

@@ -42,7 +42,9 @@ test("the workflow of init --ci passes an unchanged lock, and fails a slower one
     return parse(readFileSync(file, "utf8"));
   }
   const real = (await writeWorkflow()).jobs;
-  expect(JSON.stringify(real.gate)).toContain("--virtual");
+  // A run without faults has no search, so nothing shows that the lock can be simulated.
+  expect(JSON.stringify(real.gate)).not.toContain("--virtual");
+  expect(JSON.stringify(real.compare)).toContain("compare --run");
   expect(JSON.stringify(real.compare)).toContain("harness lock --");
   expect(JSON.stringify(real.compare)).not.toContain("--virtual");
   // The job that is carried out is that of a run in virtual time, so that no timing decides the test.

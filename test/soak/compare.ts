@@ -15,8 +15,8 @@ import { type PlannedRun, readRuns, type StoredRun, storeRun } from "./compare-r
 
 /** For each machine and change, how many runs. Two changed runs and five unchanged ones make ten pairs. */
 const RUNS = {
-  idle: { none: 5, "round-trip": 2, sleep: 2, tail: 2, throughput: 2, retry: 2 },
-  busy: { none: 5, "round-trip": 1, sleep: 1 },
+  idle: { none: 5, "round-trip": 2, sleep: 2, tail: 2, throughput: 2, retry: 2, "spin-tail": 2, "script-tail": 2 },
+  busy: { none: 5, "round-trip": 1, sleep: 1, "timer-leak": 2, compute: 2, throws: 2 },
   "one-core": { none: 5 },
 };
 const MIN_FOUND_SHARE = 0.9;
@@ -42,6 +42,11 @@ export async function soakCompare(args: string[]): Promise<number> {
   const unchanged = runs.filter(({ change }) => change === "none");
   const same = unchanged.flatMap((base) => unchanged.filter((head) => head !== base).map((head) => judge(base, head)));
   console.log(`\nUnchanged code: ${describePairs(same)}`);
+  for (const [machine, own] of groupBy(unchanged, (run) => run.machine)) {
+    const seeds = own.map(({ seed }) => seed);
+    const pairs = same.filter(({ base, head }) => seeds.includes(base.seed) && seeds.includes(head.seed));
+    console.log(`  both ${machine}: ${describePairs(pairs)}`);
+  }
   let isGood = same.length > 0 && !same.some(({ status }) => status === "failed");
   const changed = runs.filter((run) => !unchanged.includes(run));
   for (const [name, heads] of groupBy(changed, ({ machine, change }) => `${machine} ${change}`)) {
@@ -49,10 +54,14 @@ export async function soakCompare(args: string[]): Promise<number> {
       unchanged.filter(({ machine }) => machine === head.machine).map((base) => judge(base, head)),
     );
     console.log(`${name}: ${describePairs(pairs)}`);
-    isGood &&= pairs.filter(({ verdict }) => verdict === "regressed").length >= MIN_FOUND_SHARE * pairs.length;
+    isGood &&= pairs.length > 0 && pairs.filter(isRegressed).length >= MIN_FOUND_SHARE * pairs.length;
   }
   return isGood ? 0 : 1;
 }
+
+/** A change may also break a check, but the soak asks whether a metric detects it. */
+const isRegressed = ({ status, metrics }: CompareResult): boolean =>
+  status === "failed" && metrics.some(({ gated, verdict }) => gated && verdict === "regressed");
 
 const planRuns = (firstSeed: number): PlannedRun[] =>
   Object.entries(RUNS)
@@ -75,13 +84,14 @@ function judge(base: LoadedRun, head: LoadedRun): CompareResult {
 }
 
 function describeRun(run: LoadedRun): string {
-  const { acquire, stalls } = run.result.latency?.[0] ?? {};
+  const { acquire, stalls, cpu } = run.result.latency?.[0] ?? {};
   const slices = run.result.fullLoad?.at(-1)?.slices;
   return [
     `${nameOf(run)}: exit ${run.exitCode}`,
     `${run.meanRunnable.toFixed(1)} runnable`,
     `acquire ${formatMs(acquire?.p50Ms)} / ${formatMs(acquire?.p99Ms)}`,
     `${formatShare(stalls?.disturbedShare)} disturbed`,
+    `CPU ${formatMs(cpu?.cycleMs)} against ${formatMs(cpu?.referenceMs)}`,
     `throughput ${slices && describeThroughputChange(summariseThroughput(slices))}`,
   ].join(", ");
 }
@@ -92,5 +102,8 @@ function describePairs(pairs: readonly CompareResult[]): string {
   const regressed = pairs.flatMap(({ metrics }) =>
     metrics.filter(({ verdict }) => verdict === "regressed").map(({ metric }) => metric),
   );
-  return `${pairs.length} pairs: ${tally(pairs.map(({ status, verdict }) => `${status} (${verdict})`))}. Regressed: ${tally(regressed) || "nothing"}.`;
+  const outcomes = pairs.map(({ status, verdict }) =>
+    status === "passed" && verdict === "inconclusive" ? verdict : status,
+  );
+  return `${pairs.length} pairs: ${tally(outcomes)}. Regressed: ${tally(regressed) || "nothing"}.`;
 }

@@ -4,13 +4,17 @@ import type { SystemUnderTest } from "../../faults/fault.ts";
 import type { Latency, LatencyBenchmark } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { confidenceShares, quantile, sorted } from "../../statistics/quantiles.ts";
+import { summariseCpu } from "./cpu-time.ts";
 import { findLastingFailure } from "./failures.ts";
+import type { Leaks } from "./leaks.ts";
 import type { BenchmarkPhase } from "./phase.ts";
-import { selectUndisturbed, startStallMeter } from "./stalls.ts";
+import { countDueInStalls, countStalled, selectUndisturbed, withStalls } from "./stalls.ts";
 import type { CallSchedule, TimedCycle } from "./time-calls.ts";
 
 /** High enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
 const CALLS_PER_SECOND = 300;
+/** The reference process sends as many pairs of PINGs as one of four workers makes cycles. */
+const PINGS_PER_SECOND = CALLS_PER_SECOND / 4;
 /** A lock that completes fewer calls than this share of `CALLS_PER_SECOND` is overloaded. */
 const SUSTAINED_SHARE = 0.9;
 /** An overloaded lock is measured at this share of its capacity. Otherwise its latency would be that of the benchmark's own backlog. */
@@ -41,12 +45,21 @@ export interface LatencyConditions extends Pick<CallSchedule, "serverPids"> {
   workerCount: number;
   /** True: the servers are the user's. They are never put under full load, and a partition stands for their pause. */
   isExternal: boolean;
+  /** Times PINGs in a process without the lock, so that a lock cannot slow down its own reference. */
+  timePings(schedule: CallSchedule): Promise<TimedCycle[]>;
+  countLeaks: (() => Promise<Leaks>) | undefined;
+}
+
+/** The lock's cycles and the reference's, from the same period. */
+interface Block {
+  cycles: TimedCycle[];
+  pings: TimedCycle[];
 }
 
 /** Measures acquire and release under the run's network jitter, and then acquire across one Redis pause. */
 export async function measureLatency(
   phase: BenchmarkPhase,
-  { faults, roundMs, workerCount, isExternal, serverPids }: LatencyConditions,
+  { faults, roundMs, workerCount, isExternal, serverPids, timePings, countLeaks }: LatencyConditions,
   system: SystemUnderTest,
 ): Promise<MeasuredLatency> {
   const { workers, scale, nowNs, nextStartNs, signal } = phase;
@@ -57,32 +70,57 @@ export async function measureLatency(
     return (await workers.timeCalls({ ...schedule, serverPids })).sort((a, b) => a.dueNs - b.dueNs);
   }
 
+  async function sendWithPings(forMs: number, perSecond: number): Promise<Block> {
+    // The PINGs start between two workers' turns, so that they do not compete for a processor.
+    const startNs = nextStartNs() + 0.5e9 / CALLS_PER_SECOND;
+    const gapNs = Number.isFinite(perSecond) ? 1e9 / PINGS_PER_SECOND : 0;
+    const [cycles, pings] = await Promise.all([
+      send(forMs, perSecond),
+      timePings({ startNs, endNs: startNs + forMs * 1e6, gapNs, catchUpNs: 0, serverPids }),
+    ]);
+    return { cycles, pings };
+  }
+
   const jitter = permanentJitter(faults, roundMs);
   const measured = await underFaults({ faults: jitter, system, signal }, async () => {
-    const warmUp = await send(
+    const { cycles: warmUp } = await sendWithPings(
       WARM_UP_MS * Math.max(scale, 0.5),
       isExternal ? CALLS_PER_SECOND : Number.POSITIVE_INFINITY,
     );
-    const settling = await send(SETTLE_MS * scale, CALLS_PER_SECOND);
+    const { cycles: settling } = await sendWithPings(SETTLE_MS * scale, CALLS_PER_SECOND);
     const perSecond = chooseCallsPerSecond([warmUp, settling]);
-    const { all, undisturbed, measuredMs } = await collectSamples(phase, () => send(BLOCK_MS, perSecond));
+    const { all, summary } = await collectSamples(phase, () => sendWithPings(BLOCK_MS, perSecond));
     const lastingFailure = await findLastingFailure(
       [...warmUp, ...settling, ...all],
       () => send(BLOCK_MS, workerCount),
       nowNs,
     );
-    return { ...summariseCycles(all, measuredMs, undisturbed), lastingFailure, audit: await phase.finishAudit?.() };
+    return { ...summary, lastingFailure, audit: await phase.finishAudit?.() };
   });
 
-  const pause = faults.find(({ name }) => name === "redis-pause" || (isExternal && name === "partition"));
-  if (pause?.forMs === undefined || measured.acquire.count === 0 || measured.lastingFailure) return measured;
-  const phaseMs = pause.forMs + 2 * AROUND_PAUSE_MS;
-  const withPause: PlannedFault[] = [...jitter, { ...pause, trigger: { kind: "at", atMs: AROUND_PAUSE_MS } }];
-  const cycles = await underFaults({ faults: withPause, system, signal }, () =>
-    send(phaseMs, measured.perSecond, phaseMs),
-  );
-  const requests = Math.floor((phaseMs * measured.perSecond) / 1_000);
-  return { ...measured, underPause: { pauseMs: pause.forMs, phaseMs, ...summariseFromSchedule(cycles, requests) } };
+  async function measurePause(): Promise<Pick<MeasuredLatency, "underPause" | "stalledCalls">> {
+    const pause = faults.find(({ name }) => name === "redis-pause" || (isExternal && name === "partition"));
+    if (pause?.forMs === undefined) return {};
+    const { perSecond, stalledCalls } = measured;
+    const phaseMs = pause.forMs + 2 * AROUND_PAUSE_MS;
+    const withPause: PlannedFault[] = [...jitter, { ...pause, trigger: { kind: "at", atMs: AROUND_PAUSE_MS } }];
+    const [cycles, stalls] = await underFaults({ faults: withPause, system, signal }, () =>
+      withStalls(nowNs, () => send(phaseMs, perSecond, phaseMs)),
+    );
+    const calls = summariseFromSchedule(cycles, Math.floor((phaseMs * perSecond) / 1_000));
+    const notGranted = cycles.filter(({ acquireNs }) => acquireNs === undefined);
+    return {
+      underPause: { pauseMs: pause.forMs, phaseMs, ...calls },
+      stalledCalls: stalledCalls && {
+        ...stalledCalls,
+        errors: countStalled(notGranted, stalls),
+        unfinished: Math.min(calls.unfinished, countDueInStalls(stalls, perSecond)),
+      },
+    };
+  }
+
+  if (measured.acquire.count === 0 || measured.lastingFailure) return measured;
+  return { ...measured, ...(await measurePause()), leaks: await countLeaks?.() };
 }
 
 /** The rate of the measurement, from the highest rate at which the lock answered in one of these phases. */
@@ -125,20 +163,36 @@ async function underFaults<Measured>(
 
 async function collectSamples(
   { scale, nowNs }: BenchmarkPhase,
-  sendBlock: () => Promise<TimedCycle[]>,
-): Promise<{ all: TimedCycle[]; undisturbed: TimedCycle[]; measuredMs: number }> {
+  sendBlock: () => Promise<Block>,
+): Promise<{ all: TimedCycle[]; summary: MeasuredLatency }> {
   const all: TimedCycle[] = [];
   const undisturbed: TimedCycle[] = [];
+  const pings: TimedCycle[] = [];
+  const stalledCalls = { failures: 0 };
   let measuredMs = 0;
   do {
-    const meter = startStallMeter(nowNs);
-    const cycles = await sendBlock().finally(meter.stop);
+    const [block, stalls] = await withStalls(nowNs, sendBlock);
+    const cycles = attachPings(block);
+    const failed = cycles.filter(({ failure }) => failure !== undefined);
     all.push(...cycles);
-    undisturbed.push(...selectUndisturbed(cycles, meter.stalls));
+    undisturbed.push(...selectUndisturbed(cycles, stalls));
+    pings.push(...block.pings);
+    stalledCalls.failures += countStalled(failed, stalls);
     measuredMs += BLOCK_MS;
   } while (needsMoreSamples(undisturbed, measuredMs, scale));
-  return { all, undisturbed, measuredMs };
+  return {
+    all,
+    summary: { ...summariseCycles(all, measuredMs, undisturbed), stalledCalls, cpu: summariseCpu(all, pings) },
+  };
 }
+
+/** Gives each cycle the first PINGs before the next cycle, so that a stall sets both aside. */
+const attachPings = ({ cycles, pings }: Block): TimedCycle[] =>
+  cycles.map((cycle, index) => {
+    const nextDueNs = cycles[index + 1]?.dueNs ?? Number.POSITIVE_INFINITY;
+    const own = pings.find(({ dueNs }) => cycle.dueNs <= dueNs && dueNs < nextDueNs);
+    return own ? { ...cycle, pingAfterAcquireNs: own.acquireNs, pingAfterReleaseNs: own.releaseNs } : cycle;
+  });
 
 /** The measurement gives up early if its time limit would not be enough at the rate so far. */
 export function needsMoreSamples(undisturbed: readonly TimedCycle[], measuredMs: number, scale: number): boolean {

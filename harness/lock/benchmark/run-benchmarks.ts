@@ -2,6 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
+import { isBuiltIn } from "../../core/folders.ts";
 import { unlessAborted, withinTime } from "../../core/waiting.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { BenchmarkCrash, FullLoad, LatencyBenchmark } from "../../results/lock-schema.ts";
@@ -64,15 +65,17 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
   const { servers, signal, startedAtMonotonicNs } = options;
   options.onStart(name, arm);
   const workers = startWorkers(step, options);
+  const reference =
+    name === "latency" ? workersFor({ ...turn, plan: { ...turn.plan, workers: 1 } }, options, "benchmark") : undefined;
   const journal = watchCrashes(BigInt(startedAtMonotonicNs), (error) => {
     results.benchmarkCrashes.push({ arm, benchmark: name, error });
     workers.kill();
   });
   try {
-    await unlessAborted(signal, Promise.all([workers.load(), servers.empty()]));
+    await unlessAborted(signal, Promise.all([workers.load(), reference?.load(), servers.empty()]));
     await unlessAborted(signal, workers.connect(journal));
-    if (name === "latency") {
-      results.latency.push(await latencyOf(turn, workers, options));
+    if (reference) {
+      results.latency.push(await latencyOf(turn, workers, reference, options));
       await workers.finish(FINISH_MS);
       return;
     }
@@ -87,6 +90,7 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
     if (!signal.aborted) results.warnings.push(`The ${name} of ${arm} was not measured: ${messageOf(error)}`);
   } finally {
     workers.kill();
+    reference?.kill();
   }
 }
 
@@ -98,7 +102,8 @@ function planSteps(plan: LockPlan): Step[] {
   const steps: Step[] = [];
   for (const turn of turns.filter(({ arm }) => arm.role === "lock")) {
     const isInsideQueue = turn.arm.ttlMs !== undefined;
-    if (!isInsideQueue) steps.push({ name: "latency", turn });
+    if (!isInsideQueue)
+      steps.push({ name: "latency", turn: { ...turn, plan: { ...turn.plan, timesReference: false } } });
     if (hasBaseline) steps.push({ name: "throughput", turn: { ...turn, plan: atFullLoad } });
   }
   return steps;
@@ -118,14 +123,17 @@ function startWorkers({ name, turn }: Step, options: WorkerSetup): RoundWorkers 
 async function latencyOf(
   { arm, round, plan }: Turn,
   workers: RoundWorkers,
+  { timePings }: RoundWorkers,
   options: BenchmarkOptions,
 ): Promise<LatencyBenchmark> {
   const { topology, network } = options.servers;
   const system = { workers: workers.targets, nodes: topology.nodes, topology, network };
   const pids = topology.nodes.flatMap(({ server }) => server?.pid ?? []);
-  const serverPids = pids.length === topology.nodes.length && !isBridged(arm.lock) ? pids : undefined;
   const conditions = {
-    serverPids,
+    serverPids: isBridged(arm.lock) ? undefined : pids,
+    timePings,
+    // A built-in lock's process is reused for the throughput, which the count would slow down.
+    countLeaks: isBridged(arm.lock) || isBuiltIn(arm.lock) ? undefined : workers.countLeaks,
     faults: round.faults,
     roundMs: plan.roundMs,
     workerCount: plan.workers,

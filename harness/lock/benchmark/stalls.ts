@@ -1,5 +1,7 @@
 // Tells which samples of the latency benchmark the machine has disturbed.
+
 import { quantile, sorted } from "../../statistics/quantiles.ts";
+import { sum } from "../../statistics/sums.ts";
 import type { TimedCycle } from "./time-calls.ts";
 
 /** A period in which the meter's timer was due, but its process did not run. */
@@ -22,8 +24,16 @@ const BUSY_SHARE = 0.4;
 /** If a lock caused stalls in more cycles than this, they would cover nearly all samples, and nothing would be filtered. */
 const MAX_TAIL_SHARE = 0.15;
 
+export async function withStalls<Measured>(
+  nowNs: () => number,
+  measure: () => Promise<Measured>,
+): Promise<[Measured, readonly Stall[]]> {
+  const meter = startStallMeter(nowNs);
+  return [await measure().finally(meter.stop), meter.stalls];
+}
+
 /** Records stalls until `stop`. It runs in the orchestrator, which is otherwise idle, and uses neither the lock nor its Redis. */
-export function startStallMeter(nowNs: () => number): { stalls: readonly Stall[]; stop(): void } {
+function startStallMeter(nowNs: () => number): { stalls: readonly Stall[]; stop(): void } {
   const stalls: Stall[] = [];
   let dueNs = nowNs() + TICK_MS * 1e6;
   const timer = setInterval(() => {
@@ -38,6 +48,7 @@ export function startStallMeter(nowNs: () => number): { stalls: readonly Stall[]
  * The cycles that began away from every stall of the machine. Two rules keep a lock from hiding its own slow calls:
  * - A cycle's own length plays no part, because a long call is more likely to overlap a stall.
  * - A stall does not count if it began in a cycle that kept a processor unusually busy, because that cycle may have caused it.
+ *   If processor times are unknown, a slow cycle is assumed to have done so, unless the stall stopped all other calls too.
  */
 export function selectUndisturbed(cycles: readonly TimedCycle[], stalls: readonly Stall[]): TimedCycle[] {
   const median = (read: (cycle: TimedCycle) => number | undefined): number =>
@@ -50,7 +61,7 @@ export function selectUndisturbed(cycles: readonly TimedCycle[], stalls: readonl
   const busy = slow.length <= MAX_TAIL_SHARE * cycles.length ? slow : [];
   const ofMachine = stalls
     .filter(({ startNs, endNs }) => endNs - startNs > NEGLIGIBLE_SHARE * acquireNs)
-    .filter(({ startNs }) => !busy.some(({ calledNs = 0, endedNs = 0 }) => calledNs <= startNs && startNs < endedNs))
+    .filter((stall) => !busy.some((cycle) => mayHaveCaused(cycle, stall, cycles)))
     .map((stall, index, all): Stall => {
       const next = all[index + 1];
       return next && next.startNs - stall.endNs < BURST_GAP_NS ? { ...stall, endNs: next.startNs } : stall;
@@ -61,6 +72,30 @@ export function selectUndisturbed(cycles: readonly TimedCycle[], stalls: readonl
     ),
   );
 }
+
+function mayHaveCaused(
+  { calledNs = 0, endedNs = 0, cpuNs }: TimedCycle,
+  { startNs, endNs }: Stall,
+  all: readonly TimedCycle[],
+): boolean {
+  if (startNs < calledNs || endedNs <= startNs) return false;
+  const beganMeanwhile = ({ calledNs = 0 }: TimedCycle): boolean => startNs < calledNs && calledNs < endNs;
+  return cpuNs !== undefined || all.some(beganMeanwhile);
+}
+
+/** How many of these cycles overlapped a stall that took a noticeable share of their time, and so may have caused a timeout. */
+export const countStalled = (cycles: readonly TimedCycle[], stalls: readonly Stall[]): number =>
+  cycles.filter(({ dueNs, calledNs = dueNs, returnedNs = Number.POSITIVE_INFINITY, endedNs = returnedNs }) =>
+    stalls.some(
+      ({ startNs, endNs }) =>
+        Math.min(endNs, endedNs) - Math.max(startNs, calledNs) >
+        Math.max(MIN_STALL_NS, NEGLIGIBLE_SHARE * (endedNs - calledNs)),
+    ),
+  ).length;
+
+/** How many requests were due while the machine stood still. That many may not have been answered by the end of their phase. */
+export const countDueInStalls = (stalls: readonly Stall[], perSecond: number): number =>
+  Math.floor((perSecond * sum(stalls, ({ startNs, endNs }) => endNs - startNs)) / 1e9);
 
 const callsNsOf = ({ acquireNs = 0, releaseNs = 0 }: TimedCycle): number => acquireNs + releaseNs;
 

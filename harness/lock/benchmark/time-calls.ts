@@ -2,7 +2,7 @@
 
 import { closeSync, openSync, readSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { ReleaseOutcome } from "../../contracts/lock-adapter.ts";
+import type { Lock, ReleaseOutcome } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { tryOr } from "../../core/try-or.ts";
@@ -11,6 +11,8 @@ import { sum } from "../../statistics/sums.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
 import { promised, readOwnTime } from "../worker/contract-answers.ts";
+import type { ReferenceProbe } from "../worker/reference.ts";
+import { countLeaks, type Leaks } from "./leaks.ts";
 
 /** When the workers request locks. Times are ns since the start of the run, on a clock that all processes share. */
 export interface CallSchedule {
@@ -20,7 +22,7 @@ export interface CallSchedule {
   gapNs: number;
   /** How long after `endNs` a worker still sends requests that are overdue. */
   catchUpNs: number;
-  /** The other processes that work for the lock. Absent: some of them are unknown, so cycles have no `cpuNs`. */
+  /** The lock's servers on this machine. Absent: the lock runs outside the worker, so cycles have no processor times. */
   serverPids?: readonly number[] | undefined;
 }
 
@@ -35,16 +37,21 @@ export interface TimedCycle {
   endedNs?: number;
   /** The processor time that the worker and the servers used during the cycle. */
   cpuNs?: number;
+  /** The processor time that the worker had used in all when the cycle began. */
+  workerCpuNs?: number;
   /** When acquire returned. */
   returnedNs?: number;
   /** Absent unless the lock was granted. */
   acquireNs?: number;
   releaseNs?: number;
+  /** The two PINGs that the reference process sent next. */
   pingAfterAcquireNs?: number | undefined;
   pingAfterReleaseNs?: number | undefined;
 }
 
-type Caller = Pick<ConnectedWorker, "lock" | "journal" | "assignment" | "reference" | "ending">;
+export interface Caller extends Pick<ConnectedWorker, "journal" | "assignment" | "ending"> {
+  lock: Pick<Lock, "acquire" | "release">;
+}
 
 /** At its end, a phase waits for the calls in flight until none has returned for this long. Otherwise they would delay the next phase. */
 const LAST_CALLS_MS = 3_000;
@@ -70,8 +77,9 @@ export async function timeCalls(worker: Caller, schedule: CallSchedule): Promise
       cycles.push(cycle);
       // Node's timers can fire up to 1 ms early.
       while (journal.now() < cycle.dueNs) await sleep(toDelayMs((cycle.dueNs - journal.now()) / 1e6));
+      if (cpu) cycle.workerCpuNs = readOwnCpuNs();
       const usedNs = cpu?.readNs() ?? 0;
-      await timeCycle(worker, lockName(`b${startNs}-${assignment.worker}-${index}`), cycle, index % 2 === 0);
+      await timeCycle(worker, lockName(`b${startNs}-${assignment.worker}-${index}`), cycle);
       if (cpu) cycle.cpuNs = cpu.readNs() - usedNs;
       lastEndNs = Math.max(lastEndNs, journal.now());
     }
@@ -86,18 +94,35 @@ export async function timeCalls(worker: Caller, schedule: CallSchedule): Promise
   return cycles;
 }
 
-/** The processor time of this process and some others. Undefined where Linux's scheduler statistics are not available. */
-function openCpuClock(pids: readonly number[]): { readNs(): number; close(): void } | undefined {
-  const files = tryOr(() => pids.map((pid) => openSync(`/proc/${pid}/schedstat`, "r")), undefined);
-  if (!files) return undefined;
+/** Lets `timeCalls` time the reference: acquire and release are one PING each. */
+export const lockOfPings = ({ ping }: ReferenceProbe): Caller["lock"] => ({
+  acquire: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "granted", token: "" }),
+  release: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "released" }),
+});
+
+/** Undefined: too few calls succeeded in time. */
+export function countLeaksOf(worker: Caller): Promise<Leaks> {
+  const counting = countLeaks(async (index) => {
+    const cycle: TimedCycle = { worker: worker.assignment.worker, dueNs: 0 };
+    await timeCycle(worker, lockName(`leaks-${index}`), cycle);
+    return cycle.failure === undefined;
+  });
+  return withinTime(LAST_CALLS_MS, counting, () => undefined);
+}
+
+function readOwnCpuNs(): number {
+  const { user, system } = process.cpuUsage();
+  return (user + system) * 1_000;
+}
+
+/** The processor time of this process, plus that of some others where Linux's scheduler statistics are available. */
+function openCpuClock(pids: readonly number[]): { readNs(): number; close(): void } {
+  const files = pids.flatMap((pid) => tryOr(() => [openSync(`/proc/${pid}/schedstat`, "r")], []));
   const buffer = Buffer.alloc(24);
   const readFileNs = (file: number): number =>
     Number.parseInt(buffer.toString("latin1", 0, readSync(file, buffer, 0, buffer.length, 0)), 10);
   return {
-    readNs() {
-      const { user, system } = process.cpuUsage();
-      return (user + system) * 1_000 + sum(files, readFileNs);
-    },
+    readNs: () => readOwnCpuNs() + sum(files, readFileNs),
     close() {
       for (const file of files) closeSync(file);
     },
@@ -105,8 +130,8 @@ function openCpuClock(pids: readonly number[]): { readNs(): number; close(): voi
 }
 
 /** Fills in `cycle` step by step, so that a call that never returns still leaves a record. */
-async function timeCycle(worker: Caller, key: string, cycle: TimedCycle, pingsFirst: boolean): Promise<void> {
-  const { lock, journal, assignment, reference, ending: signal } = worker;
+async function timeCycle(worker: Caller, key: string, cycle: TimedCycle): Promise<void> {
+  const { lock, journal, assignment, ending: signal } = worker;
   const calledNs = journal.now();
   cycle.calledNs = calledNs;
   cycle.failure = "acquire did not return";
@@ -119,13 +144,11 @@ async function timeCycle(worker: Caller, key: string, cycle: TimedCycle, pingsFi
   }
   cycle.acquireNs = readOwnTime(grant)?.tookNs ?? cycle.returnedNs - calledNs;
   cycle.failure = "release did not return";
-  if (pingsFirst) cycle.pingAfterAcquireNs = await reference?.ping();
   const releasingNs = journal.now();
   const released = await promised(() => lock.release(key, grant.token, { done: true })).catch(asFailure);
   cycle.endedNs = journal.now();
   cycle.failure = describeError("release", released);
   if (released && !cycle.failure) cycle.releaseNs = readOwnTime(released)?.tookNs ?? cycle.endedNs - releasingNs;
-  if (!pingsFirst) cycle.pingAfterReleaseNs = await reference?.ping();
 }
 
 const asFailure = (error: unknown): Extract<ReleaseOutcome, { outcome: "failed" }> => ({ outcome: "failed", error });

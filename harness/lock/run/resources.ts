@@ -46,7 +46,8 @@ export async function openResources(options: ResourceOptions): Promise<RunResour
     spareServers: opened.slice(1),
     startProcess: sharesResources ? pool.start : startWorkerProcess,
     async closeSpares() {
-      pool.shrinkTo(plan.workers);
+      // The extra process becomes the latency benchmark's reference.
+      pool.shrinkTo(plan.workers + 1);
       await Promise.all(opened.splice(1).map((one) => one.close()));
     },
     async close() {

@@ -15,6 +15,7 @@ import type { ArmedTrigger, TriggerLine } from "../../faults/triggers.ts";
 import type { Journal } from "../../history/journal.ts";
 import { sumsOf } from "../../statistics/sums.ts";
 import type { CallCounts } from "../benchmark/count-calls.ts";
+import type { Leaks } from "../benchmark/leaks.ts";
 import type { CallSchedule, TimedCycle } from "../benchmark/time-calls.ts";
 import type { SliceSchedule, TimedJobs } from "../benchmark/time-jobs.ts";
 import { hostNameFlag, hostNameOf } from "../host-name.ts";
@@ -45,6 +46,8 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   /** Resolves when the worker waits for jobs. With `--rate max`, it resolves when the work is over. */
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
   /** The worker's part of the two benchmarks. Absent in virtual time. */
+  timePings?(schedule: CallSchedule): Promise<TimedCycle[]>;
+  countLeaks?(): Promise<Leaks>;
   timeCalls?(schedule: CallSchedule): Promise<TimedCycle[]>;
   timeJobs?(schedule: SliceSchedule): Promise<TimedJobs>;
   countCalls?(): Promise<CallCounts>;
@@ -149,6 +152,8 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
     tryLock: () => answered(channel.call("tryLock"), BUSY_LIMIT_MS),
     // If the call fails, the history shows a worker that takes no jobs.
     takeJobs: (triggers) => channel.call("takeJobs", triggers).catch(() => {}),
+    timePings: (schedule) => channel.call("timePings", schedule),
+    countLeaks: () => channel.call("countLeaks"),
     timeCalls: (schedule) => channel.call("timeCalls", schedule),
     timeJobs: (schedule) => channel.call("timeJobs", schedule),
     countCalls: () => channel.call("countCalls"),
@@ -343,6 +348,10 @@ export interface RoundWorkers {
   /** Has each worker acquire and release once. Rejects with a WorkerRefusal when the lock cannot reach its server or log in. */
   tryLock(): Promise<void>;
   takeJobs(triggersFor: TriggersFor): Promise<void>;
+  /** Times PINGs instead of the lock, on the first worker, which must not be connected. */
+  timePings(schedule: CallSchedule): Promise<TimedCycle[]>;
+  /** Counts what the first worker's lock leaves behind. */
+  countLeaks(): Promise<Leaks>;
   /** Runs a phase of the latency benchmark on all workers. */
   timeCalls(schedule: CallSchedule): Promise<TimedCycle[]>;
   /** Runs a phase of the throughput benchmark, with one result for each worker. */
@@ -500,6 +509,8 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
         if (process.assignment.plan.load.kind !== "max") await withinTime(IN_TURN_MS, begun, () => {});
       }
     },
+    timePings: async (schedule) => (await processOf(1).timePings?.(schedule)) ?? [],
+    countLeaks: async () => await processOf(1).countLeaks?.(),
     async timeCalls(schedule) {
       return (await Promise.all(processes.flatMap((process) => process.timeCalls?.(schedule) ?? []))).flat();
     },

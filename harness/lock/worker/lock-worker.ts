@@ -19,7 +19,15 @@ import { type ArmedTrigger, createTriggers, reportToOrchestrator } from "../../f
 import type { WallClock } from "../../faults/wall-clock.ts";
 import { type Journal, nullJournal, openJournal } from "../../history/journal.ts";
 import type { CallCounts } from "../benchmark/count-calls.ts";
-import { type CallSchedule, type TimedCycle, timeCalls } from "../benchmark/time-calls.ts";
+import type { Leaks } from "../benchmark/leaks.ts";
+import {
+  type Caller,
+  type CallSchedule,
+  countLeaksOf,
+  lockOfPings,
+  type TimedCycle,
+  timeCalls,
+} from "../benchmark/time-calls.ts";
 import { type SliceSchedule, type TimedJobs, timeJobs } from "../benchmark/time-jobs.ts";
 import { findBaseline } from "../bridge/languages.ts";
 import { adaptByCall, callIn } from "../call/call.ts";
@@ -57,6 +65,7 @@ export class LockWorker {
   private hasOwnClient = false;
   private connected: ConnectedWorker | undefined;
   private baselineLock: Lock | undefined;
+  private reference: Caller | undefined;
   private stopReporting = (): void => {};
   private begun: Promise<void> | undefined;
 
@@ -162,6 +171,16 @@ export class LockWorker {
     return timeCalls(this.connectedWorker(), schedule);
   }
 
+  /** Makes this process the latency benchmark's reference. It is never told to connect, so it runs none of the lock's code. */
+  timePings(schedule: CallSchedule): Promise<TimedCycle[]> {
+    this.reference ??= connectAsReference(this.loaded!.assignment);
+    return timeCalls(this.reference, schedule);
+  }
+
+  countLeaks(): Promise<Leaks> {
+    return countLeaksOf(this.connectedWorker());
+  }
+
   async timeJobs(schedule: SliceSchedule): Promise<TimedJobs> {
     const worker = this.connectedWorker();
     this.baselineLock ??= await createBaselineLock(worker.assignment, this.clock);
@@ -212,6 +231,13 @@ export class LockWorker {
     if (!this.connected) throw new Error("The worker was told to work before it was connected");
     return this.connected;
   }
+}
+
+function connectAsReference(assignment: WorkerAssignment): Caller {
+  if (assignment.mark) markConnections(assignment.mark);
+  const journal = nullJournal(BigInt(assignment.startedAtMonotonicNs));
+  const lock = lockOfPings(connectReference(assignment.lockNodes[0]!, journal));
+  return { assignment, journal, lock, ending: new AbortController().signal };
 }
 
 /** A worker leads a process group, to which the process of a lock in another language belongs. */

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
+import { changeTable } from "../../../../reports/documents/compare-summary.ts";
 import { compareHeadline, describeSensitivity } from "../../../../reports/summary/compare.ts";
 import { compared } from "../../../fixtures/results/compare-result.ts";
 import { meteredResult } from "../../../fixtures/results/metered-result.ts";
@@ -71,4 +72,61 @@ test.each(["latency", "fullLoad", "costs"])("a head without %s does not pass", (
   expect(compared(meteredResult(), { ...meteredResult(), [field]: undefined }, { paired: false }).status).toBe(
     "unknown",
   );
+});
+
+const busy = { disturbedShare: 0.9 };
+const measured = ({ failed = 0, stalled = 0, cycleMs = 0.4, referenceMs = 0.2, ...leaks } = {}) => ({
+  benchmark: {
+    failures: { count: failed, cycles: 1_500 },
+    stalledCalls: { failures: stalled },
+    cpu: { cycleMs, referenceMs, interval: [0.9, 1.1].map((error) => (error * cycleMs) / referenceMs) },
+    leaks: { timers: 0, listeners: 0, connections: 0, ...leaks },
+  },
+});
+const rowOf = (result, label) =>
+  changeTable(result)[0]
+    .table.rows.find(([name]) => name === label)
+    .slice(1)
+    .map((cell) => cell.text ?? cell);
+
+test.each([
+  [{ failed: 312, stalled: 31 }, ["failedCalls"], "Failed or refused calls 0 → 312"],
+  [{ failed: 312, stalled: 310 }, [], "The machine may be the cause"],
+  [{ cycleMs: 1.4 }, ["cpu"], "now uses 1.40 ms of processor time instead of 0.40 ms"],
+  [{ cycleMs: 0.42 }, [], "no new failure"],
+  [{ cycleMs: 4, referenceMs: 2 }, [], "no new failure"],
+  [{ timers: 1 }, ["leaks.timers"], "each acquire now leaves one timer running"],
+  [{ timers: 0.1 }, [], "no new failure"],
+  [{ listeners: 2 }, ["leaks.listeners"], "leaves 2 listeners attached"],
+  [{ connections: 1 }, ["leaks.connections"], "leaves one connection open"],
+])("on a busy machine, a head with %j regresses in %j", (head, expected, headline) => {
+  const result = compareResultSchema.parse(judge({ ...busy, ...measured() }, { ...busy, ...measured(head) }));
+  expect([regressed(result), compareHeadline(result)]).toEqual([expected, expect.stringContaining(headline)]);
+});
+
+test("stalls in the latency benchmark excuse neither the peak nor errors in the pause", () => {
+  expect(regressed(judge(busy, { ...busy, keptShare: 0.525, pauseErrors: 100 }))).toEqual(["pause.errors", "fullLoad"]);
+});
+
+test("a leak that slows the slices without the lock too does not leave the peak the same", () => {
+  const result = judge(measured(), { machine: 2, ...measured({ timers: 1 }) });
+  expect(rowOf(result, "Peak jobs/s")).toEqual(["2,800 jobs/s", "1,400 jobs/s", "−50.0%", "Looks worse"]);
+});
+
+test("a row shows the ratios from which its change is computed", () => {
+  const row = rowOf(judge({}, { machine: 0.8, keptShare: 0.35 }), "Peak jobs/s");
+  expect(row).toEqual(["2,800 (70.0%)", "1,750 (35.0%)", expect.stringMatching(/^−50.0%/), "Worse"]);
+});
+
+test.each([
+  [{}, "Acquire p50", "Same", "unchanged"],
+  [{}, "Duplicate jobs", "Same", "unchanged"],
+  [{ duplicated: 2 }, "Duplicate jobs", "Unclear", "broke"],
+  [{ keptShare: 0.68 }, "Peak jobs/s", "Unclear", "unchanged"],
+  [{ machine: 10 }, "Acquire p50", "Unclear", "inconclusive"],
+  [{ slower: 1.5, cores: 4 }, "Acquire p50", "Looks worse", "inconclusive"],
+])("with %j, %s is %s, and the comparison %s", (head, label, word, verdict) => {
+  const result = judge({}, head);
+  expect([rowOf(result, label).at(-1), result.verdict]).toEqual([word, verdict]);
+  expect(result.statusReason).not.toContain("Round trips");
 });

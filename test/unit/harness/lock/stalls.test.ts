@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
+import { summariseCpu } from "../../../../harness/lock/benchmark/cpu-time.ts";
 import { needsMoreSamples, summariseCycles } from "../../../../harness/lock/benchmark/latency.ts";
-import { selectUndisturbed } from "../../../../harness/lock/benchmark/stalls.ts";
+import { countDueInStalls, countStalled, selectUndisturbed } from "../../../../harness/lock/benchmark/stalls.ts";
 
 const cycleAt = (atMs, tookMs = 1, cpuMs = 0.5) => ({
   dueNs: atMs * 1e6,
@@ -60,4 +61,34 @@ test.each([
     acquire: { count },
     stalls: { isFiltered, unfiltered: { count: 1_200 } },
   });
+});
+
+test("without processor times, a stall in which no call began is the machine's", () => {
+  const slow = cycleAt(1_000, 6, null);
+  const others = usual.filter(({ calledNs }) => calledNs !== 1_002e6);
+  expect(selectUndisturbed([...others, slow], [stallAt(1_001)])).not.toContain(slow);
+});
+
+test.each([
+  ["threw immediately during a stall", 0.1, stallAt(990, 50), 0],
+  ["timed out in a stall", 50, stallAt(1_000, 50), 1],
+  ["timed out just after a stall", 50, stallAt(940, 50), 0],
+  ["waited a hundred times as long as a stall", 500, stallAt(1_010, 5), 0],
+])("a failed call that %s", (_, tookMs, stall, explained) => {
+  expect(countStalled([{ dueNs: 1e9, calledNs: 1e9, returnedNs: 1e9 + tookMs * 1e6 }], [stall])).toBe(explained);
+});
+
+test("stalls explain only as many unfinished requests as were due in them", () => {
+  expect(countDueInStalls([stallAt(0, 40), stallAt(500, 60)], 300)).toBe(30);
+});
+
+test("processor time is each worker's median per cycle, without a burst of compiling", () => {
+  const using = (worker, ms, length = 200) =>
+    Array.from({ length }, (_, index) => ({ worker, workerCpuNs: (index * ms + (index > 50 ? 900 : 0)) * 1e6 }));
+  expect(summariseCpu([...using(1, 2), ...using(2, 2)], using(1, 0.5))).toMatchObject({
+    cycleMs: 2,
+    referenceMs: 0.5,
+    interval: [4, 4],
+  });
+  expect(summariseCpu(using(1, 2, 20), using(1, 0.5))).toBeUndefined();
 });

@@ -1,0 +1,110 @@
+// Counts the timers, listeners and connections that a lock's calls leave behind. `getActiveResourcesInfo` would miss unref'd timers.
+import { AsyncLocalStorage, createHook } from "node:async_hooks";
+import { EventEmitter, getEventListeners } from "node:events";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
+import { remembered } from "../../core/remembered.ts";
+import type { LatencyBenchmark } from "../../results/lock-schema.ts";
+import { sum } from "../../statistics/sums.ts";
+
+export type Leaks = LatencyBenchmark["leaks"];
+
+const CYCLES = 20;
+/** A slow lock gets fewer cycles, but enough that a single timer is not taken for a leak. */
+const MIN_CYCLES = 10;
+const LIMIT_MS = 500;
+/** Cleanup that a lock does not await gets this long. */
+const SETTLE_MS = 50;
+
+interface Cycle {
+  isOver: boolean;
+}
+
+/**
+ * The mean leftovers of a cycle. Async hooks slow every later promise, so this must be the last work of its process.
+ * @param runCycle acquires and releases a free key, and resolves with whether both calls succeeded
+ */
+export async function countLeaks(runCycle: (index: number) => Promise<boolean>): Promise<Leaks> {
+  const context = new AsyncLocalStorage<Cycle>();
+  const [stopHandles, stopListeners] = [watchHandles(context), watchListeners(context)];
+  const endMs = performance.now() + LIMIT_MS;
+  let completed = 0;
+  for (let index = 0; index < (performance.now() < endMs ? CYCLES : MIN_CYCLES); index += 1) {
+    const cycle = { isOver: false };
+    if (await context.run(cycle, runCycle, index)) completed += 1;
+    cycle.isOver = true;
+  }
+  await sleep(SETTLE_MS);
+  // Node reports destroyed resources in the next turn of the event loop.
+  await setImmediate();
+  const [{ timers, connections }, listeners] = [stopHandles(), stopListeners()];
+  context.disable();
+  if (completed < MIN_CYCLES) return undefined;
+  const perCycle = (count: number): number => Math.floor((10 * count) / completed) / 10;
+  return { timers: perCycle(timers), listeners: perCycle(listeners), connections: perCycle(connections) };
+}
+
+function watchHandles(context: AsyncLocalStorage<Cycle>): () => { timers: number; connections: number } {
+  const [timers, connections] = [new Set<number>(), new Set<number>()];
+  // A timer that outlives its cycle counts even if it fires before the end. Otherwise a slower machine would count fewer.
+  const longTimers = new Map<number, { cycle: Cycle; hasFiredLate: boolean }>();
+  const hook = createHook({
+    init(id, type, _trigger, resource: { _idleTimeout?: number }) {
+      const cycle = context.getStore();
+      if (cycle && type === "TCPWRAP") connections.add(id);
+      if (!cycle || type !== "Timeout") return;
+      timers.add(id);
+      if (!cycle.isOver && (resource._idleTimeout ?? 0) > SETTLE_MS) longTimers.set(id, { cycle, hasFiredLate: false });
+    },
+    before(id) {
+      const timer = longTimers.get(id);
+      if (timer?.cycle.isOver) timer.hasFiredLate = true;
+    },
+    destroy(id) {
+      timers.delete(id);
+      connections.delete(id);
+      if (!longTimers.get(id)?.hasFiredLate) longTimers.delete(id);
+    },
+  }).enable();
+  return () => {
+    hook.disable();
+    return { timers: Math.max(timers.size, longTimers.size), connections: connections.size };
+  };
+}
+
+type Emitter = EventEmitter | EventTarget;
+
+/** `once` calls `on`, and `prependOnceListener` calls `prependListener`. */
+const ADDING_METHODS = [
+  [EventEmitter.prototype, "on"],
+  [EventEmitter.prototype, "addListener"],
+  [EventEmitter.prototype, "prependListener"],
+  [EventTarget.prototype, "addEventListener"],
+] as const;
+
+/** Only emitters that several cycles share count. A cycle's own emitter is garbage-collected with its listeners. */
+function watchListeners(context: AsyncLocalStorage<Cycle>): () => number {
+  const watched = new Map<Emitter, { cycles: Set<Cycle>; countsBefore: Map<string, number> }>();
+  const restores = ADDING_METHODS.map(([prototype, name]) => {
+    const add = Reflect.get(prototype, name);
+    Reflect.set(prototype, name, function (this: Emitter, event: string, ...rest: unknown[]): unknown {
+      const cycle = context.getStore();
+      if (cycle) {
+        const { cycles, countsBefore } = remembered(watched, this, () => ({
+          cycles: new Set<Cycle>(),
+          countsBefore: new Map(),
+        }));
+        cycles.add(cycle);
+        remembered(countsBefore, event, () => getEventListeners(this, event).length);
+      }
+      return Reflect.apply(add, this, [event, ...rest]);
+    });
+    return () => Reflect.set(prototype, name, add);
+  });
+  return () => {
+    for (const restore of restores) restore();
+    const shared = [...watched].filter(([, { cycles }]) => cycles.size > 1);
+    return sum(shared, ([emitter, { countsBefore }]) =>
+      sum([...countsBefore], ([event, before]) => Math.max(0, getEventListeners(emitter, event).length - before)),
+    );
+  };
+}

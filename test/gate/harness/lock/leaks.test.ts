@@ -1,0 +1,56 @@
+import { EventEmitter, once, setMaxListeners } from "node:events";
+import { connect, createServer } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect, onTestFinished, test } from "vitest";
+import { countLeaks } from "../../../../harness/lock/benchmark/leaks.ts";
+
+const NONE = { timers: 0, listeners: 0, connections: 0 };
+const client = new EventEmitter();
+const { signal } = new AbortController();
+setMaxListeners(0, client, signal);
+
+const leaksOf = (cycle) =>
+  countLeaks(async (index) => {
+    await cycle(index);
+    return true;
+  });
+
+function startTimer(start, ms) {
+  const timer = start(() => {}, ms).unref();
+  onTestFinished(() => clearTimeout(timer));
+  return timer;
+}
+
+test.each([
+  ["leaves an unref'd interval", () => startTimer(setInterval, 5), { timers: 1 }],
+  ["leaves a timeout that fires during later cycles", () => startTimer(setTimeout, 60) && sleep(5), { timers: 1 }],
+  ["clears its timer", () => clearInterval(startTimer(setInterval, 500)), {}],
+  ["awaits its timer", () => sleep(55), {}],
+  ["leaves a short timeout", () => startTimer(setTimeout, 5), {}],
+  ["listens to a shared client", () => client.once("end", () => {}), { listeners: 1 }],
+  ["listens to a shared signal", () => signal.addEventListener("abort", () => {}), { listeners: 1 }],
+  ["removes its listener", () => client.on("error", leaksOf).off("error", leaksOf), {}],
+  ["listens to an emitter of its own", () => new EventEmitter().on("lost", () => {}), {}],
+])("a cycle that %s", async (_, cycle, expected) => {
+  expect(await leaksOf(cycle)).toEqual({ ...NONE, ...expected });
+});
+
+test.each([
+  [false, 1],
+  [true, 0],
+])("a connection per cycle, closed: %s", async (closes, connections) => {
+  const server = createServer().listen(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const leaks = await leaksOf(async () => {
+    const socket = connect(server.address().port, "127.0.0.1");
+    onTestFinished(() => void socket.destroy());
+    await once(socket, "connect");
+    if (closes) await once(socket.destroy(), "close");
+  });
+  expect(leaks).toEqual({ ...NONE, connections });
+});
+
+test("a lock whose calls fail has no count", async () => {
+  expect(await countLeaks(async () => false)).toBeUndefined();
+});

@@ -1,0 +1,73 @@
+import { expect, test } from "vitest";
+import { applyAccepted, listNewFindings, toEntries } from "../../../../harness/results/known.ts";
+import { mergeProperties } from "../../../../harness/verdict/verdict.ts";
+import { compareCorrectness } from "../../../../reports/compare/correctness.ts";
+import { exploreResult } from "../../../fixtures/results/explore-result.ts";
+import { simulationResult } from "../../../fixtures/results/simulation-result.ts";
+
+const [NO_KEY, DOWN] = ["validity: no key", "redis-unavailable"];
+const violated = (name, kind) => ({ name, arm: "a", state: "violated", message: "m", findings: [kind] });
+const traced = (name, kind, faults, cause = NO_KEY) => ({
+  ...violated(name, kind),
+  incidents: [{ kind, causes: [cause], faults, message: "m" }],
+});
+const overlap = (...more) => traced("mutual exclusion", "exclusion: broken promise", ...more);
+const failingOpen = (...more) => ({
+  ...exploreResult(),
+  warnings: [],
+  properties: mergeProperties([overlap([DOWN]), traced("valid grant", NO_KEY, [DOWN]), ...more]),
+});
+const accept = (result, command = result.kind) =>
+  toEntries(listNewFindings(result)).map((entry) => ({ ...entry, command }));
+
+test("the symptoms of one cause share an entry", () => {
+  expect(accept(failingOpen(overlap(["clock", DOWN])))).toMatchObject([
+    { property: "valid grant", kind: undefined, cause: NO_KEY, faults: [DOWN] },
+  ]);
+});
+
+test.each([
+  ["another symptom", traced("jobs", "duplicates: concurrent", [DOWN, "clock"]), "passed"],
+  ["the same symptom without a fault", overlap([]), "failed"],
+  ["another kind of fault", overlap(["worker-pause"]), "failed"],
+  ["another cause", overlap([DOWN], "ownership: deleted"), "failed"],
+  ["an untraced finding", violated("valid grant", NO_KEY), "failed"],
+])("an accepted cause and %s", (_, row, status) => {
+  const head = applyAccepted(failingOpen(row), accept(failingOpen()));
+  expect(head.status).toBe(status);
+  expect(compareCorrectness(failingOpen(), head).some(({ fails }) => fails)).toBe(status === "failed");
+});
+
+test.each([
+  [undefined, [DOWN], 0],
+  [undefined, [], 1],
+  [[], [], 0],
+])("entries with the faults %j cover a finding with %j, with %d warnings", (faults, needed, length) => {
+  const entries = ["mutual exclusion", "valid grant"].map((property) => ({
+    command: "explore",
+    subject: "a",
+    property,
+    faults,
+  }));
+  const { status, warnings } = applyAccepted(failingOpen(overlap(needed)), entries);
+  expect([status, warnings]).toEqual(["passed", Array(length).fill(expect.stringContaining("To narrow"))]);
+});
+
+test.each([
+  [["add()", "edit()", "loss", "restart"], "passed"],
+  [["add()"], "failed"],
+  [["add()", "clock"], "failed"],
+  [["remove()", "restart"], "failed"],
+])("after accepting replicas that diverge by add() and a restart, a failure that needs %j: %s", (needs, status) => {
+  const diverged = (...all) => ({
+    ...failingOpen(),
+    kind: "converge",
+    properties: [violated("convergence", "DIVERGED: they differ")],
+    crdts: [{ name: "a", failures: [["add()", "restart"], ...all].map((needs) => ({ oracle: "DIVERGED", needs })) }],
+  });
+  expect(applyAccepted(diverged(needs), accept(diverged())).status).toBe(status);
+});
+
+test("a service's finding without a route is accepted only under its fault", () => {
+  expect(accept({ ...simulationResult(), isWarm: true }, "app")).toMatchObject([{ faults: ["worker-kill"] }]);
+});
