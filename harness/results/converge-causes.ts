@@ -30,7 +30,10 @@ export const needsNoFault = ({ needs, shrinkingCutShort }: ConvergeFailure): boo
 export function keyByCause({ needs, steps, fieldType }: ConvergeFailure): Pick<FindingKey, "faults" | "causes"> {
   if (needs) return { faults: needs.filter((need) => !isAction(need)), causes: needs.filter(isAction) };
   const faults = steps.flatMap(nameNeed).filter((need) => need === "overlap" || FAULT_STEPS.has(need));
-  return { faults: [...new Set(faults)].sort(), causes: fieldType === undefined ? [] : [fieldType] };
+  return {
+    faults: [...new Set(faults)].map((name) => (name === "again" ? "duplicate" : name)).sort(),
+    causes: fieldType === undefined ? [] : [fieldType],
+  };
 }
 
 const needsAllOf = (failure: ConvergeFailure, other: ConvergeFailure): boolean =>

@@ -207,7 +207,13 @@ function readConverge(result: ConvergeResult): FindingsAndCoverage {
     found: keyByClass(result).flatMap((found) => {
       const { failures = [] } = result.crdts.find(({ name }) => name === found.subject) ?? {};
       const own = failures.filter(({ oracle }) => found.kind?.startsWith(`${oracle}: `));
-      return own.length === 0 ? found : own.map((failure) => ({ ...found, ...keyByCause(failure) }));
+      return own.length === 0
+        ? found
+        : own.map((failure) => ({
+            ...found,
+            ...keyByCause(failure),
+            message: `Expected ${failure.expected}; it shows ${failure.actual}.`,
+          }));
     }),
     hasTried: (finding) => isJudged(result, finding),
   };

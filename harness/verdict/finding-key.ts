@@ -43,7 +43,8 @@ export const nameFaults = (faults: readonly { name: string }[]): string[] =>
 export const pickKey = ({ property, kind, faults }: FindingKey): FindingKey => ({ property, kind, faults });
 
 /** `"exactly once" (duplicates) with worker-kill` */
-export function describeKey({ property, cause, kind = cause, faults }: FindingKey): string {
+export function describeKey({ property, cause, kind = cause, faults, causes }: FindingKey): string {
   const needs = faults === undefined ? "" : faults.length === 0 ? " without a fault" : ` with ${faults.join(" + ")}`;
-  return `"${property}"${kind === undefined ? "" : ` (${kind})`}${needs}`;
+  const involves = cause === undefined && causes?.length ? ` in ${causes.join(" + ")}` : "";
+  return `"${property}"${kind === undefined ? "" : ` (${kind})`}${involves}${needs}`;
 }

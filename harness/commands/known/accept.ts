@@ -54,11 +54,10 @@ export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<
   addToKnownFile(path, tested.command, added, request.reason);
   const lines = added.map(({ subject, message, ...key }) => {
     const about = tested.subjects.length > 1 ? `${subject}: ` : "";
-    const involves = key.causes?.length ? `, involving ${key.causes.join(" and ")}` : "";
-    return `  ${visible(about + describeKey(key) + involves, 300)}: ${visible(message.split("\n")[0]!, 200)}\n`;
+    return `  ${visible(about + describeKey(key), 300)}: ${visible(message.split("\n")[0]!, 200)}\n`;
   });
   if (added.some(({ faults }) => faults?.length === 0))
-    lines.push("A finding without a fault occurs in normal operation. Its entry also accepts it under every fault.\n");
+    lines.push("Review each finding without a fault: its entry accepts it under all conditions.\n");
   const next = request.reason === "" ? "Add a reason for each finding to the file, and commit it." : "Commit the file.";
   return `Added ${plural(added.length, "known finding")} to ${shown}:\n${lines.join("")}${next}\n`;
 }
