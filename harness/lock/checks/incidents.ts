@@ -1,11 +1,13 @@
 // Traces every violation to its cause and its faults, so that accepting one mistake does not excuse another with the same symptom.
+
 import type { FaultEffects } from "../../contracts/fault.ts";
 import { groupBy } from "../../core/collections.ts";
-import { faultWindows } from "../../history/fault-windows.ts";
+import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
 import { GRANT_WITHOUT_KEY, HARM, WITHOUT_KEY } from "../../results/causes.ts";
 import { type Incident, uniteIncidents } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { linkOf, type SortedCase } from "./findings.ts";
+import type { Hold } from "./holds.ts";
 
 /** Faults of one kind look alike to a lock. For example, a timeout turns any delay into an error. */
 const FAULT_KINDS: Readonly<Record<string, (effects: FaultEffects) => unknown>> = {
@@ -48,19 +50,49 @@ function findCause(found: SortedCase, cases: readonly SortedCase[]): string {
   if (WITHOUT_KEY.includes(found.tag)) return GRANT_WITHOUT_KEY;
   const link = linkOf(found, cases);
   if (link?.isProven) return findCause(link.reason, cases);
-  const isOverlap = found.tag === "exclusion: broken promise" || HARM.includes(found.tag);
-  return isOverlap && hasHolderWithoutKey(found) ? GRANT_WITHOUT_KEY : found.tag;
+  const isFromOutage = found.tag.startsWith("exclusion: ") && hasHolderFromOutage(found, cases);
+  return isFromOutage || showsGrantWithoutKey(found) ? GRANT_WITHOUT_KEY : found.tag;
 }
 
+const showsGrantWithoutKey = (found: SortedCase): boolean =>
+  WITHOUT_KEY.includes(found.tag) ||
+  (["exclusion: broken promise", ...HARM].includes(found.tag) && hasHolderWithoutKey(found));
+
+/**
+ * Whether a holder got the lock during a fault in which the lock demonstrably granted without a key. The trace can credit such a holder
+ * with the key of another job in its worker, and then looks like a shared token or an early release.
+ */
+function hasHolderFromOutage(found: SortedCase, cases: readonly SortedCase[]): boolean {
+  const { round } = found;
+  const outagesAtGrants = (one: SortedCase): FaultWindow[] =>
+    holdsOf(one)
+      .flatMap(({ acquire, startNs, execution }) =>
+        round.faultsDuring({ startNs: acquire.invoke?.atNs ?? startNs, endNs: startNs }, execution.worker),
+      )
+      .filter(({ effects }) => effects.link || effects.server);
+  const outages = outagesAtGrants(found);
+  return (
+    outages.length > 0 &&
+    cases.some(
+      (other) =>
+        other.round === round &&
+        showsGrantWithoutKey(other) &&
+        outagesAtGrants(other).some((one) => outages.includes(one)),
+    )
+  );
+}
+
+const holdsOf = ({ round, executions }: SortedCase): Hold[] =>
+  executions.flatMap((execution) =>
+    round.holdsNamed(execution.key ?? "").filter((hold) => hold.execution === execution),
+  );
+
 /** The check of grants skips a holder if another key existed meanwhile, because a lock may hand its key on. */
-function hasHolderWithoutKey({ round, executions }: SortedCase): boolean {
-  const holds = executions.flatMap(({ key = "" }) => round.holdsNamed(key));
+function hasHolderWithoutKey(found: SortedCase): boolean {
+  const { round } = found;
   // While Redis refuses all writes, the trace shows no key to follow.
   const areKeysKnown = round.isFollowed || (round.capabilities.isSimulated === true && round.entries.length === 0);
-  return (
-    areKeysKnown &&
-    holds.some((hold) => executions.includes(hold.execution) && round.keysOf(hold).length < round.quorum)
-  );
+  return areKeysKnown && holdsOf(found).some((hold) => round.keysOf(hold).length < round.quorum);
 }
 
 /** Every fault that began before the affected jobs ended, because its harm can show long after it has healed. */

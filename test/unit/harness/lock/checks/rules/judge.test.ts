@@ -226,6 +226,9 @@ describe("the table", () => {
       arm: "set-nx",
       name: "mutual exclusion",
       state: "violated",
+      incidents: ["exclusion: expired hold", "validity: no key"].map((cause) =>
+        expect.objectContaining({ causes: [cause], faults: [] }),
+      ),
       message: has("their leases had not expired"),
       findings: ["exclusion: broken promise", "exclusion: expired hold"],
     });
