@@ -291,7 +291,8 @@ export const lockMetrics = {
     label: "CPU time per lock",
     unit: "ms",
     phase: "latency",
-    threshold: 0.5,
+    // On a loaded machine, the ratio of unchanged code varies by about a tenth.
+    threshold: 0.3,
     isOptional: true,
     read: ({ latency }) => latency?.cpu?.cycleMs,
   },

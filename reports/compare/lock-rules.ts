@@ -183,6 +183,10 @@ function judgeTiming(change: Change, sides: Sides, thresholds: Thresholds): Lock
   return { ...inconclusive(row, DISTURBED), looksWorse: row.looksWorse === true };
 }
 
+/** A ratio to a reference depends on the cores and caches that a run really had. Very different references mean different machines. */
+const compareSpeeds = (base: number, head: number): Change["noise"] =>
+  Math.max(base / head, head / base) > MARGINS.otherMachine ? "other speed" : undefined;
+
 function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: Sides): Change[] {
   const [base, head] = sides.map(
     ({ latency: { cpu } = {} }) => cpu && { ...cpu, value: cpu.cycleMs / cpu.referenceMs },
@@ -198,6 +202,7 @@ function compareCpu({ name, label, unit, threshold }: CpuMetric, sides: Sides): 
       head: head.cycleMs,
       divisors: { base: base.referenceMs, head: head.referenceMs },
       interval: intervalOfRatio(head, base),
+      noise: compareSpeeds(base.referenceMs, head.referenceMs),
     },
   ];
 }
@@ -266,13 +271,11 @@ function compareRate(metric: RateMetric, sides: Sides): Change[] {
     // A lock that mostly waits does not get faster with the machine, so its own rate must have changed too.
     const { machine } = sides[0].fullLoad ?? {};
     const ends = machine && findSaturation(machine) ? [ratio] : [ratio, plain.head / plain.base];
-    // The share depends on how many cores the workers really had.
-    const speed = after.withoutLock / before.withoutLock;
     return {
       ...plain,
       divisors: { base: before.withoutLock, head: after.withoutLock },
       interval: [Math.min(...ends) / error, Math.max(...ends) * error],
-      noise: Math.max(speed, 1 / speed) > MARGINS.otherMachine ? "other speed" : undefined,
+      noise: compareSpeeds(before.withoutLock, after.withoutLock),
     };
   });
 }
