@@ -90,6 +90,20 @@ export function blameCrashOnCpuLoad(
   return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }
 
+/** Whether a fault left a cron job's lock without a TTL, and even restarted workers were refused it. A busy machine cannot explain that. */
+export function isCronJobLockedOut(events: readonly AppEvent[]): boolean {
+  const [healing] = listMarks(events, "healing");
+  const [first, restarted] = listMarks(events, "attempt");
+  const [remains] = listMarks(events, "lasting-keys");
+  if (!healing || !first || !restarted || !remains || listMarks(events, "tick").length === 0) return false;
+  if (restarted.detail.probe?.resumedNs !== undefined) return false;
+  const { keys, temporary } = remains.detail;
+  return keys.some(
+    ({ key, wasRefused, writtenNs, askedNs }) =>
+      wasRefused && writtenNs < healing.atNs && askedNs > first.atNs && temporary.includes(keyPattern(key)),
+  );
+}
+
 /** Guesses that CPU starvation delayed a recovery. Undefined if the recovery was in time, or had enough CPU. */
 export function blameSlowRecoveryOnCpuLoad(events: readonly AppEvent[], stated: UserAssumptions): Guess | undefined {
   const [healing] = listMarks(events, "healing");
@@ -99,7 +113,7 @@ export function blameSlowRecoveryOnCpuLoad(events: readonly AppEvent[], stated: 
   const waitedNs = sum(waits, ({ detail }) => detail.waitedMs * 1e6);
   const wholeNs = attempt.atNs - healing.atNs;
   const wasInTime = wholeNs <= healing.detail.boundMs * 1e6;
-  if (wasInTime || waitedNs <= wholeNs * MAX_CPU_WAIT_SHARE) return undefined;
+  if (wasInTime || waitedNs <= wholeNs * MAX_CPU_WAIT_SHARE || isCronJobLockedOut(events)) return undefined;
   const evidence = `For ${duration(waitedNs)} of the ${duration(wholeNs)} after a fault, one of the run's processes was starved of CPU. That may be why work did not resume.`;
   return { name: MACHINE_STALLS_ASSUMPTION, isAssumed: true, evidence };
 }

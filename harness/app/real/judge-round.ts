@@ -5,12 +5,12 @@ import type { AppPlan } from "../../program/plan.ts";
 import type { AppEvent } from "../../program/record/events.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import { covers, type FindingKey } from "../../verdict/finding-key.ts";
+import { isCronJobLockedOut } from "../infer/stalls.ts";
 import { computeVerdict, type FailureWithEvents } from "../judge/judge.ts";
 import type { ViolationReport } from "../record/incidents.ts";
 import { type RunRecord, readRecord } from "../record/read-record.ts";
 import { type ParsedRound, parseRounds } from "../record/read-round.ts";
 import { findAssumptions } from "../result/assumptions.ts";
-import { findBlockingKeys } from "../result/blockers.ts";
 import { findLibraryDefect } from "../result/library-defect.ts";
 import { WARMUP_FAILED_MESSAGE } from "./steps.ts";
 
@@ -53,7 +53,7 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
   // Ignore signs of CPU overload from the fault-free run, because rerunning this fault test cannot change them.
   const ofBaseline = listCpuLoadAssumptions(plan, rounds.slice(0, 1));
   const guessesLoad = listCpuLoadAssumptions(plan, rounds).some((guess) => !ofBaseline.includes(guess));
-  const isLockedOut = violations.some(({ kind }) => kind === "stuck data") && wereNewWorkersRefused(record);
+  const isLockedOut = violations.some(({ kind }) => kind === "stuck data") && isCronJobLockedOut(rounds.at(-1)!.events);
   return {
     isLockedOut,
     showsSharing: suggestsSharedState(record),
@@ -69,13 +69,6 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
     newViolations: fresh.length,
     baselineEvents: rounds[0]?.events ?? [],
   };
-}
-
-/** Whether a cron job's restarted workers asked for a lock without a TTL, and were refused. A busy machine cannot explain that. */
-function wereNewWorkersRefused({ rounds: [baseline, round] }: RunRecord): boolean {
-  const restartNs = round?.marks("attempt")[0]?.atNs;
-  if (restartNs === undefined || !round?.marks("tick").length) return false;
-  return findBlockingKeys(round, baseline!, []).some(({ wasRefused, askedNs }) => wasRefused && askedNs > restartNs);
 }
 
 /** Describes the assumptions about machine load that change the verdict of these rounds. */

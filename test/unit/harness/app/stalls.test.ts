@@ -61,6 +61,25 @@ test.each([
   expect(blameSlowRecoveryOnCpuLoad(events, denied)).toBeUndefined();
 });
 
+test.each([
+  [{}, undefined],
+  [{ askedNs: 3e9 }, true],
+  [{ writtenNs: 2e9 }, true],
+  [{ wasRefused: false }, true],
+  [{ key: "settings" }, true],
+])("load excuses a stuck cron job whose key without a TTL has %j: %s", (change, expected) => {
+  const key = { key: "report", wasRefused: true, writtenNs: 0, askedNs: 5e9, ...change };
+  const events = eventsOf(
+    mark(500, "tick", {}),
+    mark(1_000, "healing", { boundMs: 2_000 }),
+    waited(4_000, 2_900),
+    mark(4_000, "attempt", {}),
+    mark(6_000, "attempt", {}),
+    mark(7_000, "lasting-keys", { keys: [key], temporary: ["report"] }),
+  );
+  expect(blameSlowRecoveryOnCpuLoad(events)?.isAssumed).toBe(expected);
+});
+
 test("a stall delays a worker's responses until it has no pending request", () => {
   const answers = [
     "1300 1 answers 200 100",
