@@ -73,10 +73,11 @@ function defaultOf({ default: preset, whenAbsent, boolean }: OptionData): string
 }
 
 function describeOption(option: OptionData): string {
-  const { summary, repeatable, examples = [] } = option;
+  const { summary, alias, repeatable, examples = [] } = option;
   const preset = defaultOf(option);
   return [
     summary,
+    ...(alias === undefined ? [] : [`Alias: ${code(`--${alias}`)}`]),
     ...(repeatable ? ["Repeatable"] : []),
     ...(preset === "" ? [] : [`Default: ${preset}`]),
     ...(examples.length > 0 ? [`Example: ${examples.map(code).join(", ")}`] : []),

@@ -136,7 +136,17 @@ export interface ReplicasModule<App = Data, View = Data> {
     | ((options: Options) => Awaitable<ReplicasDefinition<App, View>>);
 }
 
-/** Describes an application for `harness converge`. A function gets the options in `--crdt './file.mjs(mode=x)'`. */
+/**
+ * Describes an application for `harness converge`. A function gets the options in `--crdt './file.mjs(mode=x)'`.
+ * @example
+ * export default defineReplicas({
+ *   environment: "browser",
+ *   server: () => import("./server.js"),
+ *   sync: () => syncNow(),
+ *   actions: { add: (_, pick) => addNote(pick.fresh()) },
+ *   view: () => listNotes(),
+ * });
+ */
 export function defineReplicas<App, View>(
   definition:
     | ReplicasModule<App, View>["definedReplicas"]
