@@ -12,7 +12,7 @@ import {
   type Measurements,
   type RateMetric,
 } from "../../harness/results/lock-metrics.ts";
-import { COUNT_THRESHOLD, intervalOfRatio, rateRatio95 } from "../../harness/statistics/intervals.ts";
+import { COUNT_THRESHOLD, type Estimate, intervalOfRatio, rateRatio95 } from "../../harness/statistics/intervals.ts";
 import { formatMs, formatNumber } from "../format.ts";
 import { findSaturation } from "../summary/bottleneck.ts";
 import { isDisturbed } from "../summary/lock-benchmarks.ts";
@@ -257,25 +257,29 @@ function comparePlainRate({ name, label, unit, threshold, read }: RateMetric, si
 
 /** Peak throughput is compared as a share of the throughput without the lock, which the same workers measured at the same time. */
 function compareRate(metric: RateMetric, sides: Sides): Change[] {
-  const [before, after] = sides.map(({ fullLoad }) => {
-    const {
-      change: cost = 0,
-      interval,
-      withoutLock = 0,
-    } = (fullLoad?.slices && summariseThroughput(fullLoad.slices)) ?? {};
-    return interval && { withoutLock, share: 1 + cost, error: (interval[1] - cost) / (1 + cost) || 0 };
-  });
+  const [before, after] = sides.map(estimateShare);
   return comparePlainRate(metric, sides).map((plain): Change => {
     if (metric.phase !== "saturation" || !before || !after) return plain;
-    const [ratio, error] = [after.share / before.share, 1 + Math.hypot(before.error, after.error)];
+    const [low, high] = intervalOfRatio(after, before);
     // A lock that mostly waits does not get faster with the machine, so its own rate must have changed too.
     const { machine } = sides[0].fullLoad ?? {};
-    const ends = machine && findSaturation(machine) ? [ratio] : [ratio, plain.head / plain.base];
+    const speed = machine && findSaturation(machine) ? 1 : after.withoutLock / before.withoutLock;
     return {
       ...plain,
       divisors: { base: before.withoutLock, head: after.withoutLock },
-      interval: [Math.min(...ends) / error, Math.max(...ends) * error],
+      interval: [low * Math.min(1, speed), high * Math.max(1, speed)],
       noise: compareSpeeds(before.withoutLock, after.withoutLock),
     };
   });
+}
+
+/** A share of zero has no relative error, so it counts as this. */
+const SMALLEST_SHARE = 0.001;
+
+function estimateShare({ fullLoad }: Measurements): (Estimate & { withoutLock: number }) | undefined {
+  const throughput = fullLoad?.slices && summariseThroughput(fullLoad.slices);
+  if (!throughput?.interval) return undefined;
+  const { change, interval, withoutLock } = throughput;
+  const toShare = (relative: number): number => Math.max(SMALLEST_SHARE, 1 + relative);
+  return { withoutLock, value: toShare(change), interval: [toShare(interval[0]), toShare(interval[1])] };
 }

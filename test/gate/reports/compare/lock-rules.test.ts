@@ -130,3 +130,9 @@ test.each([
   expect([rowOf(result, label).at(-1), result.verdict]).toEqual([word, verdict]);
   expect(result.statusReason).not.toContain("Round trips");
 });
+
+test("a peak within the base's wide interval has not regressed", () => {
+  const base = meteredResult();
+  base.fullLoad[1].slices = { withLock: [1_800, 3_800, 1_800, 3_800], withoutLock: Array(4).fill(4_000) };
+  expect(regressed(compared(base, meteredResult({ keptShare: 0.3 }), { paired: false }))).toEqual([]);
+});
