@@ -18,13 +18,14 @@ import {
 import type { CrdtRef } from "../converge/plan.ts";
 import type { ReplayFile } from "../converge/replay-file.ts";
 import { didYouMean } from "../core/config/nearest.ts";
-import { type Origin, shellLiteral, splitList } from "../core/config/option.ts";
+import { type OptionTable, type Origin, type Resolved, shellLiteral, splitList } from "../core/config/option.ts";
+import { formatRerunCommand, replayCommand } from "../core/config/rerun-command.ts";
 import { parseDurationMs, UnitError } from "../core/config/units.ts";
 import { impossible, messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { exportedFunction } from "../core/load-module.ts";
 import { GUIDE } from "../lock/bridge/languages.ts";
-import { callIn } from "../lock/call/call.ts";
+import { callIn, WRAPPER_ENDING } from "../lock/call/call.ts";
 import { parseCall } from "../lock/call/parse-call.ts";
 import { loadWorkload } from "../lock/call/project.ts";
 import { type MatrixLock, type MatrixWorkloads, plainCapabilities } from "../lock/matrix/cells.ts";
@@ -59,7 +60,10 @@ export function findWorkload(kind: WorkloadKind, text: string, folder: string): 
     const path = resolve(folder, place);
     if (!existsSync(path))
       throw new UsageError(`--${kind} ${place}: there is no such file (${path}).`, { code: "NO_FILE" });
-    return { ref: { name: basename(path, extname(path)), path }, options };
+    return {
+      ref: { name: basename(path, path.endsWith(WRAPPER_ENDING) ? WRAPPER_ENDING : extname(path)), path },
+      options,
+    };
   }
   const file = [".ts", ".js", ".mjs", ".cjs"]
     .map((ending) => `${place}${ending}`)
@@ -191,31 +195,53 @@ export function addRenewal(
  * Checks the module of a lock, and learns what the lock can do. A module of the user is never loaded in this process, because it may
  * connect to a server.
  * @param isVirtual true: the lock will run only in virtual time, so it writes no files here either
+ * @param command see `commandWithoutLock`
  * @throws UsageError, or UnavailableError if a package must be installed
  */
 export async function loadLock(
   found: FoundWorkload,
   isVirtual = false,
-): Promise<Pick<LockModule, "capabilities" | "changedDefaults">> {
+  command = formatRerunCommand(isVirtual ? "explore" : "lock", {}),
+): Promise<Omit<LoadedLock, "text" | "found">> {
   refuseOtherLanguage(found, isVirtual);
   await refuseUnloadable("lock", found, isVirtual);
   const made = await probeOf("lock", found, isVirtual);
   const description = found.entry ? describeLock(await load("lock", found), found.ref.path) : made.description;
   const { refusal, capabilities, changedDefaults, packages = [] } = description ?? {};
-  if (description?.needsCall) await refuseWithAdvice(found, refusal, isVirtual);
+  if (description?.needsCall) await refuseWithAdvice(found, refusal, command);
   if (refusal !== undefined) throw new UsageError(refusal, { code: "BAD_MODULE" });
   refuseMissing("lock", found, packages);
   if (made.noLock !== undefined) throw new UsageError(`--lock: ${made.noLock}.`, { code: "BAD_MODULE" });
-  return { capabilities: made.capabilities ?? capabilities, changedDefaults };
+  const suppliedClient = description?.isClientSupplied
+    ? (await import("./module-probe/supplied-client.ts")).describeSuppliedClient(found.ref.path)
+    : undefined;
+  return { capabilities: made.capabilities ?? capabilities, changedDefaults, suppliedClient };
+}
+
+/** The user's command without `--call` and the locks in files. A suggestion appends these, and so keeps the other options. */
+export function commandWithoutLock<Table extends OptionTable>(
+  name: string,
+  table: Table,
+  options: Resolved<Table>,
+): string {
+  const { texts, origins } = options as Resolved<OptionTable>;
+  const flagged = (key: string): readonly string[] | undefined =>
+    origins[key]?.kind === "flag" ? texts[key] : undefined;
+  const lock = flagged("lock")?.filter((text) => !readText("lock", text).isFile);
+  return replayCommand(name, table, options, {
+    lock,
+    call: undefined,
+    out: flagged("out"),
+    reporter: flagged("reporter"),
+  });
 }
 
 /** @throws UsageError with a command or a wrapper for the module, if anything in it looks like a lock */
 async function refuseWithAdvice(
   { ref, options }: FoundWorkload,
   refusal: string | undefined,
-  isVirtual: boolean,
+  commandToAdvise: string,
 ): Promise<void> {
-  const commandToAdvise = isVirtual ? "explore" : "lock";
   const { advice, description } = await probeModule(ref.path, { lockOptions: {}, isVirtual: true, commandToAdvise });
   if (description?.refusal !== undefined) throw new UsageError(description.refusal, { code: "BAD_MODULE" });
   if (advice === undefined) return;
@@ -432,16 +458,25 @@ export async function findMatrixLocks(
   texts: readonly string[],
   folder: string,
   isVirtual = false,
+  command?: string,
 ): Promise<MatrixLock[]> {
   const named = texts.length > 0;
   const all = lockRegistry.filter(({ family }) => family !== "control").map(({ name }) => name);
-  return await Promise.all((named ? texts : all).map((text) => findMatrixLock(text, folder, named, isVirtual)));
+  return await Promise.all(
+    (named ? texts : all).map((text) => findMatrixLock(text, folder, named, isVirtual, command)),
+  );
 }
 
-async function findMatrixLock(text: string, folder: string, named: boolean, isVirtual: boolean): Promise<MatrixLock> {
+async function findMatrixLock(
+  text: string,
+  folder: string,
+  named: boolean,
+  isVirtual: boolean,
+  command?: string,
+): Promise<MatrixLock> {
   const found = findWorkload("lock", text, folder);
   try {
-    return matrixLockOf({ text, found, ...(await loadLock(found, isVirtual)) });
+    return matrixLockOf({ text, found, ...(await loadLock(found, isVirtual, command)) });
   } catch (error) {
     if (named || !(error instanceof UnavailableError)) throw error;
     const needed = found.entry?.needsPackage ?? "a package that is not installed";
@@ -450,12 +485,14 @@ async function findMatrixLock(text: string, folder: string, named: boolean, isVi
 }
 
 /** A lock as the user wrote it, with the capabilities that its module declares. */
-export interface LoadedLock extends Pick<LockModule, "capabilities" | "changedDefaults"> {
+export interface LoadedLock
+  extends Pick<LockModule, "capabilities" | "changedDefaults">,
+    Pick<MatrixLock, "suppliedClient"> {
   text: string;
   found: FoundWorkload;
 }
 
-export function matrixLockOf({ text, found, capabilities }: LoadedLock): MatrixLock {
+export function matrixLockOf({ text, found, capabilities, suppliedClient }: LoadedLock): MatrixLock {
   const entry = found.entry as LockRegistryEntry | undefined;
   const module = { ...found.ref, options: found.options };
   return {
@@ -467,5 +504,6 @@ export function matrixLockOf({ text, found, capabilities }: LoadedLock): MatrixL
     queue: entry?.queue,
     isBridged: isBridged(module) || undefined,
     module,
+    suppliedClient,
   };
 }

@@ -55,8 +55,12 @@ export const exploreResultSchema = z.object({
   ...envelopeShape,
   kind: z.literal("explore"),
   lock: z.string(),
-  /** The lease of the lock in all schedules, in ms. */
+  /** The library and version of the client that Holdfast passed to the lock. */
+  client: z.string().optional(),
+  /** The TTL that the schedules ask the lock for, in ms. */
   ttlMs: z.number(),
+  /** The TTL that the lock gave its key, if it chooses the TTL itself. */
+  ownTtlMs: z.number().optional(),
   tried: z.object({
     schedules: z.int(),
     /** In how many different orders the workers got the key. */

@@ -14,10 +14,13 @@ export function exploreDocument(result: ExploreResult): ReportDocument {
   const others = defects.filter((defect) => defect !== worst);
   const loose = causesWithoutDefect(result);
   const [first, ...further] = failuresOfSearch(result);
-  const where = result.realTrials ? "on real processes" : `in virtual time, lease ${formatDuration(ttlMs)}`;
+  const where = result.realTrials
+    ? "on real processes"
+    : `in virtual time, lease ${formatDuration(result.ownTtlMs ?? ttlMs)}`;
+  const client = result.client === undefined ? "" : ` with a client of ${visible(result.client, 60)},`;
   return {
     kind: "search for defects",
-    setting: `${visible(lock, 60)} ${where}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
+    setting: `${visible(lock, 60)}${client} ${where}, seed ${result.seed}, ${formatDuration(durationMs)} in all.`,
     causes: [...causesOfDefects(result), ...loose],
     sources: defects.flatMap(({ sources = [] }) => sources),
     warnings: suspicions.map(warningOf),

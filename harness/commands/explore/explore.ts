@@ -43,7 +43,7 @@ import {
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { searchLine } from "../search-progress.ts";
-import { addCall, addRenewal, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
+import { addCall, addRenewal, commandWithoutLock, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 import { explainDefect, withRelativePlaces } from "./defect-source.ts";
 import { statusOfSearch, storedFinding } from "./status.ts";
 
@@ -78,6 +78,7 @@ export async function makeExploreRequest(
     addRenewal(addCall([values.lock], values.call, origins), values.renews, origins),
     baseFolder(origins.lock, context),
     true,
+    commandWithoutLock("explore", exploreTable, options),
   );
   if (lock!.queue) {
     throw impossible(
@@ -161,6 +162,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     replay: request.replay,
     ...stored,
     lock: subject.lock.name,
+    client: subject.lock.suppliedClient?.name,
     ttlMs: TTL_MS,
     tried: { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 },
     suspicions: [],
@@ -197,9 +199,11 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
   });
   const { tried, properties, leftOut, limits, further, suspicions, margins, warnings } = explored;
   const { status, statusReason } = statusOfSearch(properties, plural(tried.schedules, "schedule"));
+  const assumptions = [subject.lock.suppliedClient?.warning ?? []].flat();
   if (explored.gap && status !== "failed" && !schedule) {
     const judged = await (await import("./real-trials.ts")).judgeByRealTrials(request, explored.gap, run, io);
-    if (judged) return { ...unfinished(statusReason), ...judged };
+    if (judged)
+      return { ...unfinished(statusReason), ...judged, warnings: [...assumptions, ...(judged.warnings ?? [])] };
   }
   return {
     ...unfinished(statusReason),
@@ -217,8 +221,9 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       steps: stepsOf(schedule),
       replay: storePlan(`suspicion-${index + 1}.json`, planOf(schedule, subject), run, io.cwd),
     })),
+    ownTtlMs: explored.ownTtlMs,
     margins,
-    warnings,
+    warnings: [...assumptions, ...warnings],
   };
 }
 

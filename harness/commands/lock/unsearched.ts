@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { knownScenarios, trialScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import type { CheckedRun } from "../../contracts/check.ts";
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
-import { HarnessError } from "../../core/errors.ts";
+import { HarnessError, UsageError } from "../../core/errors.ts";
 import { journalsOf } from "../../history/journal.ts";
 import { readHistoryFiles } from "../../history/read.ts";
 import { lockRoundOf } from "../../lock/checks/round.ts";
@@ -16,6 +16,8 @@ import { planRepeats } from "../../lock/run/repeat-trials.ts";
 import { openResources } from "../../lock/run/resources.ts";
 import { playTurns } from "../../lock/run/run.ts";
 import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
+import { WorkerRefusal } from "../../lock/run/worker-process.ts";
+import { withFullStop } from "../../results/causes.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { matrixWorkloads } from "../workloads.ts";
@@ -42,13 +44,21 @@ export const planPlainUse = (subject: Subject): LockPlan => ({ ...planOf(PLAIN_U
 
 export const lacksRedis = (error: unknown): boolean => error instanceof HarnessError && error.code === "NO_REDIS";
 
-/** Tries a plain acquire and release. Without a Redis, nothing shows that the lock is at fault. */
+/** True: the lock threw on its first use on real processes, so no further test can say more. */
+export const cannotWork = (error: unknown): error is UsageError =>
+  error instanceof UsageError && error.code === "WORKER_REFUSED";
+
+/**
+ * Tries a plain acquire and release. Without a Redis, nothing shows that the lock is at fault.
+ * @throws UsageError with the lock's own error, if it cannot work
+ */
 export async function failsOnRealProcesses(subject: Subject, run: AnyLockRun, io: CommandIo): Promise<boolean> {
   try {
     const { plan, armRounds } = await playOnRealProcesses(planPlainUse(subject), run, io);
     return findPlainFailure(lockRoundOf(armRounds[0]!, plan)) !== undefined;
   } catch (error) {
     io.signal.throwIfAborted();
+    if (cannotWork(error)) throw error;
     return !lacksRedis(error);
   }
 }
@@ -70,7 +80,7 @@ export async function playOnRealProcesses(
     ...setup,
     ...resources,
     startedAtMonotonicNs: String(process.hrtime.bigint()),
-    triesLocksFirst: false,
+    triesLocksFirst: true,
     async repeatTrials(played) {
       const repeats = await planRepeats(played, folder, knownScenarios);
       trials.push(...repeats);
@@ -79,7 +89,13 @@ export async function playOnRealProcesses(
     onProgress({ turn }) {
       if (turn.trial) progress.update({ phase: nameOfTurn(plan, turn), elapsedMs: performance.now() - startedMs });
     },
-  }).finally(resources.close);
+  })
+    .catch((error: unknown) => {
+      throw error instanceof WorkerRefusal
+        ? new UsageError(withFullStop(error.message), { code: "WORKER_REFUSED", cause: error })
+        : error;
+    })
+    .finally(resources.close);
   signal.throwIfAborted();
   const { armRounds } = await readHistoryFiles(journalsOf(folder), false);
   return { plan: { ...plan, trials }, armRounds };

@@ -35,7 +35,7 @@ import { type RequestContext, type ResolvedRequest, resolveRequest } from "../re
 import { type RecordedRun, recordRun } from "../run.ts";
 import { findRunFolder } from "../stored-run.ts";
 import { type Progress, table, wrap } from "../terminal.ts";
-import { addCall, addRenewal, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
+import { addCall, addRenewal, commandWithoutLock, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 
 const { redisBin, virtual } = lockOptions;
 
@@ -98,7 +98,12 @@ export async function makeMatrixRequest(options: MatrixFlags, context: RequestCo
   const scenarios = findScenarios(stored?.scenarios ?? values.scenario);
   const texts =
     stored?.locks ?? tested ?? addRenewal(addCall(values.lock, values.call, origins), values.renews, origins);
-  const locks = await findMatrixLocks(texts, baseFolder(origins.lock, context), values.virtual);
+  const locks = await findMatrixLocks(
+    texts,
+    baseFolder(origins.lock, context),
+    values.virtual,
+    commandWithoutLock("matrix", matrixTable, options),
+  );
   refuseTwice(
     "lock",
     locks.map(({ name }) => name),

@@ -1,5 +1,6 @@
-import { dirname, join, relative } from "node:path";
+import { dirname, join, parse, relative } from "node:path";
 import { shellLiteral } from "../../core/config/option.ts";
+import { WRAPPER_ENDING } from "../../lock/call/call.ts";
 import type { Exports } from "../../lock/call/project.ts";
 import { suggestCall } from "../../lock/call/suggest/suggest-call.ts";
 import { WRAPPER_CALL, writeWrapper } from "../../lock/call/suggest/wrapper.ts";
@@ -23,14 +24,16 @@ export async function adviseCall(
     .on("uncaughtException", () => {});
   const suggestion = await suggestCall(module, path, createCallTester(module, path, stubPort));
   if (!suggestion) return undefined;
-  const { call, problem } = suggestion;
+  const { call, others = [], problem } = suggestion;
   const near = (file: string) => relative(process.cwd(), file).replace(/^(?!\.\.)/, "./");
   const commandFor = (file: string, text: string) =>
-    `  npx harness ${command} --lock ${shellLiteral(near(file))} --call ${shellLiteral(text)}`;
-  if (problem === undefined)
-    return `This call acquired and released a key in a trial run:\n\n${commandFor(path, shorten(call))}`;
+    `  ${command} --lock ${shellLiteral(near(file))} --call ${shellLiteral(text)}`;
+  if (problem === undefined) {
+    const commands = [call, ...others].map((one) => commandFor(path, shorten(one)));
+    return `${others.length > 0 ? "Each of these calls" : "This call"} acquired and released a key in a trial run:\n\n${commands.join("\n")}`;
+  }
   const variables = adviseOnVariables();
-  const wrapper = join(dirname(path), "holdfast-lock.mts");
+  const wrapper = join(dirname(path), parse(path).name + WRAPPER_ENDING);
   return [
     `Holdfast tried ${shellLiteral(call)}, but ${problem}. ${variables ? `${variables}\n\nOtherwise save` : "Save"} this wrapper as ${near(wrapper)}, and correct its arguments:`,
     writeWrapper(call, module, path)

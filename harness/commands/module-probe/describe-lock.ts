@@ -4,6 +4,7 @@ import { messageOf } from "../../core/errors.ts";
 import { exportedFunction } from "../../core/load-module.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import { adaptByCall, callIn } from "../../lock/call/call.ts";
+import { type Exports, projectOf } from "../../lock/call/project.ts";
 import { capabilitiesOfLock, flawOfCapabilities, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
 
 export interface LockDescription extends Omit<LockModule, "createLock"> {
@@ -11,6 +12,8 @@ export interface LockDescription extends Omit<LockModule, "createLock"> {
   refusal?: string;
   /** True: the module has loaded, and the right `--call` may make it usable. */
   needsCall?: boolean;
+  /** True: the call gets its `redis` from Holdfast. */
+  isClientSupplied?: boolean;
 }
 
 export function describeLock(module: Record<string, unknown>, path: string): LockDescription {
@@ -49,19 +52,28 @@ export async function describeCall(
   onSetUp: (description: LockDescription) => Promise<unknown>,
 ): Promise<LockDescription> {
   const call = callIn(options)!;
+  const project = projectOf(path);
+  let isClientSupplied = false;
+  function importClientLibrary(): Promise<Exports> {
+    isClientSupplied = true;
+    return project.importClientLibrary();
+  }
   try {
-    const { createLock, capabilities } = adaptByCall(module, call, path);
+    const { createLock, capabilities } = adaptByCall(module, call, path, { ...project, importClientLibrary });
     const context = { nodes: [{ host: "127.0.0.1", port, db: 0 }], keyPrefix: "holdfast-probe:", clock: Date, options };
     const lock = await withinWait(CALL_LIMIT_MS, Promise.resolve(createLock(context)));
     if (lock === LATE)
-      return { capabilities: { ...capabilities!, renewal: options.renews === true ? "auto" : "none" } };
-    await onSetUp({ capabilities: capabilitiesOfLock(lock) });
+      return {
+        capabilities: { ...capabilities!, renewal: options.renews === true ? "auto" : "none" },
+        isClientSupplied,
+      };
+    await onSetUp({ capabilities: capabilitiesOfLock(lock), isClientSupplied });
     const grant = await withinWait(
       CALL_LIMIT_MS,
       lock.acquire(PROBE_KEY, 60_000, { signal: new AbortController().signal }),
     );
     if (grant !== LATE && "error" in grant && isMisuse(grant.error)) throw grant.error;
-    return { capabilities: capabilitiesOfLock(lock) };
+    return { capabilities: capabilitiesOfLock(lock), isClientSupplied };
   } catch (error) {
     return { refusal: `--call ${shellLiteral(call)}: ${messageOf(error).replace(/(?<![.?])$/, ".")}`, needsCall: true };
   }

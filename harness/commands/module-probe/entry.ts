@@ -7,7 +7,7 @@ import { loadModule } from "../../core/load-module.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import { callIn } from "../../lock/call/call.ts";
-import { watchOwnAddresses } from "../../lock/call/own-address.ts";
+import { chooseVariables, watchOwnAddresses } from "../../lock/call/own-address.ts";
 import { loadWorkload } from "../../lock/call/project.ts";
 import { redirectLock } from "../../lock/call/redirect-real.ts";
 import type { ProbeMessage } from "../module-probe.ts";
@@ -24,14 +24,6 @@ const options: ConfiguredModule["options"] = lockOptions === undefined ? undefin
 const call = options && callIn(options);
 const say = (message: ProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
 
-async function refuseRestClient(): Promise<void> {
-  const refusal =
-    `--lock: ${path} sends its Redis commands over HTTP, as @upstash/redis does. Holdfast supports only the Redis protocol. ` +
-    "Test a copy of the lock that uses ioredis or node-redis.";
-  await say({ description: { refusal } });
-  process.exit(0);
-}
-
 startMarking(mark);
 if (options && isBridged({ path, options })) {
   await say(await (await import("./try-bridge.ts")).tryBridge({ path, options }, Number(waitMs)));
@@ -39,13 +31,14 @@ if (options && isBridged({ path, options })) {
 }
 const given: { host: string; port: number }[] = [];
 let connections = 0;
-const stubPort = options ? await startStubRedis(() => connections++, refuseRestClient) : 0;
+const stubPort = options ? await startStubRedis(() => connections++) : 0;
 if (options) {
   redirectLock({
     to: { host: "127.0.0.1", port: stubPort },
     given,
     isAdapter: call === undefined && !commandToAdvise,
     sharesProcess: false,
+    variables: await chooseVariables(path),
     onUse: watchOwnAddresses(path, (flaw) => void say({ flaw })),
   });
 }

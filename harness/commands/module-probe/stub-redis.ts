@@ -3,21 +3,13 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { toDelayMs } from "../../core/waiting.ts";
 import type { RedisModel } from "../../simulation/redis/model.ts";
 
-/** A command for the probe's key in the JSON of a REST API, such as that of Upstash. */
-const REST_COMMAND = /^POST .*\["(set|setnx|get|eval|evalsha)",.*holdfast[\d-]+probe/is;
-/** An HTTP request gets no answer. Its connection ends once its body has had this long to arrive. */
-const BODY_WAIT_MS = 500;
-
 /** Starts a server for a module that connects while it loads, and may wait for an answer. Returns its port. */
-export async function startStubRedis(
-  onConnection: () => void = () => {},
-  onRestCommand: () => void = () => {},
-): Promise<number> {
+export async function startStubRedis(onConnection: () => void = () => {}): Promise<number> {
   let model: Promise<RedisModel> | undefined;
   const server = createServer({ noDelay: true }, async (socket) => {
     socket.on("error", () => {});
     model ??= createModel();
-    serve(socket, await model, onRestCommand);
+    serve(socket, await model);
   }).listen(0, "127.0.0.1");
   server.on("connection", onConnection);
   await once(server.unref(), "listening");
@@ -36,18 +28,14 @@ async function createModel(): Promise<RedisModel> {
   });
 }
 
-function serve(socket: Socket, model: RedisModel, onRestCommand: () => void): void {
+function serve(socket: Socket, model: RedisModel): void {
   const connection = model.connect(
     (bytes) => void socket.write(bytes),
     () => void socket.end(),
     "probe",
   );
-  let httpRequest = "";
-  socket.on("timeout", () => socket.destroy());
-  socket.on("data", (bytes: Buffer) => {
-    if (httpRequest === "" && !String(bytes).startsWith("POST ")) return connection.receive(bytes);
-    httpRequest += bytes;
-    socket.setTimeout(BODY_WAIT_MS);
-    if (REST_COMMAND.test(httpRequest)) onRestCommand();
-  });
+  // A logger's HTTP requests are redirected here, too.
+  socket.on("data", (bytes: Buffer) =>
+    String(bytes).startsWith("POST ") ? socket.destroy() : connection.receive(bytes),
+  );
 }

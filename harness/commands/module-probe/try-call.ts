@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { messageOf } from "../../core/errors.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
-import { adaptByCall } from "../../lock/call/call.ts";
+import { adaptByCall, hasFixedKey } from "../../lock/call/call.ts";
 import type { Exports } from "../../lock/call/project.ts";
 import type { CallTrial, TryCall } from "../../lock/call/suggest/suggest-call.ts";
 
@@ -44,19 +44,21 @@ export function createCallTester(module: Exports, path: string, port: number): T
 
   async function cycle(call: string, trial: CallTrial): Promise<string | undefined> {
     const name = `holdfast${++counts.calls}probe`;
-    const $inspect = (value: unknown, _: string, work: () => unknown) => {
+    const $inspect = (value: unknown, work: () => unknown) => {
       trial.inspected = value;
       return work();
     };
     const adapter = adaptByCall({ ...module, $inspect }, call, path);
-    const lock = await inTime(adapter.createLock({ nodes: [node], keyPrefix: "", clock: Date, options: {} }));
     await observer.flushall();
+    const lock = await inTime(adapter.createLock({ nodes: [node], keyPrefix: "", clock: Date, options: {} }));
     await sleep(SETTLE_MS);
     const grant = await inTime(lock.acquire(name, TTL_MS, { signal: new AbortController().signal }));
     if ("error" in grant) throw grant.error;
     if (grant.outcome !== "granted") return "it did not acquire a free key";
-    // A key has the name, or a hash of it.
-    const held = [...(await readTtls())].filter(([key]) => key.includes(name) || /[\da-f]{8}/.test(key));
+    // A key has the name or a hash of it, unless it is fixed.
+    const held = [...(await readTtls())].filter(
+      ([key]) => hasFixedKey({ call }) || key.includes(name) || /[\da-f]{8}/.test(key),
+    );
     const release = await inTime(lock.release(name, grant.token));
     if ("error" in release) throw release.error;
     if (held.length === 0) return "it wrote no key for the lock's name";

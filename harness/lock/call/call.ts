@@ -8,6 +8,15 @@ import { type Exports, type Project, projectOf } from "./project.ts";
 export const callIn = ({ call }: Readonly<Record<string, unknown>>): string | undefined =>
   typeof call === "string" && call.includes("(") ? call : undefined;
 
+/** True: the call passes no `name`, so every job takes the same lock. */
+export function hasFixedKey(options: Readonly<Record<string, unknown>>): boolean {
+  const call = callIn(options);
+  return call !== undefined && !parseCall(call).takesName;
+}
+
+/** The wrapper for `locks.ts` is `locks.holdfast.mts`. Reports call both `locks`. */
+export const WRAPPER_ENDING = ".holdfast.mts";
+
 export const GRANT_FLAGS = ["acquired", "granted", "locked", "ok", "success"];
 
 /** An acquire says no with a falsy value, or with an object such as `{ acquired: false }`. */

@@ -9,6 +9,7 @@ import { tryOr } from "../../core/try-or.ts";
 import type { Loader } from "../../simulation/scene/loader.ts";
 import { resolveFile } from "../../simulation/scene/resolve.ts";
 import { findPackageFolder, IN_PACKAGE, packageNameOf } from "../../simulation/scene/workspace-sources.ts";
+import { REST_LIBRARIES } from "./rest/address.ts";
 
 export type Exports = Record<string, unknown>;
 
@@ -60,6 +61,12 @@ function listExports(source: string): string[] {
   return [...listed, ...[...source.matchAll(EXPORT)].map(([, declared, assigned]) => (declared ?? assigned)!)];
 }
 
+/** The names that a source text imports, each with the specifier of its module. */
+export const readImports = (source: string): { local: string; specifier: string }[] =>
+  [...source.matchAll(IMPORT)].flatMap(([, clause = "", specifier = ""]) =>
+    readClause(clause).map(([local]) => ({ local, specifier })),
+  );
+
 const importsByFile = new Map<string, Map<string, Binding>>();
 
 /** The names that a file imports, and those that the imported files of the project export or import. The nearest one counts. */
@@ -93,7 +100,7 @@ export function isSuppliedClient(name: string, file: string): boolean {
 
 const toRealPath = (file: string): string => onDisk(() => tryOr(() => realpathSync(file), file));
 
-const LIBRARIES = ["ioredis", "redis", "@redis/client", "iovalkey"];
+export const LIBRARIES = ["ioredis", "redis", "@redis/client", "iovalkey", ...REST_LIBRARIES];
 /** Only node-redis takes the options of SET as an object. */
 const OF_NODE_REDIS = /\bNX: true|\bcondition: ["']NX/;
 const librariesByFile = new Map<string, Omit<Binding, "exported">>();
@@ -106,16 +113,19 @@ function listDependencies(folder: string): string[] {
 }
 
 /** The installed Redis library that the file imports, or else that its project depends on. Without any, Holdfast's own ioredis. */
-function findClientLibrary(from: string): Omit<Binding, "exported"> {
+export const findClientLibrary = (file: string): Omit<Binding, "exported"> =>
+  remembered(librariesByFile, file, () => onDisk(() => chooseLibrary(toRealPath(file))));
+
+function chooseLibrary(from: string): Omit<Binding, "exported"> {
   const imported = [...listImports(from).values()].map((one) => ({ ...one, specifier: packageNameOf(one.specifier) }));
-  const names = [
-    ...(OF_NODE_REDIS.test(readSource(from)) ? ["redis"] : []),
-    ...listDependencies(dirname(from)),
-    ...LIBRARIES,
-  ];
-  const library = [...imported, ...names.map((specifier) => ({ specifier, from }))].find(
-    (one) => LIBRARIES.includes(one.specifier) && findPackageFolder(one.specifier, one.from),
-  );
+  const names = [...(OF_NODE_REDIS.test(readSource(from)) ? ["redis"] : []), ...listDependencies(dirname(from))];
+  const installed = (specifiers: string[]): Omit<Binding, "exported">[] =>
+    specifiers.map((specifier) => ({ specifier, from }));
+  // An application often has a REST client for its rate limiter, beside the client of its lock.
+  const isRest = ({ specifier }: { specifier: string }): number => Number(REST_LIBRARIES.includes(specifier));
+  const library = [imported.filter(({ isDirect }) => isDirect), imported, installed(names), installed(LIBRARIES)]
+    .flatMap((candidates) => candidates.toSorted((a, b) => isRest(a) - isRest(b)))
+    .find((one) => LIBRARIES.includes(one.specifier) && findPackageFolder(one.specifier, one.from));
   return library ?? { specifier: "ioredis", from: fileURLToPath(import.meta.url) };
 }
 
@@ -128,9 +138,7 @@ export function openProject(file: string, loader: Loader): Project {
       return binding.exported === "*" ? module : module[binding.exported];
     },
     async importClientLibrary() {
-      const { specifier, from } = remembered(librariesByFile, file, () =>
-        onDisk(() => findClientLibrary(toRealPath(file))),
-      );
+      const { specifier, from } = findClientLibrary(file);
       return loader.require(specifier, from) as Exports;
     },
   };

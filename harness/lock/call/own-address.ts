@@ -1,9 +1,21 @@
+import { onDisk } from "../../core/disk.ts";
 import { LOCAL } from "../../core/host-names.ts";
 import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
+import { findPackageFolder } from "../../simulation/scene/workspace-sources.ts";
+import { REST_LIBRARIES, REST_VARIABLES } from "./rest/address.ts";
 
-/** Sets the usual variables that are missing, since many modules do not load without them. Returns the function that removes them. */
-export function offerAddress(): () => void {
-  const missing = Object.entries(DEFAULT_REDIS_VARIABLES).filter(([name]) => process.env[name] === undefined);
+/** The variables that name the lock's Redis. A module that supports both protocols would switch to REST if it found those, too. */
+export async function chooseVariables(file: string): Promise<NodeJS.ProcessEnv> {
+  const mayUseRest = REST_LIBRARIES.some((name) => onDisk(() => findPackageFolder(name, file)));
+  // Reading the imports needs the resolver, which is slow to load.
+  const usesRest =
+    mayUseRest && REST_LIBRARIES.includes((await import("./imports.ts")).findClientLibrary(file).specifier);
+  return { ...DEFAULT_REDIS_VARIABLES, ...(usesRest && REST_VARIABLES) };
+}
+
+/** Sets the variables that are missing, since many modules do not load without them. Returns the function that removes them. */
+export function offerVariables(variables: NodeJS.ProcessEnv): () => void {
+  const missing = Object.entries(variables).filter(([name]) => process.env[name] === undefined);
   for (const [name, value] of missing) process.env[name] = value;
   return () => {
     for (const [name] of missing) delete process.env[name];

@@ -24,6 +24,8 @@ export interface Call {
   acquire: Step;
   /** Absent: `acquire` takes the work, and releases the lock itself. */
   release: Step | undefined;
+  /** False: the lock has a fixed key. */
+  takesName: boolean;
   takesTtl: boolean;
   /** What it needs from outside: `locks.withLock`, `redis`. */
   references: Reference[];
@@ -50,12 +52,11 @@ function readValidSteps(text: string): StepSyntax[] {
     refuse(`it is not valid JavaScript (${messageOf(error)})`);
   }
   if (!steps.at(-1)?.code.includes("(")) refuse("it lacks the arguments");
-  if (!uses(steps, "name")) refuse("it does not pass `name`, the placeholder for the lock's name");
   const earlier = steps.slice(0, -1);
   if (uses(earlier, "work"))
     refuse("it must have either the `work` callback or a second statement that releases the lock, not both");
   if (uses(steps, "work")) return steps;
-  if (!uses(earlier, "name"))
+  if (earlier.length === 0 || uses(earlier, "name") !== uses(steps, "name"))
     refuse("it needs either the `work` callback or a second statement that releases the lock");
   if (uses(steps, "token") && !uses(earlier, "token") && !earlier.some(({ result }) => result === "token"))
     refuse("it uses `token`, but the first statement neither passes nor assigns `token`");
@@ -64,7 +65,10 @@ function readValidSteps(text: string): StepSyntax[] {
 
 function compileCall(text: string): Call {
   const steps = readValidSteps(text);
-  const firstOfJob = steps.findIndex((step) => uses([step], ...PLACEHOLDERS) || PLACEHOLDERS.includes(step.result!));
+  const acquireAt = steps.length - (uses(steps, "work") ? 1 : 2);
+  const firstOfJob = steps.findIndex(
+    (step, at) => at === acquireAt || uses([step], ...PLACEHOLDERS) || PLACEHOLDERS.includes(step.result!),
+  );
   const jobSteps = steps.slice(firstOfJob);
   const varying = [...PLACEHOLDERS, ...jobSteps.map(({ result }) => result)];
   const { instances, rest } = extractInstances(jobSteps, (variable) => !varying.includes(variable));
@@ -84,7 +88,7 @@ function compileCall(text: string): Call {
   const release = uses(steps, "work") ? undefined : preparation.pop();
   const acquire = preparation.pop()!;
   const takesTtl = uses(release ? steps.slice(0, -1) : steps, "ttlMs", "ttlSeconds");
-  return { setup, preparation, acquire, release, takesTtl, references };
+  return { setup, preparation, acquire, release, takesName: uses(steps, "name"), takesTtl, references };
 }
 
 /** @param ofJob the variables of a job, which hide those of the worker */

@@ -5,6 +5,7 @@ import { pathToFileURL } from "node:url";
 import { builtFile } from "../../core/folders.ts";
 import { loadModule } from "../../core/load-module.ts";
 import type { Loader } from "../../simulation/scene/loader.ts";
+import { findPackageFolder } from "../../simulation/scene/workspace-sources.ts";
 import type { Exports, Project } from "./imports.ts";
 
 export type { Exports, Project };
@@ -42,7 +43,13 @@ function findLoader(file: string): Promise<Loader> {
   return loaders[kind];
 }
 
+/** An application imports `reflect-metadata` in its entry point, and its other modules rely on that. */
+export function loadPolyfills(file: string): void {
+  if (!isOfHoldfast(file) && findPackageFolder("reflect-metadata", file)) createRequire(file)("reflect-metadata");
+}
+
 async function importFile(file: string): Promise<unknown> {
+  loadPolyfills(file);
   if (/\.m?js$/.test(file)) {
     try {
       const module: unknown = await import(pathToFileURL(file).href);

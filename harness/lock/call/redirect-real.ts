@@ -9,7 +9,8 @@ import { REDIS_PORTS } from "../../redis/default-address.ts";
 import { addressIn } from "../../simulation/real/redirect.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
 import type { LoginRelay } from "./login-relay.ts";
-import { offerAddress, usesKeys } from "./own-address.ts";
+import { offerVariables, usesKeys } from "./own-address.ts";
+import { answerRestCalls } from "./rest/fetch.ts";
 
 type Address = Pick<LockNode, "host" | "port">;
 
@@ -23,6 +24,8 @@ interface Redirection {
   isAdapter: boolean;
   /** True: a job or a queue of the user runs here too, and keeps its servers. Only what `asLock` starts is redirected. */
   sharesProcess: boolean;
+  /** See `chooseVariables`. */
+  variables: NodeJS.ProcessEnv;
   onOwnAddress?(): void;
   /** A redirected connection has sent its first command for a key. */
   onUse(host: string, port: number): void;
@@ -39,7 +42,8 @@ const inLock = new AsyncLocalStorage<true>();
 export function redirectLock(redirection: Redirection): void {
   current = redirection;
   // A job of the user would take this address for its own server.
-  const withdrawAddress = redirection.sharesProcess ? undefined : offerAddress();
+  const withdrawAddress = redirection.sharesProcess ? undefined : offerVariables(redirection.variables);
+  const restoreFetch = answerRestCalls(() => (redirection.sharesProcess && !inLock.getStore() ? undefined : process));
   const stopIntercepting = interceptConnect(net.Socket.prototype, (socket, destination) => {
     if (!isOwnAddress([destination], redirection)) return undefined;
     const { host, port } = addressIn([destination]);
@@ -58,6 +62,7 @@ export function redirectLock(redirection: Redirection): void {
   syncBuiltinESMExports();
   restore = () => {
     withdrawAddress?.();
+    restoreFetch();
     redirection.relay?.close();
     stopIntercepting();
     Object.assign(tls, { connect: encrypted });

@@ -3,6 +3,7 @@ import type { EventEmitter } from "node:events";
 import { ioredisOptions, type LockContext } from "../../contracts/lock-adapter.ts";
 import { withinTime } from "../../core/waiting.ts";
 import type { Project } from "./project.ts";
+import { REST_LOGIN } from "./rest/address.ts";
 
 type Client = EventEmitter & { connect?(): Promise<unknown> };
 
@@ -11,8 +12,10 @@ const CONNECT_LIMIT_MS = 1_000;
 const ignore = (): void => {};
 
 /** `redis`: a client of the project's own library, with that library's defaults. */
-export async function connectClient(context: LockContext, project: Project): Promise<Client> {
+export async function connectClient(context: LockContext, project: Project): Promise<object> {
   const library = await project.importClientLibrary();
+  const RestClient = Object(library.VercelKV ?? library.Redis);
+  if ("fromEnv" in RestClient) return new RestClient(REST_LOGIN);
   const options = ioredisOptions(context.nodes[0]!, context);
   let client: Client;
   if ("Cluster" in library) {

@@ -29,7 +29,7 @@ export interface ExploreOptions
   cores?: number | undefined;
   /** What an emitted test gives: a defect, and the schedule that once showed it. */
   known?: { schedule: Schedule; defect: KnownDefect } | undefined;
-  /** The control run for a lock that fails a plain acquire and release in virtual time. True: it fails on real processes, too. */
+  /** The control run for a lock that fails a plain acquire and release in virtual time. True: it fails on real processes, too. It throws if the lock cannot work at all. */
   failsOnRealProcesses?: (() => Promise<boolean>) | undefined;
 }
 
@@ -40,6 +40,8 @@ export interface Explored extends Searched {
   warnings: string[];
   /** Set if the search ended at something that cannot be simulated. It says what. */
   gap?: string;
+  /** The TTL that the lock gave its key, if it chooses the TTL itself. */
+  ownTtlMs?: number | undefined;
 }
 
 /** After a search that is given a time, the margins get this part of it. */
@@ -113,7 +115,7 @@ async function searchAndMeasure(
     // An emitted test asks for one defect, and not whether everything was tested.
     const tested = searched.properties.filter(({ state }) => state !== "not tested");
     const properties = markIfInconclusive(known && tested.length > 0 ? tested : searched.properties, doubt);
-    const explored = { ...searched, properties, doubt, warnings, margins: [] };
+    const explored = { ...searched, properties, doubt, warnings, margins: [], ownTtlMs: ownLeaseMs || undefined };
     if (known || isBrief || !holder || searched.hasEndedEarly) return explored;
 
     let [turn, usedMs, isCutShort] = [0, 0, false];

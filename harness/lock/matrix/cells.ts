@@ -76,6 +76,15 @@ export interface MatrixLock extends ScenarioLock {
   module: ModuleRef & { options: Readonly<Record<string, string | number | boolean>> };
   /** Why the lock cannot run at all: a package that is not installed. */
   missing?: string;
+  suppliedClient?: SuppliedClient | undefined;
+}
+
+/** The client that `redis` in `--call` stands for. */
+export interface SuppliedClient {
+  /** Its library and version: `ioredis 5.4.1`. */
+  name: string;
+  /** Set if the project creates clients of another library. */
+  warning?: string;
 }
 
 /** The workloads that scenarios can name: their modules and their properties. */

@@ -1,29 +1,41 @@
 import { currentSimulation } from "../../simulation/time/current-simulation.ts";
 import { VirtualProcess, type VirtualTime } from "../../simulation/time/virtual-time.ts";
 
-const OF_THIS_MACHINE = process.env.HOSTNAME;
-
-/** A process that may be on a host of its own. All processes share `process.env`, so it sets `HOSTNAME` whenever its code runs. */
+/** A process with its own globals and environment, which may be on a host of its own. */
 export class HostedProcess extends VirtualProcess {
   override readonly hostname: string | undefined;
   /** What its modules have added to `globalThis`. */
   readonly globals = new Map<PropertyKey, unknown>();
+  /** Its `process.env`, from the first use on. */
+  env: NodeJS.ProcessEnv | undefined;
 
   constructor(name: string, time: VirtualTime, hostname: string | undefined, address?: string) {
     super(name, time, address);
     this.hostname = hostname;
-    this.onEnd.add(() => this.leaveHost());
   }
+}
 
-  override enter(): void {
-    if (this.hostname !== undefined) process.env.HOSTNAME = this.hostname;
-  }
-
-  leaveHost(): void {
-    if (this.hostname === undefined) return;
-    if (OF_THIS_MACHINE === undefined) delete process.env.HOSTNAME;
-    else process.env.HOSTNAME = OF_THIS_MACHINE;
-  }
+/** Gives each `HostedProcess` its own `process.env`. */
+export function separateEnvironments(): void {
+  const ofThread = process.env;
+  // The real environment is slow to copy.
+  const inherited = { ...ofThread };
+  const createEnv = ({ hostname }: HostedProcess): NodeJS.ProcessEnv =>
+    new Proxy(Object.assign({}, inherited, hostname && { HOSTNAME: hostname }), {
+      set: (env, name, value) => Reflect.set(env, name, String(value)),
+    });
+  Object.defineProperty(process, "env", {
+    get() {
+      const { current } = currentSimulation().time;
+      if (!(current instanceof HostedProcess)) return ofThread;
+      current.env ??= createEnv(current);
+      return current.env;
+    },
+    set(env: NodeJS.ProcessEnv) {
+      const { current } = currentSimulation().time;
+      if (current instanceof HostedProcess) current.env = env;
+    },
+  });
 }
 
 /** Applications listen for signals and errors on `process`. These listeners must not pile up, or hear the next schedule. */

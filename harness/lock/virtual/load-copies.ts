@@ -17,12 +17,13 @@ import { currentSimulation, setSimulation } from "../../simulation/time/current-
 import { type VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
 import { ownGlobals } from "../../simulation/virtual/own-globals.ts";
 import { openProject } from "../call/imports.ts";
-import { offerAddress } from "../call/own-address.ts";
-import { type Exports, isOfHoldfast } from "../call/project.ts";
+import { chooseVariables, offerVariables } from "../call/own-address.ts";
+import { type Exports, isOfHoldfast, loadPolyfills } from "../call/project.ts";
 import { redirectInNetwork } from "../call/redirect-virtual.ts";
+import { answerRestCalls } from "../call/rest/fetch.ts";
 import type { Workloads } from "../worker/connected-worker.ts";
 import { createLockOf, jobOf } from "../worker/lock-worker.ts";
-import { endListenersWithProcess, HostedProcess } from "./hosted-process.ts";
+import { endListenersWithProcess, HostedProcess, separateEnvironments } from "./hosted-process.ts";
 import { isLasting } from "./lasting-modules.ts";
 
 // Real processes share no variables, so simulated ones get copies of their modules. Each copy takes time, so there are as few as possible:
@@ -65,6 +66,8 @@ let ownHost: LoaderHost;
 
 function createOwnHost(): LoaderHost {
   endListenersWithProcess();
+  separateEnvironments();
+  answerRestCalls(() => currentSimulation().time.current);
   const outside: LoaderHost["outside"] = (work) => {
     // The first translation of a large application takes longer than the watchdog allows a loop.
     reportProgress();
@@ -97,9 +100,11 @@ export async function loadCopies(
   ownHost ??= createOwnHost();
   withoutEncryption();
   syncBuiltinESMExports();
+  for (const file of own) onDisk(() => loadPolyfills(file));
+  const variables = await chooseVariables(paths.lock);
   const loaded: LoadWorkloads[] = [];
   while (loaded.length < workers)
-    loaded.push(await loadForWorker(paths, { number: ++copies, host: hosts[loaded.length] }));
+    loaded.push(await loadForWorker(paths, { number: ++copies, host: hosts[loaded.length], variables }));
   return loaded;
 }
 
@@ -118,19 +123,28 @@ interface Copy {
   number: number;
   /** The host name that its modules see while they load. */
   host: string | undefined;
+  /** The addresses of Redis that its environment offers. */
+  variables: NodeJS.ProcessEnv;
 }
 
 /** Loads a copy of everything for one worker. The returned function loads the user's own modules again. */
 async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
   const first = new Loader(ownHost);
-  const timers = await countTimers(paths.lock, copy, () => load(paths, first));
+  const whole = await observeLoad(paths.lock, copy, () => load(paths, first));
   const packages = first.lastingModules();
   const loadOwnModules = () => load(paths, new Loader(ownHost, packages));
 
+  const hasEffects = whole.timers > 0 || whole.assigned.size > 0;
+  const own = hasEffects ? await observeLoad(paths.lock, copy, loadOwnModules).catch(() => undefined) : whole;
+  // A module that is not evaluated again may have read a `.env` file.
+  const setByPackages = Object.fromEntries([...whole.assigned].filter(([name]) => !own?.assigned.has(name)));
+
   // If fewer timers start without the packages, a package started the others. Each process needs these timers, so it must load the package, too.
-  let keepsPackages = timers === 0 || (await countTimers(paths.lock, copy, loadOwnModules).catch(() => 0)) >= timers;
+  let keepsPackages = (own?.timers ?? 0) >= whole.timers;
   async function loadForProcess(): Promise<Workloads> {
+    offerVariables(copy.variables);
     if (keepsPackages) {
+      Object.assign(process.env, setByPackages);
       try {
         return await loadOwnModules();
       } catch {
@@ -151,8 +165,15 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
 /** A module may wait this long in virtual time while it loads, ns. */
 const LONGEST_LOAD_NS = 60e9;
 
-/** Loads in a simulation of its own, because a module may wait for a timer or for Redis. Returns how many timers still wait afterwards. */
-async function countTimers(path: string, copy: Copy, loadAll: LoadWorkloads): Promise<number> {
+interface LoadEffects {
+  /** How many timers still wait afterwards. */
+  timers: number;
+  /** The environment variables that the modules have set. */
+  assigned: Map<string, string | undefined>;
+}
+
+/** Loads in a simulation of its own, because a module may wait for a timer or for Redis. */
+async function observeLoad(path: string, copy: Copy, loadAll: LoadWorkloads): Promise<LoadEffects> {
   const before = currentSimulation();
   const time = new VirtualTime();
   // Packages make ids while they load, and no two workers may get the same one.
@@ -161,10 +182,12 @@ async function countTimers(path: string, copy: Copy, loadAll: LoadWorkloads): Pr
   setSimulation({ time, random, network });
   const loader = new HostedProcess("loader", time, copy.host);
   redirectInNetwork(network, new SimulatedServer("node:1", time, network).port).set(loader, () => {});
-  offerAddress();
+  let offered: NodeJS.ProcessEnv = {};
   let isLoaded = false;
   let pending = 0;
   const start = async () => {
+    offerVariables(copy.variables);
+    offered = { ...process.env };
     await loadAll();
     isLoaded = true;
   };
@@ -176,7 +199,8 @@ async function countTimers(path: string, copy: Copy, loadAll: LoadWorkloads): Pr
       loader.end();
       setSimulation(before);
     });
-  if (isLoaded) return pending;
+  const assigned = new Map(Object.entries(loader.env ?? {}).filter(([name, value]) => value !== offered[name]));
+  if (isLoaded) return { timers: pending, assigned };
   throw new UnavailableError(
     `${path}, or a module that runs with it, never finishes loading in a simulation. A top-level await may wait for a server that is not simulated. Connect in createLock or using.`,
   );

@@ -1,10 +1,16 @@
 import { Socket } from "node:net";
 import { monitorEventLoopDelay, performance } from "node:perf_hooks";
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
 import type { SampleDetail } from "../../contracts/history.ts";
 import type { Job } from "../../contracts/job.ts";
-import type { AcquireOutcome, CreateLock, Lock, LockModule } from "../../contracts/lock-adapter.ts";
+import {
+  type AcquireOutcome,
+  CALLED_TWICE,
+  type CreateLock,
+  type Lock,
+  type LockModule,
+} from "../../contracts/lock-adapter.ts";
 import { isBridged } from "../../contracts/module-ref.ts";
 import type { QueueModule } from "../../contracts/queue.ts";
 import { Channel, parentProcessPort } from "../../core/channel.ts";
@@ -32,7 +38,7 @@ import { type SliceSchedule, type TimedJobs, timeJobs } from "../benchmark/time-
 import { findBaseline } from "../bridge/languages.ts";
 import { adaptByCall, callIn } from "../call/call.ts";
 import { needsRelay, startLoginRelay } from "../call/login-relay.ts";
-import { watchOwnAddresses } from "../call/own-address.ts";
+import { chooseVariables, watchOwnAddresses } from "../call/own-address.ts";
 import { loadWorkload, type Project } from "../call/project.ts";
 import { asLock, createAsLock, endRedirection, redirectLock } from "../call/redirect-real.ts";
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
@@ -96,6 +102,7 @@ export class LockWorker {
       given: [...lockNodes, queueNode, witnessNode, ...others],
       isAdapter: callIn(arm.lock.options) === undefined,
       sharesProcess: !isBuiltIn(plan.job) || !isBuiltIn(plan.queue),
+      variables: await chooseVariables(arm.lock.path),
       onUse: noteAddress,
       onOwnAddress: () => {
         this.hasOwnClient = true;
@@ -288,13 +295,32 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
+/** A lock may throw until its client has connected, so it gets further tries after these pauses. */
+const RETRY_PAUSES_MS = [200, 2_000];
+
 /**
- * Acquires and releases an unused key, before any fault. Other mistakes of the lock are left to the checks.
- * @throws Error when the lock cannot reach its server or log in
+ * Acquires and releases an unused key, before any fault. Wrong answers are left to the checks.
+ * @throws Error when the lock cannot reach its server or log in, or throws at every try
  */
-export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssignment): Promise<void> {
+export async function tryLock(lock: Lock, assignment: WorkerAssignment, pausesMs = RETRY_PAUSES_MS): Promise<void> {
+  const failure = await tryOnce(lock, assignment, "holdfast-first-try");
+  if (failure === undefined) return;
+  for (const pauseMs of pausesMs) {
+    await sleep(pauseMs);
+    if ((await tryOnce(lock, assignment, `holdfast-try-${pauseMs}`)) === undefined) return;
+  }
+  throw new Error(
+    `${assignment.arm.lock.path} fails without any fault or contention: ${failure}. Fix that error first. Check the lock's arguments and environment variables.`,
+  );
+}
+
+/** Returns which call threw what, as a clause. */
+async function tryOnce(
+  lock: Lock,
+  { arm, plan, lockNodes }: WorkerAssignment,
+  key: string,
+): Promise<string | undefined> {
   const { path } = arm.lock;
-  const key = "holdfast-first-try";
   const acquired = promised(() => lock.acquire(key, plan.ttlMs, { signal: new AbortController().signal }));
   const outcome = await withinWait(
     TRY_LIMIT_MS,
@@ -311,19 +337,23 @@ export async function tryLock(lock: Lock, { arm, plan, lockNodes }: WorkerAssign
   if (outcome.outcome === "granted") {
     const released = await withinWait(
       TRY_LIMIT_MS,
-      promised(() => lock.release(key, outcome.token)).catch(() => {}),
+      promised(() => lock.release(key, outcome.token)).catch((error: unknown) => ({ error })),
     );
     if (released === LATE) {
       throw new Error(
         `release() in ${path} had not returned after ${TRY_LIMIT_MS / 1_000} s, ${given}. Look for a promise that never resolves.`,
       );
     }
+    const { error } = Object(released);
+    // Running a job twice is a finding of the checks.
+    if (error !== undefined && messageOf(error) !== CALLED_TWICE) return `release threw "${messageOf(error)}"`;
   }
-  if (outcome.outcome !== "failed" && outcome.outcome !== "indeterminate") return;
+  if (outcome.outcome !== "failed" && outcome.outcome !== "indeterminate") return undefined;
   const said = [outcome.error, ...(outcome.nodeErrors ?? []).map(({ error }) => error)].map(messageOf).join("; ");
   const advice = ADVICE.find(([pattern]) => pattern.test(said))?.[1];
   if (advice !== undefined)
     throw new Error(`${path} cannot acquire a lock, ${given}: ${said.replace(/\.$/, "")}. ${advice}`);
+  return `acquire threw "${said}"`;
 }
 
 /** The function that makes the lock. A lock that is for three servers gets three, also if the run has more. */

@@ -10,7 +10,7 @@ import { builtFile } from "../../core/folders.ts";
 import { remembered } from "../../core/remembered.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
-import { listAliasTargets } from "./tsconfig.ts";
+import { findConfig, listAliasTargets, listMappedTargets } from "./tsconfig.ts";
 import { findPackageFolder, IN_PACKAGE, listWorkspaceSources, packageNameOf } from "./workspace-sources.ts";
 
 export const TYPESCRIPT = /\.[cm]?tsx?$/;
@@ -22,7 +22,10 @@ const resolvedInFile = { import: new Map<string, Resolved>(), require: new Map<s
 
 /** A large service asks ten thousand times at each start. So this builds no key once it knows a file. */
 const findResolved = (from: string, way: "import" | "require"): Resolved =>
-  remembered(resolvedInFile[way], from, () => remembered(resolvedInFolder, `${way} ${dirname(from)}`, () => new Map()));
+  remembered(resolvedInFile[way], from, () => {
+    const config = TYPESCRIPT.test(from) && onDisk(() => findConfig(from));
+    return remembered(resolvedInFolder, `${way} ${dirname(from)} ${config}`, () => new Map());
+  });
 
 /** The file that a module means by a name. Packages are also looked for in the working folder, because a shipped simulation lies elsewhere. */
 export function resolveFile(name: string, from: string, way: "import" | "require" = "import"): string {
@@ -59,9 +62,12 @@ function findFile(name: string, parent: string, way: "import" | "require", impor
   }
   const isTypeScript = TYPESCRIPT.test(importer);
   if (/^[./]/.test(name) || (IN_PACKAGE.test(importer) && !isTypeScript)) return findFirst([name]);
-  // An installed package comes first, because compiled code gets it whatever tsconfig.json says.
+  // TypeScript prefers `paths` to packages. JavaScript gets the installed package, whatever tsconfig.json says.
+  const mapped = isTypeScript ? listMappedTargets(name, importer).filter((target) => !IN_PACKAGE.test(target)) : [];
   return (
-    findFirst([name]) ?? findFirst(listAliasTargets(name, parent)) ?? findFirst(listWorkspaceSources(name, parent))
+    findFirst([...mapped, name]) ??
+    findFirst(listAliasTargets(name, parent)) ??
+    findFirst(listWorkspaceSources(name, parent))
   );
 }
 

@@ -1,12 +1,19 @@
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join, resolve } from "node:path";
-import { createPathsMatcher, findTsconfig, parseTsconfig } from "get-tsconfig";
+import {
+  createFilesMatcher,
+  createPathsMatcher,
+  findTsconfig,
+  parseTsconfig,
+  type TsConfigJsonResolved,
+} from "get-tsconfig";
 import { z } from "zod";
 import { messageOf } from "../../core/errors.ts";
 import { remembered } from "../../core/remembered.ts";
-import { parseJson, readTextFile } from "../../core/text-file.ts";
+import { parseJson, peekJson, readTextFile } from "../../core/text-file.ts";
 import { tryOr } from "../../core/try-or.ts";
+import { findPackageVersion } from "./workspace-sources.ts";
 
 const optionsSchema = z.object({
   target: z.string().nullish(),
@@ -20,6 +27,7 @@ const optionsSchema = z.object({
   strictNullChecks: z.boolean().nullish(),
 });
 const packageSchema = z.object({ type: z.string().optional() });
+const referencesSchema = z.array(z.object({ path: z.string() })).catch([]);
 const configSchema = z.object({
   extends: z.union([z.string(), z.array(z.string())]).default([]),
   compilerOptions: optionsSchema.default({}),
@@ -28,9 +36,54 @@ type CompilerOptions = z.infer<typeof optionsSchema>;
 
 const BEFORE_ES2022 = /^es([356]|201\d|202[01])$/i;
 const esmByFolder = new Map<string, boolean>();
-const byFolder = new Map<string, CompilerOptions>();
+const optionsByConfig = new Map<string, CompilerOptions>();
+const projectsByFolder = new Map<string, Project[]>();
+const projectsByConfig = new Map<string, Project[]>();
+const versionsByFolder = new Map<string, number>();
 
-/** What tsc makes of a file, by the nearest tsconfig.json. */
+/** A config, and the files that it compiles. */
+interface Project {
+  path: string;
+  includes(file: string): unknown;
+}
+
+/** The nearest tsconfig.json, or the one among its `references` that includes the file. */
+export function findConfig(file: string): string | undefined {
+  const projects = remembered(projectsByFolder, dirname(file), () => {
+    const nearest = findTsconfig(dirname(file));
+    return nearest === undefined ? [] : remembered(projectsByConfig, nearest, () => listProjects(nearest));
+  });
+  return (projects.find(({ includes }) => includes(file)) ?? projects[0])?.path;
+}
+
+/** A config, followed by all that it references, directly or not. */
+function listProjects(root: string): Project[] {
+  const paths = new Set([root]);
+  const projects: Project[] = [];
+  for (const path of paths) {
+    const config: TsConfigJsonResolved = tryOr(() => parseTsconfig(path), undefined) ?? { ...Object(peekJson(path)) };
+    // The matcher refuses a config whose base is missing.
+    Reflect.deleteProperty(config, "extends");
+    projects.push({
+      path,
+      includes: tryOr(
+        () => createFilesMatcher({ path, config }),
+        () => false,
+      ),
+    });
+    for (const reference of referencesSchema.parse(config.references)) {
+      const target = resolve(dirname(path), reference.path, reference.path.endsWith(".json") ? "" : "tsconfig.json");
+      if (existsSync(target)) paths.add(target);
+    }
+  }
+  return projects;
+}
+
+/** The major version of the project's TypeScript. NaN: it is not installed. */
+const findTypeScriptVersion = (file: string): number =>
+  remembered(versionsByFolder, dirname(file), () => Number.parseInt(findPackageVersion("typescript", file) ?? "", 10));
+
+/** What tsc makes of a file, by its tsconfig.json. */
 export interface Emit {
   /** True: the fields of a class are assigned in its constructor, and those without a value do not exist. */
   assignsFields: boolean;
@@ -41,16 +94,18 @@ export interface Emit {
 }
 
 export function findEmit(file: string): Emit {
-  const options = remembered(byFolder, dirname(file), () => readOptions(dirname(file)));
+  const options = findOptions(findConfig(file));
+  // TypeScript 6 turned `esModuleInterop` and `strict` on by default.
+  const hasNewDefaults = findTypeScriptVersion(file) >= 6;
   const module = options.module?.toLowerCase() ?? "";
   const followsNode = module.startsWith("node");
   const isByDefault = () => (followsNode ? !isInEsmPackage(dirname(file)) : module === "commonjs");
   return {
     assignsFields: !(options.useDefineForClassFields ?? !BEFORE_ES2022.test(options.target ?? "")),
     isCommonJs: file.endsWith(".cts") || (!file.endsWith(".mts") && isByDefault()),
-    esModuleInterop: options.esModuleInterop ?? module !== "commonjs",
+    esModuleInterop: options.esModuleInterop ?? (hasNewDefaults || module !== "commonjs"),
     experimentalDecorators: options.experimentalDecorators ?? false,
-    strictNullChecks: options.strictNullChecks ?? options.strict ?? false,
+    strictNullChecks: options.strictNullChecks ?? options.strict ?? hasNewDefaults,
   };
 }
 
@@ -58,9 +113,25 @@ const matchers = new Map<string, ReturnType<typeof createPathsMatcher>>();
 
 /** The paths that an import may mean, by `paths` and `baseUrl` of the configs nearest to a file. */
 export function listAliasTargets(name: string, from: string): string[] {
-  return ["tsconfig.json", "jsconfig.json", "tsconfig.base.json"]
-    .flatMap((configName) => findTsconfig(dirname(from), configName) ?? [])
-    .flatMap((path) => remembered(matchers, path, () => tryOr(() => createMatcher(path), null))?.(name) ?? []);
+  const others = ["tsconfig.json", "jsconfig.json", "tsconfig.base.json"].map((config) =>
+    findTsconfig(dirname(from), config),
+  );
+  return [...new Set([findConfig(from), ...others])].flatMap((path) => matchAlias(name, path));
+}
+
+/** The paths that an import means by an entry of `paths` in the file's own config. */
+export function listMappedTargets(name: string, from: string): string[] {
+  const path = findConfig(from);
+  const isMapped = Object.keys(findOptions(path).paths ?? {}).some((pattern) => {
+    const [prefix = "", suffix] = pattern.split("*");
+    return suffix === undefined ? name === prefix : name.startsWith(prefix) && name.endsWith(suffix);
+  });
+  return isMapped ? matchAlias(name, path) : [];
+}
+
+function matchAlias(name: string, path: string | undefined): string[] {
+  if (path === undefined) return [];
+  return remembered(matchers, path, () => tryOr(() => createMatcher(path), null))?.(name) ?? [];
 }
 
 function createMatcher(path: string): ReturnType<typeof createPathsMatcher> {
@@ -82,9 +153,10 @@ function isInEsmPackage(folder: string): boolean {
   });
 }
 
-function readOptions(folder: string): CompilerOptions {
-  const path = findTsconfig(folder);
-  if (path === undefined) return {};
+const findOptions = (path: string | undefined): CompilerOptions =>
+  path === undefined ? {} : remembered(optionsByConfig, path, () => readOptions(path));
+
+function readOptions(path: string): CompilerOptions {
   try {
     return optionsSchema.parse(parseTsconfig(path).compilerOptions ?? {});
   } catch {

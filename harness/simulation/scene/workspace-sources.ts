@@ -15,6 +15,12 @@ export function findPackageFolder(name: string, from: string): string | undefine
   return folders.find((folder) => existsSync(join(folder, "package.json")));
 }
 
+/** Undefined: the package is not installed. */
+export function findPackageVersion(name: string, from: string): string | undefined {
+  const folder = findPackageFolder(name, from);
+  return folder && Object(peekJson(join(folder, "package.json"))).version;
+}
+
 const OUTPUT_FOLDER = /^(\.\/)?(dist|build|out|lib)\/((cjs|esm)\/)?/;
 
 const listStrings = (value: unknown): string[] =>

@@ -25,6 +25,14 @@ export const ownGlobals: object = new Proxy(globalThis, {
     if (!(name in target)) separateGlobal(name);
     return Reflect.set(target, name, value);
   },
+  defineProperty(target, name, descriptor) {
+    // A proxy may not pretend that a property is non-configurable, so such a property stays shared.
+    const isOwn =
+      (separated.has(name) || !(name in target)) && "value" in descriptor && descriptor.configurable !== false;
+    if (!isOwn) return Reflect.defineProperty(target, name, descriptor);
+    separateGlobal(name);
+    return Reflect.set(target, name, descriptor.value);
+  },
   deleteProperty(target, name) {
     currentGlobals()?.delete(name);
     return separated.has(name) || Reflect.deleteProperty(target, name);

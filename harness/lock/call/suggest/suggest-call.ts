@@ -19,6 +19,8 @@ export type TryCall = (call: string) => Promise<CallTrial>;
 
 export interface Suggestion {
   call: string;
+  /** Calls of the module's other lock functions that have worked, too. */
+  others?: string[];
   /** Present: no guess worked, and this is what the likeliest one did. */
   problem?: string;
 }
@@ -40,34 +42,62 @@ interface Method {
   name: string;
   /** With its owner: `locks.acquire`. */
   path: string;
+  /** The same for one function, through whichever owner it is reached. */
+  id: string;
   parameters: Parameter[] | undefined;
 }
+
+/** After a call has worked, this many further guesses may fail. */
+const MAX_LATER_FAILURES = 40;
+
+const takesName = (call: string): boolean => /\bname\b/.test(call);
 
 /** Undefined: nothing in the module looks like a lock. */
 export async function suggestCall(module: Exports, file: string, tryCall: TryCall): Promise<Suggestion | undefined> {
   const evaluate = async (statements: readonly string[], variable: string) =>
-    (await tryCall([...statements, `$inspect(${variable}, name, work)`].join("; "))).inspected;
+    (await tryCall([...statements, `$inspect(${variable}, work)`].join("; "))).inspected;
   let likeliest: Suggestion | undefined;
   let unreleased: Suggestion | undefined;
+  const working = new Map<string, string>();
+  let failuresLeft = MAX_LATER_FAILURES;
+  const isSettled = ({ id }: Method): boolean => working.has(id) || failuresLeft <= 0;
   for await (const owner of listOwners({ file, module, project: projectOf(file), evaluate })) {
-    for await (const statements of guessStatements(owner, readSource(file), tryCall)) {
+    for await (const [method, ...statements] of guessStatements(owner, readSource(file), tryCall, isSettled)) {
+      if (isSettled(method)) continue;
       const call = [...owner.setup, ...statements].join("; ");
-      if (!/\bname\b/.test(call)) continue;
       const { problem, isReleased } = await tryCall(call);
-      if (problem === undefined && isReleased) return { call };
-      if (problem === undefined)
+      if (problem === undefined && isReleased) working.set(method.id, call);
+      else if (working.size > 0) failuresLeft -= 1;
+      else if (!takesName(call)) continue;
+      else if (problem === undefined)
         unreleased ??= { call, problem: call.endsWith(UNKNOWN_RELEASE) ? NO_RELEASE : "it did not release its key" };
       else likeliest ??= { call, problem };
     }
+    if (failuresLeft <= 0) break;
   }
-  return unreleased ?? likeliest;
+  const [call, ...others] = [...working.values()].sort((a, b) => Number(takesName(b)) - Number(takesName(a)));
+  if (call === undefined) return unreleased ?? likeliest;
+  return others.length > 0 ? { call, others } : { call };
 }
 
-async function* guessStatements(owner: Owner, source: string, tryCall: TryCall): AsyncGenerator<string[]> {
+/** Yields a function that may acquire the lock, with the statements that use it. */
+async function* guessStatements(
+  owner: Owner,
+  source: string,
+  tryCall: TryCall,
+  isSettled: (method: Method) => boolean,
+): AsyncGenerator<[Method, ...string[]]> {
   const methods = listMembers(owner.value)
     .filter(([name, value]) => typeof value === "function" && !isClass(value) && !OTHER_JOB.test(name))
     .filter(([name]) => !new RegExp(String.raw`\b(private|protected) (static )?(async )?${name}\b`).test(source))
-    .map(([name, value]): Method => ({ name, path: owner.prefix + name, parameters: readParameters(value) }))
+    .map(
+      ([name, value]): Method => ({
+        name,
+        path: owner.prefix + name,
+        id: String(value),
+        parameters: readParameters(value),
+      }),
+    )
     // The general function has a shorter name than those that apply it to one resource.
     .sort((a, b) => Number(takes(b, "time")) - Number(takes(a, "time")) || a.name.length - b.name.length);
   const callsOf = ({ path, parameters }: Method, usual: string[], { offers, ...more }: Omit<Situation, "source">) =>
@@ -85,12 +115,13 @@ async function* guessStatements(owner: Owner, source: string, tryCall: TryCall):
     (one) => ROUTINE.test(one.name) && isRoutine(one) && !hasNodeCallback(one, source),
   )) {
     const usual = ["key fn", "key ttl fn", "fn key"];
-    yield* callsOf(method, usual, { offers: ["work", "ttl"], tokens: ["token"] }).map((call) => [call]);
+    for (const call of callsOf(method, usual, { offers: ["work", "ttl"], tokens: ["token"] })) yield [method, call];
   }
   for (const method of others.filter((one) => ACQUIRE.test(one.name) && !callsWork(one))) {
     for (const call of callsOf(method, ["key", "key ttl"], { offers: ["ttl"], tokens: ["token"] })) {
+      if (isSettled(method)) break;
       const { problem, inspected } = await tryCall(
-        [...owner.setup, `lock = ${call}`, "$inspect(lock, name, work)"].join("; "),
+        [...owner.setup, `lock = ${call}`, "$inspect(lock, work)"].join("; "),
       );
       const acquire = problem === undefined ? call + toGrant(inspected) : call;
       const tokens = [...(/\btoken\b/.test(call) ? ["token"] : []), ...listTokens(inspected)];
@@ -105,7 +136,7 @@ async function* guessStatements(owner: Owner, source: string, tryCall: TryCall):
       ];
       if (ways.length === 0) ways.push(UNKNOWN_RELEASE);
       for (const release of problem === undefined ? ways : ways.slice(0, 1))
-        yield [/(?<!\.)\block\b/.test(release) ? `lock = ${acquire}` : acquire, release];
+        yield [method, /(?<!\.)\block\b/.test(release) ? `lock = ${acquire}` : acquire, release];
     }
   }
 }

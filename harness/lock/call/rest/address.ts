@@ -1,0 +1,20 @@
+/** The clients that send Redis commands over HTTP. */
+export const REST_LIBRARIES = ["@upstash/redis", "@vercel/kv"];
+
+/** No name under `.invalid` resolves (RFC 6761). */
+export const REST_LOGIN = { url: "https://redis.invalid", token: "holdfast" } as const;
+
+export const REST_VARIABLES = {
+  UPSTASH_REDIS_REST_URL: REST_LOGIN.url,
+  UPSTASH_REDIS_REST_TOKEN: REST_LOGIN.token,
+  KV_REST_API_URL: REST_LOGIN.url,
+  KV_REST_API_TOKEN: REST_LOGIN.token,
+};
+
+/** True if the URL belongs to a provider of the REST API, or to the server that one of its usual variables names. */
+export function isRestServer({ hostname, origin }: URL): boolean {
+  const named = [REST_LOGIN.url, process.env.UPSTASH_REDIS_REST_URL, process.env.KV_REST_API_URL];
+  return (
+    /\.(upstash\.io|kv\.vercel-storage\.com)$/.test(hostname) || named.some((url) => url?.replace(/\/$/, "") === origin)
+  );
+}

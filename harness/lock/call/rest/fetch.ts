@@ -1,0 +1,107 @@
+// Answers a lock's REST calls from ordinary Redis connections of its own process, so that every fault and check applies to them.
+// As with HTTP/1.1, a connection carries one request at a time and never resends it. Retries are left to the client under test,
+// which retries if `fetch` rejects, but not after an error response.
+import { Redis } from "ioredis";
+import { remembered } from "../../../core/remembered.ts";
+import { REDIS_ADDRESS } from "../../../redis/default-address.ts";
+import { type RestCall, readRestCall, writeRestResponse } from "./protocol.ts";
+
+/**
+ * Replaces `fetch`. The caller must redirect connections to the run's Redis. Returns the function that restores `fetch`.
+ * @param findProcess stands for the process that runs now. Undefined: the running code is not the lock's
+ */
+export function answerRestCalls(findProcess: () => object | undefined): () => void {
+  const original = globalThis.fetch;
+  const idleByProcess = new WeakMap<object, Map<string, Redis[]>>();
+  globalThis.fetch = async (input, init) => {
+    const owner = findProcess();
+    const request = input instanceof Request ? input : undefined;
+    const address = request?.url ?? String(input);
+    if (!owner || !URL.canParse(address)) return await original(input, init);
+    const url = new URL(address);
+    const headers = new Headers(init?.headers ?? request?.headers);
+    const body = init?.body ?? (request ? await request.clone().text() : "");
+    const call = readRestCall(url, headers, String(body instanceof Uint8Array ? Buffer.from(body) : body));
+    if (!call) return await original(input, init);
+
+    const signal = init?.signal ?? request?.signal;
+    signal?.throwIfAborted();
+    const idle = remembered(
+      remembered(idleByProcess, owner, () => new Map<string, Redis[]>()),
+      url.host,
+      () => [],
+    );
+    const redis = takeIdle(idle) ?? connect(url);
+    if (call.kind === "subscription") return await asRequest(redis, signal, subscribe(redis, call, signal));
+    const reply = await asRequest(redis, signal, send(redis, call));
+    // An idle connection of `fetch` does not keep its process alive.
+    redis.stream.unref();
+    idle.push(redis);
+    return writeRestResponse(call, headers, reply);
+  };
+  return () => {
+    globalThis.fetch = original;
+  };
+}
+
+function takeIdle(idle: Redis[]): Redis | undefined {
+  const redis = idle.pop();
+  if (redis && redis.status !== "ready") return takeIdle(idle);
+  redis?.stream.ref();
+  return redis;
+}
+
+function connect({ host }: URL): Redis {
+  // Two databases stay two addresses. Neither resolves, so a connection that is not redirected reaches nobody.
+  const address = { host: `${host.replace(/[^\w.]/g, "-")}.invalid`, port: REDIS_ADDRESS.port };
+  const withoutHandshake = { protocol: 2, enableReadyCheck: false, disableClientInfo: true } as const;
+  return new Redis({ ...address, ...withoutHandshake, retryStrategy: () => null }).on("error", () => {});
+}
+
+/** Rejects as `fetch` does: with the reason of an abort, or with a TypeError for a broken connection. */
+function asRequest<Reply>(redis: Redis, signal: AbortSignal | undefined, reply: Promise<Reply>): Promise<Reply> {
+  return new Promise((resolve, reject) => {
+    function abort(): void {
+      reject(signal?.reason);
+      redis.disconnect();
+    }
+    signal?.addEventListener("abort", abort);
+    reply
+      .finally(() => signal?.removeEventListener("abort", abort))
+      .then(resolve, (cause: unknown) => reject(new TypeError("fetch failed", { cause })));
+  });
+}
+
+async function send(redis: Redis, { kind, commands }: RestCall): Promise<unknown> {
+  const all = kind === "multi-exec" ? [["MULTI"], ...commands, ["EXEC"]] : commands;
+  const replies = await Promise.all(
+    all.map(([name = "", ...args]) =>
+      // ioredis reshapes the replies of some commands, such as `hgetall`, but only under their lowercase names.
+      redis.callBuffer(name.toUpperCase(), ...args).catch((error: Error) => {
+        if (error.name !== "ReplyError") throw error;
+        return error;
+      }),
+    ),
+  );
+  return kind === "pipeline" ? replies : replies.at(-1);
+}
+
+/** Streams the messages of channels as server-sent events. */
+async function subscribe(redis: Redis, { commands }: RestCall, signal: AbortSignal | undefined): Promise<Response> {
+  const [name = "", ...channels] = commands[0]!;
+  const command = name.toLowerCase();
+  let events!: ReadableStreamDefaultController<Uint8Array>;
+  const close = (): void => redis.removeAllListeners("message").removeAllListeners("pmessage").disconnect();
+  const body = new ReadableStream<Uint8Array>({
+    start(controller) {
+      events = controller;
+    },
+    cancel: close,
+  });
+  const emit = (...fields: unknown[]): void => events.enqueue(Buffer.from(`data: ${fields.join(",")}\n\n`));
+  for (const type of ["message", "pmessage"]) redis.on(type, (...fields: string[]) => emit(type, ...fields));
+  redis.once("end", () => events.error(signal?.reason ?? new TypeError("terminated")));
+  signal?.addEventListener("abort", close, { once: true });
+  for (const channel of channels) emit(command, channel, await redis.call(command, channel));
+  return new Response(body, { headers: { "content-type": "text/event-stream" } });
+}
