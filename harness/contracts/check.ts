@@ -37,6 +37,8 @@ export interface Finding {
   title?: string | undefined;
   /** For how long a key without a holder stayed in Redis. */
   blockedMs?: number | undefined;
+  /** For a lock in another language: the last lines that the process of an involved worker had written to stderr. */
+  stderr?: string | undefined;
 }
 
 /**

@@ -23,6 +23,7 @@ export const findingSchema = z.object({
     .optional(),
   title: z.string().optional(),
   blockedMs: z.number().optional(),
+  stderr: z.string().optional(),
   evidence: z.array(
     historyEventSchema.extend({
       note: z.string().optional(),

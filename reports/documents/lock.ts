@@ -49,9 +49,13 @@ export function lockDocument(result: LockResult): ReportDocument {
         }),
     causes,
     warnings: [
-      ...causesOf(suspicions).map(
-        ({ arm, title, root }) => `${arm}: ${withBlockedTime(title, root)}. This alone does not fail the run.`,
-      ),
+      // A command that did no harm in the rounds may have failed the run in a trial or in the search.
+      ...causesOf(
+        suspicions.filter(
+          (warning) =>
+            !findings.some(({ arm, check, inherent }) => !inherent && arm === warning.arm && check === warning.check),
+        ),
+      ).map(({ arm, title, root }) => `${arm}: ${withBlockedTime(title, root)}. This alone does not fail the run.`),
       ...warnOfFailedCalls(result),
       ...warnOfStalls(result),
     ],

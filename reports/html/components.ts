@@ -3,7 +3,7 @@ import { capital, tagOf, timesText } from "../../harness/results/causes.ts";
 import type { Status } from "../../harness/results/common-schema.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import { type ShownCause, type SpokenVerdict, says } from "../document.ts";
-import { describeEvidence, listConsequences, meaningOf } from "../evidence/describe.ts";
+import { describeEvidence, listConsequences, listStderr, meaningOf } from "../evidence/describe.ts";
 import { formatMs, formatNumber, plural, unbroken } from "../format.ts";
 import { type PropertyRow, type PropertyTable, stateLabel, stateMarks } from "../summary/properties.ts";
 import { eventTimeline } from "./charts/timeline.ts";
@@ -89,13 +89,14 @@ function causeInRow(cause: ShownCause, alreadySaid: string): Markup {
 export function causePicture(cause: ShownCause, open: boolean, alreadySaid: string): Markup {
   const { findings, steps = [], consequences, replay, test } = cause;
   const [{ message }] = findings;
+  const stderr = listStderr(cause).join("\n");
   const tags = findings.map((found) =>
     tag(
       found,
       html`${name(tagOf(found), 100)}${found.count > 1 && html` <small>${formatNumber(found.count)} ×</small>`}`,
     ),
   );
-  return html`${!says(alreadySaid, message) && html`<p class="case">${capital(message)}</p>`}${sentences(steps)}${proof(cause, open)}${drawSources(cause.sources)}${sentences(listConsequences(cause, consequences))}<ul class="tags" aria-label="Finding type">${tags}</ul>${replay !== undefined && command(replay)}${test !== undefined && html`<p class="small">A regression test with these steps: <a href="${test}">${test}</a></p>`}`;
+  return html`${!says(alreadySaid, message) && html`<p class="case">${capital(message)}</p>`}${sentences(steps)}${proof(cause, open)}${stderr && html`<pre>${stderr}</pre>`}${drawSources(cause.sources)}${sentences(listConsequences(cause, consequences))}<ul class="tags" aria-label="Finding type">${tags}</ul>${replay !== undefined && command(replay)}${test !== undefined && html`<p class="small">A regression test with these steps: <a href="${test}">${test}</a></p>`}`;
 }
 
 function proof({ title, findings, faults, example }: ShownCause, open: boolean): Markup {

@@ -14,7 +14,7 @@ import {
   type TerminalSummary,
 } from "../document.ts";
 import { documentOf } from "../documents/registry.ts";
-import { describeEvidence, listConsequences } from "../evidence/describe.ts";
+import { describeEvidence, listConsequences, listStderr } from "../evidence/describe.ts";
 import { formatMs, formatNumber, shownFolder, visible } from "../format.ts";
 import { propertyTableOf } from "../summary/properties.ts";
 import { spokenVerdict } from "../summary/verdict.ts";
@@ -193,6 +193,7 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
     ...said.map((sentence) => paragraph(visible(sentence, 1500), width, "  ")),
     // If several defects have steps, only the first defect also shows its events.
     ...(brief ? [] : proofLines(cause, paint, width, verdictText !== undefined)),
+    ...listStderr(cause).map((line) => `  ${line}`),
     ...listConsequences(cause, consequences).map((line) => paragraph(visible(line, 300), width, "    ", "  ")),
     paint.quiet(paragraph(`Finding type: ${findings.map((found) => visible(tagOf(found))).join(", ")}`, width, "  ")),
     ...again,

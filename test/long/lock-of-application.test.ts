@@ -1,9 +1,7 @@
-import { once } from "node:events";
 import { writeFileSync } from "node:fs";
-import { createServer } from "node:http";
 import { join } from "node:path";
 import { execa } from "execa";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { CORE, writeProject } from "../fixtures/locks/application/project.ts";
 import { bin } from "../support/run-harness.ts";
 
@@ -71,8 +69,10 @@ test("a printed wrapper passes once its argument is corrected", async () => {
   });
   const { all } = await run("npx harness explore --lock ./lock.mjs", cwd);
   expect(all).toContain('it threw "unknown region"');
-  writeFileSync(join(cwd, "holdfast-lock.mts"), all.split("\n\n")[1]!.replace('"test"', '"eu"'));
-  expect((await run(`${commandIn(all)} ${SEARCH}`, cwd)).all).toMatch(/PASSED .* schedules/);
+  writeFileSync(join(cwd, "lock.holdfast.mts"), all.split("\n\n")[1]!.replace('"test"', '"eu"'));
+  expect((await run(`${commandIn(all)} ${SEARCH}`, cwd)).all).toMatch(
+    /^lock with a client of ioredis .* lease 9 s.*PASSED/ms,
+  );
 });
 
 test("a lock that is switched off without its own variable is not blamed for that", async () => {
@@ -86,18 +86,58 @@ test("a lock that is switched off without its own variable is not blamed for tha
   expect((await run(`${/export SHOP_REDIS_URL=.*/.exec(all)}; ${command}`, cwd)).all).toMatch(/PASSED .* schedules/);
 });
 
-test.each(["", "--call 'withLock(name, work)'"])(
-  "a lock that reaches Redis over HTTP is refused with %j",
-  async (call) => {
-    const server = createServer().listen(0, "127.0.0.1");
-    onTestFinished(() => void server.close());
-    await once(server, "listening");
-    const cwd = writeProject({
-      "lock.mjs": `export const withLock = (key, fn) =>
-      fetch("http://127.0.0.1:${server.address().port}", { method: "POST", body: JSON.stringify([["set", key, 1, "nx"]]) }).then(fn);`,
-    });
-    const { all, exitCode } = await run(`npx harness explore --lock ./lock.mjs ${call}`, cwd);
-    expect(all).toContain("sends its Redis commands over HTTP");
-    expect(exitCode).toBe(64);
-  },
-);
+test("the suggested command keeps its options, and finds an unchecked DEL over REST, which real processes confirm", async () => {
+  const cwd = writeProject({
+    "lock.mjs": `import { Redis } from "@upstash/redis";
+      const store = Redis.fromEnv();
+      export async function withLock(key, ttl, fn) {
+        if (await store.set(key, crypto.randomUUID(), { nx: true, px: ttl })) await fn().finally(() => store.del(key));
+      }`,
+  });
+  const command = commandIn((await run(`npx harness explore --lock ./lock.mjs ${SEARCH}`, cwd)).all);
+  expect(command).toContain("--schedules 5");
+  expect((await run(command, cwd)).all).toMatch(/in virtual time.*DEL .* at lock.mjs:4.*✗ ownership/s);
+  const real = await run("npx harness replay harness-results/latest/defect-1.json --real", cwd);
+  expect(real.all).toContain("ownership: deleted");
+});
+
+test.each(["explore", "lock"])("%s ends with the error of a lock that cannot work", async (command) => {
+  const cwd = writeProject({ "lock.mjs": 'export async function withLock() { throw new Error("no tenant is set"); }' });
+  const { all, exitCode } = await run(`npx harness ${command} --lock ./lock.mjs --call 'withLock(name, work)'`, cwd);
+  expect([exitCode, all.replace(/\s+/g, " ")]).toEqual([
+    64,
+    expect.stringContaining('acquire threw "no tenant is set"'),
+  ]);
+});
+
+test("workers have reflect-metadata, their own ids, and the variables that a large package has set", async () => {
+  const cwd = writeProject({
+    "node_modules/settings/index.js": `process.env.REGION = "eu";${" ".repeat(200_000)}`,
+    "lock.mjs": `import "settings"; ${CORE}
+      Reflect.getMetadata("design:type", Object);
+      if (process.env.INSTANCE || globalThis.instance || !process.env.REGION) throw new Error("not a fresh process");
+      process.env.INSTANCE = Object.defineProperty(globalThis, "instance", { value: crypto.randomUUID() }).instance;
+      export const withLock = hold;`,
+  });
+  const { all } = await run(
+    `npx harness explore --lock ./lock.mjs --call 'withLock(redis, name, ttlMs, work)' --time 1ms`,
+    cwd,
+  );
+  expect(all).toMatch(/PASSED .* schedules/);
+});
+
+test.each([
+  ["explore --time 1ms", 0, /PASSED/],
+  ["lock --virtual", 0, /PASSED/],
+  ["lock --keys 3", 64, /fixed key/],
+  ["lock --redis redis://redis.invalid --dry-run", 64, /fixed key/],
+])("with a fixed key, %s exits with %d", async (command, code, text) => {
+  const cwd = writeProject({
+    "lock.mjs": `${CORE} export const nightly = (redis, fn) => hold(redis, "nightly", 60_000, fn);`,
+  });
+  const { all, exitCode } = await run(
+    `npx harness ${command} --lock ./lock.mjs --call 'nightly(redis, work)' --seed 1`,
+    cwd,
+  );
+  expect([exitCode, all]).toEqual([code, expect.stringMatching(text)]);
+});

@@ -69,7 +69,7 @@ export const pauseBeforeCheck: Scenario = {
   ],
 };
 
-/** The article's "31 s of work under a 30 s TTL", in short. */
+/** A job outlasts its TTL, like 31 s of work under a 30 s lock, but on a shorter scale. */
 export const slowJob: Scenario = {
   name: "slow-job",
   summary: "A job takes 1.5 s with a lock TTL of 1 s, while another worker waits for the key",

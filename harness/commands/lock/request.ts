@@ -47,6 +47,7 @@ import {
   acknowledgements,
   addCall,
   addRenewal,
+  commandWithoutLock,
   controlModule,
   type FoundWorkload,
   findWorkload,
@@ -59,6 +60,7 @@ import {
   matrixWorkloads,
   queueOfLock,
 } from "../workloads.ts";
+import { chooseFixedKeyDefaults, refuseBesideFixedKey, testsFixedKey } from "./fixed-key.ts";
 import type { LockRequest } from "./run.ts";
 
 export const lockTable = { ...lockOptions, ...knownOptions, ...commonOptions } as const;
@@ -93,7 +95,13 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     repeatsTrials: true,
     benchmarks,
     countedLocks: benchmarks.length === 0 ? [] : locks.filter((lock) => lock.queue === undefined && !lock.isBridged),
-    adjustments,
+    adjustments: [
+      ...adjustments,
+      ...locks.flatMap(({ name, suppliedClient }) =>
+        suppliedClient ? `Passing ${name} a client of ${suppliedClient.name}.` : [],
+      ),
+    ],
+    warnings: locks.flatMap(({ suppliedClient }) => suppliedClient?.warning ?? []),
     externalServers: values.redis,
     toxiproxyUrl: values.toxiproxy,
     redisBin: pathOf(values.redisBin, origins.redisBin, context),
@@ -106,8 +114,10 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
 function completeOptions(given: LockOptions): { options: LockOptions; adjustments: string[] } {
   const swept = withDefaults(lockTable, given, {
     ...choosePauseDefaults(given.values),
+    ...chooseFixedKeyDefaults(given),
     ...chooseSweepDefaults(given.values),
   });
+  refuseBesideFixedKey(swept);
   const { defaults, adjustments } = fitRounds({ ...swept.values, faults: faultTexts(swept.values) }, swept.origins);
   const options = withDefaults(lockTable, swept, { ...chooseHotKeyDefaults(swept.values), ...defaults });
   refuseImpossible(options.values, options.origins);
@@ -241,8 +251,13 @@ async function loadWorkloads(
   const queue = findQueue(options, found, folderOf("queue"));
   const ack = acknowledgement(options, queue);
   const { idempotent = false, needsFencing = false } = await loadJob(job);
+  const command = commandWithoutLock("lock", lockTable, options);
   const locks = await Promise.all(
-    found.map(async (lock, index) => ({ text: texts[index]!, found: lock, ...(await loadLock(lock, values.virtual)) })),
+    found.map(async (lock, index) => ({
+      text: texts[index]!,
+      found: lock,
+      ...(await loadLock(lock, values.virtual, command)),
+    })),
   );
   for (const lock of locks) refuseUnfit(lock, needsFencing ? job.ref.name : undefined, shape);
   await loadQueue(queue);
@@ -270,6 +285,8 @@ function chooseBenchmarks(options: LockOptions, plan: LockPlan): BenchmarkName[]
   const { values } = options;
   if (values.sweep !== undefined || values.rate === "max" || !isSelfContained({ ...values, redis: [] })) return [];
   if (isSpecial(options) && benchmarkScale(plan) < 1) return [];
+  // Both benchmarks need many keys.
+  if (testsFixedKey(options)) return [];
   return values.redis.length === 0 || values.allowSaturation ? ["latency", "throughput"] : ["latency"];
 }
 

@@ -45,6 +45,8 @@ export interface LockRequest extends ResolvedRequest, RealRunRequest {
   runtime?: "process" | "docker";
   /** What was changed to fit the options to each other, as sentences. */
   adjustments?: readonly string[];
+  /** Assumptions about the locks that may be wrong, as sentences. */
+  warnings?: readonly string[];
   /** Changes the result before it is stored. */
   amend?: ((result: LockResult) => LockResult) | undefined;
 }
@@ -287,13 +289,16 @@ function showSimulated(progress: Progress, phase: string, startedMs: number, sha
   progress.update({ phase, elapsedMs, totalMs: share > 0 ? elapsedMs / share : undefined });
 }
 
-function metaOf({ plan, config, replay, lacksRedis }: LockRequest, storedPlan: { file: string; sha256: string }) {
+function metaOf(
+  { plan, config, replay, lacksRedis, warnings = [] }: LockRequest,
+  storedPlan: { file: string; sha256: string },
+) {
   return {
     config,
     replay,
     lacksRedis,
     plan: { ...storedPlan, faultsText: faultsText(plan, faultRegistry) },
-    warnings: planNotes(plan),
+    warnings: [...warnings, ...planNotes(plan)],
   };
 }
 

@@ -18,7 +18,7 @@ import { withRelativePlaces } from "../explore/defect-source.ts";
 import { controlRunOf, gravestDefectsFirst, lockTextIn, subjectOf } from "../explore/explore.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
-import { planTrialsWithoutSearch } from "./unsearched.ts";
+import { cannotWork, planTrialsWithoutSearch } from "./unsearched.ts";
 
 export interface Search {
   ended: Promise<void>;
@@ -109,7 +109,10 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
 
   const searching = (async () => {
     for (const lock of locks) {
-      await searchLock(lock).catch((error: unknown) => replaceSearch(lock, messageOf(error)));
+      await searchLock(lock).catch(async (error: unknown) => {
+        if (cannotWork(error)) found.doubts.push(error.message);
+        else await replaceSearch(lock, messageOf(error));
+      });
     }
   })();
   let replayed: PlannedTrial[] = [];

@@ -5,6 +5,7 @@ import type { LockNode } from "../../contracts/lock-adapter.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { tryOr } from "../../core/try-or.ts";
+import { reportStderr } from "./stderr.ts";
 
 /** What a bridge reads: `run` calls the lock, and `end` lets the work of this call return, or throw the error. */
 type Request = ["run", call: number, name: string, ttlMs: number] | ["end", call: number, error: string | null];
@@ -49,6 +50,7 @@ export function startBridgeProcess(
   child.stderr.setEncoding("utf8").on("data", (chunk: string) => {
     stderr = blankSecrets(stderr + chunk).slice(-STDERR_TAIL);
   });
+  createInterface({ input: child.stderr }).on("line", reportStderr);
   // A broken pipe shows in `close`.
   child.stdin.on("error", () => {});
   const exited = new Promise<void>((resolve) => child.once("exit", () => resolve()));

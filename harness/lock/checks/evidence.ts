@@ -1,4 +1,4 @@
-import type { Evidence } from "../../contracts/check.ts";
+import type { Evidence, Finding } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 import type { Span } from "../../history/fault-windows.ts";
@@ -45,6 +45,28 @@ export function evidenceOf(round: LockRound, { notes, executions, kind }: Case &
       };
     })
     .sort((a, b) => a.atNs - b.atNs);
+}
+
+/** Enough for a traceback through a client library. */
+const MAX_STDERR_LINES = 40;
+
+/** What the first involved process with any such output had written to stderr by the end of its job. */
+export function stderrOf({ index, capabilities }: LockRound, { executions, atNs }: Case): Pick<Finding, "stderr"> {
+  const all = capabilities.isSimulated ? [] : index.armRound.events.filter(({ outcome }) => outcome === "stderr");
+  for (const { worker, incarnation, last } of executions) {
+    const own = all.filter(
+      (event) =>
+        event.worker === worker && (event.incarnation ?? 1) === incarnation && event.atNs <= Math.max(atNs, last.atNs),
+    );
+    if (own.length > 0)
+      return {
+        stderr: own
+          .slice(-MAX_STDERR_LINES)
+          .map(({ detail }) => detail?.line)
+          .join("\n"),
+      };
+  }
+  return {};
 }
 
 /** Keeps only the first of the commands that a polling or renewing worker repeats with the same result. */

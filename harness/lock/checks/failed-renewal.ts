@@ -1,6 +1,9 @@
+import type { Diagnosis } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
-import type { FaultWindow } from "../../history/fault-windows.ts";
+import { duration } from "../../core/words.ts";
+import { type FaultWindow, intersects } from "../../history/fault-windows.ts";
 import { type Entry, lastLeaseOf } from "../../history/keys.ts";
+import { proven, worker } from "./checker.ts";
 import { hitsOf } from "./fault-hits.ts";
 import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
@@ -36,4 +39,34 @@ export function findFailedRenewal(round: LockRound, hold: Hold): FailedRenewal |
     .faultsDuring({ startNs: error.atNs, endNs: dueNs }, hold.execution.worker)
     .some(({ id }) => id !== fault.id);
   return { fault, error, key, hasStopped: nextNs > dueNs && !isHindered };
+}
+
+/** What the history shows of a holder that sent no renewal after this time, although no fault was active. */
+export function explainMissingRenewal(round: LockRound, hold: Hold, sinceNs: number): Diagnosis {
+  const { execution } = hold;
+  const silence = `The lock sent no renewal for ${duration(hold.endNs - sinceNs)}.`;
+  const own = round.holds.filter(
+    (one) => one.execution.worker === execution.worker && one.execution.incarnation === execution.incarnation,
+  );
+  const lastNs = Math.max(0, ...own.flatMap((one) => round.renewalsOf(one).slice(-1).map(round.timeOf)));
+  // A renewal that gets an error is not in the trace, so the fault may have hit the very first one.
+  const fault = round
+    .faultsDuring({ startNs: lastNs, endNs: hold.endNs }, execution.worker)
+    .find(
+      (one) =>
+        (one.effects.link ?? one.effects.server) &&
+        one.startNs < sinceNs &&
+        lastNs < hold.endNs &&
+        own.some((held) => intersects(one, held.startNs, held.endNs)),
+    );
+  if (!round.holds.some((one) => round.renewalsOf(one).length > 0))
+    return proven(
+      silence,
+      "Renew after a third of the TTL, until the release. Use a separate timer for each acquisition.",
+    );
+  if (!fault) return proven(silence, "Keep renewing until the release. Use a separate timer for each acquisition.");
+  return proven(
+    `The process of ${worker(execution)} held a lock during the fault ${fault.name}, and never renewed any key after that fault.`,
+    "Catch errors inside the renewal loop, so that one error does not end the renewals of later jobs.",
+  );
 }

@@ -1,7 +1,8 @@
 import type { Diagnosis, Finding, FindingClass } from "../../contracts/check.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
 import type { Case } from "./checker.ts";
-import { evidenceOf } from "./evidence.ts";
+import { evidenceOf, stderrOf } from "./evidence.ts";
+import { callBudgetNs } from "./hang.ts";
 import type { LockRound } from "./round.ts";
 
 /** A case, as the judge has sorted it. */
@@ -52,6 +53,7 @@ function toFinding(shown: SortedCase, count: number, cases: readonly SortedCase[
     limit,
     causedBy: reason?.tag,
     diagnosis: diagnosisOf(shown, cases),
+    ...(kind === "violation" && stderrOf(round, shown)),
     evidence: evidenceOf(round, shown),
   };
 }
@@ -62,6 +64,10 @@ interface Link {
   isProven: boolean;
 }
 
+/** A harmless leftover explains no wait that went on for longer than a call's time limit after the key was gone. */
+const isLongGone = ({ kind, atNs, blockedNs, round }: SortedCase, laterNs: number): boolean =>
+  kind === "warning" && blockedNs !== undefined && laterNs - (atNs + blockedNs) > callBudgetNs(round);
+
 /** The case that this one follows from. Its class says which kinds can cause it, and the events say whether one did. */
 export function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | undefined {
   const { round, text, executions, atNs } = found;
@@ -69,6 +75,7 @@ export function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | 
     cases.filter(
       (other) =>
         other.round === round &&
+        !isLongGone(other, atNs) &&
         (other.tag === name || other.tag.startsWith(`${name}: `)) &&
         (other.kind === "limit") === (found.kind === "limit"),
     ),

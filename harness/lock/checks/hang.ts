@@ -2,18 +2,23 @@ import { duration } from "../../core/words.ts";
 import { coveredNs, type FaultWindow, type Span, workerPauses } from "../../history/fault-windows.ts";
 import type { Execution, RecordedCall } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
-import { type Case, likely, worker } from "./checker.ts";
+import { type Case, proven, worker } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 import { goneNs, isOwn, processEndNs, takenTimesOf } from "./taken-times.ts";
+import { findRetryEndNs } from "./unheld-keys.ts";
 
 /** A lock that states no limit (`budgetMs`) may take a TTL and this many ms more. */
 const GRACE_MS = 5000;
 
+export const callBudgetNs = (round: LockRound): number =>
+  (round.capabilities.budgetMs ?? round.ttlMs + GRACE_MS + (round.plan.ownTimerMs ?? 0)) * 1e6;
+
 /** A call does not hang while another worker may have the key, or while a fault pauses the process. */
 export function hang(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Case | undefined {
-  const budgetNs = (round.capabilities.budgetMs ?? round.ttlMs + GRACE_MS + (round.plan.ownTimerMs ?? 0)) * 1e6;
+  const budgetNs = callBudgetNs(round);
   const pending = { startNs: invoke?.atNs ?? 0, endNs: end?.atNs ?? goneNs(round, execution) };
   if (!invoke || pending.endNs - pending.startNs <= budgetNs) return undefined;
+  if (invoke.op === "release" && findRetryEndNs(round, execution) !== undefined) return undefined;
   const taken =
     invoke.op === "acquire"
       ? takenTimesOf(round)(execution.key ?? "")
@@ -26,7 +31,9 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
     pending.endNs - pending.startNs - coveredNs(pending, [...taken, ...workerPauses(round.index, execution.worker)]);
   if (countedNs <= budgetNs) return undefined;
   const faults = round.faultsDuring(pending, execution.worker);
-  const fault = faults.find(holdsCommands);
+  // A fault explains the wait only if the call would have been in time without it. An error reply delays nothing.
+  const delaying = faults.filter((one) => holdsCommands(one) && one.params.error === undefined);
+  const fault = countedNs - coveredNs(pending, delaying) <= budgetNs ? delaying[0] : undefined;
   const shortFaults = countShortFaults(round, execution, pending, budgetNs);
   const isCutShort = faults.some(endsWorker) && processEndNs(round, execution) !== undefined;
   const isHarmless = (end !== undefined || isCutShort) && countedNs <= shortFaults * budgetNs;
@@ -39,19 +46,23 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
   const diagnosis = () => {
     const attempts = invoke.op === "acquire" ? 0 : countRequests(round, execution, pending);
     if (attempts >= MANY_REQUESTS)
-      return likely(
+      return proven(
         `The lock keeps retrying: it sent ${attempts} commands for this key during the call.`,
         "Do not retry a renewal or a release once Redis has answered that the key is lost. With redlock, pass a high retryCount only to acquire.",
       );
     if (fault)
-      return likely(
-        `The lock waits without a timeout for a reply that the fault ${fault.name} delayed.`,
+      return proven(
+        `The call kept waiting while the fault ${fault.name} kept Redis from answering.`,
         "Give each Redis command and the whole call a timeout, and return an error when it expires.",
       );
     if (invoke.op !== "acquire" || !before || before.endedBy === "release") return undefined;
-    return likely(
-      "The lock waits for a release notification, but a holder that crashes never sends one.",
-      "Retry after the key's TTL, even if no message arrives.",
+    const key = round.decidingKeyOf(before);
+    const free = { startNs: key?.endNs ?? 0, endNs: (key?.endNs ?? 0) + budgetNs };
+    if (key?.end?.how !== "expired" || key.endNs < pending.startNs || countRequests(round, execution, free) > 0)
+      return undefined;
+    return proven(
+      "The previous holder's key expired without a release, and the waiter did not try again.",
+      "Retry after the key's TTL, even if no release notification arrives.",
     );
   };
   const ending = end ? "returned only after" : "had not returned after";

@@ -6,6 +6,7 @@ import { effectsByJob } from "./effects.ts";
 import { holdsOf, isGranted } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import { goneNs, takenTimesOf } from "./taken-times.ts";
+import { findRetryEndNs } from "./unheld-keys.ts";
 
 /** What happened to the jobs of a round. */
 interface JobFates {
@@ -95,9 +96,13 @@ const isBusyToTheEnd = (round: LockRound): boolean =>
   [...round.index.executions.values()].some(({ last }) => isNearTheEnd(round, last.atNs)) ||
   listLeaseWaiters(round).length > 0;
 
-/** If every worker waits for a lease, a job that went back to the queue cannot get another try. */
+/** If every worker waits for a lease or retries a job, a job that went back to the queue cannot get another try. */
 function listStuckInQueue(round: LockRound, open: readonly string[]): string[] {
-  if (open.length === 0 || new Set(listLeaseWaiters(round).map(({ worker }) => worker)).size < round.plan.workers)
+  if (open.length === 0) return [];
+  const retrying = [...round.index.executions.values()].filter((one) =>
+    isNearTheEnd(round, findRetryEndNs(round, one) ?? Number.NaN),
+  );
+  if (new Set([...listLeaseWaiters(round), ...retrying].map(({ worker }) => worker)).size < round.plan.workers)
     return [];
   const acknowledged = new Set(
     [...round.index.executions.values()].filter(({ acks }) => acks.length > 0).map(({ job }) => job),

@@ -16,7 +16,7 @@ import {
   isUnsuccessful,
   type RecordedCall,
 } from "../../history/round-index.ts";
-import { type CommandEvent, isCommand, wordsOf } from "../../history/trace-events.ts";
+import { type CommandEvent, isCommand, isRequest, wordsOf } from "../../history/trace-events.ts";
 import { sum } from "../../statistics/sums.ts";
 import { type Case, type Checker, commandOf, type Note, proven, whyNoJob, worker } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
@@ -402,6 +402,11 @@ function wrongAnswer(round: LockRound, hold: Hold): Case | undefined {
   )
     return found("owner told it is not", "Its key was still in Redis", key.written.event, "its key is written");
   if (end.phase !== "fail" || !isDeletedByIt) return undefined;
+  // After a lost reply, a client sends its release again, and no lock can tell who deleted the key.
+  const requests = round
+    .commandsOn(hold.key, { startNs: invoke.atNs, endNs: end.atNs + round.errorNs })
+    .filter((one) => isRequest(one) && one.detail.worker === execution.worker);
+  if (end.outcome === "not-owner" && new Set(requests.map(({ detail }) => detail.client)).size > 1) return undefined;
   const kind = end.outcome === "not-owner" ? "owner told it is not" : "failed release freed the key";
   return found(kind, `${commandOf(by.event)} had deleted its key during this call`, event, "this deletes the key");
 }

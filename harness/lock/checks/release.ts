@@ -1,7 +1,6 @@
 import { count, duration } from "../../core/words.ts";
 import { coveredNs, faultWindows, makesServerUnreachable, reachesNode } from "../../history/fault-windows.ts";
 import { type Change, type Entry, lastChangeOf } from "../../history/keys.ts";
-import { isUnsuccessful } from "../../history/round-index.ts";
 import { isRequest, wordsOf } from "../../history/trace-events.ts";
 import {
   type Case,
@@ -16,9 +15,10 @@ import {
   worker,
 } from "./checker.ts";
 import type { Hold } from "./holds.ts";
+import { leftByAcquire } from "./left-by-acquire.ts";
 import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
 import { type Asking, askingDuring } from "./trace.ts";
-import { blockedDuring, blockedNotes, isMarker, isUndisturbed, unheldSpan, unnoticedKeys } from "./unheld-keys.ts";
+import { blockedDuring, blockedNotes, isMarker, marginNs, unheldSpan } from "./unheld-keys.ts";
 import { isRelative } from "./valid-grant.ts";
 
 export const release: Checker = {
@@ -32,7 +32,7 @@ export const release: Checker = {
     "orphan lock: renewed after a failed release": {
       title: "The lock kept renewing its key after the job had ended",
       why: "The release did not delete the key, and the renewals did not stop, so the key cannot expire.",
-      fix: "Stop renewing the key before you release it, because a release that throws skips the code after it.",
+      fix: "Stop renewing the key before you release it, whether or not the release succeeds.",
     },
     "orphan lock: kept alive": {
       title: "A key without a holder stayed in Redis for longer than its lease",
@@ -98,11 +98,10 @@ export const release: Checker = {
         orphan(round, entry) ??
         leftByRelease(round, entry) ??
         writtenAgain(round, entry) ??
-        takenAfterGivingUp(round, entry) ??
-        ungranted(round, entry) ??
+        leftByAcquire(round, entry) ??
         [],
     ),
-    ...unnoticedKeys(round),
+    ...round.entries.flatMap((entry) => (entry.written.isChecked ? [] : (leftByAcquire(round, entry) ?? []))),
     ...round.holds.flatMap((hold) => [...(longLease(round, hold) ?? []), ...(commandsAfterRelease(round, hold) ?? [])]),
   ],
 };
@@ -126,9 +125,6 @@ export const longestOrphanNs = (round: LockRound): number =>
     const { startNs, endNs } = unheldSpan(round, entry);
     return Math.max(longest, endNs - startNs);
   }, 0);
-
-/** A real server expires keys a little late, and a renewal may be under way at the release, ns. */
-const marginNs = ({ capabilities }: LockRound): number => (capabilities.isSimulated ? 100e6 : 1e9);
 
 /** An entry that stayed for longer than a lease after its holder was gone. */
 function orphan(round: LockRound, entry: Entry): Case | undefined {
@@ -286,116 +282,6 @@ function writtenAgain(round: LockRound, entry: Entry): Case | undefined {
     notes: () => [
       [hold.endEvent, `${worker(hold.execution)} releases the lock`],
       [written.event, "this writes the key again"],
-      [entry.end?.event, "only now is the key gone"],
-    ],
-  };
-}
-
-/** An entry that a worker wrote long after its last acquire had ended without the lock, and that kept somebody out. */
-function takenAfterGivingUp(round: LockRound, entry: Entry): Case | undefined {
-  const { written, startNs } = entry;
-  if (round.holderOf(entry) || entry.end?.by || written.worker === undefined) return undefined;
-  // A fault may deliver a command long after its call.
-  if (round.faultsDuring({ startNs: 0, endNs: startNs }).length > 0 || isMarker(round, entry)) return undefined;
-  const name = nameOf(entry);
-  const call = askingDuring(round.index)({ startNs: 0, endNs: startNs })
-    .filter((one) => one.name === name && one.execution.worker === written.worker)
-    .sort((a, b) => a.endNs - b.endNs)
-    .at(-1);
-  const acquire = call?.execution.acquires.at(-1);
-  if (!call || !acquire || !isUnsuccessful(acquire) || startNs - call.endNs <= marginNs(round)) return undefined;
-  const blocked = blockedDuring(round, name, unheldSpan(round, entry));
-  if (!blocked) return undefined;
-  const who = worker(call.execution);
-  return {
-    tag: "orphan lock: taken after giving up",
-    atNs: startNs,
-    executions: [call.execution, blocked.execution],
-    isHarmless: false,
-    message: () =>
-      `${who} gave up on ${name} after ${duration(call.endNs - call.startNs)}. ${duration(startNs - call.endNs)} later, ${commandOf(written.event)} took the key, and nobody released it.`,
-    notes: () => [
-      [acquire.end, `${who} gives up`],
-      [written.event, "this takes the key anyway"],
-      ...blockedNotes(blocked),
-    ],
-  };
-}
-
-/** An entry that stayed until it expired, although the acquire that wrote it was refused. */
-function ungranted(round: LockRound, entry: Entry): Case | undefined {
-  if (
-    round.holderOf(entry) ||
-    entry.end?.how !== "expired" ||
-    entry.written.worker === undefined ||
-    isMarker(round, entry)
-  )
-    return undefined;
-  const name = nameOf(entry);
-  const own = askingDuring(round.index)({ startNs: entry.startNs - round.ttlMs * 1e6, endNs: entry.startNs }).filter(
-    (call) => call.name === name && call.execution.worker === entry.written.worker,
-  );
-  const pending = own.filter(({ endNs }) => endNs + round.errorNs >= entry.startNs);
-  const calls = pending.length > 0 ? pending : own.slice(-1);
-  const [call] = calls;
-  const isRefused = ({ execution }: Asking) => execution.acquires[0]?.end?.outcome === "refused";
-  const isHeld = round
-    .holdsNamed(name)
-    .some(
-      (hold) =>
-        hold.execution.worker === entry.written.worker && hold.startNs < entry.endNs && hold.endNs > entry.startNs,
-    );
-  if (!call || !calls.every(isRefused) || call.endNs >= entry.endNs || isHeld) return undefined;
-  // After a fault, the client may still send a command of an earlier call.
-  const since = { startNs: call.startNs - round.ttlMs * 1e6, endNs: entry.endNs };
-  const faults = round.faultsDuring(since, call.execution.worker);
-  const isQuorum = round.capabilities.nodes > 1;
-  const isLate = pending.length === 0;
-  // A slow server or network hides no attempt to delete the key.
-  const mayHaveTried = () =>
-    faults.some(({ effects }) => effects.worker ?? effects.clock ?? effects.link ?? effects.server === "gone") ||
-    round
-      .commandsOn(name, { startNs: entry.startNs, endNs: Number.POSITIVE_INFINITY })
-      .some(
-        ({ detail }) =>
-          detail !== entry.written.event.detail && detail.node === entry.node && wordsOf(detail).includes(entry.value),
-      );
-  if (faults.length > 0 && (isQuorum ? mayHaveTried() : isLate)) return undefined;
-  const tries = () =>
-    round.commandsOn(name, call).filter((event) => isRequest(event) && event.detail.worker === call.execution.worker);
-  // A key on a minority of the servers keeps nobody out.
-  const isHarmless = isQuorum || isLate || !isUndisturbed(round, call, entry) || !blockedDuring(round, name, entry);
-  const isResent = () => new Set(tries().map(commandOf)).size < tries().length;
-  return {
-    tag: isQuorum
-      ? "orphan lock: left after a refusal"
-      : isLate
-        ? "orphan lock: taken after giving up"
-        : "liveness: left by a refusal",
-    atNs: Math.max(call.endNs, entry.startNs),
-    executions: [call.execution],
-    isHarmless,
-    blockedNs: entry.endNs - entry.startNs,
-    message: () =>
-      `${worker(call.execution)} was refused ${name}, although ${commandOf(entry.written.event)} wrote its key on node ${entry.node}. The key stayed for ${duration(entry.endNs - entry.startNs)}, until it expired.`,
-    diagnosis:
-      isQuorum || isLate
-        ? undefined
-        : () =>
-            isResent()
-              ? proven(
-                  "The command was retried, and the retry found the key that the first attempt had written.",
-                  "After a refusal, read the key: if it contains your token, you hold the lock.",
-                )
-              : isHarmless
-                ? undefined
-                : likely(
-                    "The lock reports a refusal without deleting a key that it has written.",
-                    "Grant the lock if Redis wrote the key. If acquire gives up after that, delete each key that it has taken.",
-                  ),
-    notes: () => [
-      [entry.written.event, "this takes the key"],
-      [call.execution.acquires[0]?.end, "the acquire is refused"],
       [entry.end?.event, "only now is the key gone"],
     ],
   };

@@ -16,7 +16,7 @@ import {
   worker,
 } from "./checker.ts";
 import { longestWaitMs, NOTICES_WITHIN_NS, tellsHolder } from "./exclusion.ts";
-import { findFailedRenewal } from "./failed-renewal.ts";
+import { explainMissingRenewal, findFailedRenewal } from "./failed-renewal.ts";
 import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 import { isRelative } from "./valid-grant.ts";
@@ -33,7 +33,7 @@ export const renewal: Checker = {
     "renewal: stopped by an error": {
       title: "The lock stopped renewing its key after one error",
       why: "One renewal got an error reply, and the lock did not try again although Redis was available.",
-      fix: "Catch errors inside the renewal loop, and keep renewing until the release. Renew after a third of the TTL, so that a retry still finds the key.",
+      fix: "Catch errors inside the renewal loop, and keep renewing until the release. A retry must come before the key expires.",
       timed: true,
     },
     "renewal: no time to retry": {
@@ -192,10 +192,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
             `The key's TTL was ${duration(ttlNs)}, and the next renewal came after ${duration(round.timeOf(next) - last.atNs)}.`,
             "Renew after a third of the TTL.",
           )
-        : proven(
-            `The lock sent no renewal for ${duration(hold.endNs - last.atNs)}.`,
-            "Renew after a third of the TTL, until the release. Use a separate timer for each acquisition.",
-          );
+        : explainMissingRenewal(round, hold, last.atNs);
     return caseOf(hold, { ...found, message, diagnosis }, ...notes, [next, "the next renewal arrives only now"]);
   }
   const waitedNs = longestWaitMs(round, hold, last.atNs, hold.endNs) * 1e6;

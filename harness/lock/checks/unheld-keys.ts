@@ -1,12 +1,14 @@
-// Keys that are in Redis while nobody holds their lock, and the workers that they keep out.
-import { duration } from "../../core/words.ts";
-import { endOfRoundNs, intersects, type Span, serverClockStep } from "../../history/fault-windows.ts";
+import { endOfRoundNs, type Span, serverClockStep } from "../../history/fault-windows.ts";
 import { type Change, type Entry, lastChangeOf } from "../../history/keys.ts";
-import { isUnsuccessful } from "../../history/round-index.ts";
-import { isRequest } from "../../history/trace-events.ts";
-import { type Case, commandOf, likely, type Note, proven, worker } from "./checker.ts";
+import { type Execution, isUnsuccessful } from "../../history/round-index.ts";
+import { type Note, worker } from "./checker.ts";
 import { type LockRound, nameOf } from "./round.ts";
 import { type Asking, askingDuring } from "./trace.ts";
+
+/** A lock that runs its job may retry it after an error, and keeps its key meanwhile. Undefined: the job did not fail, or the call never returned. */
+export function findRetryEndNs({ capabilities }: LockRound, { skips, releases }: Execution): number | undefined {
+  return !capabilities.tellsLoss && skips.length > 0 ? releases[0]?.end?.atNs : undefined;
+}
 
 /** The time at the end of an entry in which nobody held its lock. After a step of the server's clock, nobody can say when a TTL is over. */
 export function unheldSpan(round: LockRound, entry: Entry): Span {
@@ -17,7 +19,13 @@ export function unheldSpan(round: LockRound, entry: Entry): Span {
     .filter(
       ({ startNs, execution }) => startNs < endNs && execution.worker === (entry.written.worker ?? execution.worker),
     );
-  return { startNs: Math.max(entry.startNs, ...holds.map((hold) => hold.endNs + hold.errorNs)), endNs };
+  return {
+    startNs: Math.max(
+      entry.startNs,
+      ...holds.map((hold) => (findRetryEndNs(round, hold.execution) ?? hold.endNs) + hold.errorNs),
+    ),
+    endNs,
+  };
 }
 
 /** An acquire within the span that did not get the lock, although nobody held it and no fault was active. */
@@ -82,61 +90,5 @@ export const isUndisturbed = (round: LockRound, call: Span, entry: Entry): boole
   round.faultsDuring({ startNs: 0, endNs: Math.min(call.endNs, entry.endNs) }).length === 0 &&
   (round.capabilities.isSimulated || call.endNs - call.startNs < PROMPT_CALL_NS);
 
-/** An acquire wrote the lock's key without noticing, and then waited for that key like everybody else. */
-export function unnoticedKeys(round: LockRound): Case[] {
-  if (round.capabilities.nodes > 1 || round.capabilities.holders > 1) return [];
-  return round.entries.flatMap((entry): Case[] => {
-    if (round.holderOf(entry) || entry.type !== "string") return [];
-    const [name, call] = [nameOf(entry), findWriter(round, entry)];
-    const granted = call && round.holdsNamed(name).find(({ execution }) => execution === call.execution);
-    // The call was granted only when it had written the same key again.
-    if (!call || !granted || !round.entriesOf(granted).some(({ physicalKey }) => physicalKey === entry.physicalKey))
-      return [];
-    const unheld = unheldSpan(round, entry);
-    const blocked = blockedDuring(round, name, unheld);
-    if (!blocked || isMarker(round, entry)) return [];
-    const { event, isChecked } = entry.written;
-    const who = worker(call.execution);
-    const blockedNs = unheld.endNs - unheld.startNs;
-    const requests = round
-      .commandsOn(name, call)
-      .filter((one) => isRequest(one) && one.detail.worker === event.detail.worker);
-    // A lock with several keys rightly keeps one while it waits for the next.
-    if (requests.some(({ detail }) => detail.physicalKey !== entry.physicalKey)) return [];
-    return [
-      {
-        tag: "liveness: left by a refusal",
-        atNs: entry.startNs,
-        executions: [call.execution],
-        isHarmless: !isUndisturbed(round, call, entry),
-        blockedNs,
-        message: () =>
-          `${who} wrote the key for ${name} with ${commandOf(event)}, but kept waiting. Nobody held the lock, and the key blocked all workers for ${duration(blockedNs)}.`,
-        diagnosis: () =>
-          isChecked
-            ? likely(
-                "The lock did not recognize a key that it had written itself.",
-                "After a refusal, read the key: if it contains your token, you hold the lock.",
-              )
-            : proven(
-                `${event.detail.command} writes the key even if the lock then treats its reply as a refusal.`,
-                "Take the key in one step, with SET key token NX PX ttl. Grant the lock only if Redis answers OK.",
-              ),
-        notes: () => [
-          [call.execution.acquires[0]?.invoke, `${who} asks for ${name}`],
-          [
-            round
-              .entriesNamed(name)
-              .find(
-                (other) =>
-                  other !== entry && other.endNs <= entry.startNs && intersects(other, call.startNs, entry.startNs),
-              )?.end?.event,
-            "the previous holder's key is gone",
-          ],
-          [event, "this takes the key, but acquire keeps waiting"],
-          [entry.end?.event, "only now is the key gone"],
-        ],
-      },
-    ];
-  });
-}
+/** A real server expires keys a little late, and a renewal may be under way at the release, ns. */
+export const marginNs = ({ capabilities }: LockRound): number => (capabilities.isSimulated ? 100e6 : 1e9);

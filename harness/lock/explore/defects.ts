@@ -174,7 +174,7 @@ export class Defects {
       this.unconfirmed.add(seen.tag);
       return;
     }
-    // Only the fresh process knows the lines of code.
+    // Only the fresh process knows the lines of code, and tests the causes.
     if (confirmed.faultCalls) Object.assign(defect, { findings: confirmed.findings, faultCalls: confirmed.faultCalls });
     const isShown = (one: Finding) => defect.findings.some((other) => tagOf(other) === tagOf(one));
     const shrunk = { ...defect, consequences: defect.consequences.filter((one) => !isShown(one)) };
@@ -231,8 +231,12 @@ export class Defects {
     for (const seen of this.warnings.values()) {
       if (seen.findings.some(({ check }) => checks.includes(check))) continue;
       if (this.all.some((defect) => !defect.inherent && hasSameFix(seen, defect))) continue;
-      const { tag, schedule, findings } =
+      const small =
         this.options.keepsSchedules || this.options.isBrief ? seen : await this.shrinkInTime(seen, this.finderOf(seen));
+      // Only an experiment shows whether a leftover made the lock refuse, and how long that lasts.
+      const isRefusal = seen.tag === "linearizability: refused while free" && !this.options.isBrief;
+      const { tag, schedule, findings } =
+        (isRefusal && (await this.finderOf(seen, this.options.confirm)(small.schedule))) || small;
       examples.push({ tag, schedule, findings });
     }
     return examples;

@@ -15,6 +15,7 @@ import { faultsToShow } from "../matrix/judge-cell.ts";
 import type { Target } from "./aimed-at-warnings.ts";
 import { contention } from "./aimed-schedules.ts";
 import type { Holder } from "./faults-at-commands.ts";
+import { type Aftereffect, listAftereffects } from "./leftovers.ts";
 import { type OwnTimes, observeOwnTimes } from "./own-times.ts";
 import type { PlayedSchedule, Player } from "./play.ts";
 import type { SuspiciousMoment } from "./random-schedules.ts";
@@ -22,7 +23,8 @@ import { LONG_JOB } from "./schedule.ts";
 
 // What the search needs to know of a history. The events themselves stay in the process that ran the schedule.
 
-export interface Outcome extends Omit<PlayedSchedule, "round"> {
+export interface Outcome extends Omit<PlayedSchedule, "round" | "leftovers"> {
+  aftereffects?: Aftereffect[];
   /** Who got the key after whom, and how each call ended. Undefined: nobody got it. */
   order: string | undefined;
   /** The names of the commands that the lock sent. */
@@ -35,10 +37,11 @@ export interface Outcome extends Omit<PlayedSchedule, "round"> {
   faults: CellFault[];
 }
 
-export function outcomeOf({ round, ...judged }: PlayedSchedule): Outcome {
+export function outcomeOf({ round, leftovers, ...judged }: PlayedSchedule): Outcome {
   const { findings, warnings } = judged;
   const { armRound } = round.index;
   return {
+    aftereffects: listAftereffects(round, leftovers),
     order: takeOverOrder(armRound),
     commands: [...new Set(commandsOf(round).map(nameOfCommand))],
     moments: Object.fromEntries([...findings, ...warnings].map((one) => [tagOf(one), momentsOf(one, armRound)])),

@@ -16,6 +16,12 @@ export interface OwnTimes {
   longestWaitMs: number;
   /** How long a worker waited for a taken key, and whether it then gave up. Absent: the lock refuses at once. */
   wait?: { forMs: number; hasGivenUp: boolean } | undefined;
+  /** The mean time between a waiter's commands. */
+  tryIntervalMs?: number | undefined;
+  /** After this time without a reply, an acquire gives up. Absent: it keeps waiting. */
+  replyTimeoutMs?: number | undefined;
+  /** How long the lock takes to retry a job that has thrown. Absent: it returns at once. */
+  jobRetryMs?: number | undefined;
 }
 
 /** A call that lasts longer than this has waited. */
@@ -27,10 +33,49 @@ const LONGEST_RENEWED_MS = 3_600_000;
 /** Most waiters give up within this time, which spares them the longer holds. */
 const FIRST_HOLD_MS = 7_000;
 /** The rival asks this long after the holder. */
-const RIVAL_AT_MS = 100;
+export const RIVAL_AT_MS = 100;
 
 /** @param contended a round in which workers have asked for a taken key */
 export async function observeOwnTimes(contended: LockRound, play: Player): Promise<OwnTimes> {
+  const times = await observeWaits(contended, play);
+  if (contended.holds.length === 0) return times;
+  const jobRetryMs = contended.capabilities.tellsLoss ? undefined : await measureJobRetryMs(play);
+  return { ...times, jobRetryMs, replyTimeoutMs: await measureReplyTimeoutMs(play) };
+}
+
+/** One job, which is delivered once and may take as long as the longest outage. */
+const ALONE: Schedule = {
+  workers: 1,
+  jobs: [jobAt(0, 50)],
+  faults: [],
+  roundMs: LONGEST_OUTAGE_MS,
+  visibilityMs: LONGEST_OUTAGE_MS,
+  seed: 0,
+};
+
+/** How long the first job's call took, if it waited and then ended. */
+function measureCallMs({ index }: LockRound, calls: "acquires" | "releases"): number | undefined {
+  const { invoke, end } = index.executions.values().next().value?.[calls][0] ?? {};
+  const tookMs = invoke && end ? Math.ceil((end.atNs - invoke.atNs) / 1e6) : 0;
+  return tookMs > AT_ONCE_MS ? tookMs : undefined;
+}
+
+const measureJobRetryMs = async (play: Player): Promise<number | undefined> =>
+  measureCallMs((await play({ ...ALONE, jobsThrow: true }))!.round, "releases");
+
+async function measureReplyTimeoutMs(play: Player): Promise<number | undefined> {
+  const stall: Fault = { name: "latency", worker: 1, forMs: LONGEST_OUTAGE_MS, when: at(0) };
+  const tookMs = measureCallMs((await play({ ...ALONE, faults: [stall] }))!.round, "acquires");
+  return tookMs !== undefined && tookMs < LONGEST_OUTAGE_MS - TTL_MS ? tookMs : undefined;
+}
+
+/** Any schedule may end a job with an error, so each must wait for the lock's retry. */
+export const withTimeToRetry = (schedule: Schedule, times: OwnTimes | undefined): Schedule =>
+  times?.jobRetryMs === undefined
+    ? schedule
+    : { ...schedule, ownTimerMs: Math.max(times.jobRetryMs, schedule.ownTimerMs ?? 0) };
+
+async function observeWaits(contended: LockRound, play: Player): Promise<OwnTimes> {
   const { ttlMs: leaseMs, capabilities, renewal } = contended;
   const everyMs = measureTryIntervalMs(contended);
   if (everyMs === undefined || contended.holds.length === 0) return { leaseMs, longestWaitMs: LONGEST_WAIT_MS };
@@ -39,7 +84,7 @@ export async function observeOwnTimes(contended: LockRound, play: Player): Promi
   const mostMs = hasFixedLease ? Math.min(longestWaitMs, Math.round(0.95 * leaseMs)) : longestWaitMs;
   for (let holdMs = FIRST_HOLD_MS; ; holdMs *= 10) {
     const wait = await measureWait(Math.min(holdMs, mostMs), play);
-    if (wait?.hasGivenUp !== false || holdMs >= mostMs) return { leaseMs, longestWaitMs, wait };
+    if (wait?.hasGivenUp !== false || holdMs >= mostMs) return { leaseMs, longestWaitMs, wait, tryIntervalMs: everyMs };
   }
 }
 
@@ -65,7 +110,7 @@ function measureTryIntervalMs(round: LockRound): number | undefined {
 }
 
 /** One worker holds the key within its lease, and another one asks once. Its job comes again only after everything else. */
-function withWaiter(holdMs: number, lateAtMs?: number): Schedule {
+export function withWaiter(holdMs: number, lateAtMs?: number): Schedule {
   const roundMs = (lateAtMs === undefined ? holdMs : lateAtMs + holdMs) + TTL_MS;
   const late = lateAtMs === undefined ? [] : [jobAt(lateAtMs, 100)];
   const jobs = [jobAt(0, holdMs), jobAt(RIVAL_AT_MS, 100), ...late];
@@ -86,6 +131,15 @@ const LONG_OUTAGE: Schedule = {
 export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule): Generator<Schedule> {
   const { leaseMs, longestWaitMs, wait } = times;
   yield LONG_OUTAGE;
+  if (wait) {
+    // A waiter dies, and may leave its place in a queue behind.
+    const death: Fault = {
+      name: "worker-kill",
+      worker: (holder % usual.workers) + 1,
+      when: at(RIVAL_AT_MS + AT_ONCE_MS),
+    };
+    yield { ...usual, jobs: [jobAt(0, 300), jobAt(RIVAL_AT_MS, 100)], faults: [death] };
+  }
   if (wait?.hasGivenUp) {
     // The key is freed after the waiter has given up. A third job asks when a forgotten try has had the time to take it.
     const holdMs = RIVAL_AT_MS + Math.ceil(1.1 * wait.forMs) + TTL_MS;

@@ -19,6 +19,8 @@ import { type LoadWorkloads, loadCopies } from "../virtual/load-copies.ts";
 import { simulateRounds } from "../virtual/simulate.ts";
 import type { StartProcess } from "../virtual/worker.ts";
 import { type Fault, written } from "./faults.ts";
+import { KeyspaceMonitor, removeItem } from "./keyspace-monitor.ts";
+import { type Leftover, listLeftovers } from "./leftovers.ts";
 import type { FaultCall, LockCalls } from "./lock-calls.ts";
 import { type OwnTimer, TimerMonitor } from "./own-timers.ts";
 import { MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
@@ -81,6 +83,7 @@ const workloadsOf = ({ queue, jobs }: Subject): MatrixWorkloads => ({
 /** What came of a schedule, and whether anything went wrong at all: also what no lock can prevent. */
 export interface PlayedSchedule {
   round: LockRound;
+  leftovers: readonly Leftover[];
   /** Violations with the warnings that explain them, and limits. */
   findings: readonly Finding[];
   /** What looks wrong, and did no harm. */
@@ -97,8 +100,15 @@ export interface PlayedSchedule {
   faultCalls?: (FaultCall | undefined)[] | undefined;
 }
 
+interface PlayOptions {
+  /** Gives the commands their lines of code. */
+  calls?: LockCalls;
+  /** Leftovers of an earlier play of this schedule. Each is removed as soon as it is left behind. */
+  removed?: readonly Leftover[];
+}
+
 /** Plays a schedule in virtual time. Undefined: its faults get in each other's way. */
-export type Player = (schedule: Schedule, calls?: LockCalls) => Promise<PlayedSchedule | undefined>;
+export type Player = (schedule: Schedule, options?: PlayOptions) => Promise<PlayedSchedule | undefined>;
 
 /** @param defect a tag that counts as a violation, also if it is a warning or a limit */
 export function createPlayer(subject: Subject, defect?: string): Player {
@@ -116,7 +126,7 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     const job = jobOf(await loadModule(path), path);
     return async (worker) => ({ ...(await loaded[worker - 1]!()), job });
   }
-  return async (schedule, calls) => {
+  return async (schedule, { calls, removed = [] } = {}) => {
     const plan = planIfPossible(schedule, subject);
     if (!plan) return undefined;
     const startProcess = await remembered(starters, `${plan.job.path} ${plan.hasOwnHosts}`, () => starterFor(plan));
@@ -125,13 +135,20 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     const { areTimersExact } = schedule;
     // The code of a shipped lock is bundled with that of the workers, so its timers cannot be told from theirs.
     const timers = subject.lock.family === "own" && !schedule.judgesOnlyGrants ? new TimerMonitor() : undefined;
+    const keyspace = new KeyspaceMonitor();
     const onWorld = (world: VirtualWorld) => {
+      keyspace.watch(world);
+      for (const leftover of removed) world.time.at(leftover.sinceNs + 1, () => removeItem(world, leftover));
       calls?.watch(world);
       timers?.watch(world);
     };
-    const armRounds = await simulateRounds({ plan, startProcess, areTimersExact, onWorld }).finally(() =>
-      calls?.stop(),
-    );
+    const armRounds = await simulateRounds({
+      plan,
+      startProcess,
+      areTimersExact,
+      onWorld,
+      onEvent: keyspace.onEvent,
+    }).finally(() => calls?.stop());
     const { events } = armRounds[0]!;
     calls?.addPlaces(events);
     const planAlone = (fault: Fault) => planOf({ ...schedule, faults: [fault] }, subject).rounds[0]!.faults[0]!;
@@ -144,6 +161,7 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     const counts = (property: string | undefined) => !schedule.judgesOnlyGrants || property === validGrant.property;
     return {
       round,
+      leftovers: listLeftovers(round, keyspace.items),
       findings: [...findings, ...limits].filter(({ property }) => counts(property)),
       warnings: warnings.filter(({ property }) => counts(property)),
       properties: properties.filter(({ name }) => counts(name)),

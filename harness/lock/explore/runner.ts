@@ -1,5 +1,6 @@
 import { withCpuMs } from "../../search/pool.ts";
 import { measureCosts } from "./costs.ts";
+import { withTestedCauses } from "./cures.ts";
 import { LockCalls } from "./lock-calls.ts";
 import { type Observed, type Outcome, observe, outcomeOf } from "./observe.ts";
 import { createPlayer, type Player, type Subject } from "./play.ts";
@@ -37,11 +38,12 @@ export class ScheduleRunner {
     return observe(this.loaded!.subject.lock, this.loaded!.play);
   }
 
-  /** @param findsPlaces true: the commands get their lines of code, which is slow */
-  run(schedule: Schedule, findsPlaces = false): Promise<Ran> {
+  /** @param explains true: the commands get their lines of code, and experiments look for the causes. Both are slow */
+  run(schedule: Schedule, explains = false): Promise<Ran> {
     return withCpuMs(async () => {
-      const judged = await this.loaded!.play(schedule, findsPlaces ? new LockCalls() : undefined);
-      return { outcome: judged && outcomeOf(judged) };
+      const { play } = this.loaded!;
+      const played = await play(schedule, explains ? { calls: new LockCalls() } : {});
+      return { outcome: played && outcomeOf(explains ? await withTestedCauses(schedule, played, play) : played) };
     });
   }
 }

@@ -158,7 +158,7 @@ export const stepsOf = ({
   ...(concurrency ? [`Each worker did up to ${concurrency} jobs at the same time.`] : []),
   ...(concurrency && jobs.some(outlivesLease) ? ["A job lasted longer than the lease."] : []),
   ...jobs
-    .filter(({ atMs }) => atMs >= IDLE_MS)
+    .filter(({ atMs }) => atMs >= IDLE_MS && jobs.every((other) => other.atMs >= atMs || other.forMs < atMs / 4))
     .slice(0, 1)
     .map(({ atMs }) => `Nobody used the lock for ${roughly(atMs)}.`),
   ...(jobsThrow ? ["Each job threw an error on its first attempt."] : []),

@@ -7,14 +7,16 @@ import { count } from "../../core/words.ts";
 import { type Budget, type Runner, runInOrder, type SearchProgress } from "../../search/pool.ts";
 import type { Property } from "../../verdict/property.ts";
 import { aimedAt, contention } from "./aimed-schedules.ts";
+import { atDeadlines } from "./deadlines.ts";
 import { type Defect, Defects, type DefectsOptions, type Example } from "./defects.ts";
 import type { Fault } from "./faults.ts";
 import type { Holder } from "./faults-at-commands.ts";
 import type { Outcome } from "./observe.ts";
 import { TimerFollower } from "./own-timers.ts";
-import { listUnawaited, type OwnTimes, withOwnTimes } from "./own-times.ts";
+import { listUnawaited, type OwnTimes, withOwnTimes, withTimeToRetry } from "./own-times.ts";
 import { races } from "./races.ts";
 import { drawSchedule, varySchedule } from "./random-schedules.ts";
+import { ReusePlanner } from "./reuse.ts";
 import type { Ran } from "./runner.ts";
 import { type KnownDefect, type Schedule, withOwnKeys } from "./schedule.ts";
 import { SearchTable } from "./table.ts";
@@ -75,7 +77,8 @@ export async function search(options: SearchOptions, accepts?: DefectsOptions["a
   const run = new Search(options, { accepts });
   const { tried, defects, kept, commands } = run;
   const faultFree = contention(lock);
-  const long = holder && ownTimes ? withOwnTimes(ownTimes, holder.worker, faultFree) : [];
+  const long =
+    holder && ownTimes ? [...withOwnTimes(ownTimes, holder.worker, faultFree), ...atDeadlines(ownTimes, holder)] : [];
   const aimed = [
     faultFree,
     ...(holder ? [...aimedAt(holder, faultFree, lock), ...races(holder, faultFree)] : []),
@@ -147,6 +150,7 @@ class Search {
   private readonly orders = new Set<string>();
   private readonly table = new SearchTable();
   private readonly timers: TimerFollower;
+  private readonly reuses: ReusePlanner;
   private readonly accepts: DefectsOptions["accepts"];
   /** How many aimed schedules had no plan. Random ones are drawn again. */
   private unplayed = 0;
@@ -160,6 +164,7 @@ class Search {
     this.options = options;
     this.accepts = rules.accepts;
     this.timers = new TimerFollower(options.lock.capabilities.nodes);
+    this.reuses = new ReusePlanner(options.lock.capabilities, options.ownTimes);
     const play = async (schedule: Schedule) => {
       if (this.failure) return undefined;
       const runner = await options.runners[0]!;
@@ -204,7 +209,7 @@ class Search {
   /** Runs schedules until there is none, or until `isOver`. */
   async all(next: () => Planned | undefined, isOver = () => false): Promise<void> {
     if (this.earlyEnd) return;
-    const { lock, runners } = this.options;
+    const { lock, runners, ownTimes } = this.options;
     const ofPlanned = runners.map(async (runner) => {
       const run = await runner;
       return ({ schedule }: Planned) => run(schedule);
@@ -213,7 +218,10 @@ class Search {
       next: () => {
         const planned = next();
         if (!planned) return undefined;
-        const schedule = { ...planned.schedule, faults: planned.schedule.faults.filter(this.isWanted) };
+        const schedule = withTimeToRetry(
+          { ...planned.schedule, faults: planned.schedule.faults.filter(this.isWanted) },
+          ownTimes,
+        );
         return { ...planned, schedule: lock.capabilities.oncePerKey ? withOwnKeys(schedule) : schedule };
       },
       consume: async (planned, { outcome, cpuMs }) => {
@@ -247,6 +255,7 @@ class Search {
     if (role === "provocation") return;
     // A schedule that waits for the lock's own times is too long to be played again with more jobs.
     if (schedule.visibilityMs !== undefined) return;
+    defects.provocations.aimed.unshift(...this.reuses.follow(schedule, outcome.aftereffects ?? []));
     defects.planProvocations(schedule, outcome, randomStream(schedule.seed, "provocation", tried.schedules));
     if (order === undefined || orders.has(order)) return;
     orders.add(order);
@@ -267,7 +276,7 @@ class Search {
     const { skipFaults = [], ownTimes } = this.options;
     if (this.earlyEnd) leftOut.push(`the remaining schedules, because ${this.earlyEnd}`);
     if (ownTimes) leftOut.push(...listUnawaited(ownTimes));
-    leftOut.push(...this.timers.listUnfollowed());
+    leftOut.push(...this.timers.listUnfollowed(), ...this.reuses.listUnfollowed());
     if (this.unplayed > 0)
       leftOut.push(`${count(this.unplayed, "aimed schedule")} whose faults are mutually exclusive`);
     return {

@@ -9,13 +9,13 @@ import { jobAt, MAX_WORKERS, type Schedule } from "./schedule.ts";
 export const isBeyondSimulation = (error: unknown): error is HarnessError =>
   (error instanceof HarnessError && error.exitCode === 69) || isStuck(error);
 
-/** Each worker takes a lock that nobody else wants, without any fault. */
+/** Each worker takes a lock that nobody else wants, without any fault. They run sequentially, because the lock may have a fixed key. */
 export const PLAIN_USE: Schedule = {
   workers: MAX_WORKERS,
   roundMs: 500,
   // A job that is refused must not come again and again.
   visibilityMs: 2_000,
-  jobs: Array.from({ length: MAX_WORKERS }, (_, index) => jobAt(10 * index, 100, `k${index + 1}`)),
+  jobs: Array.from({ length: MAX_WORKERS }, (_, index) => jobAt(200 * index, 20, `k${index + 1}`)),
   faults: [],
   seed: 0,
 };

@@ -7,6 +7,7 @@ import { randomStream } from "../../core/random-stream.ts";
 import { expandFaults, type PlanContext, readFaultPlan } from "../../faults/plan-language/fault-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
+import { hasFixedKey } from "../call/call.ts";
 import { lockOptions } from "../options.ts";
 import { lockName } from "../plan/lock-name.ts";
 import { planArrivals, settingsOf } from "../plan/make-lock-plan.ts";
@@ -16,7 +17,7 @@ const DEFAULTS = resolveOptions(lockOptions, []).values;
 
 /** The plan of a cell: a lock run of one arm and one round. Pure: the same cell always gives the same plan. */
 export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWorkloads): LockPlan {
-  const plan = scenario.plan(lock);
+  const plan = hasFixedKey(lock.module.options) ? withOneKey(scenario.plan(lock)) : scenario.plan(lock);
   const topology: TopologyName = plan.topology ?? (lock.capabilities.nodes > 1 ? "redlock" : "single");
   const shape = topologyNamed(topology);
   const context: PlanContext = {
@@ -59,6 +60,16 @@ export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWork
     proxied: true,
     trace: true,
   });
+}
+
+/** The checks must know that all jobs take the same lock. */
+function withOneKey(plan: ScenarioPlan): ScenarioPlan {
+  const { load } = plan;
+  if ("cycles" in load) return plan;
+  return {
+    ...plan,
+    load: "jobs" in load ? { jobs: load.jobs.map((job) => ({ ...job, key: "k1" })) } : { ...load, keys: 1 },
+  };
 }
 
 function loadOf({ load, roundMs, workers }: ScenarioPlan): LockPlan["load"] {

@@ -1,10 +1,11 @@
 import type { Finding } from "../../contracts/check.ts";
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { ConfiguredModule, ModuleRef } from "../../contracts/module-ref.ts";
-import type { Scenario, ScenarioLock } from "../../contracts/scenario.ts";
+import type { Scenario, ScenarioJob, ScenarioLock } from "../../contracts/scenario.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { faultRegistry } from "../../faults/registry.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
+import { hasFixedKey } from "../call/call.ts";
 
 interface MatrixShape {
   locks: readonly MatrixLock[];
@@ -37,6 +38,7 @@ export function whyNotApplicable(lock: MatrixLock, scenario: Scenario): string |
     lock.missing ??
     scenario.notApplicable?.(lock) ??
     (lock.isBridged ? faultInsideWorker(lock, scenario) : undefined) ??
+    (hasFixedKey(lock.module.options) ? severalKeys(lock, scenario) : undefined) ??
     (lock.capabilities.oncePerKey ? sharedKey(lock, scenario) : undefined)
   );
 }
@@ -45,6 +47,15 @@ function faultInsideWorker(lock: MatrixLock, scenario: Scenario): string | undef
   const { faults } = scenario.plan(lock);
   const fault = faultRegistry.find(({ name, needsOwnWorker }) => needsOwnWorker && faults.includes(name));
   return fault && `${fault.name} cannot be applied to a lock in another language`;
+}
+
+function severalKeys(lock: MatrixLock, scenario: Scenario): string | undefined {
+  const { load } = scenario.plan(lock);
+  const overlaps = (job: ScenarioJob, other: ScenarioJob): boolean =>
+    job.key !== other.key && job.atMs <= other.atMs && other.atMs < job.atMs + job.forMs;
+  const needsSeveral =
+    "jobs" in load ? load.jobs.some((job) => load.jobs.some((other) => overlaps(job, other))) : !("keys" in load);
+  return needsSeveral ? "this lock has a fixed key, and this test holds several keys concurrently" : undefined;
 }
 
 function sharedKey(lock: MatrixLock, scenario: Scenario): string | undefined {

@@ -29,15 +29,20 @@ export interface ToSimulate extends Pick<RoundToSimulate, "areTimersExact" | "on
   plan: LockPlan;
   /** Default: that of the plan. */
   seed?: number;
+  /** Gets each event as it is recorded. */
+  onEvent?: OnEvent;
   startProcess: StartProcess;
 }
 
 /** Carries out a lock plan in virtual time. The same input gives the same output, to the byte. `prepareThread` must have been called. */
-export async function simulateRounds({ plan, seed = plan.seed, ...rest }: ToSimulate): Promise<ArmRound[]> {
+export async function simulateRounds({ plan, seed = plan.seed, onEvent, ...rest }: ToSimulate): Promise<ArmRound[]> {
   const armRounds: ArmRound[] = [];
   for (const turn of turnsOf(plan)) {
     const events: HistoryEvent[] = [];
-    await streamRound({ seed, ...rest, ...turn }, (event) => events.push(event));
+    await streamRound({ seed, ...rest, ...turn }, (event) => {
+      events.push(event);
+      onEvent?.(event);
+    });
     events.sort((a, b) => a.atNs - b.atNs);
     armRounds.push({ arm: turn.arm.name, round: turn.round.round, events });
   }

@@ -36,6 +36,7 @@ import {
 } from "../benchmark/time-calls.ts";
 import { type SliceSchedule, type TimedJobs, timeJobs } from "../benchmark/time-jobs.ts";
 import { findBaseline } from "../bridge/languages.ts";
+import { recordStderrIn } from "../bridge/stderr.ts";
 import { adaptByCall, callIn } from "../call/call.ts";
 import { needsRelay, startLoginRelay } from "../call/login-relay.ts";
 import { chooseVariables, watchOwnAddresses } from "../call/own-address.ts";
@@ -124,6 +125,7 @@ export class LockWorker {
     const { isBenchmark, startedAtMonotonicNs } = assignment;
     const journal = isBenchmark ? nullJournal(BigInt(startedAtMonotonicNs)) : journalOf(assignment);
     this.stopReporting = reportUnhandled(journal);
+    recordStderrIn(journal);
     if (assignment.mark) markConnections(assignment.mark);
     // A lock of the user may connect as it loads.
     if (measuresCycles(assignment.plan)) batchWrites();

@@ -1,6 +1,7 @@
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { startStubRedis } from "../../../../harness/commands/module-probe/stub-redis.ts";
+import { describeSuppliedClient } from "../../../../harness/commands/module-probe/supplied-client.ts";
 import { createCallTester } from "../../../../harness/commands/module-probe/try-call.ts";
 import { loadWorkload, projectOf } from "../../../../harness/lock/call/project.ts";
 import { suggestCall } from "../../../../harness/lock/call/suggest/suggest-call.ts";
@@ -113,6 +114,12 @@ test.each([
     `export const acquire = async (redis, key) => ({ ok: true, data: await take(redis, key, "me", 9000) });
     export const release = (redis, key) => free(redis, key, "me");`,
   ],
+  ["withNightlyLock(redis, work)", 'export const withNightlyLock = (redis, fn) => hold(redis, "nightly", 9000, fn);'],
+  [
+    "acquire(redis); release(redis)",
+    `export const acquire = (redis) => take(redis, "nightly", "me", 9000);
+    export const release = (redis) => free(redis, "nightly", "me");`,
+  ],
 ])("suggests %s", async (call, source) => {
   expect(await suggest(source)).toEqual({ call });
 });
@@ -124,6 +131,28 @@ test.each([
   const source = `import redis from "${specifier}";`;
   const file = join(writeProject({ "lock.ts": source, "connection.ts": CONNECTION }), "lock.ts");
   expect(await projectOf(file).importName("redis")).toEqual(isKept ? { init: expect.any(Function) } : undefined);
+});
+
+test("each exported lock function gets a call", async () => {
+  const source = `export const withLock = (redis, key, fn) => hold(redis, key, 9000, fn);
+    export const withUserLock = (redis, id, fn) => hold(redis, "user:" + id, 9000, fn);
+    export default { withLock };`;
+  expect(await suggest(source)).toEqual({
+    call: "withLock(redis, name, work)",
+    others: ["withUserLock(redis, name, work)"],
+  });
+});
+
+test.each([
+  ['import { createClient } from "redis"; createClient();', expect.stringContaining("wiring.ts creates a client")],
+  ['import type { RedisClientType } from "redis";', undefined],
+  ['import Redis from "ioredis"; new Redis();', undefined],
+])("the supplied client is named, and compared with %s", (wiring, warning) => {
+  const folder = writeProject({ "lock.ts": 'import type { Redis } from "ioredis";', "src/wiring.ts": wiring });
+  expect(describeSuppliedClient(join(folder, "lock.ts"))).toEqual({
+    name: expect.stringMatching(/^ioredis \d+\./),
+    warning,
+  });
 });
 
 test("no release is invented for a module that has none", async () => {

@@ -52,7 +52,7 @@ test.each([[null], [false], [0], [{ acquired: false }]])("a pair that returns %j
 test.each([
   ["withLock", "it lacks the arguments"],
   ["withLock(name, work", "it is not valid JavaScript"],
-  ["withLock(ttlMs, work)", "does not pass `name`"],
+  ["acquire(ttlMs)", "needs either the `work` callback"],
   ["withLock(name, (work) => work())", "needs either the `work` callback or a second statement"],
   ["withLock(name, ttlMs)", "needs either the `work` callback or a second statement"],
   ["withLock(name); withLock(name, token)", "neither passes nor assigns `token`"],

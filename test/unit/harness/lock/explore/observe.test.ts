@@ -45,7 +45,7 @@ test("the holder is the first worker with a grant, with the commands that it sen
   expect(holderIn(roundOf(attempt(1, [105, 106])))).toBeUndefined();
 });
 
-const outcomeIn = (round, more = {}) => outcomeOf({ round, findings: [], warnings: [], ...more });
+const outcomeIn = (round, more = {}) => outcomeOf({ round, leftovers: [], findings: [], warnings: [], ...more });
 
 test("an outcome has the order of the calls that ended, if somebody got the key, and the names of the commands", () => {
   const script = event([
@@ -106,6 +106,6 @@ test.each([
   const observed = await observe(isManual ? { capabilities } : lock, play);
   expect(observed).toMatchObject({ renewal: capabilities.renewal, warnings: { length: count }, ownLeaseMs: 0 });
   // The search goes by the renewal that was seen, and not by the declared one.
-  expect(played.at(-1).jobs[0].forMs > 1_200).toBe(capabilities.renewal !== "none");
-  expect(played).toHaveLength(isManual ? 1 : 2);
+  expect(played[isManual ? 0 : 1].jobs[0].forMs > 1_200).toBe(capabilities.renewal !== "none");
+  expect(played.filter(({ visibilityMs }) => !visibilityMs)).toHaveLength(isManual ? 1 : 2);
 });

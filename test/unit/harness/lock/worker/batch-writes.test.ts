@@ -63,7 +63,14 @@ test("a batch of texts and bytes arrives whole, and in its order", async () => {
 test("a user's own client stays batched when it is redirected", async ({ onTestFinished }) => {
   const uses = [];
   const to = { host: "127.0.0.1", port: redis.port };
-  redirectLock({ to, given: [], isAdapter: false, sharesProcess: false, onUse: (host) => uses.push(host) });
+  redirectLock({
+    to,
+    given: [],
+    variables: {},
+    isAdapter: false,
+    sharesProcess: false,
+    onUse: (host) => uses.push(host),
+  });
   onTestFinished(endRedirection);
   const own = new Redis({ host: "cache.invalid" });
   onTestFinished(() => own.disconnect());

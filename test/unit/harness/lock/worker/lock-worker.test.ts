@@ -91,8 +91,8 @@ const assignment = {
   lockNodes: [{ host: "127.0.0.1", port: 6379, db: 0 }],
 } as unknown as WorkerAssignment;
 
-const triedWith = (acquire: () => Promise<AcquireOutcome>) =>
-  tryLock({ acquire, release: async () => ({ outcome: "released" }) } as unknown as Lock, assignment);
+const triedWith = (acquire: () => Promise<AcquireOutcome>, release = async () => ({ outcome: "released" })) =>
+  tryLock({ acquire, release } as unknown as Lock, assignment, [0, 1]);
 
 test("a lock that cannot log in is refused after its first acquire, with what to do", async () => {
   const acquire = vi.fn(async () => {
@@ -108,8 +108,21 @@ test("a lock that cannot log in is refused after its first acquire, with what to
   );
 });
 
-test("a first acquire that is refused, or fails for another reason, is for the checks", async () => {
+test("a first acquire that is refused, or fails only at first, is for the checks", async () => {
   await triedWith(async () => ({ outcome: "refused" }));
-  await triedWith(async () => ({ outcome: "failed", error: new Error("The lock is busy.") }));
+  await triedWith(
+    vi
+      .fn()
+      .mockRejectedValueOnce(new Error("not connected yet"))
+      .mockResolvedValue({ outcome: "granted", token: "t1" }),
+  );
   await triedWith(async () => ({ outcome: "granted", token: "t1" }));
+});
+
+test("a lock that throws at every plain use is refused with its own error", async () => {
+  const fail = () => Promise.reject(new Error("no URL"));
+  await expect(triedWith(fail)).rejects.toThrow('acquire threw "no URL"');
+  await expect(triedWith(async () => ({ outcome: "granted", token: "t1" }), fail)).rejects.toThrow(
+    'release threw "no URL"',
+  );
 });

@@ -1,7 +1,9 @@
-import { writeFileSync } from "node:fs";
+import { realpathSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { resolveFile } from "../../../../../harness/simulation/scene/resolve.ts";
 import { findEmit } from "../../../../../harness/simulation/scene/tsconfig.ts";
+import { writeProject } from "../../../../fixtures/locks/application/project.ts";
 import { folderForTest } from "../../../../support/run-harness.ts";
 
 test.each([
@@ -23,4 +25,30 @@ test.each([
     esModuleInterop: false,
     experimentalDecorators,
   });
+});
+
+test.each([
+  ["5.9.2", false],
+  ["6.0.3", true],
+])("with TypeScript %s, esModuleInterop and strict default to %s", (version, isOn) => {
+  const folder = writeProject({
+    "node_modules/typescript/package.json": JSON.stringify({ version }),
+    "tsconfig.json": '{ "compilerOptions": { "module": "commonjs" } }',
+  });
+  expect(findEmit(join(folder, "a.ts"))).toMatchObject({ esModuleInterop: isOn, strictNullChecks: isOn });
+});
+
+test.each([
+  ["app/a.ts", "source.ts"],
+  ["app/a.js", "node_modules/shop/index.js"],
+  ["app/excluded.ts", "node_modules/shop/index.js"],
+])("with `paths` in a referenced config, %s imports %s", (from, file) => {
+  const server = { include: ["app"], exclude: ["app/excluded.ts"], references: [{ path: "." }] };
+  const folder = writeProject({
+    "tsconfig.json": '{ "files": [], "references": [{ "path": "./missing" }, { "path": "./server.json" }] }',
+    "server.json": JSON.stringify({ ...server, compilerOptions: { paths: { shop: ["./source.ts"] } } }),
+    "source.ts": "",
+    "node_modules/shop/index.js": "",
+  });
+  expect(resolveFile("shop", join(folder, from))).toBe(realpathSync(join(folder, file)));
 });

@@ -77,13 +77,17 @@ describe("a finding", () => {
       [leftByRefusal, refusals],
       [["no grant", "left by a refusal"], [], []],
     ],
+    [
+      [leftByRefusal, refusals, attempt(2, [15_000, 15_010])],
+      [["no grant"], ["left by a refusal"], []],
+    ],
   );
   test("and its own property still holds", () => expect(row("release", [left, refusals])).toBe(1));
   test("and its evidence is the incident that explains it", () => {
     const other = [attempt(3, [10, 20], { job: "j4", key: "k2" }), sent(3, 15, "SET k2 t3 NX PX 1000", { key: "k2" })];
     expect(judge([other, leftByRefusal, refusals]).findings[1]).toMatchObject({
       count: 2,
-      message: has("was refused k1"),
+      message: has("acquire of k1"),
     });
   });
   const dead = hold(1, 1_200, 1_500, { asked: 100 });

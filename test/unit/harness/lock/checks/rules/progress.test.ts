@@ -315,10 +315,12 @@ describe("a call that hangs", () => {
   rule(
     "is explained by a fault, or by a holder that never released",
     (more) => cause([waits(9_000), more]),
-    [during("redis-pause", "node:1", 2_000, 2_100), has("reply that the fault redis-pause delayed")],
-    [during("partition", "worker:2", 2_000, 2_100), has("reply that the fault partition")],
+    [during("redis-pause", "node:1", 2_000, 2_100), ""],
+    [during("redis-pause", "node:1", 2_000, 9_000), has("while the fault redis-pause")],
+    [during("partition", "worker:2", 2_000, 9_000), has("while the fault partition")],
     [during("worker-clock", "worker:2", 2_000, 2_100), ""],
-    [dead, has("waits for a release notification")],
+    [dead, has("did not try again")],
+    [[dead, sent(2, 3_000, "GET k1")], ""],
     [hold(1, 100, 200), ""],
     [hold(1, 10_000, undefined, { lost: 10_100 }), ""],
   );
@@ -326,7 +328,7 @@ describe("a call that hangs", () => {
     expect(
       [
         [waits(9_000), dead],
-        [attempt(2, [1_000]), during("redis-pause", "node:1", 2_000, 2_100)],
+        [attempt(2, [1_000]), during("redis-pause", "node:1", 2_000, 19_000)],
         [dead, hold(3, 2_000, 0, { ...untraced, release: [2_100, 9_000] })],
       ]
         .map((events) => story(events))

@@ -260,7 +260,7 @@ describe("after the release", () => {
     [[again(2)], ""],
     [[again(1, "t9")], ""],
     [[again(), sent(1, 400, "DEL k1")], ""],
-    [[again(), attempt(1, [290, 310], { job: "j3", outcome: "failed" })], ""],
+    [[again(), attempt(1, [290, 310], { job: "j3", outcome: "failed" })], "warning: left by a refusal"],
     [[again(), refused(290)], AFTER],
     [script(1, 300, "t1", "SET k1 t1 NX PX 1000"), ""],
   );
@@ -322,13 +322,12 @@ describe("the key of a refused acquire", () => {
   const call = refused(2_000);
   const three = { lock: { nodes: 3 } };
   rule(
-    "was written during the call, or up to a lease after it",
+    "was written during the call, or after it",
     ([atMs, real]) => said([call, set(atMs)], { real }),
     [[1_999], ""],
     [[2_010], LEFT],
     [[2_011], LATE],
-    [[3_010], LATE],
-    [[3_011], ""],
+    [[12_000], LATE],
     [[2_060, true], LEFT],
     [[2_061, true], LATE],
   );
@@ -346,19 +345,20 @@ describe("the key of a refused acquire", () => {
     "is a violation if it keeps somebody out, unless a fault or a slow real call may have caused it",
     ([events, real]) => said([events, set(2_005), attempt(3, [2_500, 2_510])], { real }),
     [[call], "left by a refusal"],
+    [[refused(2_000, 2_010, { outcome: "failed" })], "left by a refusal"],
     [[[call, during("partition", "worker:2", 900, 1_001)]], LEFT],
     [[refused(2_000, 2_049), true], "left by a refusal"],
     [[refused(2_000, 2_050), true], LEFT],
   );
   rule(
-    "belongs to a call of its worker for its lock that was refused before the expiry",
+    "belongs to a call of its worker for its lock that was refused or threw before the expiry",
     (calls) => said([calls, set(2_005)]),
     [refused(2_000, 3_004), "left by a refusal"],
     [refused(2_000, 3_005), ""],
-    [refused(2_000, 2_010, { outcome: "failed" }), ""],
+    [refused(2_000, 2_010, { outcome: "failed" }), LEFT],
     [refused(2_000, 2_010, { key: "k2" }), ""],
     [attempt(3, [2_000, 2_010]), ""],
-    [[call, refused(2_001, 2_010, { job: "j3", outcome: "failed" })], ""],
+    [[call, refused(2_001, 2_010, { job: "j3", outcome: "failed" })], LEFT],
     [[refused(1_500, 1_510, { job: "j3", outcome: "failed" }), refused(1_600)], LATE],
   );
   rule(
@@ -395,11 +395,11 @@ describe("the key of a refused acquire", () => {
     [[cleanUp(1)], QUORUM],
   );
   rule(
-    "its cause is known if the command was sent again",
+    "a retry is blamed only if the command was sent again",
     (more) => cause([call, set(2_005), more]),
     [set(2_008), has("proven: The command was retried")],
-    [sent(2, 2_008, "GET k1"), ""],
-    [sent(3, 2_008, "SET k1 t2 NX PX 1000"), ""],
+    [sent(2, 2_008, "GET k1"), has("the key was not deleted")],
+    [sent(3, 2_008, "SET k1 t2 NX PX 1000"), has("the key was not deleted")],
   );
   test("the stories", () =>
     expect(

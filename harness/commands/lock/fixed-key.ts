@@ -1,0 +1,35 @@
+// A lock with a fixed key runs one job at a time, so it cannot sustain the default load.
+import { impossible } from "../../core/errors.ts";
+import { hasFixedKey } from "../../lock/call/call.ts";
+import type { LockValues } from "../../lock/options.ts";
+import { addCall, parseWorkloadText } from "../workloads.ts";
+
+interface Options {
+  values: LockValues;
+  origins: Parameters<typeof addCall>[2];
+}
+
+export const testsFixedKey = ({ values, origins }: Options): boolean =>
+  addCall(values.lock, values.call, origins).some(
+    (text) => text.includes("call=") && hasFixedKey(parseWorkloadText(text).options),
+  );
+
+/** These keep the key busy for a fifth of the time. */
+export function chooseFixedKeyDefaults(options: Options): { keys?: string; rate?: string; jobTime?: string } {
+  return testsFixedKey(options) ? { keys: "1", rate: "240", jobTime: "constant(50ms)" } : {};
+}
+
+/** @throws UsageError */
+export function refuseBesideFixedKey(options: Options): void {
+  if (!testsFixedKey(options)) return;
+  const { keys, sweep, redis } = options.values;
+  const reason = "--call passes no `name`, so the lock has a fixed key";
+  if (keys !== 1 || sweep?.of === "keys")
+    throw impossible(
+      `${reason}. Remove ${keys === 1 ? "--sweep keys" : `--keys ${keys}`}, or pass \`name\` to the lock.`,
+    );
+  if (redis.length > 0)
+    throw impossible(
+      `${reason}. On your own server, the test would take your application's real lock. Remove --redis.`,
+    );
+}

@@ -1,0 +1,141 @@
+// A key that an acquire wrote, although no grant came of it. The call may have returned, thrown, or kept waiting.
+import type { Diagnosis } from "../../contracts/check.ts";
+import { greatest } from "../../core/collections.ts";
+import { duration } from "../../core/words.ts";
+import { intersects } from "../../history/fault-windows.ts";
+import type { Entry } from "../../history/keys.ts";
+import { type CommandEvent, isRequest, wordsOf } from "../../history/trace-events.ts";
+import { type Case, commandOf, proven, worker } from "./checker.ts";
+import { isGranted } from "./holds.ts";
+import { type LockRound, nameOf } from "./round.ts";
+import { type Asking, askingDuring } from "./trace.ts";
+import { blockedDuring, blockedNotes, isMarker, isUndisturbed, marginNs, unheldSpan } from "./unheld-keys.ts";
+
+type Ending = "was refused" | "threw" | "kept waiting";
+
+/** The case is a violation if the key kept a worker out without any fault, and otherwise a warning. */
+export function leftByAcquire(round: LockRound, entry: Entry): Case | undefined {
+  const { written, startNs } = entry;
+  if (round.holderOf(entry) || written.worker === undefined || isMarker(round, entry)) return undefined;
+  const calls = findCalls(round, entry);
+  const [call] = calls;
+  const ending = call && findEnding(round, entry, calls);
+  if (!ending) return undefined;
+  const unheld = unheldSpan(round, entry);
+  const blocked = blockedDuring(round, call.name, unheld);
+  const isLate = call.endNs + round.errorNs < startNs;
+  const isQuorum = round.capabilities.nodes > 1;
+  // A key on a minority of the servers keeps nobody out, and a fault may deliver a command long after its call.
+  const needsNoFault = isLate
+    ? startNs - call.endNs > marginNs(round) && round.faultsDuring({ startNs: 0, endNs: startNs }).length === 0
+    : !isQuorum && isUndisturbed(round, call, entry);
+  const isHarmless = !(blocked && needsNoFault);
+  const hasExpired = entry.end?.how === "expired";
+  if (
+    ending === "kept waiting" ? !blocked : isHarmless && (!hasExpired || isExplainedByFault(round, entry, call, isLate))
+  )
+    return undefined;
+
+  const tag =
+    isQuorum && isHarmless
+      ? "orphan lock: left after a refusal"
+      : isLate
+        ? "orphan lock: taken after giving up"
+        : "liveness: left by a refusal";
+  const answer = call.execution.acquires[0]?.end;
+  const blockedNs = (hasExpired ? entry.endNs : unheld.endNs) - startNs;
+  return {
+    tag,
+    atNs: ending === "kept waiting" ? startNs : Math.max(call.endNs, startNs),
+    executions: [call.execution, ...(isLate && blocked ? [blocked.execution] : [])],
+    isHarmless,
+    blockedNs,
+    message() {
+      const ended = `The acquire of ${call.name} by ${worker(call.execution)} ${ending}${ending === "threw" ? ` "${answer?.error}"` : ""}`;
+      const link = isLate ? `. ${duration(startNs - call.endNs)} later,` : ", although";
+      return `${ended}${link} ${commandOf(written.event)} wrote its key on node ${entry.node}. The key stayed for ${duration(blockedNs)}${hasExpired ? ", until it expired" : ""}.`;
+    },
+    diagnosis: isQuorum || isLate ? undefined : () => diagnose(round, entry, call, ending),
+    notes: () => [
+      [written.event, "this takes the key"],
+      [answer, ending === "kept waiting" ? "the acquire returns only now" : "the acquire ends without the lock"],
+      ...(isHarmless ? [] : blockedNotes(blocked)),
+      [entry.end?.event, "only now is the key gone"],
+    ],
+  };
+}
+
+/** The writer's acquires that were running when it wrote the entry, or else its last one. */
+function findCalls(round: LockRound, entry: Entry): Asking[] {
+  const since = (startNs: number): Asking[] =>
+    askingDuring(round.index)({ startNs, endNs: entry.startNs }).filter(
+      ({ name, execution }) => name === nameOf(entry) && execution.worker === entry.written.worker,
+    );
+  const running = since(entry.startNs - round.errorNs);
+  const earlier = running.length > 0 ? [] : since(0);
+  return earlier.length > 0 ? [greatest(earlier, ({ endNs }) => endNs)] : running;
+}
+
+const requestsOf = (round: LockRound, call: Asking): CommandEvent[] =>
+  round
+    .commandsOn(call.name, call)
+    .filter((event) => isRequest(event) && event.detail.worker === call.execution.worker);
+
+/** Undefined: the lock took the key back, or may have had a use for it. */
+function findEnding(round: LockRound, entry: Entry, calls: readonly Asking[]): Ending | undefined {
+  const call = calls[0]!;
+  const holds = round.holdsNamed(call.name).filter(({ execution }) => execution.worker === entry.written.worker);
+  if (calls.every(({ execution }) => execution.acquires[0]?.end && !isGranted(execution.acquires[0]))) {
+    const isUsed = holds.some((hold) => intersects(hold, entry.startNs, entry.endNs));
+    if (isUsed || !entry.written.isChecked || entry.end?.by || entry.endNs <= call.endNs) return undefined;
+    return call.execution.acquires[0]?.end?.outcome === "refused" ? "was refused" : "threw";
+  }
+  const { nodes, holders } = round.capabilities;
+  const granted = holds.find(({ execution, startNs }) => execution === call.execution && startNs > entry.startNs);
+  if (!granted || calls.length > 1 || nodes > 1 || holders > 1 || entry.type !== "string") return undefined;
+  const isSameKey = ({ physicalKey }: { physicalKey: string }): boolean => physicalKey === entry.physicalKey;
+  // A lock with several keys rightly keeps one while it waits for the next.
+  const isWrittenAgain =
+    round.entriesOf(granted).some(isSameKey) && requestsOf(round, call).every(({ detail }) => isSameKey(detail));
+  return isWrittenAgain ? "kept waiting" : undefined;
+}
+
+/** True if a fault may have delayed the write until after its call, or defeated a lock's attempt to clean up its servers. */
+function isExplainedByFault(round: LockRound, entry: Entry, call: Asking, isLate: boolean): boolean {
+  const since = { startNs: call.startNs - round.ttlMs * 1e6, endNs: entry.endNs };
+  const faults = round.faultsDuring(since, call.execution.worker);
+  if (faults.length === 0) return false;
+  if (round.capabilities.nodes === 1) return isLate;
+  // A slow server or network hides no attempt to delete the key.
+  return (
+    faults.some(({ effects }) => effects.worker ?? effects.clock ?? effects.link ?? effects.server === "gone") ||
+    round
+      .commandsOn(call.name, { startNs: entry.startNs, endNs: Number.POSITIVE_INFINITY })
+      .some(
+        ({ detail }) =>
+          detail !== entry.written.event.detail && detail.node === entry.node && wordsOf(detail).includes(entry.value),
+      )
+  );
+}
+
+function diagnose(round: LockRound, entry: Entry, call: Asking, ending: Ending): Diagnosis {
+  const { event, isChecked, atNs } = entry.written;
+  if (!isChecked)
+    return proven(
+      `${event.detail.command} writes the key even if the lock then treats its reply as a refusal.`,
+      "Take the key in one step, with SET key token NX PX ttl. Grant the lock only if Redis answers OK.",
+    );
+  const requests = requestsOf(round, call);
+  const writing = requests.findLast((request) => round.timeOf(request) <= atNs);
+  const isRetried =
+    writing && requests.some((request) => round.timeOf(request) > atNs && commandOf(request) === commandOf(writing));
+  if (isRetried || ending === "kept waiting")
+    return proven(
+      "The command was retried, and the retry found the key that the first attempt had written.",
+      "After a refusal, read the key: if it contains your token, you hold the lock.",
+    );
+  return proven(
+    `The acquire ${ending} after Redis had written its key, and the key was not deleted.`,
+    "Grant the lock if Redis wrote the key. If acquire gives up or throws instead, release each key that it may have taken.",
+  );
+}

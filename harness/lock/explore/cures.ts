@@ -1,0 +1,160 @@
+// Finds the cause of a finding by experiment: its schedule is played again with one change. If the lock then works, that was the cause.
+import { relative } from "node:path";
+import type { Finding } from "../../contracts/check.ts";
+import type { HistoryEvent } from "../../contracts/history.ts";
+import { groupBy } from "../../core/collections.ts";
+import { duration } from "../../core/words.ts";
+import { faultWindows, intersects, loadStartNs } from "../../history/fault-windows.ts";
+import { tagOf } from "../../results/causes.ts";
+import { proven } from "../checks/checker.ts";
+import { faultEventsIn } from "../checks/evidence.ts";
+import { hitsOf } from "../checks/fault-hits.ts";
+import type { LockRound } from "../checks/round.ts";
+import { at } from "./faults.ts";
+import { findLatestUse, type Leftover, type LockUse, listUses, outlastsLease } from "./leftovers.ts";
+import type { PlayedSchedule, Player } from "./play.ts";
+import type { Schedule } from "./schedule.ts";
+
+/** The properties that a leftover can violate. Any change may upset the timing that two holders need, so it would prove nothing there. */
+const CURABLE = ["progress", "release", "renewal"];
+const MAX_REMOVALS = 6;
+
+interface Experiment {
+  schedule: Schedule;
+  played: PlayedSchedule;
+  play: Player;
+}
+
+/** The same result, with each cause that an experiment has shown. */
+export async function withTestedCauses(
+  schedule: Schedule,
+  played: PlayedSchedule,
+  play: Player,
+): Promise<PlayedSchedule> {
+  const experiment = { schedule, played, play };
+  const explained = new Map<string | undefined, Finding>();
+  for (const finding of [...played.findings, ...played.warnings]) {
+    if (finding.inherent || finding.causedBy || !CURABLE.includes(finding.property ?? "")) continue;
+    const cured = (await removeLeftovers(finding, experiment)) ?? (await restartWorker(finding, experiment));
+    if (cured) explained.set(tagOf(finding), cured);
+  }
+  function explain(finding: Finding): Finding {
+    if (finding.inherent) return finding;
+    const reason = played.findings.find((other) => tagOf(other) === finding.causedBy);
+    const root = explained.get(finding.causedBy) ?? explained.get(reason?.causedBy);
+    return explained.get(tagOf(finding)) ?? (root ? { ...finding, diagnosis: root.diagnosis } : finding);
+  }
+  return { ...played, findings: played.findings.map(explain), warnings: played.warnings.map(explain) };
+}
+
+/** True: nothing is violated any more, and the finding is not even a warning. */
+const isCured = (finding: Finding, { findings, warnings }: PlayedSchedule): boolean =>
+  findings.every(({ inherent }) => inherent) &&
+  ![...findings, ...warnings].some((other) => tagOf(other) === tagOf(finding));
+
+const describePlace = (place: unknown): string =>
+  typeof place === "string" ? ` at ${relative(process.cwd(), place)}` : "";
+
+async function removeLeftovers(finding: Finding, { schedule, played, play }: Experiment): Promise<Finding | undefined> {
+  const { round, leftovers } = played;
+  // A key that expired in time is not to blame, even if its early removal helps a waiter that never looks again.
+  const suspects = leftovers.filter(
+    (one) => outlastsLease(round, one) || one.endNs >= (finding.evidence.at(-1)?.atNs ?? 0),
+  );
+  for (const removed of [...groupBy(suspects, ({ shape }) => shape).values()].slice(0, MAX_REMOVALS)) {
+    const first = removed[0]!;
+    // The history says more about the lock's own key: it lacks a TTL, for example, or is still renewed.
+    const isLockKey = round.entries.some(
+      (entry) => entry.written.event.detail === first.written.detail && round.holderOf(entry),
+    );
+    if (finding.diagnosis?.certainty === "proven" && (first.kind === "key" || isLockKey)) continue;
+    const again = await play(schedule, { removed });
+    if (again && isCured(finding, again) && again.round.holds.some(({ startNs }) => startNs > first.sinceNs))
+      return blameLeftover(finding, first, round);
+  }
+  return undefined;
+}
+
+function blameLeftover(
+  finding: Finding,
+  { kind, written, sinceNs, endNs, ending }: Leftover,
+  round: LockRound,
+): Finding {
+  const { command, worker, place } = (written as HistoryEvent).detail ?? {};
+  const isForEver = !Number.isFinite(endNs);
+  const lasts = isForEver ? "has no TTL, and nobody removes it" : `stays for ${duration(endNs - sinceNs)}`;
+  const when = ending === "crashed" ? `worker ${worker} crashed` : `worker ${worker}'s call ${ending}`;
+  const cause =
+    `A leftover ${kind} blocks the lock. ${command}${describePlace(place)} wrote it, and it was still there after ${when}. It ${lasts}. ` +
+    "When Holdfast removed it, the same schedule passed.";
+  const expiry =
+    kind === "key"
+      ? "give it a TTL of at most one lease, which only its owner extends"
+      : "give each one a deadline that its owner extends, and let other workers remove the overdue ones";
+  const fix = `Remove the ${kind} on every path out of the call. A crash or a Redis error can prevent that, so also ${expiry}.`;
+  const origin = [
+    { ...written, note: `this ${kind} is left behind` },
+    ...faultEventsIn(round, { startNs: written.atNs, endNs: sinceNs }, [Number(worker)]),
+  ];
+  const evidence = [
+    ...origin,
+    ...finding.evidence.filter(({ op, atNs }) => !origin.some((event) => event.op === op && event.atNs === atNs)),
+  ];
+  return {
+    ...finding,
+    diagnosis: proven(cause, fix),
+    evidence: evidence.sort((a, b) => a.atNs - b.atNs),
+    ...(!isForEver && { blockedMs: Math.round((endNs - sinceNs) / 1e6) }),
+  };
+}
+
+/** Restarts the worker as its failing call begins. The new process must then use the lock. */
+async function restartWorker(finding: Finding, { schedule, played, play }: Experiment): Promise<Finding | undefined> {
+  const { round, faultCalls = [] } = played;
+  const isShown = ({ execution }: LockUse): boolean =>
+    finding.evidence.some((event) => event.op === "acquire" && event.execution === execution.id);
+  const failing =
+    finding.property === "release"
+      ? undefined
+      : listUses(round).find((use) => isShown(use) && isUndisturbed(round, use));
+  if (!failing) return undefined;
+  const { worker, incarnation, job } = failing.execution;
+  const earlier = findLatestUse(round, worker, failing.startNs - 1);
+  if (earlier?.execution.incarnation !== incarnation || earlier.endNs > failing.startNs) return undefined;
+  const when = at(Math.ceil((failing.startNs - loadStartNs(round.index)) / 1e6));
+  const again = await play({ ...schedule, faults: [...schedule.faults, { name: "worker-kill", worker, when }] });
+  const hasRecovered = again?.round.holds.some(
+    ({ execution }) => execution.worker === worker && execution.incarnation > incarnation && execution.job === job,
+  );
+  if (!again || !hasRecovered || !isCured(finding, again)) return undefined;
+
+  const hit = faultCalls.find((call) => call !== undefined);
+  const origin = hit
+    ? `After the fault at its ${hit.command}${describePlace(hit.place)}`
+    : `After an earlier call ${earlier.ending}`;
+  const isRenewal = finding.property === "renewal";
+  const cause = `${origin}, worker ${worker}'s process no longer ${isRenewal ? "renews" : "acquires"} the lock. When Holdfast restarted the worker, the same schedule passed.`;
+  const fix = isRenewal
+    ? "Keep the renewal loop alive after an error or a release, or start a new one for each acquisition."
+    : "Reset what the lock keeps in memory, such as a flag, a promise or a closed connection, on every path out of the call (`finally`).";
+  // An error that names its own cause, such as NOSCRIPT, says more than a restart does.
+  return !isRenewal && finding.diagnosis?.certainty === "proven"
+    ? undefined
+    : { ...finding, diagnosis: proven(cause, fix) };
+}
+
+/** A restart also ends a call that a fault or a rival has held up, which would prove nothing. */
+function isUndisturbed(round: LockRound, use: LockUse): boolean {
+  const isHit = faultWindows(round.index).some((fault) =>
+    fault.params.error === undefined
+      ? intersects(fault, use.startNs, use.endNs)
+      : hitsOf(fault).some(({ atNs }) => atNs >= use.startNs),
+  );
+  const isTaken = round
+    .entriesNamed(use.execution.key ?? "")
+    .some(
+      (entry) =>
+        entry.written.worker !== use.execution.worker && entry.startNs < use.startNs && entry.endNs > use.startNs,
+    );
+  return !isHit && !isTaken;
+}

@@ -1,0 +1,44 @@
+// An acquire that gives up may have taken the key a moment before. These schedules aim at that moment.
+import { type Fault, nthCommand } from "./faults.ts";
+import { type Holder, numbered, SAME_CALL_MS } from "./faults-at-commands.ts";
+import { type OwnTimes, RIVAL_AT_MS, withWaiter } from "./own-times.ts";
+import { jobAt, type Schedule, TTL_MS } from "./schedule.ts";
+
+/** The next worker asks this long after the deadline. */
+const AFTERWARDS_MS = 300;
+
+export function* atDeadlines(
+  { wait, tryIntervalMs = 0, replyTimeoutMs }: OwnTimes,
+  holder: Holder,
+): Generator<Schedule> {
+  if (wait?.hasGivenUp) yield* withReleaseAtDeadline(RIVAL_AT_MS + wait.forMs, tryIntervalMs);
+  if (replyTimeoutMs !== undefined) yield* withReplyAfterTimeout(replyTimeoutMs, holder);
+}
+
+/** The key is freed before a waiter's last tries, as it gives up, and just after that. */
+function* withReleaseAtDeadline(deadlineMs: number, tryIntervalMs: number): Generator<Schedule> {
+  const offsetsMs = new Set([-tryIntervalMs / 2, -tryIntervalMs, -4, -2, 0, 2].map(Math.round));
+  for (const offsetMs of offsetsMs)
+    yield withWaiter(deadlineMs + offsetMs, deadlineMs + Math.ceil(tryIntervalMs) + AFTERWARDS_MS);
+}
+
+/** Redis runs a command of the acquire, whose reply comes just too late. The lease outlasts the timeout. */
+function* withReplyAfterTimeout(timeoutMs: number, holder: Holder): Generator<Schedule> {
+  const { worker, commands } = holder;
+  const forMs = timeoutMs + SAME_CALL_MS;
+  const ttlMs = 2 * timeoutMs + TTL_MS;
+  const jobs = [jobAt(0, 100), jobAt(timeoutMs + AFTERWARDS_MS, 100)];
+  for (const { command, nth } of numbered(holder).filter(({ atMs }) => atMs - commands[0]!.atMs < SAME_CALL_MS)) {
+    const faults: Fault[] = [{ name: "delay-reply", worker, forMs, command: nthCommand(nth, command) }];
+    yield {
+      workers: Math.max(2, worker),
+      jobs,
+      faults,
+      ttlMs,
+      roundMs: ttlMs,
+      visibilityMs: ttlMs,
+      ownTimerMs: timeoutMs,
+      seed: 0,
+    };
+  }
+}

@@ -1,0 +1,108 @@
+// What the calls of a schedule leave behind: items in Redis, commands that still recur, and errors that a process may remember.
+import { oncePerObject } from "../../core/collections.ts";
+import { faultWindows, loadStartNs, type Span } from "../../history/fault-windows.ts";
+import type { Execution } from "../../history/round-index.ts";
+import { isRequest } from "../../history/trace-events.ts";
+import { hitsOf } from "../checks/fault-hits.ts";
+import type { LockRound } from "../checks/round.ts";
+import { goneNs } from "../checks/taken-times.ts";
+import { SAME_CALL_MS } from "./faults-at-commands.ts";
+import type { StoredItem } from "./keyspace-monitor.ts";
+
+/** One use of the lock, from the call of acquire to the end of its last call. */
+export interface LockUse extends Span {
+  execution: Execution;
+  ending: "returned" | "threw" | "crashed";
+}
+
+/** An item that outlived the use which wrote it. */
+export interface Leftover extends StoredItem {
+  sinceNs: number;
+  ending: LockUse["ending"];
+  /** The same for items that the same code writes: `RPUSH line:*`. */
+  shape: string;
+}
+
+/** Something that a schedule left behind, in terms that compare between schedules. Times count from the start of the load. */
+export interface Aftereffect {
+  name: string;
+  atMs: number;
+  /** When it had begun, and all faults had ended. */
+  quietAtMs: number;
+  outlastsLease: boolean;
+}
+
+const SAME_CALL_NS = SAME_CALL_MS * 1e6;
+
+export const listUses = oncePerObject((round: LockRound): LockUse[] =>
+  [...round.index.executions.values()].flatMap((execution): LockUse[] => {
+    const [acquire] = execution.acquires;
+    if (!acquire?.invoke) return [];
+    const end = acquire.end?.phase === "ok" ? execution.releases[0]?.end : acquire.end;
+    const ending = end ? (end.error === undefined ? "returned" : "threw") : "crashed";
+    return [{ execution, ending, startNs: acquire.invoke.atNs, endNs: end?.atNs ?? goneNs(round, execution) }];
+  }),
+);
+
+/** Of a worker's uses that had begun by this time, the one that ends last. */
+export function findLatestUse(round: LockRound, worker: unknown, atNs: number): LockUse | undefined {
+  let latest: LockUse | undefined;
+  for (const use of listUses(round))
+    if (use.execution.worker === worker && use.startNs <= atNs && use.endNs >= (latest?.endNs ?? 0)) latest = use;
+  return latest;
+}
+
+/** What the workers leave when the round ends them says nothing about the lock. */
+const findEndOfJobsNs = ({ index: { milestones } }: LockRound): number =>
+  (milestones.get("drained") ?? milestones.get("gave-up"))?.atNs ?? 0;
+
+export function listLeftovers(round: LockRound, items: readonly StoredItem[]): Leftover[] {
+  return items.flatMap((item) => {
+    const { atNs, detail } = item.written;
+    const use = findLatestUse(round, detail.worker, atNs);
+    const sinceNs = Math.max(atNs, use?.endNs ?? 0);
+    if (!use || item.endNs <= sinceNs + SAME_CALL_NS || sinceNs >= findEndOfJobsNs(round)) return [];
+    const shape = `${detail.command} ${detail.physicalKey.replace(/[\w-]*\d[\w-]*/g, "*")}`;
+    return [{ sinceNs, shape, ending: use.ending, ...item }];
+  });
+}
+
+export const outlastsLease = ({ ttlMs }: LockRound, { sinceNs, endNs }: Leftover): boolean =>
+  endNs - sinceNs > ttlMs * 1e6 + SAME_CALL_NS;
+
+/** The first aftereffect of each name. */
+export function listAftereffects(round: LockRound, leftovers: readonly Leftover[]): Aftereffect[] {
+  const faults = faultWindows(round.index);
+  const healedNs = Math.max(
+    0,
+    ...faults.map(({ effects, startNs, endNs }) => (effects.clock || !Number.isFinite(endNs) ? startNs : endNs)),
+  );
+  const toMs = (atNs: number): number => Math.ceil((atNs - loadStartNs(round.index)) / 1e6);
+  const found = new Map<string, Aftereffect>();
+  function add(name: string, atNs: number, isLasting = false): void {
+    if (!found.has(name) && atNs < findEndOfJobsNs(round))
+      found.set(name, { name, atMs: toMs(atNs), quietAtMs: toMs(Math.max(atNs, healedNs)), outlastsLease: isLasting });
+  }
+  for (const leftover of leftovers) {
+    const isLasting = outlastsLease(round, leftover);
+    add(
+      `${leftover.shape} stays ${isLasting ? "beyond" : "within"} a lease after a call ${leftover.ending}`,
+      leftover.sinceNs,
+      isLasting,
+    );
+  }
+  for (const { execution, ending, endNs } of listUses(round))
+    if (ending === "threw") add(execution.releases.length > 0 ? "release threw" : "acquire threw", endNs);
+  for (const { atNs, detail } of faults.flatMap(hitsOf)) {
+    const isRenewal = round.holds.some(
+      (hold) => hold.execution.worker === detail?.worker && hold.startNs < atNs && atNs < hold.endNs,
+    );
+    if (isRenewal) add(`a renewal was hit by ${detail?.name}`, atNs);
+  }
+  for (const event of round.trace) {
+    if (!isRequest(event) || event.atNs < healedNs) continue;
+    const use = findLatestUse(round, event.detail.worker, event.atNs);
+    if (use && event.atNs > use.endNs + SAME_CALL_NS) add(`${event.detail.command} recurs`, use.endNs);
+  }
+  return [...found.values()];
+}

@@ -1,0 +1,61 @@
+import { resolve } from "node:path";
+import { expect, test } from "vitest";
+import { folderForTest, startHarness } from "../support/run-harness.ts";
+
+async function search(call) {
+  const lock = ["--lock", resolve("test/fixtures/locks/leaves-behind.mjs"), "--call", call];
+  const { stdout, stderr } = await startHarness(
+    ["explore", ...lock, "--seed", "1", "--time", "1ms", "--json"],
+    folderForTest(),
+  );
+  const { findings, defects, ...result } = JSON.parse(stdout || expect.fail(stderr));
+  const failures = defects
+    .filter(({ inherent }) => !inherent)
+    .map(({ steps, findings: [first] }) => ({
+      steps,
+      cause: findings[first].diagnosis?.cause ?? findings[first].message,
+    }));
+  return { ...result, failures };
+}
+
+test("removing a ticket shows that it blocks the lock, and its line is named", async () => {
+  const { failures } = await search("inLine(redis, name, ttlMs, work)");
+  expect(failures).toMatchObject([
+    { cause: expect.stringMatching(/RPUSH at \S*leaves-behind.mjs:\d+ .* has no TTL.* removed it/) },
+  ]);
+});
+
+test("restarting a worker shows that its process keeps an error", async () => {
+  const { failures } = await search("chained(redis, name, ttlMs, work)");
+  expect(failures).toMatchObject([{ cause: expect.stringContaining("restarted the worker") }]);
+});
+
+test.each([1_500, 150_000])(
+  "a waiter that takes the key as it gives up after %d ms fails without a fault",
+  async (waitMs) => {
+    const { failures } = await search(`untilDeadline(redis, name, work, ${waitMs}, false)`);
+    expect(failures).toEqual([{ steps: [], cause: expect.stringContaining("threw after Redis had written its key") }]);
+  },
+);
+
+test.each([
+  [500, false, [180_000]],
+  [50_000, false, [180_000]],
+  [5_000, true, []],
+])(
+  "a command timeout of %d ms, with a release after it: %s, leaves keys for %j ms",
+  async (timeoutMs, isFixed, blockedMs) => {
+    const { failures, suspicions } = await search(
+      `client = connect(${timeoutMs}); withTimeout(client, name, work, ${isFixed})`,
+    );
+    expect([failures, suspicions.map((one) => one.blockedMs)]).toEqual([[], blockedMs]);
+  },
+);
+
+test.each([
+  "untilDeadline(redis, name, work, 15000, true)",
+  "retrying(redis, name, ttlMs, work, 500)",
+  "retrying(redis, name, ttlMs, work, 50000)",
+])("%s passes", async (call) => {
+  expect(await search(call)).toMatchObject({ status: "passed", failures: [] });
+});

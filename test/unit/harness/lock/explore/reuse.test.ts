@@ -1,0 +1,33 @@
+import { expect, test } from "vitest";
+import { ReusePlanner } from "../../../../../harness/lock/explore/reuse.ts";
+import { jobAt } from "../../../../../harness/lock/explore/schedule.ts";
+
+const schedule = { workers: 2, jobs: [jobAt(0, 300), jobAt(2_000, 300)], faults: [], seed: 0 };
+const left = (name, outlastsLease = false) => ({ name, atMs: 300, quietAtMs: 3_000, outlastsLease });
+
+function plannerAfterBaseline(renewal = "none") {
+  const planner = new ReusePlanner({ renewal }, { leaseMs: 60_000, longestWaitMs: 600_000 });
+  expect(planner.follow(schedule, [left("counter")])).toEqual([]);
+  return planner;
+}
+
+test("each worker uses the lock again after a leftover that the baseline lacks, once", () => {
+  const planner = plannerAfterBaseline();
+  expect(planner.follow(schedule, [left("counter")])).toEqual([]);
+  expect(planner.follow(schedule, [left("ticket")])[0].jobs.map(({ atMs }) => atMs)).toEqual([0, 3_100, 3_300]);
+  expect(planner.follow(schedule, [left("ticket")])).toEqual([]);
+});
+
+test("the reuse needs renewals, and outlasts the lock's own lease", () => {
+  const [{ jobs, roundMs }] = plannerAfterBaseline("auto").follow(schedule, [left("ticket", true)]);
+  expect([jobs[1].forMs > 2_400, roundMs > 120_000]).toEqual([true, true]);
+});
+
+test.each([
+  [2, 0],
+  [240, 1],
+])("after %d kinds of leftover, %d gaps are named", (kinds, gaps) => {
+  const planner = plannerAfterBaseline();
+  for (let kind = 0; kind < kinds; kind++) planner.follow(schedule, [left(`kind ${kind}`)]);
+  expect(planner.listUnfollowed()).toHaveLength(gaps);
+});
