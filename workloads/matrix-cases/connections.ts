@@ -1,5 +1,10 @@
 // Connection faults for locks that cannot be searched in virtual time. They hit an acquire, a held lock and a release.
-import { LONGEST_OUTAGE_MS, type ReachCondition, type Scenario } from "../../harness/contracts/scenario.ts";
+import {
+  LONGEST_OUTAGE_MS,
+  type ReachCondition,
+  type Scenario,
+  type ScenarioLock,
+} from "../../harness/contracts/scenario.ts";
 import { callsOf, faultHitCall, holdWindowsOf, overlap, wasHit, windowsOf } from "./reach.ts";
 import { jobsOfOneKey, quick, takeoverWaitMs } from "./timing.ts";
 
@@ -99,12 +104,45 @@ const recovery: Scenario = {
   reach: [faultHitCall("refuse", "release")],
 };
 
+const needsAutoRenewal = ({ capabilities }: ScenarioLock): string | undefined =>
+  capabilities.renewal === "auto" ? undefined : "the lock is not renewed";
+
+/** An error may end a thread that renews all keys of its process. Only a later job of that process tells this from a long backoff. */
+const renewalAfterOutage: Scenario = {
+  name: "renewal-after-outage",
+  summary: "A holder's renewals fail during an outage, and the same worker later runs a job that outlasts the TTL",
+  correctLock: "The later job's key is renewed",
+  notApplicable: needsAutoRenewal,
+  plan: () => ({
+    workers: 1,
+    ttlMs: BRIEF.ttlMs,
+    visibilityMs: 2 * BRIEF.ttlMs,
+    ownTimerMs: CLIENT_READ_TIMEOUT_MS,
+    // The second job begins more than a TTL after the outage, so that no renewal can still be waiting.
+    load: {
+      jobs: jobsOfOneKey([
+        { atMs: 0, forMs: 2_000 },
+        { atMs: 5_500, forMs: 5_000 },
+      ]),
+    },
+    faults: `refuse(target=client:1, on=grant, after=150ms, for=${BRIEF.faultMs}ms)`,
+    roundMs: 5_600,
+  }),
+  reach: [
+    {
+      name: "a job held the lock after the outage",
+      reached: (round) =>
+        windowsOf(round, "refuse").some(({ endNs }) => holdWindowsOf(round).some(({ startNs }) => startNs > endNs)),
+    },
+  ],
+};
+
 /** A renewal that resumes after the outage must notice that the key now belongs to another worker. */
 const renewalAfterTakeover: Scenario = {
   name: "renewal-after-takeover",
   summary: "A holder cannot reach Redis until another worker has taken over its lock, and then resumes renewing",
   correctLock: "The late renewal does not extend or overwrite the next holder's key",
-  notApplicable: ({ capabilities }) => (capabilities.renewal === "auto" ? undefined : "the lock is not renewed"),
+  notApplicable: needsAutoRenewal,
   plan: (lock) => ({
     ...quick,
     workers: 2,
@@ -190,4 +228,5 @@ export const connectionTrials: readonly Scenario[] = [
   ),
   recovery,
   renewalAfterTakeover,
+  renewalAfterOutage,
 ];

@@ -59,7 +59,8 @@ export function explainMissingRenewal(round: LockRound, hold: Hold, sinceNs: num
         lastNs < hold.endNs &&
         own.some((held) => intersects(one, held.startNs, held.endNs)),
     );
-  if (!round.holds.some((one) => round.renewalsOf(one).length > 0))
+  const isEverRenewed = round.holds.some((one) => round.renewalsOf(one).length > 0);
+  if (!fault && !isEverRenewed)
     return proven(
       silence,
       "Renew after a third of the TTL, until the release. Use a separate timer for each acquisition.",
@@ -67,6 +68,6 @@ export function explainMissingRenewal(round: LockRound, hold: Hold, sinceNs: num
   if (!fault) return proven(silence, "Keep renewing until the release. Use a separate timer for each acquisition.");
   return proven(
     `The process of ${worker(execution)} held a lock during the fault ${fault.name}, and never renewed any key after that fault.`,
-    "Catch errors inside the renewal loop, so that one error does not end the renewals of later jobs.",
+    `${isEverRenewed ? "" : "Check that the lock renews at all. "}Catch errors inside the renewal loop, so that one error does not end the renewals of later jobs.`,
   );
 }

@@ -11,6 +11,7 @@ import { upperBound95 } from "../../statistics/intervals.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
+import { hasFixedKey } from "../call/call.ts";
 import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
 import { classOf } from "../checks/registry.ts";
@@ -73,6 +74,8 @@ export function whyWithoutPower({
   if (costOnly(plan)) return undefined;
   if (!power) return NO_CONTROL;
   if (power.enough) return undefined;
+  // With a fixed key, any two overlapping jobs expose a lock that does nothing, and "mutual exclusion" requires such contention.
+  if (plan.arms.some(({ lock }) => hasFixedKey(lock.options))) return undefined;
   // The advice rests on the planned duration, which an interrupted run did not have.
   if (interrupted !== undefined)
     return "The run was interrupted before the baseline without a lock produced enough duplicates for a verdict.";

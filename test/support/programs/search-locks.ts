@@ -13,9 +13,9 @@ const { search } = await import("../../../harness/lock/explore/search.ts");
 for (const subject of JSON.parse(process.argv[2]!)) {
   const runner = oneAtATime(new ScheduleRunner());
   await runner.load(subject);
-  const { renewal, holder, warnings, doubt } = await runner.observe();
+  const { renewal, holder, ownTimes, warnings, doubt } = await runner.observe();
   const searched = await search({
-    ...{ lock: withRenewal(subject.lock, renewal), holder, seed: 1, budget: { schedules: 1 }, isBrief: true },
+    ...{ lock: withRenewal(subject.lock, renewal), holder, ownTimes, seed: 1, budget: { schedules: 1 }, isBrief: true },
     runners: [(schedule) => runner.run(schedule)],
     confirm: async (schedule) => (await runner.run(schedule)).outcome,
   });
