@@ -43,6 +43,7 @@ test.skipIf(python === undefined).each([
   [{ MISTAKE: "open-on-timeout", TIMEOUT_SECONDS: "9" }, "mutual exclusion", ["reply-timeout"]],
   [{ MISTAKE: "renews-after-error" }, "release", ["recovery-after-outage"]],
   [{ MISTAKE: "rewrites-after-error" }, "ownership", ["renewal-after-takeover"]],
+  [{ MISTAKE: "renewer-dies" }, "renewal", ["renewal-after-outage"]],
   [{ DOWN_SECONDS: "inf" }, "progress", ["recovery-after-outage"]],
   [{ DOWN_SECONDS: "6" }, undefined, []],
   [{ TIMEOUT_SECONDS: "0.9" }, undefined, []],
@@ -50,7 +51,7 @@ test.skipIf(python === undefined).each([
 ])("the trials of a Python lock with %o find: %s", async (env, property, trials) => {
   for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
   onTestFinished(() => void vi.unstubAllEnvs());
-  const renews = /^re(news|writes)/.test(env.MISTAKE);
+  const renews = /^re(new|writes)/.test(env.MISTAKE);
   const lock = `${resolve("test/fixtures/locks/bridged/mistakes.py")}(interpreter=${python}, renews=${renews})`;
   const { result } = await runLock(["--lock", lock, "--duration", "5s", "--rounds", "1", "--seed", "1"]);
   const violated = result.properties.filter(({ state }) => state === "violated").map(({ name }) => name);

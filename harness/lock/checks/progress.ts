@@ -276,6 +276,7 @@ function noGrant(round: LockRound, attempts: readonly Attempt[], { startNs, endN
     executions: [...attempts.map(({ execution }) => execution), ...(before ? [before.execution] : [])],
     weight: endNs - startNs,
     diagnosis: () =>
+      round.faultsDuring({ startNs: 0, endNs }).some(({ effects }) => effects.takesKeys === "failover") &&
       attempts.every(({ end }) => end.error?.includes("READONLY"))
         ? proven(
             "After a failover the lock kept its connection to the old primary, which refuses all writes.",

@@ -32,7 +32,7 @@ export const release: Checker = {
     "orphan lock: renewed after a failed release": {
       title: "The lock kept renewing its key after the job had ended",
       why: "The release did not delete the key, and the renewals did not stop, so the key cannot expire.",
-      fix: "Stop renewing the key before you release it, whether or not the release succeeds.",
+      fix: "Stop renewing the key before you release it, whether or not the release succeeds. A renewal that is in flight must not schedule another.",
     },
     "orphan lock: kept alive": {
       title: "A key without a holder stayed in Redis for longer than its lease",
@@ -222,7 +222,7 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
   const diagnosis = () => {
     if (sent)
       return likely(
-        `${commandOf(sent)} deleted nothing. It uses a different token or key from ${commandOf(entry.written.event)}.`,
+        `${commandOf(sent)} did not delete the key that ${commandOf(entry.written.event)} had written.`,
         "Release the lock with the key and token that acquire used.",
       );
     if (threw)

@@ -209,7 +209,7 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   const message = () => `${expired}, and ${who}'s job kept running for ${duration(afterNs)} without being notified.`;
   const diagnosis = () =>
     likely(
-      "The lock notices its expiry too late: it either blocks on a renewal's reply, or measures the lease from the reply instead of the request.",
+      "The lock notices its expiry too late.",
       "Use a timer to abort the job before the lease expires. Measure the lease with a monotonic clock, from when the last successful renewal was sent.",
     );
   // With several servers, a majority that is counted wrongly leaves the same events. So does a renewal that sets no TTL.

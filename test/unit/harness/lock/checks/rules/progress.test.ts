@@ -187,10 +187,11 @@ describe("a refusal", () => {
       answered(refused(2_000 * (at + 1), undefined, { outcome: "failed" }), "acquire", { error }),
     );
   rule(
-    "blames the old primary if all answers say so",
-    (errors) => cause(failing(...errors)),
-    [["READONLY a", "READONLY b"], has("proven: After a failover")],
-    [["READONLY a", "boom"], ""],
+    "blames the old primary if all answers say so after a failover",
+    ([fault, ...errors]) => cause([during(fault, "node:1", 100, 200), failing(...errors)]),
+    [["redis-pause", "READONLY a", "READONLY b"], ""],
+    [["redis-failover", "READONLY a", "READONLY b"], has("proven: After a failover")],
+    [["redis-failover", "READONLY a", "boom"], ""],
   );
   rule(
     "says when the silent servers were too few",

@@ -233,7 +233,7 @@ describe("a key that a release leaves", () => {
   rule(
     "its cause is what the release sent",
     (more) => cause([keeps(200), more]),
-    [wrong(1, 200), has("likely: DELEX k1 IFEQ other deleted nothing")],
+    [wrong(1, 200), has("likely: DELEX k1 IFEQ other did not delete")],
     [wrong(1, 201), NONE],
     [wrong(1, 199), NONE],
     [wrong(2, 200), NONE],

@@ -92,7 +92,7 @@ describe("a key that runs out", () => {
   const RAN_OUT = "ran out";
   const [NO_RENEWAL, UNTOLD] = [
     has("proven: The lock sent no renewal"),
-    has("likely: The lock notices its expiry too late: it either blocks on"),
+    has("likely: The lock notices its expiry too late"),
   ];
   rule(
     "counts if the job goes on for 25 ms, and 100 ms more on real servers",
