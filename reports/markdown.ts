@@ -11,7 +11,7 @@ import {
   type Table,
 } from "./document.ts";
 import { documentOf } from "./documents/registry.ts";
-import { listConsequences, listStderr } from "./evidence/describe.ts";
+import { listConsequences } from "./evidence/describe.ts";
 import { escapeMarkdown, formatNumber, visible } from "./format.ts";
 import { type PropertyTable, propertyTableOf, stateLabel, stateMarks } from "./summary/properties.ts";
 import { spokenVerdict } from "./summary/verdict.ts";
@@ -151,7 +151,7 @@ function renderCause(cause: ShownCause, isInVerdict: boolean): string {
     ...(fix === undefined ? [] : [`Fix: ${inline(fix, 1000)}`]),
   ];
   const consequences = listConsequences(cause, cause.consequences);
-  const proof = [...proofLines(cause, createPaint(false), 120), ...listStderr(cause).map((line) => `    ${line}`)];
+  const proof = proofLines(cause, createPaint(false), 120);
   const evidence = [
     inline(shown.message, 1000),
     ...(proof.length === 0 ? [] : [codeBlock(proof.join("\n").replace(/^ {4}/gm, ""))]),

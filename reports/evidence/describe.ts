@@ -319,8 +319,8 @@ export const withBlockedTime = (title: string, { blockedMs }: Pick<ShownFinding,
   blockedMs === undefined ? title : `${title}. The key blocked other workers for ${formatDuration(blockedMs)}`;
 
 /** What a lock in another language wrote to stderr, as lines under a heading. Empty if it wrote nothing. */
-export function listStderr({ root, findings }: Cause): string[] {
-  const stderr = [root, ...findings].find((finding) => finding.stderr)?.stderr;
+export function listStderr({ findings }: Pick<Cause, "findings">): string[] {
+  const stderr = findings.find((finding) => finding.stderr)?.stderr;
   return stderr
     ? ["The lock's process wrote to stderr:", ...stderr.split("\n").map((line) => `  ${visible(line, 300)}`)]
     : [];

@@ -193,7 +193,6 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
     ...said.map((sentence) => paragraph(visible(sentence, 1500), width, "  ")),
     // If several defects have steps, only the first defect also shows its events.
     ...(brief ? [] : proofLines(cause, paint, width, verdictText !== undefined)),
-    ...listStderr(cause).map((line) => `  ${line}`),
     ...listConsequences(cause, consequences).map((line) => paragraph(visible(line, 300), width, "    ", "  ")),
     paint.quiet(paragraph(`Finding type: ${findings.map((found) => visible(tagOf(found))).join(", ")}`, width, "  ")),
     ...again,
@@ -230,5 +229,6 @@ export function proofLines(
   const heading = classOf(findings[0]) ? common.filter((part) => !part.startsWith("round ")) : common;
   if (heading.length > 0) lines.unshift(paint.quiet(`    ${heading.join(", ")}`));
   const more = evidence.length - maxEvents;
-  return more > 0 ? [...lines, paint.quiet(`    ... ${formatNumber(more)} more events in the result file`)] : lines;
+  if (more > 0) lines.push(paint.quiet(`    ... ${formatNumber(more)} more events in the result file`));
+  return [...lines, ...listStderr({ findings }).map((line) => `    ${line}`)];
 }
