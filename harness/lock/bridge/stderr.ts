@@ -14,7 +14,8 @@ export function recordStderrIn(journal: Journal): void {
 }
 
 export function reportStderr(line: string): void {
-  if (!target || line.trim() === "" || target.linesLeft-- <= 0) return;
+  // Python underlines the code in a traceback, which would take a third of the lines that are shown.
+  if (!target || /^[\s^~]*$/.test(line) || target.linesLeft-- <= 0) return;
   const detail = { line: blankSecrets(line).slice(0, MAX_LINE_LENGTH) };
   target.journal.record({ op: "worker", phase: "info", outcome: "stderr", detail });
 }

@@ -6,7 +6,6 @@ import { intersects } from "../../history/fault-windows.ts";
 import type { Entry } from "../../history/keys.ts";
 import { type CommandEvent, isRequest, wordsOf } from "../../history/trace-events.ts";
 import { type Case, commandOf, proven, worker } from "./checker.ts";
-import { isGranted } from "./holds.ts";
 import { type LockRound, nameOf } from "./round.ts";
 import { type Asking, askingDuring } from "./trace.ts";
 import { blockedDuring, blockedNotes, isMarker, isUndisturbed, marginNs, unheldSpan } from "./unheld-keys.ts";
@@ -85,7 +84,8 @@ const requestsOf = (round: LockRound, call: Asking): CommandEvent[] =>
 function findEnding(round: LockRound, entry: Entry, calls: readonly Asking[]): Ending | undefined {
   const call = calls[0]!;
   const holds = round.holdsNamed(call.name).filter(({ execution }) => execution.worker === entry.written.worker);
-  if (calls.every(({ execution }) => execution.acquires[0]?.end && !isGranted(execution.acquires[0]))) {
+  // An adapter that answers "indeterminate" has said that it may have the key.
+  if (calls.every(({ execution }) => execution.acquires[0]?.end?.phase === "fail")) {
     const isUsed = holds.some((hold) => intersects(hold, entry.startNs, entry.endNs));
     if (isUsed || !entry.written.isChecked || entry.end?.by || entry.endNs <= call.endNs) return undefined;
     return call.execution.acquires[0]?.end?.outcome === "refused" ? "was refused" : "threw";
