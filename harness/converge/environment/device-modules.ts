@@ -10,6 +10,7 @@ import { refuseRun } from "../replicas/network-guard.ts";
 import { outsideReplicas } from "../replicas/time.ts";
 import type { Role } from "./definition-source.ts";
 import { asClassicScript, type Mocks, type Project } from "./project.ts";
+import { wrapNativeSqlite, wrapSqlJs } from "./sqlite.ts";
 import type { SocketOwner } from "./web-socket.ts";
 import { createWsPackage } from "./ws-package.ts";
 
@@ -87,7 +88,12 @@ export class DeviceModules implements LoaderHost {
   private createReplacement(file: string, name: string): unknown {
     const { device, global } = this;
     if (name === "better-sqlite3" && this.isShared(file))
-      return device.disk.wrapSqlite(outsideReplicas(() => nodeRequire(file)));
+      return wrapNativeSqlite(
+        outsideReplicas(() => nodeRequire(file)),
+        device.disk,
+      );
+    if (packageNameOf(name) === "sql.js" && file.endsWith(".js"))
+      return wrapSqlJs(outsideReplicas(() => nodeRequire(file)));
     switch (file) {
       case "ws":
         return createWsPackage(device);
@@ -99,7 +105,7 @@ export class DeviceModules implements LoaderHost {
       case "node:process":
         return global.process;
       case "node:sqlite":
-        return { ...nodeRequire(file), DatabaseSync: device.disk.wrapSqlite(nodeRequire(file).DatabaseSync) };
+        return { ...nodeRequire(file), DatabaseSync: wrapNativeSqlite(nodeRequire(file).DatabaseSync, device.disk) };
       default:
         return undefined;
     }

@@ -1,7 +1,6 @@
 // The storage of one device. It is in memory, and survives the device's restarts.
 import { IDBFactory } from "fake-indexeddb";
 import { CookieJar } from "tough-cookie";
-import { remembered } from "../../core/remembered.ts";
 import type { FileSpace } from "../../simulation/virtual/files.ts";
 
 /** The internals of fake-indexeddb, which has no public way to end a page's connections. */
@@ -10,14 +9,12 @@ interface RawDatabase {
   transactions: { _state: string; _rollbackLog: (() => void)[] }[];
 }
 
-type DatabaseClass = new (path: unknown, options?: object) => { close(): void };
-
 export class Disk {
   readonly localStorage = new Map<string, string>();
   readonly files: FileSpace = { overlay: undefined, changed: new Set() };
   /** The number of writes to `localStorage` and to files. */
   writes = 0;
-  private readonly sqliteDatabases = new Map<string, object>();
+  readonly sqliteDatabases = new Map<string, object>();
   private factory: object | undefined;
   private jar: CookieJar | undefined;
 
@@ -50,15 +47,6 @@ export class Disk {
     }
     // A factory queues its `open` requests, and an unfinished one would block all later ones.
     if (this.factory) this.factory = Object.assign(new IDBFactory() as object, { _databases: this.rawDatabases });
-  }
-
-  /** Wraps a native SQLite class, so that a database file is kept in memory. Native code would otherwise write to the real disk. */
-  wrapSqlite(Database: DatabaseClass): DatabaseClass {
-    const open = ([path, options = {}]: unknown[]): object => {
-      if (typeof path !== "string" || path === ":memory:") return new Database(path, Object(options));
-      return remembered(this.sqliteDatabases, path, () => Object.assign(new Database(":memory:"), { close() {} }));
-    };
-    return new Proxy(Database, { construct: (_, args) => open(args), apply: (_, __, args) => open(args) });
   }
 
   private get rawDatabases(): Map<string, RawDatabase> {

@@ -5,13 +5,7 @@ import { HarnessError, messageOf } from "../../core/errors.ts";
 import { Loader, prepareLoader, translate } from "../../simulation/scene/loader.ts";
 import { IN_PACKAGE } from "../../simulation/scene/workspace-sources.ts";
 import type { CrdtRef } from "../plan.ts";
-import {
-  checkDefinition,
-  checkSetup,
-  createAdapterFromDefinition,
-  definitionError,
-  suggestBrowser,
-} from "../replicas/definition.ts";
+import { checkDefinition, checkSetup, createAdapterFromDefinition, definitionError } from "../replicas/definition.ts";
 import { NetworkError, type Uplink } from "../replicas/sandbox.ts";
 import { ReplicaProcess, ReplicaVirtualTime } from "../replicas/time.ts";
 import { START_MS } from "../schedule/schedule.ts";
@@ -20,6 +14,7 @@ import type { LoadedAdapter } from "../world/replica.ts";
 import { DefinitionSource, SETUP_MEMBERS } from "./definition-source.ts";
 import { PROVIDED_MODULES } from "./device-modules.ts";
 import { DeviceSandbox, runningSandbox } from "./device-sandbox.ts";
+import { adviseOnMissingGlobal } from "./missing-globals.ts";
 import { type Declaration, Project } from "./project.ts";
 
 type Member = (...args: unknown[]) => unknown;
@@ -159,20 +154,4 @@ function forwardToDevices(
     create,
     actions: forwardAll(sample.actions, () => runningSandbox()!.definition.actions),
   };
-}
-
-function adviseOnMissingGlobal(error: unknown, { isBrowser }: Project): string | undefined {
-  if (!(error instanceof ReferenceError || error instanceof TypeError)) return undefined;
-  const { message, stack = "" } = error;
-  const [, owner, method] =
-    /^(document|navigator|location)\.(\w+) is not a function$/.exec(message.replace(/^window\./, "")) ?? [];
-  if (owner) return `${message}. Add it to the definition: globals: { ${owner}: { ${method}: () => ({}) } }`;
-  const name = (/^([\w$]+) is not defined$/.exec(message) ??
-    /^(?:window|self)\.([\w$]+) is not a (?:function|constructor)$/.exec(message))?.[1];
-  if (name === undefined) return undefined;
-  if (/^.*\n +at \$setup /.test(stack))
-    return `${message}. ${SETUP_MEMBERS.join(", ")} are evaluated first, so they can use only the file's top-level declarations.`;
-  if (suggestBrowser(error) && !isBrowser) return `${message}${suggestBrowser(error)}.`;
-  const stub = /^[A-Z][a-z]/.test(name) ? "class extends EventTarget {}" : "() => {}";
-  return `${message}. If it is a global, add it to the definition: globals: { ${name}: ${stub} }`;
 }

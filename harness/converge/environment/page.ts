@@ -8,6 +8,7 @@ export const PAGE_URL = "http://localhost/";
 const FRAME_MS = 16;
 
 interface Page {
+  readonly project: { hasQueriedDom: boolean };
   readonly scope: GlobalScope;
   readonly disk: Disk;
   readonly isOnline: boolean;
@@ -85,15 +86,19 @@ function createLockManager(): object {
   };
 }
 
-function createDocument({ disk, scope }: Page): object {
+function createDocument({ disk, scope, project }: Page): object {
+  const findNoElement = (): null => {
+    project.hasQueriedDom = true;
+    return null;
+  };
   const emptyDocument = Object.assign(new BrowserEventTarget(), {
     readyState: "complete",
     visibilityState: "visible",
     hidden: false,
     location: scope.global.location,
     hasFocus: () => true,
-    getElementById: () => null,
-    querySelector: () => null,
+    getElementById: findNoElement,
+    querySelector: findNoElement,
     querySelectorAll: () => [],
   });
   return Object.defineProperty(emptyDocument, "cookie", {

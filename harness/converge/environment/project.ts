@@ -15,11 +15,9 @@ import { type DefinitionSource, listTopLevelNames, type Role } from "./definitio
 
 /** All devices share these packages, like those of SLOW_TO_LOAD. They take long to evaluate, and keep their state in the objects that they create. */
 const SHARED_PACKAGES =
-  /[/\\]node_modules[/\\](yjs|@automerge[/\\]automerge|loro-crdt|better-sqlite3|happy-dom|jsdom|linkedom|hono|body-parser|lodash-es)[/\\](?!.*node_modules)/;
-/** The browser build of sql.js would fetch its WebAssembly from the server. */
-const NEEDS_NODE_BUILD = /^sql\.js\b/;
+  /[/\\]node_modules[/\\](yjs|@automerge[/\\]automerge|loro-crdt|sql\.js|better-sqlite3|happy-dom|jsdom|linkedom|hono|body-parser|lodash-es)[/\\](?!.*node_modules)/;
 /** Files that a bundler turns into a URL or a style sheet. */
-const ASSET = /\.(css|s[ac]ss|less|svg|png|jpe?g|gif|webp|avif|ico|woff2?|mp3|wav)(\?.*)?$/;
+const ASSET = /\.(css|s[ac]ss|less|svg|png|jpe?g|gif|webp|avif|ico|woff2?|mp3|wav)(\?.*)?$|\?url$/;
 
 /** Where an import leads: to a file or one of Node's modules, to the exports in `mocks` under this key, or to an empty module. */
 export type ImportTarget = { file: string } | { mock: string } | "empty";
@@ -38,6 +36,8 @@ export class Project {
   /** Whether the devices' `console` prints. A search would repeat the same lines thousands of times. */
   readonly printsLogs: boolean;
   readonly env: Readonly<Record<string, unknown>> = { ...process.env };
+  /** True once a device has looked up an element, and got null. */
+  hasQueriedDom = false;
   private readonly browserRoles: readonly Role[];
   private readonly rewrites: Readonly<Record<Role, Rewrite>>;
   private readonly targets = new Map<string, ImportTarget>();
@@ -106,11 +106,7 @@ export class Project {
     if (ASSET.test(name) || (this.isBrowser && name === "fake-indexeddb/auto")) return "empty";
     if (REPLACED_PACKAGES.includes(name) && this.declaration) return { file: name };
     const isBundled =
-      this.isBrowser &&
-      role === "client" &&
-      !NEEDS_NODE_BUILD.test(name) &&
-      !applyAliases(name, mocks) &&
-      !(file && this.isShared(file));
+      this.isBrowser && role === "client" && !applyAliases(name, mocks) && !(file && this.isShared(file));
     const chosen = isBundled ? tryOr(() => resolveForBrowser(name, from, way), file) : file;
     if (chosen === undefined) throw this.describeMissing(name, from, way);
     return chosen === false ? "empty" : { file: chosen };

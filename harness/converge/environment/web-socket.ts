@@ -1,4 +1,5 @@
 // WebSockets on the simulated network. One class serves browsers and the `ws` package, whose sockets have both interfaces too.
+import { randomBytes } from "node:crypto";
 import { EventEmitter } from "node:events";
 import { ABNORMAL_CLOSE, type Connection, type Frame } from "../replicas/sandbox.ts";
 import { type HttpClient, resolveUrl, withCookies } from "./fetch.ts";
@@ -147,6 +148,10 @@ export function createWebSocketClass(owner: SocketOwner, binaryType: string): ob
       this.url = url.replace(/^http/, "ws");
       this.binaryType = binaryType;
       const headers = new Headers({ ...Object(rest.at(-1)).headers, connection: "Upgrade", upgrade: "websocket" });
+      // Some servers identify a client by this key.
+      headers.set("sec-websocket-key", randomBytes(16).toString("base64"));
+      headers.set("sec-websocket-version", "13");
+      if (owner.isBrowser) headers.set("origin", resolveUrl(owner, "/").origin);
       for (const protocol of [rest[0]].flat())
         if (typeof protocol === "string") headers.append("sec-websocket-protocol", protocol);
       const request = { method: "GET", url: url.replace(/^ws/, "http"), headers: [...headers], body: new Uint8Array() };

@@ -326,7 +326,9 @@ export class DeviceCluster implements DeviceObserver {
   /** Whether a device may be reporting a failed request or a missing connection. A browser, unlike Node, also survives such an error outside any call. */
   private isReactionToFault(device: Device, error: unknown, call: ApplicationCall | undefined): boolean {
     const { environment } = this.application.definition;
-    if (!environment || !device.hadConnectionFault || device.index === 0 || isProgrammingError(error)) return false;
+    if (!environment || device.index === 0 || isProgrammingError(error)) return false;
+    // An application that has started a sync by itself may refuse a second one.
+    if (!device.hadConnectionFault) return call?.role === "sync" && device.requests.length > 0;
     return call?.role === "action" || call?.role === "sync" || (environment === "browser" && call?.role !== "member");
   }
 

@@ -78,7 +78,7 @@ test("a Node server with ws gets cookies, redirects, binary data and online even
         if (request.url === "/login") response.writeHead(303, { "set-cookie": "user=ann", location: "/me" });
         response.end(request.method + request.headers.cookie);
       }).listen(80);
-      const sockets = new (require("ws").Server)({ server, verifyClient: ({ req }) => req.headers.cookie === "user=ann" });
+      const sockets = new (require("ws").Server)({ server, verifyClient: ({ req }) => req.headers["sec-websocket-key"] && req.headers.cookie === "user=ann" });
       sockets.on("connection", (socket) => socket.on("message", (data) => {
         for (const client of sockets.clients) client.send(Buffer.from(JSON.stringify(Object.assign(all, JSON.parse(data)))));
       }));`,
@@ -118,6 +118,23 @@ test("a user's edits have different timestamps, and reach the server later", asy
   expect(await searchFiles({ "replicas.mjs": text }, { schedules: 8 })).toMatchObject(PASSED);
 });
 
+test("SQLite libraries open no file, and no other device's database", async () => {
+  const run = await searchFiles(
+    {
+      "node_modules/better-sqlite3/index.js": "module.exports = class { constructor(path) { this.name = path; } };",
+      // Like the real sql.js, this one names each database by a random number.
+      "node_modules/sql.js/index.js": `const names = new Set();
+      module.exports = async () => ({ Database: class { isNew = names.size < names.add(Math.random()).size; close() {} } });`,
+      "replicas.mjs": defineTags(
+        'environment: "node"',
+        'import Native from "better-sqlite3"; import init from "sql.js"; assert.equal(new Native("app.db").name, ":memory:"); assert(new (await init()).Database().isNew);',
+      ),
+    },
+    { schedules: 12 },
+  );
+  expect(run).toMatchObject(PASSED);
+});
+
 test("a definition without environment can import TypeScript through an alias", async () => {
   const run = await searchFiles(
     {
@@ -134,6 +151,8 @@ test.each([
   ['environment: "browser"', "matchMedia();", /:2: matchMedia is not defined.*globals: \{ matchMedia/],
   ['environment: "browser", check() { try { toast(); } catch (error) { console.error(error); } }', "", /:3: toast is/],
   ['environment: "browser"', 'import "expo-sqlite";', /npm install expo-sqlite.*mocks: \{ "expo-sqlite"/],
+  ['environment: "browser", check: () => document.getElementById("a").hidden', "", /there is no DOM/],
+  ['environment: "browser", check: () => navigator.storage.persist()', "", /navigator: \{ storage: \{ persist/],
   ["", "localStorage.clear();", /Add `environment: "browser"`/],
   ["environment", 'const environment = "node";', /Write it as a literal/],
   ['environment: "node", mocks: { auth: 3 }', "", /`mocks.auth` is 3/],

@@ -1,0 +1,30 @@
+// SQLite for devices. They share one copy of each library, but never a database.
+import { remembered } from "../../core/remembered.ts";
+import { outsideReplicas, runningReplica } from "../replicas/time.ts";
+import type { Disk } from "./disk.ts";
+
+type DatabaseClass = new (source: unknown, options?: object) => { close(): void };
+type InitSqlJs = () => Promise<{ Database: DatabaseClass }>;
+
+/** Wraps a native SQLite class, so that a database file is kept in memory. Native code would otherwise write to the real disk. */
+export function wrapNativeSqlite(Database: DatabaseClass, { sqliteDatabases }: Disk): DatabaseClass {
+  const open = ([path, options = {}]: unknown[]): object => {
+    if (typeof path !== "string" || path === ":memory:") return new Database(path, Object(options));
+    return remembered(sqliteDatabases, path, () => Object.assign(new Database(":memory:"), { close() {} }));
+  };
+  return new Proxy(Database, { construct: (_, args) => open(args), apply: (_, __, args) => open(args) });
+}
+
+/** Wraps `initSqlJs`, and ignores its options, which usually name a CDN for the WebAssembly file. */
+export const wrapSqlJs =
+  (init: InitSqlJs): InitSqlJs =>
+  async () => {
+    const library = await init();
+    function construct(Database: DatabaseClass, [bytes]: unknown[]): object {
+      // sql.js names a database's file by `Math.random()`, so seeded numbers would open another device's database.
+      const database = outsideReplicas(() => new Database(bytes));
+      runningReplica()?.onEnd.add(() => database.close());
+      return database;
+    }
+    return { ...library, Database: new Proxy(library.Database, { construct }) };
+  };
