@@ -282,11 +282,13 @@ const ROUTINE_STEP_KINDS: ReadonlySet<string> = new Set(["send", "deliver", "exc
 
 /** Chooses about `maxSteps` steps. A shrunk counterexample of an application keeps every action and fault, and gives up routine messages instead. */
 function chooseSteps(failure: ConvergeFailure, all: readonly ShownStep[]): ShownStep[] {
-  const routine = all.filter(({ step, index }) => ROUTINE_STEP_KINDS.has(step.kind) && index !== failure.failedAt);
+  const routine = all.filter(
+    ({ step, index }) => ROUTINE_STEP_KINDS.has(step.kind) && !step.refused && index !== failure.failedAt,
+  );
   if (!failure.needs || all.length - routine.length > maxSteps) return all.slice(-maxSteps);
   const changesView = ({ index }: ShownStep): number => Number(changesOfStep(failure, index).length > 0);
   const omitted = routine
-    .sort((a, b) => changesView(a) - changesView(b) || b.index - a.index)
+    .sort((a, b) => changesView(a) - changesView(b) || a.index - b.index)
     .slice(0, Math.max(0, all.length - MAX_APPLICATION_STEPS));
   return all.filter((each) => !omitted.includes(each));
 }
@@ -326,7 +328,7 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
   return [
     `        ${ids.map((id) => padEnd(id, laneWidth)).join("")}`.trimEnd(),
     ...(left > 0
-      ? [paint.quiet(`    ... ${formatNumber(left)} ${failure.needs ? "more" : "earlier"} steps are in the report`)]
+      ? [paint.quiet(`    ... ${formatNumber(left)} ${failure.needs ? "omitted" : "earlier"} steps are in the report`)]
       : []),
     ...lines,
   ];

@@ -161,9 +161,7 @@ function confineDevices(): void {
   useSynchronousZlibStreams();
   useSynchronousWebAssembly();
   simulateFiles((name, args, real) => {
-    const { disk } = runningSandbox()!;
-    if (/^(write|append)/.test(name)) disk.writes++;
-    useFileSpace(disk.files);
+    useFileSpace(runningSandbox()!.disk.files);
     return callInOverlay(name, args, real);
   });
   const { listen } = net.Server.prototype;

@@ -12,8 +12,6 @@ interface RawDatabase {
 export class Disk {
   readonly localStorage = new Map<string, string>();
   readonly files: FileSpace = { overlay: undefined, changed: new Set() };
-  /** The number of writes to `localStorage` and to files. */
-  writes = 0;
   readonly sqliteDatabases = new Map<string, object>();
   private factory: object | undefined;
   private jar: CookieJar | undefined;
@@ -23,9 +21,10 @@ export class Disk {
     return this.factory;
   }
 
-  /** IndexedDB and SQLite exist only to persist data, so opening a database counts as much as a write. */
-  get hasDatabase(): boolean {
-    return this.sqliteDatabases.size + this.rawDatabases.size > 0;
+  get isEmpty(): boolean {
+    return [this.localStorage, this.files.changed, this.sqliteDatabases, this.rawDatabases].every(
+      ({ size }) => size === 0,
+    );
   }
 
   readCookies(url: string): string {
@@ -55,10 +54,9 @@ export class Disk {
 }
 
 /** Implements Web Storage on `items`, including access by property, as in `localStorage.token`. */
-export function createWebStorage(items: Map<string, string>, onWrite?: () => void): object {
+export function createWebStorage(items: Map<string, string>): object {
   const setItem = (key: unknown, value: unknown): void => {
     items.set(String(key), String(value));
-    onWrite?.();
   };
   const storage = {
     getItem: (key: unknown) => items.get(String(key)) ?? null,

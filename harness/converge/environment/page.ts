@@ -112,7 +112,7 @@ const INDEXED_DB_CLASSES = Object.entries(fakeIndexedDb).filter(([name]) => name
 export const PAGE_GLOBALS: Readonly<Record<string, (page: Page) => unknown>> = {
   ...Object.fromEntries(INDEXED_DB_CLASSES.map(([name, value]) => [name, () => value])),
   indexedDB: ({ disk }) => disk.indexedDB,
-  localStorage: ({ disk }) => createWebStorage(disk.localStorage, () => disk.writes++),
+  localStorage: ({ disk }) => createWebStorage(disk.localStorage),
   sessionStorage: () => createWebStorage(new Map()),
   window: ({ scope }) => scope.global,
   self: ({ scope }) => scope.global,

@@ -117,7 +117,7 @@ export class Project {
     const install = /^[./]|:/.test(name) ? "Replace it" : `Run \`npm install ${packageNameOf(name)}\`, or replace it`;
     const advice = alias
       ? `No tsconfig.json maps this alias. Add it: mocks: { "${alias}*": "./src/*" }`
-      : `${install}: mocks: { "${name}": {} }`;
+      : `${install}: mocks: { "${name}": {} }. For a path alias, write mocks: { "PREFIX/*": "./src/*" }`;
     const error = new UsageError(
       `Cannot find module '${name}', which ${relative(process.cwd(), from)} imports. ${advice}`,
     );

@@ -272,6 +272,12 @@ function diagnoseApplication(failure: ConvergeFailure, hasServer: boolean): Like
   }
   // The steps do not say which of several faults is handled wrongly.
   const faults = needs.flatMap((name) => BY_FAULT[name] ?? []);
+  if (oracle === "DIVERGED" && steps.some(({ kind, refused }) => kind === "exchange" && refused)) {
+    faults.unshift({
+      cause: "A message is refused even in the final exchange.",
+      fix: "Check that a refused change is resolved or dropped, and does not block the rest of the sync.",
+    });
+  }
   if (faults.length > 0)
     return { cause: faults.map(({ cause }) => cause).join(" "), fix: faults.map(({ fix }) => fix).join(" ") };
   if (oracle === "DIVERGED" && eventsAfter <= 1) {

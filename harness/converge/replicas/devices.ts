@@ -1,5 +1,6 @@
 // Starts and stops an application's replicas during one schedule, and routes the messages between them.
 import { randomBytes } from "node:crypto";
+import { STATUS_CODES } from "node:http";
 import type { AppContext } from "../../contracts/replicas.ts";
 import { HarnessError, messageOf } from "../../core/errors.ts";
 import { hasDriftExperiment } from "../generator.ts";
@@ -370,6 +371,8 @@ export class DeviceCluster implements DeviceObserver {
         content: network.describe(message),
       },
     );
+    if (logged && kind === "answer" && request!.http && (body as HttpResponse).status >= 400)
+      logged.refused = STATUS_CODES[(body as HttpResponse).status] ?? "error";
     if (request && place >= 0) this.stepLog?.noteRequest(request);
     if (place >= 0) world.mail.takeOut(place);
     network.noteArrival(message);

@@ -14,7 +14,9 @@ import { type ActionStep, DELIVER_ALL_MESSAGES, makeFullSyncStep, makeWaitStep, 
 /** What happens while a message of a sync is in flight: it is lost, the user edits, another replica edits and syncs, or the replica restarts. */
 type Interruption = "loss" | "edit" | "rival" | "restart";
 
-type Experiment = { kind: Interruption; message: number } | { kind: "lagging clock" | "absence"; action: string };
+type Experiment =
+  | { kind: Interruption; message: number }
+  | { kind: "lagging clock" | "absence" | "offline edits"; action: string };
 
 /** The experiments repeat with other actions and data, until either limit is reached. Each runs at least once. */
 const MAX_OPENING_SCHEDULES = 75;
@@ -22,6 +24,8 @@ const MAX_REPETITIONS = 6;
 /** For an application that syncs from its own timers, this many may fire before the sync begins. */
 const MAX_TIMERS_BEFORE_SYNC = 4;
 const MAX_WAIT_FOR_SYNC_MS = 60_000;
+
+const canGoOffline = ({ definition }: Application): boolean => !!definition.environment && !!definition.server;
 
 function listExperiments(application: Application): Experiment[] {
   const { actions, definition, profile } = application;
@@ -36,6 +40,7 @@ function listExperiments(application: Application): Experiment[] {
     ...atEachMessage("rival"),
     ...(canRestartReplicas(application) ? atEachMessage("restart") : []),
     ...withEachAction("absence", definition.maxOfflineMs),
+    ...(canGoOffline(application) ? actions.map((action): Experiment => ({ kind: "offline edits", action })) : []),
   ];
 }
 
@@ -73,6 +78,7 @@ export class OpeningPlanner {
     yield* this.createSharedData();
     if ("message" in experiment) yield* this.interruptSync(experiment.kind, experiment.message, repetition);
     else if (experiment.kind === "absence") yield* this.stayOffline(experiment.action, repetition);
+    else if (experiment.kind === "offline edits") yield* this.editTwiceOffline(experiment.action, repetition);
     else yield* this.overwriteWithLaggingClock(experiment.action, repetition);
   }
 
@@ -92,7 +98,7 @@ export class OpeningPlanner {
   /** Most applications define the action that creates data first. */
   private *createSharedData(): Generator<RecordedStep, void> {
     yield makeFullSyncStep(++this.lastId);
-    yield this.act(this.other, this.execution.devices.application.actions[0]!);
+    yield this.act(this.subject, this.execution.devices.application.actions[0]!);
     yield makeFullSyncStep(++this.lastId);
   }
 
@@ -101,15 +107,18 @@ export class OpeningPlanner {
     const { network, application } = this.execution.devices;
     const { actions } = application;
     const drawAction = (): string => actions[random.below(actions.length)]!;
-    // In every third repetition, the sync also has something to pull.
-    if (repetition % 3 === 1) {
+    // Many applications queue an edit only if its own request fails. So in the second of three repetitions, edits happen offline.
+    const edit = (name: string): RecordedStep[] =>
+      repetition % 3 === 1 && canGoOffline(application) ? this.actOffline([name]) : [this.act(subject, name)];
+    // In the third, the sync also has something to pull.
+    if (repetition % 3 === 2) {
       yield { ...this.act(other, drawAction()), seed: random.below(2 ** 25) };
       yield* this.sync(other, DELIVER_ALL_MESSAGES);
     }
-    yield this.act(subject, actions[repetition % actions.length]!);
+    yield* edit(actions[repetition % actions.length]!);
     yield* this.sync(subject, message);
     const inFlight = this.findMessageOf(subject);
-    if (kind === "edit") yield this.act(subject, drawAction());
+    if (kind === "edit") yield* edit(drawAction());
     else if (kind === "rival") {
       yield { ...this.act(other, drawAction()), ...(repetition % 2 === 1 && { seed: random.below(2 ** 25) }) };
       yield* this.sync(other, DELIVER_ALL_MESSAGES);
@@ -145,6 +154,21 @@ export class OpeningPlanner {
       hasPunctualDay: repetition < 2,
     };
     yield* this.sync(subject, DELIVER_ALL_MESSAGES);
+  }
+
+  private *editTwiceOffline(action: string, repetition: number): Generator<RecordedStep, void> {
+    const { actions } = this.execution.devices.application;
+    yield* this.actOffline([action, actions[(actions.indexOf(action) + repetition) % actions.length]!]);
+    yield* this.sync(this.subject, DELIVER_ALL_MESSAGES);
+  }
+
+  private actOffline(names: readonly string[]): RecordedStep[] {
+    const link = { region: REGION_IDS[this.subject.index]!, to: REGION_IDS[0]! };
+    return [
+      { event: "cut", ...link },
+      ...names.map((name) => this.act(this.subject, name)),
+      { event: "heal", ...link },
+    ];
   }
 
   private act({ index }: Device, name: string): ActionStep {

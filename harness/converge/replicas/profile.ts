@@ -135,22 +135,28 @@ async function countMessagesPerSync(execution: ScheduleExecution): Promise<numbe
 /** A debounced save is expected within this time. */
 const SAVE_WAIT_MS = 10_000;
 
-/** False also if a restart undoes all actions, as when storage holds only a cursor, and an in-memory mock holds the data. */
+/** Whether a device writes to its storage, and shows any of its data after a restart. Storage may hold only a cursor, while an in-memory mock holds the data. */
 async function keepsDataInStorage(execution: ScheduleExecution): Promise<boolean> {
   const { all, application } = execution.devices;
   const { disk } = all[1]!.process.sandbox!;
+  const region = REGION_IDS[1]!;
   const firstView = all[1]!.view;
+  let id = 0;
+  const runActions = async (): Promise<void> => {
+    for (const name of [...application.actions, application.actions[0]!])
+      await execution.perform({ event: "action", id: ++id, region, name, seed: 2 * id, picks: [] });
+    await execution.perform(makeWaitStep(++id, SAVE_WAIT_MS));
+  };
   await syncUntilIdle(execution);
-  const [writesBefore, syncedView] = [disk.writes, all[1]!.view];
-  for (const [at, name] of application.actions.entries())
-    await execution.perform({ event: "action", id: at + 1, region: REGION_IDS[1]!, name, seed: 2 * at, picks: [] });
-  await execution.perform(makeWaitStep(application.actions.length + 1, SAVE_WAIT_MS));
-  if (!disk.hasDatabase && disk.writes === writesBefore) return false;
-  const showsActions = (): boolean => [firstView, syncedView].every((view) => !same(view, all[1]!.view));
-  if (!showsActions()) return true;
-  await execution.perform({ event: "restart", region: REGION_IDS[1]! });
-  await execution.perform(makeWaitStep(application.actions.length + 2, SAVE_WAIT_MS));
-  return showsActions();
+  await runActions();
+  await syncUntilIdle(execution);
+  const syncedView = all[1]!.view;
+  await runActions();
+  if (disk.isEmpty) return false;
+  await execution.perform({ event: "restart", region });
+  await execution.perform(makeWaitStep(++id, SAVE_WAIT_MS));
+  // A device that pulls while it starts shows the synced data without any storage.
+  return !same(all[1]!.view, all[1]!.answeredRequests > 0 ? syncedView : firstView);
 }
 
 /** Devices that never get through to their server, even without faults, are not set up correctly. Their divergence says nothing about the sync code. */

@@ -47,8 +47,8 @@ export interface Sandbox {
   setOnline(isOnline: boolean): void;
   /** Fires the events with which a browser announces that a page closes. */
   unload(): void;
-  /** The storage that survives a restart: how often `localStorage` or a file was written, and whether a database exists. */
-  readonly disk: { readonly writes: number; readonly hasDatabase: boolean };
+  /** The storage that survives a restart. */
+  readonly disk: { readonly isEmpty: boolean };
 }
 
 export interface Environment {

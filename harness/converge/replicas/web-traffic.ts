@@ -11,6 +11,7 @@ import {
   type Frame,
   type HttpRequest,
   type HttpResponse,
+  NetworkError,
   type Uplink,
 } from "./sandbox.ts";
 import type { StepLog } from "./step-log.ts";
@@ -81,6 +82,7 @@ export class WebTraffic {
   private async request(device: Device, http: HttpRequest, signal: AbortSignal | undefined): Promise<HttpResponse> {
     if (!this.reachesServer(device, `calls fetch() for ${new URL(http.url).origin}`))
       return await new Promise(() => {});
+    if (!device.isConnected && this.cluster.world.survivesLoss) return await this.failOffline(device, http);
     const request: ApiRequest = { path: [], http, settle: undefined };
     const abort = () => {
       if (request.settle === undefined) return;
@@ -99,6 +101,14 @@ export class WebTraffic {
       this.lastErrorResponse = `${describeRequestLine(http)} → ${response.status}`;
     } else this.hasAcceptedUpload ||= http.method !== "GET";
     return response;
+  }
+
+  private async failOffline(device: Device, http: HttpRequest): Promise<never> {
+    this.cluster.stepLog?.addStep("send", device.index, `${device.id}: ${describeRequestLine(http)} fails offline`);
+    // Without a delay, an immediate retry would loop forever.
+    await new Promise((resolve) => setTimeout(resolve));
+    this.cluster.noteConnectionFault(device);
+    throw new NetworkError("the device is offline");
   }
 
   /** False for client code that the server evaluates only because the definition's file imports it. Its calls stay pending, so it never acts as a replica. */

@@ -38,7 +38,7 @@ test("each device has its own modules, globals, variables, files and start time"
       "one.js": "var App = App || { one: 1 }; let count = 0;",
       "two.js": "var App = App || {}; function increment() { return ++count + App.one; }",
       "replicas.mjs": defineTags(
-        `environment: "browser", scripts: ["./one.js", "./two.js"], globals: { navigator: { vendor: "x" } },
+        `environment: "browser", restarts: false, scripts: ["./one.js", "./two.js"], globals: { navigator: { vendor: "x" } },
       async create({ id }) {
         const file = new URL("data.txt", import.meta.url);
         await fs.appendFile(file, id);
@@ -133,6 +133,18 @@ test("SQLite libraries open no file, and no other device's database", async () =
     { schedules: 12 },
   );
   expect(run).toMatchObject(PASSED);
+});
+
+test("fetch fails offline, so a queue that holds only one failed edit is found", async () => {
+  const text = defineTags(
+    `environment: "browser",
+    server: (_, all = {}) => async (request) => Response.json(Object.assign(all, await request.json())),
+    sync: async (app) => Object.assign(app, await post(queued)),
+    actions: { tag(app, pick) { const edit = { [pick.fresh()]: 1 }; Object.assign(app, edit); post(edit).catch(() => { queued = edit; }); } }`,
+    'let queued = {}; const post = async (edit) => (await fetch("/", { method: "POST", body: JSON.stringify(edit) })).json();',
+  );
+  const { causes } = await searchFiles({ "replicas.mjs": text }, { schedules: 20, ops: 12 });
+  expect(causes).toContainEqual(expect.objectContaining({ oracle: "DIVERGED", needs: ["offline", "tag()"] }));
 });
 
 test("a definition without environment can import TypeScript through an alias", async () => {
