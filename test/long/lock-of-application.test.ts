@@ -98,7 +98,7 @@ test("the suggested command keeps its options, and finds an unchecked DEL over R
   expect(command).toContain("--schedules 5");
   expect((await run(command, cwd)).all).toMatch(/in virtual time.*DEL .* at lock.mjs:4.*✗ ownership/s);
   const real = await run("npx harness replay harness-results/latest/defect-1.json --real", cwd);
-  expect(real.all).toContain("ownership: deleted");
+  expect(real.all).toContain("It happens on real processes");
 });
 
 test.each(["explore", "lock"])("%s ends with the error of a lock that cannot work", async (command) => {

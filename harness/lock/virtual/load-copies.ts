@@ -140,7 +140,7 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
   const setByPackages = Object.fromEntries([...whole.assigned].filter(([name]) => !own?.assigned.has(name)));
 
   // If fewer timers start without the packages, a package started the others. Each process needs these timers, so it must load the package, too.
-  let keepsPackages = (own?.timers ?? 0) >= whole.timers;
+  let keepsPackages = own !== undefined && own.timers >= whole.timers;
   async function loadForProcess(): Promise<Workloads> {
     offerVariables(copy.variables);
     if (keepsPackages) {
