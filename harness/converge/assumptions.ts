@@ -72,7 +72,7 @@ const RULES: readonly AssumptionRule[] = [
   {
     unit: "reloads",
     name: "finished writes",
-    override: "restarts",
+    override: "restarts: false",
     describe: (subject) => `A device of ${subject} has two seconds to write to its storage before it restarts.`,
   },
 ];

@@ -159,12 +159,13 @@ export function endText(
   regionIds: readonly string[],
 ): string {
   const merges = steps.filter(({ kind }) => kind === "exchange");
-  if (merges.length === 0) return "After the last step";
   if (JUDGES_AGREED_VIEW.includes(oracle)) return "After the final exchange, all replicas agree on a wrong view";
+  if (merges.length === 0) return "After the last step";
   // Version 0.1 stored neither the single merges nor the wrong replica.
   if (merges.every(({ received }) => received === undefined)) return "After all replicas had exchanged everything";
   const [id, other] = [region, comparedWith].map((index) => visible(regionIds[index ?? -1] ?? "", 20));
-  return `After the final exchange, ${id} ${comparedWith === undefined ? "is wrong" : `differs from ${other}`}`;
+  const isNew = steps.some((step) => step.kind === "join" && step.region === region);
+  return `After the final exchange, ${isNew ? "the new replica " : ""}${id} ${comparedWith === undefined ? "is wrong" : `differs from ${other}`}`;
 }
 
 /** The differences between the values of a replica before and after one of its steps. */

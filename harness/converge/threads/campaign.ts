@@ -78,6 +78,7 @@ export class Campaign {
   private startedMs = 0;
   private untilMs: number | undefined;
   private speed = 0;
+  private firstChunk = FIRST_CHUNK;
   private readonly speeds: number[] = [];
   private slice = { schedules: 0, startedMs: 0 };
 
@@ -97,6 +98,8 @@ export class Campaign {
     const { signal } = this.options;
     this.startedMs = performance.now();
     this.slice.startedMs = this.startedMs;
+    // An application's schedule can take seconds, and progress is reported only between chunks.
+    if (facts.actions) this.firstChunk = 1;
     if (timeMs !== undefined) this.untilMs = performance.timeOrigin + this.startedMs + timeMs;
     const wasStarved = await this.workLongEnough(pool.threads);
     const elapsedMs = performance.now() - this.startedMs;
@@ -165,7 +168,7 @@ export class Campaign {
     const { untilMs } = this;
     const waiting = this.waiting.shift();
     if (waiting !== undefined) return { ...waiting, untilMs, stopAt };
-    const perChunk = this.speed === 0 ? FIRST_CHUNK : Math.ceil(this.speed * CHUNK_MS);
+    const perChunk = this.speed === 0 ? this.firstChunk : Math.ceil(this.speed * CHUNK_MS);
     // Chunks get smaller towards the end, so that the threads finish together.
     const rest = schedules - this.handedOut;
     const count = Math.min(
