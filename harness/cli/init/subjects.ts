@@ -105,7 +105,9 @@ function describeRun(
 
 /** Only a completed search shows that a user's lock works in virtual time. */
 const wasSimulated = ({ arms }: LockPlan, { explored = [] }: LockResult): boolean =>
-  arms.every(({ name, lock }) => isBuiltIn(lock) || explored.some(({ arm }) => arm === name));
+  arms.every(
+    ({ name, role, lock }) => role === "control" || isBuiltIn(lock) || explored.some(({ arm }) => arm === name),
+  );
 
 /** The comparison sets the seed and the length of each round. Faults would only add noise. */
 function writeInterleaved(words: readonly string[]): string {
