@@ -13,7 +13,7 @@ import type { RemoteHosts } from "../../lock/remote/hosts.ts";
 import { newToken } from "../../lock/remote/wire.ts";
 import { planRepeats } from "../../lock/run/repeat-trials.ts";
 import { canShareMachine, openResources, type RunResources } from "../../lock/run/resources.ts";
-import { playTurns } from "../../lock/run/run.ts";
+import { runRounds } from "../../lock/run/run.ts";
 import type { ServerEnvironment } from "../../lock/run/run-servers.ts";
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
 import type { PlannedSweep } from "../../lock/sweep/steps.ts";
@@ -52,7 +52,7 @@ interface PhaseOptions {
   run: Run<"lock">;
   /** Gets the journals and the history. */
   folder: RunFolder;
-  /** False: an earlier piece of the run has shown that the locks can work. */
+  /** False: an earlier part of the run has shown that the locks can work. */
   triesLocksFirst?: boolean;
   redis: RedisInstallation;
   environment: ServerEnvironment;
@@ -103,7 +103,7 @@ export async function runPhases(request: RealRunRequest, options: PhaseOptions):
   async function playRounds(): Promise<void> {
     const needs = { isSweep: request.sweep !== undefined, needsQueueServer: benchmarks.includes("throughput") };
     resources = await openResources({ ...request, ...setup, ...needs, redis, environment });
-    await playTurns({
+    await runRounds({
       ...setup,
       ...resources,
       isConcurrent,

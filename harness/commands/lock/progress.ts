@@ -2,8 +2,8 @@ import { plural } from "../../../reports/format.ts";
 import { armTitle } from "../../../reports/summary/lock.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { expectedBenchmarksMs } from "../../lock/benchmark/phase.ts";
+import { orderArmRounds, type PlannedArmRound } from "../../lock/run/planned-rounds.ts";
 import type { LockProgress } from "../../lock/run/run.ts";
-import { type Turn, turnsInOrder } from "../../lock/run/turns.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { Progress, ProgressState } from "../terminal.ts";
 
@@ -24,11 +24,11 @@ export function showLockProgress(
   { hasBenchmarks = false, isConcurrent = false } = {},
 ): LockProgressLine {
   const startedMs = performance.now();
-  const turns = turnsInOrder(plan, isConcurrent);
-  const concurrentTurns = isConcurrent ? 3 : Math.min(2, plan.arms.length);
-  const roundsMs = sum(turns, (turn) => turn.plan.roundMs + BEYOND_LOAD_MS) / concurrentTurns;
+  const plannedRounds = orderArmRounds(plan, isConcurrent);
+  const concurrentRounds = isConcurrent ? 3 : Math.min(2, plan.arms.length);
+  const roundsMs = sum(plannedRounds, (armRound) => armRound.plan.roundMs + BEYOND_LOAD_MS) / concurrentRounds;
   const totalMs = roundsMs + (hasBenchmarks ? expectedBenchmarksMs(plan) : 0);
-  const rounds = { done: 0, total: turns.length };
+  const rounds = { done: 0, total: plannedRounds.length };
   let benchmark: string | undefined;
   let hasBegun = false;
 
@@ -59,13 +59,13 @@ export function showLockProgress(
 }
 
 /** `round 2 of 3, no lock`. The rounds are those that the report counts, and trials are counted apart. */
-export function nameOfTurn(
+export function nameOfRound(
   { arms, rounds, trials = [] }: LockPlan,
-  { arm: { name: arm, role, lock }, round: { round }, trial }: Pick<Turn, "arm" | "round" | "trial">,
+  { arm: { name: arm, role, lock }, round: { round }, trial }: Pick<PlannedArmRound, "arm" | "round" | "trial">,
 ): string {
   if (rounds.some((one) => one.round === round)) {
     const title = armTitle({ name: arm, role, lock: lock.name });
-    // A piece of a sweep has one round of several.
+    // A part of a sweep has one round of several.
     const of = rounds.length === 1 ? "" : ` of ${rounds.length}`;
     const isBaseline = role === "control" && arms.some(({ name }) => name === arm);
     return `round ${round}${of}, ${isBaseline ? title.role : title.name}`;

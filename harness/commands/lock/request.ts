@@ -38,11 +38,13 @@ import { PLAIN_BASELINE } from "../../lock/plan/plain-handler.ts";
 import { costOnly } from "../../lock/result/status.ts";
 import type { WrittenSweep } from "../../lock/sweep/option.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
+import type { PlannedParts } from "../../lock/virtual/long-run.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
+import type { LockResult } from "../../results/lock-schema.ts";
 import { notSimulated, SPEED_OF_CODE } from "../../simulation/servers/server-faults.ts";
 import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
-import { type RequestContext, resolveRequest } from "../request.ts";
+import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import {
   acknowledgements,
   addCall,
@@ -61,7 +63,29 @@ import {
   queueOfLock,
 } from "../workloads.ts";
 import { chooseFixedKeyDefaults, refuseBesideFixedKey, testsFixedKey } from "./fixed-key.ts";
-import type { LockRequest } from "./run.ts";
+import type { RealRunRequest } from "./phases.ts";
+
+/** The checked options of `harness lock`, and the plan. */
+export interface LockRequest extends ResolvedRequest, RealRunRequest {
+  /** True: servers, network and workers are simulated in virtual time. */
+  virtual: boolean;
+  /** True: the run is in virtual time only because no Redis was found. */
+  lacksRedis?: true | undefined;
+  /** Only a long run in virtual time has parts. */
+  parts?: PlannedParts | undefined;
+  /** These locks are also searched in virtual time. */
+  searchedLocks: readonly MatrixLock[];
+  /** The user's locks, if the plan only measures their cost. Each meets rivals once after the rounds, in virtual time. */
+  uncontestedLocks?: readonly MatrixLock[] | undefined;
+  redisBin?: string | undefined;
+  runtime?: "process" | "docker";
+  /** What was changed to fit the options to each other, as sentences. */
+  adjustments?: readonly string[];
+  /** Assumptions about the locks that may be wrong, as sentences. */
+  warnings?: readonly string[];
+  /** Changes the result before it is stored. */
+  amend?: ((result: LockResult) => LockResult) | undefined;
+}
 
 export const lockTable = { ...lockOptions, ...knownOptions, ...commonOptions } as const;
 

@@ -10,7 +10,7 @@ import { planOf } from "../../lock/explore/play.ts";
 import { stepsOf } from "../../lock/explore/schedule.ts";
 import { explainRealTrials } from "../../lock/explore/unsimulated.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
-import { turnsOf } from "../../lock/run/turns.ts";
+import { listArmRounds } from "../../lock/run/planned-rounds.ts";
 import type { ExploredLock, LockResult } from "../../results/lock-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
@@ -51,7 +51,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
   const signal = AbortSignal.any([io.signal, over.signal]);
   const found: Searched = { explored: [], trials: [], warnings: [], doubts: [], unsimulated: [] };
   const { seed } = plan;
-  const lastRound = turnsOf(plan).at(-1)?.round.round ?? 0;
+  const lastRound = listArmRounds(plan).at(-1)?.round.round ?? 0;
   const schedules = Math.min(
     MAX_SCHEDULES,
     Math.ceil((SCHEDULES_A_SECOND * plan.roundMs * plan.rounds.length) / 1_000),

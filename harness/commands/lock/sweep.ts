@@ -15,16 +15,16 @@ import { mergeProperties } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 
-// A sweep consists of usual runs, its pieces. Each is judged as soon as it ends, and only its figures are kept, so memory and disk do
-// not grow with the sweep. The folder gets plan and history of the first piece that failed, or else of the first piece.
+// A sweep consists of usual runs, its parts. Each is judged as soon as it ends, and only its figures are kept, so memory and disk do
+// not grow with the sweep. The folder gets plan and history of the first part that failed, or else of the first part.
 
 export interface SweepTools {
   run: Run<"lock">;
   io: CommandIo;
   virtual: boolean;
   /** Carries out a plan in this folder, and judges it. */
-  recordPiece(plan: LockPlan, folder: RunFolder, io: CommandIo): Promise<LockResult>;
-  /** The result before any piece is complete. */
+  recordPart(plan: LockPlan, folder: RunFolder, io: CommandIo): Promise<LockResult>;
+  /** The result before any part is complete. */
   unfinished(interrupted: string | undefined): LockResult;
 }
 
@@ -65,7 +65,7 @@ class SweepRecorder {
     const { stored, judged } = this;
     const sweep = { ...assembleSweep(this.sweep.of, this.points), stored: stored?.value };
     if (!stored) return { ...this.tools.unfinished(interrupted), sweep };
-    const doubts = [...new Set(judged.flatMap((piece) => piece.doubts ?? []))];
+    const doubts = [...new Set(judged.flatMap((part) => part.doubts ?? []))];
     const whole = {
       ...stored.result,
       ...this.tools.run.envelope(),
@@ -74,7 +74,7 @@ class SweepRecorder {
       warnings: [...new Set(judged.flatMap(({ warnings }) => warnings))],
       doubts: doubts.length > 0 ? doubts : undefined,
     };
-    const rows = judged.flatMap((piece) => piece.properties ?? []);
+    const rows = judged.flatMap((part) => part.properties ?? []);
     const properties = mergeProperties(rows);
     // The grants of one step say nothing for a step at which the lock stood still.
     const standstills = rows.flatMap(({ arm, name, ...row }) =>
@@ -98,11 +98,11 @@ class SweepRecorder {
   private async runStep(step: SweepStep): Promise<SweepPoint[]> {
     const { value, roundMs } = step;
     const plan = this.sweep.planOf(step);
-    // A real round at a high rate has ten thousands of jobs, so each is a piece of its own.
-    const pieces = this.tools.virtual ? [plan] : plan.rounds.map((round) => ({ ...plan, rounds: [round] }));
+    // A real round at a high rate has ten thousands of jobs, so each is a part of its own.
+    const parts = this.tools.virtual ? [plan] : plan.rounds.map((round) => ({ ...plan, rounds: [round] }));
     const points: SweepPoint[] = [];
-    for (const piece of pieces) {
-      const result = await this.runPiece(piece, step);
+    for (const part of parts) {
+      const result = await this.runPart(part, step);
       if (!result) return [];
       for (const { name, lock, role, rounds } of result.arms)
         points.push({ name, lock, role, value, roundMs, rounds, ...addFigures(rounds) });
@@ -110,11 +110,11 @@ class SweepRecorder {
     return unitePoints(points);
   }
 
-  private async runPiece(plan: LockPlan, step: SweepStep): Promise<LockResult | undefined> {
-    const { run, io, recordPiece } = this.tools;
+  private async runPart(plan: LockPlan, step: SweepStep): Promise<LockResult | undefined> {
+    const { run, io, recordPart } = this.tools;
     const folder = openRunFolder(await run.temporaryFolder(), run.folder.id);
     try {
-      const result = await recordPiece(plan, folder, this.withStepInProgress(step));
+      const result = await recordPart(plan, folder, this.withStepInProgress(step));
       if (io.signal.aborted) return undefined;
       const { properties, findings, warnings, doubts } = result;
       this.judged.push({ properties, findings, warnings, doubts });

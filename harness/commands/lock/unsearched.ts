@@ -14,14 +14,14 @@ import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { planRepeats } from "../../lock/run/repeat-trials.ts";
 import { openResources } from "../../lock/run/resources.ts";
-import { playTurns } from "../../lock/run/run.ts";
+import { runRounds } from "../../lock/run/run.ts";
 import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
 import { WorkerRefusal } from "../../lock/run/worker-process.ts";
 import { withFullStop } from "../../results/causes.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import { matrixWorkloads } from "../workloads.ts";
-import { nameOfTurn } from "./progress.ts";
+import { nameOfRound } from "./progress.ts";
 
 type AnyLockRun = Run<"lock"> | Run<"explore">;
 
@@ -76,7 +76,7 @@ export async function playOnRealProcesses(
   const resources = await openResources({ ...setup, redis, environment, externalServers: [], isSweep: false });
   const trials = [...(plan.trials ?? [])];
   const startedMs = performance.now();
-  await playTurns({
+  await runRounds({
     ...setup,
     ...resources,
     startedAtMonotonicNs: String(process.hrtime.bigint()),
@@ -86,8 +86,9 @@ export async function playOnRealProcesses(
       trials.push(...repeats);
       return repeats;
     },
-    onProgress({ turn }) {
-      if (turn.trial) progress.update({ phase: nameOfTurn(plan, turn), elapsedMs: performance.now() - startedMs });
+    onProgress({ armRound }) {
+      if (armRound.trial)
+        progress.update({ phase: nameOfRound(plan, armRound), elapsedMs: performance.now() - startedMs });
     },
   })
     .catch((error: unknown) => {

@@ -1,8 +1,8 @@
 import { isGiven, type Resolved } from "../../core/config/option.ts";
 import { HarnessError } from "../../core/errors.ts";
 import type { RequestContext } from "../request.ts";
+import type { LockRequest } from "./request.ts";
 import { type lockTable, makeLockRequest } from "./request.ts";
-import type { LockRequest } from "./run.ts";
 
 /**
  * The same run in virtual time, for a machine on which no Redis can be had.

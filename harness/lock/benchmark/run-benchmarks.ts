@@ -8,7 +8,13 @@ import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import type { BenchmarkCrash, FullLoad, LatencyBenchmark } from "../../results/lock-schema.ts";
 import { mean } from "../../statistics/quantiles.ts";
 import { findLanguage } from "../bridge/languages.ts";
-import { loadProducer, type Turn, turnsOf, type WorkerSetup, workersFor } from "../run/turns.ts";
+import {
+  listArmRounds,
+  loadProducer,
+  type PlannedArmRound,
+  type WorkerSetup,
+  workersFor,
+} from "../run/planned-rounds.ts";
 import type { RoundWorkers } from "../run/worker-process.ts";
 import { readKeyspace, startAudit } from "./audit.ts";
 import { watchCrashes } from "./crashes.ts";
@@ -44,7 +50,7 @@ const FINISH_MS = 1_000;
 /** One benchmark of one lock. */
 interface Step {
   name: BenchmarkName;
-  turn: Turn;
+  armRound: PlannedArmRound;
 }
 
 /** Runs one benchmark at a time. One that cannot finish leaves a warning, unless a worker crashed in it. */
@@ -60,13 +66,15 @@ export async function runBenchmarks(names: readonly BenchmarkName[], options: Be
 }
 
 async function runStep(step: Step, options: BenchmarkOptions, results: Benchmarks): Promise<void> {
-  const { name, turn } = step;
-  const { name: arm, lock } = turn.arm;
+  const { name, armRound } = step;
+  const { name: arm, lock } = armRound.arm;
   const { servers, signal, startedAtMonotonicNs } = options;
   options.onStart(name, arm);
   const workers = startWorkers(step, options);
   const reference =
-    name === "latency" ? workersFor({ ...turn, plan: { ...turn.plan, workers: 1 } }, options, "benchmark") : undefined;
+    name === "latency"
+      ? workersFor({ ...armRound, plan: { ...armRound.plan, workers: 1 } }, options, "benchmark")
+      : undefined;
   const journal = watchCrashes(BigInt(startedAtMonotonicNs), (error) => {
     results.benchmarkCrashes.push({ arm, benchmark: name, error });
     workers.kill();
@@ -75,11 +83,11 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
     await unlessAborted(signal, Promise.all([workers.load(), reference?.load(), servers.empty()]));
     await unlessAborted(signal, workers.connect(journal));
     if (reference) {
-      results.latency.push(await latencyOf(turn, workers, reference, options));
+      results.latency.push(await latencyOf(armRound, workers, reference, options));
       await workers.finish(FINISH_MS);
       return;
     }
-    results.fullLoad.push(await throughputOf(turn, workers, options));
+    results.fullLoad.push(await throughputOf(armRound, workers, options));
     if (isBridged(lock) && !findLanguage(lock))
       results.warnings.push(
         `The throughput of ${arm} includes the cost of its bridge, which cannot run without the lock.`,
@@ -95,33 +103,33 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
 }
 
 function planSteps(plan: LockPlan): Step[] {
-  const turns = turnsOf({ ...plan, trials: [], rounds: plan.rounds.slice(0, 1) });
+  const plannedRounds = listArmRounds({ ...plan, trials: [], rounds: plan.rounds.slice(0, 1) });
   // With onSkip "drop", a refused job would be acknowledged and so count as done.
   const atFullLoad: LockPlan = { ...plan, queueOn: "own", timesReference: false, onSkip: "leave" };
   const hasBaseline = plan.arms.some(({ role }) => role === "control");
   const steps: Step[] = [];
-  for (const turn of turns.filter(({ arm }) => arm.role === "lock")) {
-    const isInsideQueue = turn.arm.ttlMs !== undefined;
+  for (const armRound of plannedRounds.filter(({ arm }) => arm.role === "lock")) {
+    const isInsideQueue = armRound.arm.ttlMs !== undefined;
     if (!isInsideQueue)
-      steps.push({ name: "latency", turn: { ...turn, plan: { ...turn.plan, timesReference: false } } });
-    if (hasBaseline) steps.push({ name: "throughput", turn: { ...turn, plan: atFullLoad } });
+      steps.push({ name: "latency", armRound: { ...armRound, plan: { ...armRound.plan, timesReference: false } } });
+    if (hasBaseline) steps.push({ name: "throughput", armRound: { ...armRound, plan: atFullLoad } });
   }
   return steps;
 }
 
 /** Latency is measured on the path of the rounds. Throughput bypasses the fault proxy, which would be its bottleneck. */
-function startWorkers({ name, turn }: Step, options: WorkerSetup): RoundWorkers {
-  if (name === "latency") return workersFor(turn, options, "benchmark");
+function startWorkers({ name, armRound }: Step, options: WorkerSetup): RoundWorkers {
+  if (name === "latency") return workersFor(armRound, options, "benchmark");
   const { servers } = options;
   return workersFor(
-    turn,
+    armRound,
     { ...options, servers: { ...servers, lockNodes: servers.directNodes, markOf: () => ({}) } },
     "benchmark",
   );
 }
 
 async function latencyOf(
-  { arm, round, plan }: Turn,
+  { arm, round, plan }: PlannedArmRound,
   workers: RoundWorkers,
   { timePings }: RoundWorkers,
   options: BenchmarkOptions,
@@ -142,7 +150,11 @@ async function latencyOf(
   return { arm: arm.name, ...(await runPhase(workers, options, (phase) => measureLatency(phase, conditions, system))) };
 }
 
-async function throughputOf({ arm, plan }: Turn, workers: RoundWorkers, options: BenchmarkOptions): Promise<FullLoad> {
+async function throughputOf(
+  { arm, plan }: PlannedArmRound,
+  workers: RoundWorkers,
+  options: BenchmarkOptions,
+): Promise<FullLoad> {
   const queue = (await loadProducer(plan))(options.servers.queueNodes(plan).direct, keyPrefixOf(options.runId));
   try {
     return { arm: arm.name, ...(await runPhase(workers, options, (phase) => measureThroughput(phase, queue))) };

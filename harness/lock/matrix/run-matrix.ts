@@ -8,7 +8,7 @@ import { SUPERVISOR_LOST, type Supervisor } from "../../core/supervisor/parent.t
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER } from "../../history/journal.ts";
 import { NOT_REACHED } from "../checks/as-planned.ts";
-import { playTurns } from "../run/run.ts";
+import { runRounds } from "../run/run.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { createWorkerPool, type WorkerPool } from "../run/worker-pool.ts";
 import { WorkerRefusal } from "../run/worker-process.ts";
@@ -223,7 +223,7 @@ async function record(
   const startedAtMonotonicNs = String(process.hrtime.bigint());
   const header: HistoryHeader = { schema: "harness.history/1", runId: cell.id, startedAt, startedAtMonotonicNs };
   try {
-    await playTurns({
+    await runRounds({
       plan,
       folder,
       temporaryFolder,

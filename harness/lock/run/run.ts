@@ -7,24 +7,30 @@ import { makeFolders, writing } from "../../core/storage-error.ts";
 import { unlessAborted } from "../../core/waiting.ts";
 import { JOURNALS_FOLDER } from "../../history/journal.ts";
 import type { ArmRoundPhase } from "./arm-round.ts";
+import {
+  listTrialRounds,
+  orderArmRounds,
+  type PlannedArmRound,
+  type WorkerSetup,
+  workersFor,
+} from "./planned-rounds.ts";
+import { runRealRound } from "./real-round.ts";
 import type { RunServers } from "./run-servers.ts";
-import { runTurn } from "./run-turn.ts";
-import { type Turn, turnsInOrder, turnsOfTrials, type WorkerSetup, workersFor } from "./turns.ts";
 import { type RoundWorkers, WorkerRefusal } from "./worker-process.ts";
 
-/** Reported whenever a turn enters a phase. Several turns can run concurrently. */
+/** Reported whenever a round enters a phase. Several rounds can run concurrently. */
 export interface LockProgress {
   phase: ArmRoundPhase;
-  turn: Turn;
-  /** The number of turns known so far. Trials may be added later. */
+  armRound: PlannedArmRound;
+  /** The number of rounds known so far. Trials may be added later. */
   total: number;
 }
 
-export interface PlayTurnsOptions extends WorkerSetup {
+export interface RunRoundsOptions extends WorkerSetup {
   plan: LockPlan;
   /** Ends the run early: the load stops, the faults are healed, and what was recorded is kept. */
   signal: AbortSignal;
-  /** Further sets of servers, on which other turns can run at the same time. */
+  /** Further sets of servers, on which other rounds can run at the same time. */
   spareServers?: readonly RunServers[] | undefined;
   /** True: the rounds only count duplicates, so a lock's round need not have the machine to itself. */
   isConcurrent?: boolean | undefined;
@@ -33,7 +39,7 @@ export interface PlayTurnsOptions extends WorkerSetup {
   /** Called whenever all trials are over. Returns further attempts at those that missed their situation. */
   repeatTrials?: ((played: readonly PlannedTrial[]) => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockProgress): void;
-  /** Resolves when the search in virtual time is over. A turn that runs alone waits for that. */
+  /** Resolves when the search in virtual time is over. A round that runs alone waits for that. */
   searchEnded?: Promise<void> | undefined;
   /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
   triesLocksFirst: boolean;
@@ -47,7 +53,7 @@ const SETS_BESIDE_SEARCH = 3;
 /** A set of servers. It runs one round at a time. */
 interface ServerSet {
   servers: RunServers;
-  /** Resolves when its current turn is over. Undefined: it is free. */
+  /** Resolves when its current round is over. Undefined: it is free. */
   playing?: Promise<void> | undefined;
 }
 
@@ -61,26 +67,26 @@ function occupy(set: ServerSet, work: Promise<void>): void {
  * Runs a lock plan on servers that run already. Each process writes one journal for each round.
  * @throws Error when the run could not go on. What was recorded until then stays in the journals
  */
-export async function playTurns(options: PlayTurnsOptions): Promise<void> {
+export async function runRounds(options: RunRoundsOptions): Promise<void> {
   const { plan, folder, moreTrials } = options;
   writing(folder, () => makeFolders(join(folder, JOURNALS_FOLDER)));
-  const turns = turnsInOrder(plan, options.isConcurrent);
-  if (turns.length === 0) throw new Error("the plan has no rounds");
+  const plannedRounds = orderArmRounds(plan, options.isConcurrent);
+  if (plannedRounds.length === 0) throw new Error("the plan has no rounds");
   options.hosts?.begin(options.servers, options.startedAtMonotonicNs);
   const { signal, breakOff } = earlyEnd(options);
-  const player = new TurnPlayer({ ...options, signal, breakOff });
+  const scheduler = new RoundScheduler({ ...options, signal, breakOff });
   try {
-    player.add(turns);
-    player.startFirstWorkers();
-    if (options.triesLocksFirst) await tryLocks(turns, options);
-    await player.beginAll();
-    if (moreTrials && !signal.aborted) player.add(turnsOfTrials(await unlessAborted(signal, moreTrials())));
-    await player.beginAll();
-    await player.repeatMissedTrials();
+    scheduler.add(plannedRounds);
+    scheduler.startFirstWorkers();
+    if (options.triesLocksFirst) await tryLocks(plannedRounds, options);
+    await scheduler.beginAll();
+    if (moreTrials && !signal.aborted) scheduler.add(listTrialRounds(await unlessAborted(signal, moreTrials())));
+    await scheduler.beginAll();
+    await scheduler.repeatMissedTrials();
   } catch (error) {
     breakOff(error);
   } finally {
-    await player.close();
+    await scheduler.close();
   }
   if (!options.signal.aborted) signal.throwIfAborted();
 }
@@ -93,7 +99,7 @@ interface EarlyEnd {
 }
 
 /** An error ends the run in the same way as the signal of the caller does. So does the loss of a process that the run needs. */
-function earlyEnd(options: PlayTurnsOptions): EarlyEnd {
+function earlyEnd(options: RunRoundsOptions): EarlyEnd {
   const { signal: ofCaller, supervisor, hosts, servers, spareServers = [] } = options;
   const breaking = new AbortController();
   const signal = AbortSignal.any([ofCaller, breaking.signal]);
@@ -107,7 +113,7 @@ function earlyEnd(options: PlayTurnsOptions): EarlyEnd {
 }
 
 /**
- * Plays turns in their order, each on the first free set of servers. Some turns need the machine to themselves for their load.
+ * Plays rounds in their order, each on the first free set of servers. Some rounds need the machine to themselves for their load.
  * Only draining overlaps those:
  *
  * ```
@@ -115,18 +121,18 @@ function earlyEnd(options: PlayTurnsOptions): EarlyEnd {
  * spare servers           |     load 2      | drain 2 |
  * ```
  */
-class TurnPlayer {
-  private readonly options: PlayTurnsOptions & EarlyEnd;
+class RoundScheduler {
+  private readonly options: RunRoundsOptions & EarlyEnd;
   private readonly serverSets: readonly ServerSet[];
-  /** For each turn that has begun: resolves when its load is over. */
+  /** For each round that has begun: resolves when its load is over. */
   private readonly loadsEnded: Promise<void>[] = [];
-  private readonly turns: Turn[] = [];
-  /** The index of the first turn that has not begun. */
+  private readonly plannedRounds: PlannedArmRound[] = [];
+  /** The index of the first round that has not begun. */
   private next = 0;
-  /** The workers of that turn, if they have been started. */
+  /** The workers of that round, if they have been started. */
   private waiting: RoundWorkers | undefined;
 
-  constructor(options: PlayTurnsOptions & EarlyEnd) {
+  constructor(options: RunRoundsOptions & EarlyEnd) {
     this.options = options;
     this.serverSets = [options.servers, ...(options.spareServers ?? [])].map((servers) => ({ servers }));
     for (const set of this.serverSets.slice(SETS_BESIDE_SEARCH))
@@ -136,24 +142,24 @@ class TurnPlayer {
       );
   }
 
-  add(turns: readonly Turn[]): void {
-    this.turns.push(...turns);
+  add(plannedRounds: readonly PlannedArmRound[]): void {
+    this.plannedRounds.push(...plannedRounds);
   }
 
   startFirstWorkers(): void {
-    this.waiting = workersFor(this.turns[0] as Turn, this.options);
+    this.waiting = workersFor(this.plannedRounds[0] as PlannedArmRound, this.options);
   }
 
-  /** Resolves when every turn has begun, and a further one may begin. */
+  /** Resolves when every round has begun, and a further one may begin. */
   async beginAll(): Promise<void> {
     const { options } = this;
-    while (this.next < this.turns.length) {
-      const turn = this.turns[this.next] as Turn;
+    while (this.next < this.plannedRounds.length) {
+      const armRound = this.plannedRounds[this.next] as PlannedArmRound;
       const serverSet = await this.findFreeServers();
       if (options.signal.aborted) return;
-      const workers = this.waiting ?? workersFor(turn, { ...options, servers: serverSet.servers });
+      const workers = this.waiting ?? workersFor(armRound, { ...options, servers: serverSet.servers });
       this.waiting = workers;
-      await this.waitForQuiet(turn);
+      await this.waitForQuiet(armRound);
       if (options.signal.aborted) return;
       this.waiting = undefined;
       await this.begin(this.next++, serverSet, workers);
@@ -164,14 +170,14 @@ class TurnPlayer {
     const { repeatTrials, signal } = this.options;
     while (repeatTrials) {
       await this.waitForAll();
-      const repeats = signal.aborted ? [] : await repeatTrials(this.turns.flatMap(({ trial }) => trial ?? []));
+      const repeats = signal.aborted ? [] : await repeatTrials(this.plannedRounds.flatMap(({ trial }) => trial ?? []));
       if (repeats.length === 0) return;
-      this.add(turnsOfTrials(repeats));
+      this.add(listTrialRounds(repeats));
       await this.beginAll();
     }
   }
 
-  /** Waits for the turns that have begun. */
+  /** Waits for the rounds that have begun. */
   async close(): Promise<void> {
     await this.waitForAll();
     this.waiting?.kill();
@@ -186,39 +192,39 @@ class TurnPlayer {
     await Promise.all(this.serverSets.map(({ playing }) => playing));
   }
 
-  /** Whether a turn's timing matters: that of a lock whose calls are timed, of a replayed defect, or of a repeated trial. */
-  private runsAlone({ arm, trial }: Turn): boolean {
+  /** Whether a round's timing matters: that of a lock whose calls are timed, of a replayed defect, or of a repeated trial. */
+  private runsAlone({ arm, trial }: PlannedArmRound): boolean {
     if (trial) return trial.defect !== undefined || trial.isRepeat === true;
     return arm.role === "lock" && !this.options.isConcurrent;
   }
 
-  private async waitForQuiet(turn: Turn): Promise<void> {
+  private async waitForQuiet(armRound: PlannedArmRound): Promise<void> {
     const { signal, searchEnded, isConcurrent } = this.options;
-    if (this.runsAlone(turn)) {
+    if (this.runsAlone(armRound)) {
       await Promise.all(this.loadsEnded);
       await unlessAborted(signal, searchEnded);
       // A round without faults only measures, so even draining would disturb it.
-      if (turn.round.faults.length === 0) await this.waitForAll();
-    } else if (!isConcurrent && !turn.trial) {
+      if (armRound.round.faults.length === 0) await this.waitForAll();
+    } else if (!isConcurrent && !armRound.trial) {
       // More than two concurrent baselines could overload the machine at a high rate.
       await this.loadsEnded.at(-2);
     }
   }
 
-  /** Resolves when the next turn may start its workers: once this turn's load has begun, or has ended if it runs alone. */
+  /** Resolves when the next round may start its workers: once this round's load has begun, or has ended if it runs alone. */
   private begin(index: number, serverSet: ServerSet, workers: RoundWorkers): Promise<void> {
-    const { options, turns } = this;
-    const turn = turns[index] as Turn;
+    const { options, plannedRounds } = this;
+    const armRound = plannedRounds[index] as PlannedArmRound;
     workers.broken.catch(options.breakOff);
     const [loadBegan, loadEnded] = [deferred(), deferred()];
     this.loadsEnded.push(loadEnded.promise);
     const onPhase = (phase: ArmRoundPhase): void => {
-      options.onProgress({ phase, turn, total: turns.length });
+      options.onProgress({ phase, armRound, total: plannedRounds.length });
       (phase === "load" ? loadBegan : loadEnded).resolve();
     };
-    const playing = runTurn(turn, { ...options, ...serverSet, workers, onPhase }).catch(options.breakOff);
+    const playing = runRealRound(armRound, { ...options, ...serverSet, workers, onPhase }).catch(options.breakOff);
     occupy(serverSet, playing.then(loadEnded.resolve));
-    return this.runsAlone(turn) ? loadEnded.promise : Promise.race([loadBegan.promise, loadEnded.promise]);
+    return this.runsAlone(armRound) ? loadEnded.promise : Promise.race([loadBegan.promise, loadEnded.promise]);
   }
 }
 
@@ -231,11 +237,11 @@ const FIRST_CREATION_MS = 10_000;
  * `commands/module-probe.ts` cannot find these mistakes. It creates the lock before any server runs, because the plan depends
  * on what the lock can do.
  */
-async function tryLocks(turns: readonly Turn[], options: PlayTurnsOptions): Promise<void> {
-  const locks = turns.filter(({ round, arm }) => round === turns[0]?.round && arm.role === "lock");
+async function tryLocks(plannedRounds: readonly PlannedArmRound[], options: RunRoundsOptions): Promise<void> {
+  const locks = plannedRounds.filter(({ round, arm }) => round === plannedRounds[0]?.round && arm.role === "lock");
   await Promise.all(
-    locks.map(async (turn) => {
-      const alone = { ...turn, plan: { ...turn.plan, workers: 1 }, plainHandler: undefined };
+    locks.map(async (armRound) => {
+      const alone = { ...armRound, plan: { ...armRound.plan, workers: 1 }, plainHandler: undefined };
       const workers = workersFor(alone, options, "first-try");
       try {
         await workers.load();
@@ -245,7 +251,7 @@ async function tryLocks(turns: readonly Turn[], options: PlayTurnsOptions): Prom
           if (error instanceof WorkerRefusal) throw error;
         });
         // A process that ends its work normally can be reused.
-        if (isBuiltIn(turn.arm.lock)) await workers.finish(FIRST_CREATION_MS);
+        if (isBuiltIn(armRound.arm.lock)) await workers.finish(FIRST_CREATION_MS);
       } finally {
         workers.kill();
       }

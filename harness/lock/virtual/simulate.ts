@@ -16,9 +16,9 @@ import { redirectInNetwork } from "../call/redirect-virtual.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { runArmRound } from "../run/arm-round.ts";
 import { startMutexServer } from "../run/mutex-server.ts";
+import { type ConnectProducer, listArmRounds, loadProducer } from "../run/planned-rounds.ts";
 import { sentinelAddress } from "../run/run-servers.ts";
 import { hasOnlyOwnCommands, type ServerCounters } from "../run/server-counters.ts";
-import { type ConnectProducer, loadProducer, turnsOf } from "../run/turns.ts";
 import { createRoundWorkers } from "../run/worker-process.ts";
 import { SimulatedEffectLog } from "./effect-log.ts";
 import { hasModel, SimulatedQueue } from "./queue.ts";
@@ -37,14 +37,14 @@ export interface ToSimulate extends Pick<RoundToSimulate, "areTimersExact" | "on
 /** Carries out a lock plan in virtual time. The same input gives the same output, to the byte. `prepareThread` must have been called. */
 export async function simulateRounds({ plan, seed = plan.seed, onEvent, ...rest }: ToSimulate): Promise<ArmRound[]> {
   const armRounds: ArmRound[] = [];
-  for (const turn of turnsOf(plan)) {
+  for (const armRound of listArmRounds(plan)) {
     const events: HistoryEvent[] = [];
-    await streamRound({ seed, ...rest, ...turn }, (event) => {
+    await streamRound({ seed, ...rest, ...armRound }, (event) => {
       events.push(event);
       onEvent?.(event);
     });
     events.sort((a, b) => a.atNs - b.atNs);
-    armRounds.push({ arm: turn.arm.name, round: turn.round.round, events });
+    armRounds.push({ arm: armRound.arm.name, round: armRound.round.round, events });
   }
   return armRounds;
 }

@@ -17,7 +17,7 @@ import { judgeCell } from "../matrix/judge-cell.ts";
 import type { JudgeOrder } from "../matrix/judge-process.ts";
 import { scenarioNamed } from "../matrix/judge-stored.ts";
 import { loadChecks } from "../own-checks.ts";
-import { turnsOf } from "../run/turns.ts";
+import { listArmRounds } from "../run/planned-rounds.ts";
 import { type LoadWorkloads, loadCopies } from "./load-copies.ts";
 import { hasModel } from "./queue.ts";
 import { streamRound } from "./simulate.ts";
@@ -37,13 +37,13 @@ type CellOrder = Omit<JudgeOrder, "judge"> &
 
 /** The functions that the command calls in the process of simulations. A simulated Redis is a `SimulatedServer`. */
 export class SimulationServer {
-  /** Carries out one round of one arm of a plan, and writes its events into a file. @param index its place in `turnsOf(plan)` */
-  async runTurn(plan: LockPlan, index: number, file: string): Promise<void> {
+  /** Carries out one round of one arm of a plan, and writes its events into a file. @param index its place in `listArmRounds(plan)` */
+  async recordRound(plan: LockPlan, index: number, file: string): Promise<void> {
     // Events are kept as text, because millions of objects keep the garbage collector busy.
     const pages: string[] = [];
     const lines: string[] = [];
     const endPage = () => pages.push(lines.splice(0).join(""));
-    await this.playTurn(plan, index, (event) => {
+    await this.simulateRound(plan, index, (event) => {
       if (lines.push(lineOf(event)) === LINES_A_PAGE) endPage();
     });
     endPage();
@@ -89,21 +89,22 @@ export class SimulationServer {
 
   private async recordRounds(plan: LockPlan): Promise<ArmRound[]> {
     const armRounds: ArmRound[] = [];
-    for (const [index, { arm, round }] of turnsOf(plan).entries()) {
+    for (const [index, { arm, round }] of listArmRounds(plan).entries()) {
       const events: HistoryEvent[] = [];
-      await this.playTurn(plan, index, (event) => events.push(event));
+      await this.simulateRound(plan, index, (event) => events.push(event));
       armRounds.push({ arm: arm.name, round: round.round, events: events.sort((a, b) => a.atNs - b.atNs) });
     }
     return armRounds;
   }
 
-  private async playTurn(plan: LockPlan, index: number, onEvent: (event: HistoryEvent) => void): Promise<void> {
-    const turns = turnsOf(plan);
-    const turn = turns[index]!;
-    // The start follows from the plan alone, so that any process can run any turn.
-    const startNs = sum(turns.slice(0, index), (before) => Math.ceil(before.plan.roundMs) + BETWEEN_TURNS_MS) * 1e6;
-    const startProcess = await this.starterFor(turn.plan, turn.arm);
-    await streamRound({ ...turn, seed: plan.seed, startNs, startProcess }, onEvent);
+  private async simulateRound(plan: LockPlan, index: number, onEvent: (event: HistoryEvent) => void): Promise<void> {
+    const plannedRounds = listArmRounds(plan);
+    const armRound = plannedRounds[index]!;
+    // The start follows from the plan alone, so that any process can run any round.
+    const startNs =
+      sum(plannedRounds.slice(0, index), (before) => Math.ceil(before.plan.roundMs) + BETWEEN_ROUNDS_MS) * 1e6;
+    const startProcess = await this.starterFor(armRound.plan, armRound.arm);
+    await streamRound({ ...armRound, seed: plan.seed, startNs, startProcess }, onEvent);
   }
 
   private readonly copies = new Map<string, { loaded: LoadWorkloads[]; startProcess: StartProcess }>();
@@ -140,4 +141,4 @@ function collectGarbage(): void {
 const lineOf = (entry: HistoryEvent | HistoryHeader): string => `${JSON.stringify(entry)}\n`;
 
 const LINES_A_PAGE = 1_000;
-const BETWEEN_TURNS_MS = 10_000;
+const BETWEEN_ROUNDS_MS = 10_000;

@@ -2,7 +2,7 @@ import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
 import { lockTable, makeLockRequest } from "../../../../../harness/commands/lock/request.ts";
 import { fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/option.ts";
-import { turnsInOrder } from "../../../../../harness/lock/run/turns.ts";
+import { orderArmRounds } from "../../../../../harness/lock/run/planned-rounds.ts";
 
 const request = (flags: Given["texts"] = {}) =>
   makeLockRequest(resolveOptions(lockTable, [fromFlags({ seed: ["1"], ...flags })]), {
@@ -16,10 +16,10 @@ const PAUSE_MS = 1_000;
 
 test("the default run is planned to take no longer than 90 s", async () => {
   const { plan } = await request();
-  const turns = turnsInOrder(plan, true);
-  expect(turns.map(({ arm }) => arm.name)).toEqual(expect.arrayContaining(["none", "set-nx"]));
+  const plannedRounds = orderArmRounds(plan, true);
+  expect(plannedRounds.map(({ arm }) => arm.name)).toEqual(expect.arrayContaining(["none", "set-nx"]));
   expect(plan.trials?.length).toBeGreaterThan(0);
-  const plannedMs = turns.reduce((sum, turn) => sum + turn.plan.roundMs + PAUSE_MS, 0);
+  const plannedMs = plannedRounds.reduce((sum, armRound) => sum + armRound.plan.roundMs + PAUSE_MS, 0);
   expect(plannedMs).toBeLessThanOrEqual(90_000);
 });
 
@@ -126,7 +126,7 @@ test("a user's server is saturated only with their consent", async () => {
 });
 
 const handlersOfRound = (plan) =>
-  turnsInOrder(plan, true)
+  orderArmRounds(plan, true)
     .filter(({ round }) => round.round === 1)
     .map(({ arm, plainHandler }) => [arm.name, plainHandler?.arm.name]);
 

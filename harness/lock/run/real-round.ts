@@ -1,16 +1,22 @@
-// Connects one turn to real servers: its queues, effect logs, journals and command trace.
+// Connects one round to real servers: its queues, effect logs, journals and command trace.
 import { unlessAborted } from "../../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
 import { startTrace, type TraceRecorder } from "../trace/node-trace.ts";
 import { type ArmRoundPhase, type ArmRoundTrace, type RoundHandler, runArmRound } from "./arm-round.ts";
 import { readEffectLog } from "./effect-log.ts";
+import {
+  handlersOf,
+  loadProducer,
+  type PlannedArmRound,
+  type PlannedHandler,
+  type WorkerSetup,
+} from "./planned-rounds.ts";
 import { watchProcessors } from "./processors.ts";
 import type { RunServers } from "./run-servers.ts";
 import { hasOnlyOwnCommands, readServerCounters } from "./server-counters.ts";
-import { handlersOf, loadProducer, type Turn, type TurnHandler, type WorkerSetup } from "./turns.ts";
 import type { RoundWorkers } from "./worker-process.ts";
 
-interface TurnOptions extends WorkerSetup {
+interface RealRoundOptions extends WorkerSetup {
   workers: RoundWorkers;
   finishGraceMs?: number;
   signal: AbortSignal;
@@ -22,13 +28,13 @@ interface TurnOptions extends WorkerSetup {
 /** The orchestrator buffers its journal for this long, to leave processor time to the workers. */
 const JOURNAL_AFTER_MS = 20;
 
-export async function runTurn(turn: Turn, options: TurnOptions): Promise<void> {
+export async function runRealRound(armRound: PlannedArmRound, options: RealRoundOptions): Promise<void> {
   const { servers, workers, signal, finishGraceMs, onPhase } = options;
-  const { plan, round, arm } = turn;
+  const { plan, round, arm } = armRound;
   const startNs = BigInt(options.startedAtMonotonicNs);
   const opened: RoundHandler[] = [];
 
-  async function openHandler(handler: TurnHandler): Promise<RoundHandler> {
+  async function openHandler(handler: PlannedHandler): Promise<RoundHandler> {
     const connectProducer = plan.load.kind === "open" ? await loadProducer(plan) : undefined;
     const connections = {
       round: handler.round,
@@ -44,7 +50,7 @@ export async function runTurn(turn: Turn, options: TurnOptions): Promise<void> {
   try {
     await unlessAborted(signal, workers.load());
     await unlessAborted(signal, servers.empty());
-    const { main, plain } = handlersOf(turn, options);
+    const { main, plain } = handlersOf(armRound, options);
     await runArmRound({
       ...(await openHandler(main)),
       plainHandler: plain && (await openHandler(plain)),
@@ -72,8 +78,8 @@ export async function runTurn(turn: Turn, options: TurnOptions): Promise<void> {
 }
 
 function openOrchestratorJournal(
-  { round: { round }, arm, armIndex }: Turn,
-  { folder, startedAtMonotonicNs, breakOff }: TurnOptions,
+  { round: { round }, arm, armIndex }: PlannedArmRound,
+  { folder, startedAtMonotonicNs, breakOff }: RealRoundOptions,
 ): Journal {
   return openJournal({
     file: journalPath(folder, round, armIndex, "orchestrator"),

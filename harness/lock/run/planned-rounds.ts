@@ -1,4 +1,4 @@
-// The turns of a lock run, and the workers and queue that each turn gets.
+// The rounds of a lock run, and the workers and queue that each round gets.
 
 import { join } from "node:path";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
@@ -23,74 +23,74 @@ import {
 } from "./worker-process.ts";
 
 /** One round of one arm. */
-export interface Turn {
+export interface PlannedArmRound {
   /** The plan of the comparison, or of a trial. */
   plan: LockPlan;
   round: PlannedRound;
   arm: PlannedArm;
   armIndex: number;
-  /** Absent: the turn belongs to the comparison. */
+  /** Absent: the round belongs to the comparison. */
   trial?: PlannedTrial;
   /** The same round with the plain handler, if it runs in the same workers at the same time. */
-  plainHandler?: Turn | undefined;
+  plainHandler?: PlannedArmRound | undefined;
 }
 
 /** Every round of every arm, in the order of the plan. The trials come last. */
-export function turnsOf(plan: LockPlan): Turn[] {
-  return [...turnsOfPart(plan), ...turnsOfTrials(plan.trials)];
+export function listArmRounds(plan: LockPlan): PlannedArmRound[] {
+  return [...listOwnRounds(plan), ...listTrialRounds(plan.trials)];
 }
 
 /**
- * The order in which turns run. Normally that is the plan's balanced order, so that drift in the machine's speed favours no arm.
- * Among concurrent turns the longest go first, so that all end at about the same time.
+ * The order in which rounds run. Normally that is the plan's balanced order, so that drift in the machine's speed favours no arm.
+ * Among concurrent rounds the longest go first, so that all end at about the same time.
  */
-export function turnsInOrder(plan: LockPlan, isConcurrent = false): Turn[] {
-  const turns = turnsOf(plan);
-  return isConcurrent ? shareWorkers(turns).toSorted((a, b) => b.plan.roundMs - a.plan.roundMs) : turns;
+export function orderArmRounds(plan: LockPlan, isConcurrent = false): PlannedArmRound[] {
+  const plannedRounds = listArmRounds(plan);
+  return isConcurrent ? shareWorkers(plannedRounds).toSorted((a, b) => b.plan.roundMs - a.plan.roundMs) : plannedRounds;
 }
 
 /**
- * Merges each turn of the plain handler into that of the careful one. The user's modules are not shared, because they may have a
+ * Merges each round of the plain handler into that of the careful one. The user's modules are not shared, because they may have a
  * fixed key, a pool or other state, through which the second handler would change the verdict.
  */
-function shareWorkers(turns: readonly Turn[]): Turn[] {
-  const shared = turns.map((turn): Turn => {
-    const { plan, round, arm } = turn;
-    if (!plan.hasPlainHandler || !arm.look || ![arm.lock, plan.job, plan.queue].every(isBuiltIn)) return turn;
+function shareWorkers(plannedRounds: readonly PlannedArmRound[]): PlannedArmRound[] {
+  const shared = plannedRounds.map((armRound): PlannedArmRound => {
+    const { plan, round, arm } = armRound;
+    if (!plan.hasPlainHandler || !arm.look || ![arm.lock, plan.job, plan.queue].every(isBuiltIn)) return armRound;
     return {
-      ...turn,
-      plainHandler: turns.find((other) => other.round === round && other.arm.name === plainNameOf(arm)),
+      ...armRound,
+      plainHandler: plannedRounds.find((other) => other.round === round && other.arm.name === plainNameOf(arm)),
     };
   });
-  return shared.filter((turn) => !shared.some(({ plainHandler }) => plainHandler === turn));
+  return shared.filter((armRound) => !shared.some(({ plainHandler }) => plainHandler === armRound));
 }
 
-/** One handler of a turn, with the keys and the effect log that are its own. */
-export interface TurnHandler extends Turn {
+/** One handler of a round, with the keys and the effect log that are its own. */
+export interface PlannedHandler extends PlannedArmRound {
   keyPrefix: string;
   witnessNode: LockNode;
 }
 
 export function handlersOf(
-  turn: Turn,
+  armRound: PlannedArmRound,
   { runId, servers }: WorkerSetup,
-): { main: TurnHandler; plain: TurnHandler | undefined } {
-  const main = { ...turn, keyPrefix: keyPrefixOf(runId), witnessNode: servers.witnessNode };
-  if (!turn.plainHandler) return { main, plain: undefined };
-  const arrivals = turn.round.arrivals.map((job) => ({ ...job, key: PLAIN_KEY_PREFIX + job.key }));
+): { main: PlannedHandler; plain: PlannedHandler | undefined } {
+  const main = { ...armRound, keyPrefix: keyPrefixOf(runId), witnessNode: servers.witnessNode };
+  if (!armRound.plainHandler) return { main, plain: undefined };
+  const arrivals = armRound.round.arrivals.map((job) => ({ ...job, key: PLAIN_KEY_PREFIX + job.key }));
   const plain = {
-    ...turn.plainHandler,
-    round: { ...turn.round, arrivals },
+    ...armRound.plainHandler,
+    round: { ...armRound.round, arrivals },
     keyPrefix: main.keyPrefix + PLAIN_KEY_PREFIX,
     witnessNode: { ...main.witnessNode, db: main.witnessNode.db + 1 },
   };
   return { main, plain };
 }
 
-export const turnsOfTrials = (trials: readonly PlannedTrial[] = []): Turn[] =>
-  trials.flatMap((trial) => turnsOfPart(trial.plan).map((turn) => ({ ...turn, trial })));
+export const listTrialRounds = (trials: readonly PlannedTrial[] = []): PlannedArmRound[] =>
+  trials.flatMap((trial) => listOwnRounds(trial.plan).map((armRound) => ({ ...armRound, trial })));
 
-function turnsOfPart(plan: LockPlan): Turn[] {
+function listOwnRounds(plan: LockPlan): PlannedArmRound[] {
   const releasingFirst: LockPlan = { ...plan, ack: "after" };
   return plan.rounds.flatMap((round) => [
     ...round.order.map((armIndex) => ({ plan, round, arm: plan.arms[armIndex] as PlannedArm, armIndex })),
@@ -132,15 +132,15 @@ export interface WorkerSetup {
 }
 
 export function workersFor(
-  turn: Turn,
+  armRound: PlannedArmRound,
   setup: WorkerSetup,
   purpose: "round" | "first-try" | "benchmark" = "round",
 ): RoundWorkers {
   const { folder, temporaryFolder, supervisor, hosts, servers, startedAtMonotonicNs } = setup;
   const { startProcess = startWorkerProcess } = setup;
-  const { main, plain } = handlersOf(turn, setup);
+  const { main, plain } = handlersOf(armRound, setup);
   const assign = (
-    { plan: { rounds: _, trials: __, ...plan }, round, arm, armIndex, keyPrefix, witnessNode }: TurnHandler,
+    { plan: { rounds: _, trials: __, ...plan }, round, arm, armIndex, keyPrefix, witnessNode }: PlannedHandler,
     worker: number,
     incarnation: number,
   ): WorkerAssignment => ({
@@ -165,7 +165,7 @@ export function workersFor(
     ...servers.markOf(worker),
   });
   const workers = createRoundWorkers({
-    count: turn.plan.workers,
+    count: armRound.plan.workers,
     assign: (worker, incarnation) => ({
       ...assign(main, worker, incarnation),
       plainHandler: plain && assign(plain, worker, incarnation),

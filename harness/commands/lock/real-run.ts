@@ -1,0 +1,65 @@
+// `harness lock` on real servers and processes.
+import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
+import { HarnessError, UsageError } from "../../core/errors.ts";
+import { readStoredHistory } from "../../history/read.ts";
+import type { LockRunMeta } from "../../lock/judge-run.ts";
+import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
+import type { LockResult } from "../../results/lock-schema.ts";
+import type { CommandIo } from "../io.ts";
+import { NOT_JUDGED, type Run } from "../run.ts";
+import { runPhases } from "./phases.ts";
+import type { LockRequest } from "./request.ts";
+import { judgeHistory, metaOf, unfinishedResult } from "./result.ts";
+import { startSearch } from "./start-search.ts";
+
+export async function recordOnServers(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
+  const redis = await run.findRedis(request);
+  const environment = await prepareServerEnvironment(request.plan, redis, {
+    supervisor: await run.supervisor(),
+    onProgress: (line) => io.progress.note(line),
+  });
+  const { folder } = run;
+  let storedPlan = folder.writePlan(request.plan);
+  const metaNow = (interrupted: string | undefined): LockRunMeta => ({
+    ...run.envelope(),
+    ...metaOf(request, storedPlan),
+    interrupted,
+  });
+  run.begin((reason) => unfinishedResult(request, metaNow(reason)));
+
+  const search = await startSearch(request, run, io);
+  const { error, hadServers, benchmarks, costs, repeats } = await runPhases(request, {
+    run,
+    folder,
+    redis,
+    environment,
+    io,
+    search,
+  });
+  const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
+  if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {
+    // Nothing was recorded, and the message says why. So the folder is not needed.
+    folder.discard();
+    throw error;
+  }
+  if (error !== undefined) run.breakOff(error);
+  const played = withTrials(request.plan, [...trials, ...repeats]);
+  storedPlan = folder.writePlan(played);
+  const meta = metaNow(run.interruption());
+  run.save(meta.interrupted ?? NOT_JUDGED);
+  const allWarnings = [...(meta.warnings ?? []), ...warnings, ...(benchmarks?.warnings ?? [])];
+  return await judgeHistory(
+    played,
+    folder,
+    { ...meta, warnings: allWarnings, unknown: doubts },
+    { ...benchmarks, costs, explored },
+  );
+}
+
+const withTrials = (plan: LockPlan, more: readonly PlannedTrial[]): LockPlan =>
+  more.length === 0 ? plan : { ...plan, trials: [...(plan.trials ?? []), ...more] };
+
+/** Whether the run began before this error ended it. It did not if a usage error came before the first event. */
+async function hasBegun(folder: string, brokeOff: HarnessError): Promise<boolean> {
+  return !(brokeOff instanceof UsageError) || (await readStoredHistory(folder)).events > 0;
+}

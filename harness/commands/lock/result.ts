@@ -1,0 +1,43 @@
+// Builds the result of a lock run, for real runs, simulations and sweeps alike.
+import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import { faultRegistry } from "../../faults/registry.ts";
+import { readStoredHistory, tornWarnings } from "../../history/read.ts";
+import { assembleLockResult, type LockRunMeta, type OtherPhases, resultOfRun } from "../../lock/judge-run.ts";
+import { loadChecks } from "../../lock/own-checks.ts";
+import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
+import type { LockResult } from "../../results/lock-schema.ts";
+import type { RunFolder } from "../../results/store.ts";
+import type { LockRequest } from "./request.ts";
+
+export function metaOf(
+  { plan, config, replay, lacksRedis, warnings = [] }: LockRequest,
+  storedPlan: { file: string; sha256: string },
+): Pick<LockRunMeta, "config" | "replay" | "lacksRedis" | "plan"> & { warnings: string[] } {
+  return {
+    config,
+    replay,
+    lacksRedis,
+    plan: { ...storedPlan, faultsText: faultsText(plan, faultRegistry) },
+    warnings: [...warnings, ...planNotes(plan)],
+  };
+}
+
+export const unfinishedResult = ({ plan }: LockRequest, meta: LockRunMeta): LockResult =>
+  assembleLockResult({ plan, armRounds: [] }, {}, meta);
+
+/** Checks the stored history, and makes the result. */
+export async function judgeHistory(
+  plan: LockPlan,
+  folder: RunFolder,
+  meta: LockRunMeta,
+  phases: OtherPhases = {},
+): Promise<LockResult> {
+  const history = await readStoredHistory(folder.path);
+  const warnings = [...(meta.warnings ?? []), ...tornWarnings(history)];
+  return resultOfRun(
+    { plan, armRounds: history.armRounds },
+    { ...meta, warnings },
+    { ...phases, scenarios: knownScenarios, checks: await loadChecks(plan) },
+  );
+}

@@ -1,0 +1,65 @@
+// `harness lock --sweep`: connects each part of a sweep to real servers or to the simulation.
+import type { LockPlan } from "../../contracts/lock-plan.ts";
+import type { LockRunMeta } from "../../lock/judge-run.ts";
+import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";
+import type { PlannedSweep } from "../../lock/sweep/steps.ts";
+import type { LockResult } from "../../results/lock-schema.ts";
+import type { RunFolder } from "../../results/store.ts";
+import { SIMULATED } from "../../simulation/servers/server-faults.ts";
+import type { CommandIo } from "../io.ts";
+import type { Run } from "../run.ts";
+import { runPhases } from "./phases.ts";
+import type { LockRequest } from "./request.ts";
+import { judgeHistory, metaOf, unfinishedResult } from "./result.ts";
+import { storeSimulatedHistory } from "./virtual-run.ts";
+
+export async function recordSweepRun(
+  sweep: PlannedSweep,
+  request: LockRequest,
+  run: Run<"lock">,
+  io: CommandIo,
+): Promise<LockResult> {
+  const { recordSweep } = await import("./sweep.ts");
+  const { virtual } = request;
+  const redis = virtual ? undefined : await run.findRedis(request);
+  const describe = (part: LockRequest, folder: RunFolder): LockRunMeta => ({
+    ...run.envelope(),
+    ...metaOf(part, folder.writePlan(part.plan)),
+    warnings: virtual ? [SIMULATED] : [],
+    simulated: virtual || undefined,
+  });
+  const first = describe(request, run.folder);
+  let triesLocksFirst = true;
+
+  async function recordPart(plan: LockPlan, folder: RunFolder, partIo: CommandIo): Promise<LockResult> {
+    const part = { ...request, plan };
+    const meta = describe(part, folder);
+    if (!redis)
+      return await judgeHistory(plan, folder, {
+        ...meta,
+        unknown: await storeSimulatedHistory(part, run, partIo, folder),
+      });
+    const environment = await prepareServerEnvironment(plan, redis, { supervisor: await run.supervisor() });
+    const options = {
+      run,
+      folder,
+      redis,
+      environment,
+      io: partIo,
+      search: undefined,
+      triesLocksFirst,
+    };
+    const { error } = await runPhases(part, options);
+    if (error !== undefined) throw error;
+    triesLocksFirst = false;
+    return await judgeHistory(plan, folder, meta);
+  }
+
+  return await recordSweep(sweep, {
+    run,
+    io,
+    virtual,
+    recordPart,
+    unfinished: (interrupted) => unfinishedResult(request, { ...first, ...run.envelope(), interrupted }),
+  });
+}

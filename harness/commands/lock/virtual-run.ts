@@ -1,0 +1,169 @@
+// `harness lock --virtual`.
+import { appendFileSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import type { HistoryHeader } from "../../contracts/history.ts";
+import { writing } from "../../core/storage-error.ts";
+import { HISTORY_FILE } from "../../history/journal.ts";
+import type { LockRunMeta } from "../../lock/judge-run.ts";
+import { listArmRounds } from "../../lock/run/planned-rounds.ts";
+import type { PlannedParts } from "../../lock/virtual/long-run.ts";
+import { applyAccepted } from "../../results/known.ts";
+import type { LockResult } from "../../results/lock-schema.ts";
+import { isGap } from "../../simulation/redis/gaps.ts";
+import { SIMULATED } from "../../simulation/servers/server-faults.ts";
+import { sum } from "../../statistics/sums.ts";
+import type { CommandIo } from "../io.ts";
+import type { Run } from "../run.ts";
+import type { Progress } from "../terminal.ts";
+import { nameOfRound } from "./progress.ts";
+import type { LockRequest } from "./request.ts";
+import { judgeHistory, metaOf, unfinishedResult } from "./result.ts";
+import { startSearch } from "./start-search.ts";
+
+/** Runs the plan in virtual time, without servers and processes. */
+export async function recordSimulation(request: LockRequest, run: Run<"lock">, io: CommandIo): Promise<LockResult> {
+  const { plan, parts } = request;
+  const meta = metaOf(request, run.folder.writePlan(plan));
+  const metaNow = (interrupted?: string): LockRunMeta => ({
+    ...run.envelope(),
+    ...meta,
+    warnings: [SIMULATED, ...meta.warnings],
+    simulated: true,
+    interrupted,
+  });
+  const simulation: Simulation = { request, run, io, metaNow };
+  if (parts) return await recordLongSimulation(parts, simulation);
+  run.begin((reason) => unfinishedResult(request, metaNow(reason)));
+  return await simulateAndSearch(simulation);
+}
+
+interface Simulation {
+  request: LockRequest;
+  run: Run<"lock">;
+  io: CommandIo;
+  metaNow(interrupted?: string): LockRunMeta;
+}
+
+async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Promise<LockResult> {
+  const gaps = await storeSimulatedHistory(request, run, io);
+  const search = gaps.length > 0 ? undefined : await startSearch(request, run, io);
+  await search?.trials();
+  const { explored = [], warnings = [], doubts = [], unsimulated = [] } = (await search?.end()) ?? {};
+  const now = metaNow(run.interruption());
+  // The rounds ran in the same simulation, so their findings say nothing about such a lock.
+  if (unsimulated.length > 0)
+    return unfinishedResult(request, {
+      ...now,
+      unknown: unsimulated.map((reason) => `${reason} Run it without --virtual.`),
+    });
+  const all = { ...now, warnings: [...(now.warnings ?? []), ...warnings], unknown: [...gaps, ...doubts] };
+  return await judgeHistory(request.plan, run.folder, all, { explored });
+}
+
+/** The first part is an ordinary simulation. The later parts run on all cores, until one has a new finding. */
+async function recordLongSimulation(parts: PlannedParts, simulation: Simulation): Promise<LockResult> {
+  const { request, run, io, metaNow } = simulation;
+  const { plan } = request;
+  let resultSoFar = (interrupted: string | undefined) => unfinishedResult(request, metaNow(interrupted));
+  run.begin((reason) => resultSoFar(reason));
+  const startedMs = performance.now();
+  const { addPart, runLaterParts, uniteParts } = await import("../../lock/virtual/long-run.ts");
+  const results: LockResult[] = [];
+  const over = new AbortController();
+  const hasNewFinding = (part: LockResult) => applyAccepted(part, request.accepted ?? []).status === "failed";
+  // The later parts begin at once, but count only after the first.
+  const hasFailedFirst = simulateAndSearch(simulation).then((first) => {
+    results.push(first);
+    resultSoFar = (interrupted) => ({
+      ...uniteParts(results, { plan, planned: parts.count, interrupted }),
+      explored: first.explored,
+      ...run.envelope(),
+    });
+    return hasNewFinding(first);
+  });
+  hasFailedFirst.catch((error: unknown) => over.abort(error));
+  const owner = { supervisor: await run.supervisor(), signal: AbortSignal.any([io.signal, over.signal]) };
+  await runLaterParts(parts, metaNow(), owner, async ({ result, lines }) => {
+    if (await hasFailedFirst) return true;
+    addPart(results, result);
+    const done = results.length;
+    showSimulated(io.progress, `simulating: ${done} of ${parts.count} parts`, startedMs, done / parts.count);
+    if (lines !== undefined) {
+      // The folder gets history and plan of the part that failed, so that `harness check` and `harness replay` show the failure.
+      const failed = parts.planOf(done);
+      run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n${lines}`);
+      Object.assign(result.plan, metaOf({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
+    }
+    // Adding up the parts takes time. So the result is stored only after 2, 4, 8, ... parts.
+    if (Number.isInteger(Math.log2(done))) run.save();
+    return hasNewFinding(result);
+  }).finally(() => hasFailedFirst);
+  return resultSoFar(run.interruption());
+}
+
+const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => ({
+  schema: "harness.history/1",
+  runId: folder.id,
+  startedAt: startedAt.toISOString(),
+  startedAtMonotonicNs: "0",
+});
+
+/** A further process pays for its start with about this many jobs. */
+const JOBS_A_PROCESS = 5_000;
+
+/**
+ * Runs the rounds on all cores. An interrupted round is not written, because an incomplete history would cause false findings.
+ * Returns the gap of the Redis model that ended the run, if there is one.
+ */
+export async function storeSimulatedHistory(
+  { plan, parts }: LockRequest,
+  run: Run<"lock">,
+  io: CommandIo,
+  into = run.folder,
+): Promise<string[]> {
+  const { onAllCores } = await import("../../lock/virtual/process.ts");
+  const plannedRounds = listArmRounds(plan);
+  const startedMs = performance.now();
+  // The first part has the trials. So it does not tell how long the others take.
+  const show = (done: number) =>
+    parts
+      ? showSimulated(io.progress, `simulating part 1 of ${parts.count}`, startedMs)
+      : showSimulated(
+          io.progress,
+          `simulating ${nameOfRound(plan, plannedRounds[done]!)}`,
+          startedMs,
+          done / plannedRounds.length,
+        );
+  show(0);
+  const [owner, folder] = [{ supervisor: await run.supervisor(), signal: io.signal }, await run.temporaryFolder()];
+  const fileOf = (index: number) => join(folder, `round-${index}.ndjson`);
+  const mostProcesses = parts
+    ? 1
+    : Math.floor(sum(plannedRounds, ({ round }) => round.arrivals.length) / JOBS_A_PROCESS);
+  into.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n`);
+  const history = join(into.path, HISTORY_FILE);
+  try {
+    await onAllCores(
+      { count: plannedRounds.length, mostProcesses, owner },
+      ({ call }, index) => call("recordRound", plan, index, fileOf(index)),
+      (_, index) => {
+        writing(history, () => appendFileSync(history, readFileSync(fileOf(index))));
+        rmSync(fileOf(index));
+        if (index + 1 < plannedRounds.length) show(index + 1);
+        return false;
+      },
+    );
+  } catch (error) {
+    if (isGap(error)) return [error.message];
+    if (io.signal.aborted) return [];
+    into.discard();
+    throw error;
+  }
+  return [];
+}
+
+/** @param share how much of the run is done, from 0 to 1. Without it, the whole time is not estimated */
+function showSimulated(progress: Progress, phase: string, startedMs: number, share = 0): void {
+  const elapsedMs = performance.now() - startedMs;
+  progress.update({ phase, elapsedMs, totalMs: share > 0 ? elapsedMs / share : undefined });
+}
