@@ -5,7 +5,7 @@ import type { CommandIo } from "./io.ts";
 import type { Run } from "./run.ts";
 import { buildName } from "./version.ts";
 
-/** The queue of the agents, and the number of shards for them. */
+/** The Redis queue that distributes shards to remote agents, and the number of shards. */
 export interface Agents {
   address: NodeAddress;
   shards: number;

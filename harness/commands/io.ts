@@ -1,10 +1,10 @@
 import type { Progress } from "./terminal.ts";
 
-/** The connection of a command to its process. */
+/** A CLI command's access to its process: output streams, environment and abort signal. */
 export interface CommandIo {
   /** Writes data. If the reader of stdout ends (`| head`), the command goes on, and its data are lost. */
   stdout(text: string): void;
-  /** Writes messages. */
+  /** Writes diagnostics for the user. */
   stderr(text: string): void;
   progress: Progress;
   environment: Readonly<Record<string, string | undefined>>;

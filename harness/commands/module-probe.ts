@@ -8,9 +8,9 @@ import { foreignProcesses, killGroupOf, signalProcess } from "../core/supervisor
 import type { LockDescription } from "./module-probe/describe-lock.ts";
 import type { MadeLock } from "./module-probe/make-lock.ts";
 
-/** How long a module of a user may compute, and how long it may wait. A busy machine does not make these limits stricter. */
+/** CPU and wait time limits for loading a user's module. Machine load does not count against either. */
 const LIMITS = { processorS: 15, waitMs: 60_000 };
-/** The time limit for a module that neither computes nor waits, in ms. For example, it may call another program synchronously. */
+/** The wall-clock limit for a module that blocks without using the CPU, for example in a synchronous child process. */
 const BLOCKED_MS = 600_000;
 /** How many modules are probed at the same time. */
 const LANES = 2;
@@ -19,7 +19,7 @@ export type ProbeMessage = "begins" | "came back" | "still waits" | LockFacts;
 
 type LockFacts = MadeLock &
   Pick<ModuleProbe, "description" | "advice"> & {
-    /** True: the lock was made. If its acquire never returns, the run reports that. */
+    /** True: the lock was created and its first acquire has begun. A hang from here on is left to the run to report. */
     isAcquiring?: boolean;
   };
 
@@ -34,15 +34,15 @@ class InterruptedLoad extends HarnessError {
 }
 
 export interface ModuleProbe {
-  /** A sentence that begins with the path: the module ends its process, or loading it never ends. */
+  /** The error message if the module exits the process or never finishes loading. It starts with the module's path. */
   cannotLoad?: string;
-  /** A sentence: the module was loaded, but its createLock does not return a lock. */
+  /** The error message if the module loads, but its createLock does not return a valid lock. */
   noLock?: string | undefined;
   /** The capabilities of the lock. Undefined: createLock returns no lock without a Redis. */
   capabilities?: LockCapabilities | undefined;
   /** What the module of a lock declares, or why it cannot be used. */
   description?: LockDescription | undefined;
-  /** With `commandToAdvise`: how to call the module. */
+  /** A suggested `--call` command or wrapper. Set only if `commandToAdvise` was given. */
   advice?: string | undefined;
 }
 
@@ -72,12 +72,12 @@ echo $?
 wait`;
 
 const probes = new Map<string, Promise<ModuleProbe>>();
-/** The last probe of each lane. The next one begins after it. */
+/** One promise chain per concurrency slot. A new probe waits for the last one in its chain. */
 const lanes: Promise<unknown>[] = Array.from({ length: LANES }, () => Promise.resolve());
 
 /**
- * Loads a module of a user in a separate process first. The module could end its process, or never finish loading. If a module other than a lock
- * only throws, this is reported when it is loaded again. It is also fine if createLock throws or waits, because there is no Redis yet.
+ * Test-loads a user's module in a child process, in case it exits or hangs on import. Exceptions from non-lock modules are reported
+ * later, by the real load. createLock may throw or wait here, because no Redis is running yet.
  */
 export function probeModule(
   path: string,
@@ -140,7 +140,7 @@ function startProbe(
     function settle(how: () => void): void {
       clearTimeout(timer);
       for (const signal of ["SIGINT", "SIGTERM"]) process.off(signal, interrupt);
-      // A daemon has left the process group.
+      // Also kill any daemons that the module started, which are outside its process group.
       for (const daemon of foreignProcesses(mark)) signalProcess(daemon, "SIGKILL");
       how();
     }

@@ -24,8 +24,8 @@ export function sentModules({ arm, plan }: WorkerAssignment, cwd: string): Recor
 }
 
 /**
- * Finds a module of an assignment on this host. It is built in, or a file at the same relative path.
- * @throws UnavailableError if the file is missing, or has other content
+ * Resolves a remote worker's lock, queue or job module on this host: a built-in one, or a file at the same relative path.
+ * @throws UnavailableError if the file is missing or its contents differ
  */
 export function findSentModule(
   kind: "lock" | "queue" | "job",

@@ -1,9 +1,9 @@
-// Every subject writes its regression tests here. A subject says what a test does, and this file knows the test runners.
+// Generates regression test files for vitest, jest and node:test. Callers supply the test bodies.
 import { isInstalled } from "../core/installed.ts";
 
 export type TestRunner = "vitest" | "jest" | "node:test";
 
-/** A test that fails while a bug is there. */
+/** A generated test that fails until a bug is fixed. */
 export interface RegressionTest {
   title: string;
   comment: readonly string[];
@@ -25,7 +25,7 @@ export function findTestRunner(...folders: string[]): TestRunner {
   return runners.find((runner) => folders.some((folder) => isInstalled(runner, folder))) ?? "node:test";
 }
 
-/** A test in the folder of a run. With this name, no test runner runs it until the user copies it. */
+/** Names a generated test in the run folder, so that test runners do not discover it until the user copies it. */
 export const nameTestFile = (stem: string, runner: TestRunner): TestFile => ({
   name: `${stem}.regression.${runner === "jest" ? "js" : "mjs"}`,
   runner,
@@ -43,7 +43,7 @@ export function formatTestFile(file: TestFile, tests: readonly RegressionTest[])
     file.runner === "jest" ? {} : { [file.runner]: ["test"] },
     ...tests.map((test) => test.imports),
   );
-  // TypeScript is compiled first, so it has `import` in any case.
+  // TypeScript test files are transpiled, so they can use `import` even under CommonJS.
   const requires = runsAsCommonJs(file) && file.name.endsWith("js");
   const head = Object.entries(imports).map(([module, names]) =>
     requires
@@ -63,7 +63,7 @@ function formatTest({ title, comment, timeoutMs, body }: RegressionTest, runner:
   ].join("\n");
 }
 
-/** The test of a search: it gives `explore` these options, and what the search found. */
+/** Generates a test body that calls `explore()` with `options` and the counterexample data in `found`. */
 export function callExplore(options: object, found: Record<string, object>): Pick<RegressionTest, "imports" | "body"> {
   const constants = Object.entries(found).map(([name, value]) => {
     const lines = formatFields(value, formatInLines).map((field) => `  ${field},\n`);
@@ -82,7 +82,7 @@ function formatFields(object: object, formatValue: (value: unknown) => string = 
   );
 }
 
-/** A list has one item a line. */
+/** Formats a value as JavaScript source, with one array item per line. */
 function formatInLines(value: unknown): string {
   if (!Array.isArray(value) || value.length === 0) return JSON.stringify(value);
   const formatItem = (item: unknown): string =>

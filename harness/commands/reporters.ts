@@ -67,7 +67,7 @@ export async function runReporters(result: Result, options: ReportOptions): Prom
   const written: string[] = [];
   let isWhole = true;
   const { aborted } = io.signal;
-  // The terminal report names the page, so the page is made before it.
+  // Run the terminal reporter last, because it prints the path of the HTML report.
   const isLast = ({ name }: NamedReporter) => Number(name === "terminal");
   for (const { name, reporter } of reporters.toSorted((a, b) => isLast(a) - isLast(b))) {
     if (json && name === "terminal") continue;
@@ -106,9 +106,8 @@ export async function updatePage(result: Result, options: ReportOptions): Promis
 }
 
 /**
- * If a reporter waits for a promise that never settles, Node would end without a message. Then this rejects. If the
- * reporter keeps a socket open, Node does not end. So this also rejects when a signal comes during the call.
- * A signal from before the call is ignored, because an interrupted run needs its reports.
+ * Awaits a reporter, but rejects if the event loop empties first (Node would exit silently) or if a signal arrives during the call.
+ * An earlier signal is ignored, because an interrupted run still needs its reports.
  */
 async function settled<Value>(signal: AbortSignal, call: () => Promise<Value>): Promise<Value> {
   let giveUp = () => {};
@@ -196,7 +195,7 @@ function writeOutput(
   for (const [name, contents] of Object.entries(files)) {
     // A reporter writes into the run folder and nowhere else.
     if (basename(name) !== name) throw new Error(`"${name}" is not a plain file name`);
-    // An incomplete page would look like a complete one, and would take space that the result may need.
+    // Write atomically: a truncated report could pass for a complete one, and would use disk space that the result may need.
     writeAtomically(join(folder, name), contents);
   }
   for (const [path, text] of Object.entries(append)) appendFileSync(path, text);

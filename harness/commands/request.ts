@@ -10,7 +10,7 @@ import { loadAccepted } from "./known/option.ts";
 import { loadReporters } from "./reporters.ts";
 import type { RunRequest } from "./run.ts";
 
-/** Where a command was started, and with what. */
+/** A command's working directory, arguments and configuration file. */
 export interface RequestContext {
   cwd: string;
   /** The command line without node and script. */
@@ -22,7 +22,7 @@ export interface RequestContext {
 export interface ResolvedRequest extends RunRequest {
   /** Every option as it was resolved, for the result. */
   config: Readonly<Record<string, string | readonly string[]>>;
-  /** The command that does the same again. */
+  /** The command line that reproduces the run. */
   replay: string;
 }
 
@@ -54,7 +54,7 @@ export async function resolveRequest<Table extends OptionTable>(
   };
 }
 
-/** Where results and reports go. */
+/** Resolves the output options: the results folder, the reporters and `--json`. */
 export async function outputRequest(
   { values, origins }: Pick<Resolved<OptionTable>, "values" | "origins">,
   context: RequestContext,
@@ -89,7 +89,7 @@ function refuseUnwritable(folder: string): void {
   }
 }
 
-/** The owner of the folder, if this is why it cannot be written. These are numbers, because a container knows no names of users. */
+/** Describes an ownership mismatch for the "cannot be written to" error. Uses numeric ids, because containers often lack user names. */
 function whose(folder: string): string {
   const [owner, self] = [statSync(folder).uid, process.getuid?.()];
   return self === undefined || owner === self ? "" : `: it belongs to user ${owner}, and this process is user ${self}`;

@@ -35,7 +35,7 @@ interface RunOptions<Kind extends Result["kind"]> {
   kind: Kind;
   request: RunRequest;
   io: CommandIo;
-  /** Default: now. A merged result starts with its first part. */
+  /** The run's start time. Default: now. A merged result uses the start of its earliest shard. */
   startedAt?: Date;
   /** Default: a new folder in `request.outFolder`. */
   folder?: RunFolder | undefined;
@@ -51,7 +51,7 @@ export interface RecordedRun<R extends Result> {
 /** A run that is checked and planned, and has not begun. */
 export interface PreparedRun {
   request: RunRequest;
-  /** What would run, for `--dry-run`. */
+  /** The plan as `--dry-run` prints it. */
   planText(): string;
   /** `remarks` are sentences to print after the reports. */
   record(io: CommandIo): Promise<RecordedRun<Result> & { remarks?: readonly string[] }>;
@@ -81,7 +81,7 @@ export async function recordRun<Kind extends Result["kind"]>(
 }
 
 /**
- * Makes the reports, also if an error ended the work early or the result could not be stored. Returns the exit code.
+ * Generates the reports, even if the run ended early or its result could not be stored. Returns the exit code.
  * @throws the error that ended the run early
  */
 export async function reportRun(
@@ -251,7 +251,7 @@ export class Run<Kind extends Result["kind"]> {
     return this.#resultSoFar(this.#withProgress(this.interruption() ?? STILL_RUNNING));
   }
 
-  /** Whether the folder has more than the plan and the first result. The folder of an earlier run always has. */
+  /** Whether the run folder contains more than the plan and the initial result. Always true for a folder that the caller supplied. */
   #hasRecorded(): boolean {
     if (this.#hasSaved || this.#options.folder !== undefined) return true;
     return readdirSync(this.folder.path).some((name) => name !== PLAN_FILE && name !== RESULT_FILE);

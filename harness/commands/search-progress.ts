@@ -3,8 +3,8 @@ import type { SearchProgress } from "../search/pool.ts";
 import type { ProgressState } from "./terminal.ts";
 
 /**
- * A budget of time counts the processor time of all cores. So it is shown as a share, beside the time of the clock.
- * A search that needs more than its budget shows no share.
+ * Builds a search's progress line. A time budget is CPU time across all cores, so it is shown as a percentage beside the elapsed
+ * time. The percentage is omitted once the budget is exceeded.
  */
 export function searchLine(
   { phase, schedules, cpuMs, budget, left }: SearchProgress,

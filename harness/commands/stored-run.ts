@@ -69,8 +69,8 @@ export interface FoundResult {
 }
 
 /**
- * Finds a stored result to compare. `named` is a run folder, a result file, an HTML report, or the name of a run. `latest` is the
- * newest run that is not a comparison. So is a folder that was given to `--out`.
+ * Finds a stored result to compare. `named` is a run folder, a result file, an HTML report or a run's name. `latest`, or an `--out`
+ * folder, resolves to the newest run that is not a comparison.
  */
 export function findResult(named: string, { cwd, out }: { cwd: string; out: string }): FoundResult {
   const [, file = named, number] = /^(.*\.html?)#(?:report-)?(\d+)$/i.exec(named) ?? [];
@@ -97,7 +97,7 @@ function pickFromPage(
   throw impossible(`${named} has ${count(results.length, "report")}. Name one of its runs: ${choices.join(", ")}.`);
 }
 
-/** An older page has no result. The one in its folder counts only if it is of the same run. */
+/** Older HTML reports embed no result, so read the result.json in the same folder, provided that it belongs to the same run. */
 function findBesidePage(page: string, named: string, path: string): Result {
   const beside = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
   if (beside !== undefined && page.includes(`Run ${beside.id},`)) return beside;

@@ -6,25 +6,25 @@ export interface ProgressState {
   phase: string;
   /** How much is done, if this is not a time: `12 % of about 40,000 schedules`. */
   done?: string | undefined;
-  /** The number that `done` speaks of, for an agent to pass on. */
+  /** The number of schedules run so far, which an agent reports to its coordinator. */
   schedules?: number | undefined;
   elapsedMs: number;
   /** The duration of the whole command, if it is known. */
   totalMs?: number | undefined;
   rate?: { perSecond: number; unit: string } | undefined;
   violations?: number | undefined;
-  /** The faults in force. */
+  /** The currently active faults. */
   faults?: readonly string[];
 }
 
 /** Shows progress on stderr. A terminal has one line that changes. Other outputs get a new line every few seconds. */
 export interface Progress {
   update(state: ProgressState): void;
-  /** Prints a message above the line. */
+  /** Prints a message above the progress line, even with `--quiet`. */
   note(text: string): void;
-  /** Prints news above the line, unless progress is switched off. */
+  /** Prints a message above the progress line, except with `--quiet`. */
   announce(text: string): void;
-  /** Removes the line. */
+  /** Clears the progress line. */
   end(): void;
 }
 
@@ -103,7 +103,7 @@ export function formatProgress(state: ProgressState, width = Number.POSITIVE_INF
 const formatRate = (perSecond: number): string =>
   perSecond >= 100 ? Math.round(perSecond).toLocaleString("en") : String(Math.round(perSecond * 10) / 10);
 
-/** `1:05`, `1:02:03`. */
+/** Formats a duration as `1:05` or `1:02:03`. */
 function clock(ms: number): string {
   const seconds = Math.floor(ms / 1_000);
   const [hours, minutes] = [Math.floor(seconds / 3_600), Math.floor(seconds / 60) % 60];
@@ -126,7 +126,7 @@ export function usesColour({ environment, isTty, wanted }: ColourFacts): boolean
   return isTty && TERM !== "dumb";
 }
 
-/** Whether a line can be replaced. This is not possible in a log, on a simple terminal, or in CI. */
+/** Whether the progress line can be redrawn in place, which is impossible in a log, on a dumb terminal or in CI. */
 export function drawsInPlace({ environment, isTty }: Omit<ColourFacts, "wanted">): boolean {
   return isTty && environment.TERM !== "dumb" && !isSet(environment.CI);
 }
@@ -138,7 +138,7 @@ export type Row = readonly [name: string, text: string];
 
 const widestColumn = 30;
 
-/** The column of the explanations. Several tables use the same one. */
+/** The column at which a help table's descriptions start. Tables can share it to line up. */
 export const columnOf = (rows: readonly Row[]): number =>
   Math.min(widestColumn, Math.max(0, ...rows.map(([name]) => name.length)) + 4);
 

@@ -132,8 +132,8 @@ export function controlModule(): ModuleRef {
 }
 
 /**
- * Puts `--call` among the options of each lock that is a file, unless it has a call of its own. Plans, commands and tests keep it there.
- * @throws UsageError if the call is wrong, or no lock is a file
+ * Embeds `--call` in each lock file's argument, as `file(call=...)`, unless it already has a call. Plans and tests store this form.
+ * @throws UsageError if the call is invalid, or no lock is a file
  */
 export function addCall(
   texts: readonly string[],
@@ -149,7 +149,7 @@ export function addCall(
   } catch (error) {
     refuse(messageOf(error));
   }
-  // The call of a configuration belongs to the lock of this configuration.
+  // A `call` from the configuration file applies only to the lock from that file.
   if (origins.call?.kind === "file" && origins.lock?.kind !== "file") return texts;
   const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
   if (!locks.some(({ isFile }) => isFile)) refuse("it needs the file of your lock. Add --lock ./my-lock.js");
@@ -218,7 +218,7 @@ export async function loadLock(
   return { capabilities: made.capabilities ?? capabilities, changedDefaults, suppliedClient };
 }
 
-/** The user's command without `--call` and the locks in files. A suggestion appends these, and so keeps the other options. */
+/** The user's command line without `--call` and lock files. Suggested commands append their own, and so keep the other options. */
 export function commandWithoutLock<Table extends OptionTable>(
   name: string,
   table: Table,
@@ -278,12 +278,12 @@ export async function loadQueue(found: FoundWorkload): Promise<void> {
   refuseMissing("queue", found, (module as { packages?: NeededPackage[] }).packages ?? []);
 }
 
-/** For the lock of a queue: the name of this queue. */
+/** The queue's name, if the lock is built into a queue. */
 export function queueOfLock({ entry }: FoundWorkload): string | undefined {
   return (entry as LockRegistryEntry | undefined)?.queue;
 }
 
-/** The orders of acknowledgement that are possible with a queue. With a queue of the user, both are. */
+/** The `--ack` modes that a queue supports. A user's queue is assumed to support both. */
 export function acknowledgements({ entry }: FoundWorkload): QueueRegistryEntry["ack"] {
   return (entry as QueueRegistryEntry | undefined)?.ack ?? ["inside", "after"];
 }

@@ -31,7 +31,7 @@ export async function checkApp(
   const configured = keys.filter((key) => !/^(flag|code)$/.test(origins[key]!.kind));
   const requested = { given, configured, plan, cwd: context.cwd };
 
-  // The options that the mode refuses come first, so that no later refusal advises on one of them.
+  // Report unsupported options first, so that no later error message recommends one of them.
   await refuseObstacles(listRefusedOptions(mode, requested), mode, requested);
   refuseContradictions(values, plan, mode);
   refuseMissingServers(options, mode);
@@ -44,7 +44,7 @@ export async function checkApp(
 
 const isSet = ({ origins }: AppOptions, key: string): boolean => (origins[key]?.kind ?? "default") !== "default";
 
-/** Only the values change. The texts and origins go on saying what the user gave, which results store and replays repeat. */
+/** Applies the mode's defaults to the option values. `texts` and `origins` keep the user's input, which is stored for replays. */
 function applyDefaults(options: AppOptions, { defaults }: Mode): AppOptions {
   const unset = (Object.keys(defaults) as (keyof typeof defaults)[]).filter((key) => !isSet(options, key));
   const values = Object.fromEntries(unset.map((key) => [key, appOptions[key].read([defaults[key]!])]));

@@ -1,4 +1,4 @@
-// Refuses options that a mode takes one by one, but not together. Each advice names only options that the user can add.
+// Rejects invalid combinations of `harness app` options. Error messages suggest only options that the user can actually add.
 import type { appOptions } from "../../app/options.ts";
 import { flagName, type OptionValues } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
@@ -17,7 +17,7 @@ const EXCLUSIVE_OPTIONS: readonly (readonly Key[])[] = [
   ["effect", "effectHttp"],
 ];
 
-/** The flags of those options that the mode takes, and that have no rival among the given ones. */
+/** The flags among `keys` that the mode supports and that do not conflict with an option that is already set. */
 export function listAddable(keys: readonly Key[], values: AppValues, mode: Mode): string[] {
   const hasCompetitor = (key: Key) =>
     EXCLUSIVE_OPTIONS.some(
@@ -32,7 +32,7 @@ const joinWithOr = (words: readonly string[]): string =>
 /** @throws UsageError */
 export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mode): void {
   const { effects, http } = plan;
-  /** Advises those of `wanted` that can be added, or else to leave out the option that needs them. */
+  /** Suggests adding one of the `wanted` options, or removing the option that depends on them. */
   const advise = (wanted: readonly Key[], needy: Key) => {
     const addable = listAddable(wanted, values, mode);
     const flag = `--${flagName(needy)}`;
@@ -116,11 +116,11 @@ function requireProperty(values: AppValues, plan: AppPlan, mode: Mode): void {
 
 export const EFFECTS_PLACEHOLDER = "{effects}";
 
-/** Refuses `{effects}` where the run would replace it, but has no address for it. @throws UsageError */
+/** Rejects the `{effects}` placeholder if the run has no HTTP endpoint to substitute for it. @throws UsageError */
 export function refuseMissingReceiver(plan: AppPlan, mode: Mode): void {
   const { effects, env, work } = plan;
   if (effects?.in === "requests") return;
-  // Only virtual time fills in the commands of --start and --check.
+  // Placeholders in the --start and --check commands are expanded only in virtual time.
   const commands = mode.isVirtual ? listCommands(plan) : listRoles(plan).flatMap(({ command }) => command);
   const places = [
     ...Object.entries(env).map(([name, value]) => [`--env ${name}`, value] as const),

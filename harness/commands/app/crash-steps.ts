@@ -18,7 +18,10 @@ import { STUBS_IN_TRIALS_MESSAGE } from "./warm.ts";
 const JOB_END_IDLE_MS = 2_000;
 const REDRAW_INTERVAL_MS = 1_000;
 
-/** If the job cannot be stepped, the result says why. The timed trials then test kills, or report what is wrong with the program. */
+/**
+ * Kills the worker at each step of one job. If that is impossible, `leftOut` gives the reason, and the timed trials test kills
+ * instead.
+ */
 export async function runCrashSteps(
   request: SurroundingsOptions & { showOutput: boolean },
   redis: RedisInstallation,
@@ -27,7 +30,7 @@ export async function runCrashSteps(
   save: SaveSteps,
 ): Promise<{ crashSteps?: CrashSteps; leftOut: string[] }> {
   const { cwd, signal, progress } = io;
-  // With one process for each role, the commands of the job have one order.
+  // One process per role makes the order of the job's database commands deterministic.
   const roles = request.plan.roles?.map((role) => ({ ...role, processes: 1 }));
   const plan = { ...request.plan, roles, workers: roles?.length ?? 1 };
   const source = await JobSource.open(plan, cwd);

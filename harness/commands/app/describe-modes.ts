@@ -1,8 +1,8 @@
-// Puts the table of modes into the words of the help and of `--dry-run`.
+// Generates the mode-specific text of `harness app --help` and `--dry-run` from the table of modes.
 import { flagName, type OptionTable, type Resolved } from "../../core/config/option.ts";
 import { type AppOptionKey, HARMLESS_VALUES, MODES, type Mode, refusesOption } from "./modes.ts";
 
-/** `for jobs`, `in virtual time`, `for actions on real processes`. @param some one to three of the modes */
+/** Describes a set of one to three modes for the help, such as `for jobs` or `in virtual time`. */
 function nameModes(some: readonly Mode[]): string {
   const [first] = some as [Mode];
   const others = MODES.filter((mode) => !some.includes(mode));
@@ -23,7 +23,7 @@ function describeUse(key: AppOptionKey): string[] {
   return [harmless === undefined ? scope : `${scope}, but every mode takes ${harmless}`];
 }
 
-/** `2 in virtual time`, for each value that some modes give to the option. */
+/** Describes each mode-specific default of an option, such as `2 in virtual time`. */
 function listDefaults(key: string): string[] {
   const defaultOf = ({ defaults }: Mode): string | undefined => Reflect.get(defaults, key);
   return [...new Set(MODES.flatMap((mode) => defaultOf(mode) ?? []))].map(
@@ -31,7 +31,7 @@ function listDefaults(key: string): string[] {
   );
 }
 
-/** The same options. Each summary also says in which modes the option counts, and which defaults they give it. */
+/** Extends each option's help text with the modes that support it and their defaults. */
 export function describeByMode<Table extends OptionTable>(table: Table): Table {
   const described = Object.entries(table).map(([key, option]) => {
     const defaults = listDefaults(key);

@@ -13,15 +13,18 @@ export type GivenOptions = Readonly<Record<string, readonly string[] | undefined
 /** Options that a mode refuses for one reason. */
 export interface RefusedOptions {
   options: readonly AppOptionKey[];
-  /** The rest of a sentence that begins with the option. It advises nothing, because the right advice depends on the other options. */
+  /** The error text that follows the option's name. It suggests no fix, because the right fix depends on the other options. */
   reason: string;
   /** The `code` of the error. Absent: `IMPOSSIBLE`. */
   code?: "NOT_VIRTUAL";
-  /** True if a configuration file or a variable may set these options for the runs of other modes. Only a flag or a call is refused. */
+  /**
+   * True: the options are rejected only as flags or API arguments. A configuration file or environment variable may set them for
+   * other modes.
+   */
   mayBeConfigured?: true;
 }
 
-/** What a mode may need of the program, in the words of the docs. `obstacles.ts` checks each. */
+/** The requirements that a mode can place on the tested program, worded for the docs. `obstacles.ts` checks them. */
 export const NEEDS = {
   reachableTicks:
     "if a cron job (`--due`) runs less often than every 10 s: Linux, no `--redis`, and a dynamically linked program that is not written in Go",
@@ -37,11 +40,11 @@ export interface Mode {
   isVirtual: boolean;
   /** What the run does, for the help. */
   summary: string;
-  /** The mode takes every option that is in neither of these lists. */
+  /** The mode supports every option that is in neither `refuses` nor `ignores`. */
   refuses: readonly RefusedOptions[];
   ignores: readonly AppOptionKey[];
   needs: readonly (keyof typeof NEEDS)[];
-  /** They replace the defaults of the options, and are written as a user would write them. */
+  /** Mode-specific option defaults, in command-line syntax. */
   defaults: { network: "host" | "private"; workers?: string; jobs?: string };
   /** The faults that the mode can inject, by their names in `--only-faults`. */
   faults: readonly DefaultFaultName[];
@@ -51,7 +54,7 @@ export interface Mode {
   runner: "trials" | "virtualSearch" | "warmSearch";
 }
 
-/** Every mode takes these values, also one that refuses the option. */
+/** Option values that every mode accepts, even a mode that otherwise rejects the option. */
 export const HARMLESS_VALUES: Partial<Record<AppOptionKey, string>> = { topology: "single", faults: "none" };
 
 export const ONLY_FOR_JOBS: RefusedOptions = {
@@ -86,7 +89,10 @@ const findFaultsWith = (parts: readonly CommandFaultName[]): DefaultFaultName[] 
 const VIRTUAL_FAULTS = DEFAULT_FAULTS.filter((name) => getFaultSettings(name).inSearch);
 const VIRTUAL_ACTION_FAULTS = findFaultsWith(listScenarioFaults("virtual"));
 
-/** In a search, each process and each job costs time in every schedule, and two processes show a race. */
+/**
+ * The modes of `harness app`. Searches default to few workers and jobs: each one slows every schedule, and two workers suffice for a
+ * race.
+ */
 export const MODES: readonly Mode[] = [
   {
     name: "jobs on real processes",
@@ -147,13 +153,13 @@ const findMode = (work: Mode["work"], isVirtual: boolean): Mode =>
 
 export function chooseMode({ scenario, tests, virtual, start, bullmq }: GivenOptions): Mode {
   const isVirtual = virtualOptions.virtual.read(virtual);
-  // Beside the jobs of a real run, a scenario file only adds stubs and what to ignore.
+  // When jobs run on real processes, a scenario file supplies only stubs and ignore rules.
   const addsToJobs = !isVirtual && (start ?? bullmq) !== undefined;
   const hasActions = tests !== undefined || (scenario !== undefined && !addsToJobs);
   return findMode(hasActions ? "actions" : "jobs", isVirtual);
 }
 
-/** The fault `redeliver` borrows the warm search. A run that has only this fault also gets the defaults of that mode. */
+/** The mode that searches on reused processes. A run whose only fault is `redeliver` uses this mode's search and defaults. */
 export const WARM_MODE: Mode = findMode("actions", false);
 
 /** The mode that a user gets by adding `--virtual`, or by leaving it out. */

@@ -1,4 +1,4 @@
-// Finds what keeps a mode from running a program, and advises only what would then be accepted.
+// Finds the reasons why a mode of `harness app` cannot run a program, and suggests fixes that would be accepted.
 
 import { resolve } from "node:path";
 import { type DefaultFaultName, listDefaultFaultsImplementedBy } from "../../app/default-faults.ts";
@@ -19,16 +19,16 @@ import {
 } from "./modes.ts";
 
 export interface Obstacle {
-  /** A whole sentence. */
+  /** Why the mode cannot run the program, as a complete sentence. */
   problem: string;
-  /** How to remove the obstacle within the mode. It continues a sentence: `leave out --redis`. */
+  /** The suggested fix that keeps the mode, as a lowercase clause: `leave out --redis`. */
   remedy: string;
   code: string;
   /** The flag that the mode refuses, if leaving it out is the remedy. */
   flag?: string;
 }
 
-/** What a user asks a mode to run. */
+/** The options and plan that are checked against a mode's restrictions. */
 export interface RequestedRun {
   given: GivenOptions;
   /** The keys in `given` that come from a configuration file or a variable. */
@@ -80,7 +80,7 @@ function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefine
   for (const { command } of listRoles(plan)) {
     const [name = ""] = command.length === 1 ? command[0]!.split(" ") : command;
     const file = name.includes("/") ? resolve(cwd, name) : onPath(system, name);
-    // Other tools on the PATH, such as uv or direnv, may only start the program. The baseline looks at what they start.
+    // Other tools on the PATH, such as uv or direnv, may be mere launchers. The baseline run inspects the processes that they start.
     const why = file && (name.includes("/") || name === "go") && explainFixedClock(file);
     if (why) return refuse(why);
   }
@@ -89,7 +89,7 @@ function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefine
 }
 
 async function findOtherCommand({ plan, cwd }: RequestedRun): Promise<Obstacle | undefined> {
-  // This module brings the loader of simulations, which a run on real processes does not need.
+  // Imported lazily, because it pulls in the simulation's module loader, which real processes do not need.
   const { explainNonNode, NODE_REMEDY } = await import("../../program/virtual/node-command.ts");
   const lines = ["command" in plan.work ? plan.work.command : undefined, plan.check].flatMap((line) => line ?? []);
   for (const command of [...listRoles(plan).map((role) => role.command), ...lines.map((line) => [line])]) {
@@ -127,7 +127,7 @@ export async function listUnmetNeeds(mode: Mode, requested: RequestedRun): Promi
   return found.filter((obstacle) => obstacle !== undefined);
 }
 
-/** Empty: the mode can run this. */
+/** Lists every reason why the mode cannot carry out the requested run. */
 export const listObstacles = async (mode: Mode, requested: RequestedRun): Promise<Obstacle[]> => [
   ...listRefusedOptions(mode, requested),
   ...(await listUnmetNeeds(mode, requested)),
@@ -136,12 +136,12 @@ export const listObstacles = async (mode: Mode, requested: RequestedRun): Promis
 const describeObstacle = ({ problem, remedy }: Obstacle): string =>
   `${problem} ${remedy[0]!.toUpperCase()}${remedy.slice(1)}.`;
 
-/** The refusal where no other mode is at hand. */
+/** Converts an obstacle to a usage error that suggests no other mode. */
 export const toRefusal = (obstacle: Obstacle): UsageError =>
   new UsageError(describeObstacle(obstacle), { code: obstacle.code });
 
 /**
- * Refuses the first of the obstacles, if there is one. The advice names `--virtual` only if the twin mode can then run the wish.
+ * Throws for the first obstacle, if any. The message suggests adding or removing `--virtual` only if the run would then work.
  * @throws UsageError
  */
 export async function refuseObstacles(

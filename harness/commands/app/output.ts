@@ -3,7 +3,7 @@ import { dirname, join, relative } from "node:path";
 import { HarnessError } from "../../core/errors.ts";
 import type { RunFolder } from "../../results/store.ts";
 
-/** Of a program that could not be tested, only the output is kept. The error has its last lines, and the whole may say more. */
+/** Discards the run folder of an untestable program, but keeps its full output, because the error quotes only the last lines. */
 export function keepOutput(error: unknown, folder: RunFolder, cwd: string): void {
   if (!(error instanceof HarnessError)) return;
   const kept = moveOutput(folder.path);
@@ -19,7 +19,7 @@ function moveOutput(folder: string): string | undefined {
     renameSync(from, to);
     return to;
   } catch {
-    // Another run keeps its output at the same moment. This must not hide why the program could not be tested.
+    // A concurrent run is saving its output to the same folder. That failure must not mask the original error.
     return undefined;
   }
 }

@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 
-/** The value of `--postgres` as the option of a simulation. */
+/** Converts the value of `--postgres` to a simulation's `postgres` option. */
 export function readPostgresSetup(setup: string, cwd: string): true | string | { command: string } {
   if (setup === "empty") return true;
   return /^\S+\.sql$/i.test(setup) || existsSync(resolve(cwd, setup)) ? setup : { command: setup };

@@ -17,7 +17,7 @@ export interface PreparedApp extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<AppResult | SimulationResult>>;
 }
 
-/** The searches are loaded only for a run that needs them. */
+/** The runner of each mode. Search code is imported only when a run needs it. */
 const RUNNERS: Record<Mode["runner"], (app: CheckedApp) => Promise<PreparedApp>> = {
   async trials(app) {
     if (app.plan.redelivery === "alone") return await RUNNERS.warmSearch(app);

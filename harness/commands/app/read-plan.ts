@@ -8,7 +8,7 @@ import type { Mode } from "./modes.ts";
 import { planRedelivery, planSteppedKills } from "./redelivery-plan.ts";
 
 /**
- * Reads each value. `refuseContradictions` checks whether they make sense together.
+ * Parses the option values into a plan. `refuseContradictions` validates their combination.
  * @param command the program and its arguments
  * @throws UsageError
  */
@@ -42,7 +42,7 @@ export function readPlan(values: AppValues, command: readonly string[], mode: Mo
 
 const MAX_WORKERS = 64;
 
-/** The command after `--` is one more role, if there are others. */
+/** Parses the `--role` options. If there are any, the command after `--` becomes an additional role named `worker`. */
 function readRoles({ role, workers }: AppValues, command: readonly string[]): AppPlan["roles"] {
   if (role.length === 0) {
     if (command.length > 0) return undefined;
@@ -86,7 +86,7 @@ function readStatement(written: string): [string, boolean] {
   );
 }
 
-/** The plan is stored as JSON, which has no infinity. */
+/** The job rate that represents `--rate max`, because a JSON plan cannot store Infinity. */
 const MAX_PER_SECOND = 1e9;
 
 function readDue(written: string, env: readonly string[]): Work {
@@ -164,7 +164,7 @@ function readEffects(values: AppValues, mode: Mode): EffectSource | undefined {
     return { in: "requests", identity: readIdentity(effectHttp) };
   }
   const pattern = effect ?? "^.+$";
-  // With an empty alternative, the pattern matches the empty text. The match has one entry for each group, plus one.
+  // Count the capture groups: with an empty alternative the pattern matches "", and the match has one entry per group, plus one.
   const lacksName =
     effect !== undefined && new RegExp(`${readPattern("effect", effect).source}|`).exec("")?.length === 1;
   if (lacksName && due === undefined) {

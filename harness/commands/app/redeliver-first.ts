@@ -1,4 +1,4 @@
-// A real run of jobs begins with the fault `redeliver`, which is a search on reused processes with a folder of its own.
+// Tests the `redeliver` fault before the timed trials, as a search on reused processes with its own results subfolder.
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
 import type { AppResult } from "../../results/app-schema.ts";
@@ -9,7 +9,7 @@ import { recordSimulationRun } from "../simulation/run.ts";
 import { REDELIVER } from "./redelivery-plan.ts";
 import { STUBS_IN_TRIALS_MESSAGE } from "./warm.ts";
 
-/** A job that cannot be tested in this way is left out, unless the user has named the fault. The trials then say what is wrong with the program. */
+/** Runs the redelivery test. An untestable job skips it, unless `--only-faults` names it; the later trials then diagnose the program. */
 export async function redeliverFirst(
   request: SimulationRequest,
   folder: RunFolder,

@@ -7,7 +7,7 @@ import type { Mode } from "./modes.ts";
 
 export const REDELIVER = "redeliver";
 
-/** Named beside `redeliver`, these turn its two limits into violations. */
+/** Listing these faults with `redeliver` makes duplicates after a worker pause or crash fail the run. By default they are tolerated. */
 const STRICT_REDELIVERY_FAULTS = ["worker-stop", "worker-kill"];
 
 export function wantsRedelivery(values: AppValues): boolean {
@@ -17,13 +17,13 @@ export function wantsRedelivery(values: AppValues): boolean {
 export const wantsFault = ({ faults, onlyFaults, skipFaults }: AppValues, fault: DefaultFaultName): boolean =>
   faults.length === 0 && !skipFaults.includes(fault) && (onlyFaults.length === 0 || onlyFaults.includes(fault));
 
-/** Why these options allow no fault that steps through one job. Undefined if they do. */
+/** Explains why the options rule out injecting a fault at each step of a single job. Undefined if it is possible. */
 export function findSteppingObstacle(values: AppValues, fault: DefaultFaultName): string | undefined {
   const { start, bullmq, http, topology, redis, effectCommand, onlyFaults } = values;
   if ((start ?? bullmq) === undefined) return "it needs jobs from --start or --bullmq";
   if (http) return "with --http, the --start command sends requests instead of adding jobs";
   if (topology !== "single" || redis) return "it needs a single Redis server that Holdfast starts itself";
-  // A command that adds all jobs may have none left for the trials.
+  // A --start command without {id} enqueues all jobs in one batch, which may leave none for the later trials.
   const isBatch = start !== undefined && !start.includes("{id}");
   if (effectCommand !== undefined && fault === REDELIVER)
     return "it cannot restore the data that --effect-command reads";

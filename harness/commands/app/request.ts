@@ -22,7 +22,7 @@ export type AppOptions = Resolved<typeof appTable>;
 /** A command line of `harness app` that its mode has accepted. */
 export interface CheckedApp {
   mode: Mode;
-  /** Their values include the defaults of the mode. */
+  /** The resolved options, with the mode's defaults applied. */
   options: AppOptions;
   /** The program and its arguments. */
   command: readonly string[];
@@ -30,7 +30,7 @@ export interface CheckedApp {
   plan: AppPlan & { given: GivenToApp };
 }
 
-/** What follows the options in a command line. */
+/** Formats the ` -- PROGRAM ARGS` suffix of a command line. */
 export const formatProgram = (command: readonly string[]): string =>
   command.length > 0 ? ` -- ${shellCommand(command)}` : "";
 

@@ -29,9 +29,9 @@ export interface AppRequest
       "plan" | "given" | "skipped" | "only" | "bail" | "topology" | "primaryName" | "externalServer" | "listen"
     > {
   replayAll: AppResult["replayAll"];
-  /** The search that comes before the trials. */
+  /** The redelivery search, which runs before the timed trials. */
   redelivery?: SimulationRequest | undefined;
-  /** What the options alone leave out. */
+  /** The faults that the options rule out, each with its reason. */
   leftOut: string[];
   showOutput: boolean;
   postgres?: string | undefined;
@@ -139,7 +139,7 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
   });
 }
 
-/** @param given the user's faults, which the second round has */
+/** @param given the faults from `--faults`, which are injected in round 2, after the baseline */
 const faultRecords = (armRounds: readonly ArmRound[], given: readonly PlannedFault[]): FaultRecord[] =>
   faultRecordsOf(armRounds, { rounds: [{ round: 2, faults: given }], arms: [{ name: "app", role: "lock" }] });
 

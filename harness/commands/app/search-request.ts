@@ -1,4 +1,4 @@
-// What the searches of `harness app` have in common: in virtual time, and on reused processes.
+// Request building shared by both searches of `harness app`: in virtual time and on reused processes.
 import { relative } from "node:path";
 import { chooseFaults } from "../../app/virtual/faults.ts";
 import { resolveRequest } from "../request.ts";
@@ -10,8 +10,8 @@ import { describeApp, readService } from "./virtual/read-options.ts";
 const DEFAULT_TIME_MS = 10_000;
 
 /**
- * Starts nothing.
- * @param ofRunner what a counterexample must store beside the service, so that the same runner replays it
+ * Builds the search request, without starting anything.
+ * @param ofRunner extra fields to store in a counterexample, so that the same runner replays it
  * @throws UsageError
  */
 export async function makeSearchRequest(
@@ -40,7 +40,7 @@ export async function makeSearchRequest(
       isTimeGiven: values.time !== undefined,
       schedules: hasNoFaults ? 1 : values.schedules,
       defaultFaults: chooseFaults(values.onlyFaults, values.skipFaults, hasActions),
-      // Without faults, a scenario still has its pauses.
+      // Even with `--faults none`, a scenario search pauses requests to find races, so it needs more than one schedule.
       ...(hasActions && hasNoFaults && { schedules: values.schedules, defaultFaults: [] }),
       goesOn: !values.bail,
       cores: values.cores,

@@ -9,8 +9,8 @@ import type { CommandIo } from "../io.ts";
 import { readPostgresSetup } from "./postgres.ts";
 
 /**
- * Starts the PostgreSQL of a real run. A command of `--postgres` runs in the current folder, as the tests and the service do. One that fails
- * there gets a new server and the folder of the nearest package.json, because command lines for 0.4 rely on that folder.
+ * Starts the run's private PostgreSQL and runs the setup command in the working directory. If the command fails, it is retried on a
+ * new server in the folder of the nearest package.json, which command lines written for 0.4 rely on.
  * @param written the value of `--postgres`
  */
 export async function setUpDatabase(

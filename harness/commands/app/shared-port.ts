@@ -9,7 +9,7 @@ import { listCommands } from "../../program/plan.ts";
 import type { CommandIo } from "../io.ts";
 import type { CheckedApp } from "./request.ts";
 
-/** Matches a URL with a written host, unless its port is a placeholder or the one that the run serves. */
+/** Matches a URL with a literal host, unless its port is a placeholder or it points to localhost:6379. */
 const OUTSIDE_URL = /\w:\/\/(?![{$/]|[^\s/]*:[{$]|(localhost|127\.0\.0\.1):6379\b)/;
 
 /** Calls `record`, and tells it whether to use a private network. */

@@ -6,10 +6,10 @@ import { PLAN_FILE } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
 import { commonOptions } from "../config/common-options.ts";
 
-/** What the user gave to a run of `harness app`. Secrets stand as `{secret:NAME}`. */
+/** The options and command that the user passed to `harness app`. Secrets are replaced by `{secret:NAME}`. */
 export type GivenToApp = NonNullable<AppPlan["given"]>;
 
-/** Of the newest run of `harness app`, real or virtual. Undefined if there is none. */
+/** The options and command of the latest `harness app` run, real or virtual. Undefined if there is none. */
 export function findLatestApp(cwd: string): GivenToApp | undefined {
   const path = findLatestAppPlan(cwd);
   return path === undefined ? undefined : readAppPlan(path).given;

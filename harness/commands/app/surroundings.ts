@@ -1,4 +1,5 @@
-// What the commands of a real run find around them: a private PostgreSQL, and variables that lead away from the user's own servers.
+// The environment of the tested program: a private PostgreSQL, and variables that redirect it from the user's servers to private
+// ones.
 
 import type { ServerSetOptions } from "../../app/real/lanes.ts";
 import { openMovedClock } from "../../app/real/ticks.ts";
@@ -51,13 +52,13 @@ export interface Surroundings {
   environment: Variables;
   /** The private PostgreSQL, for the queries of the run itself. */
   database: Database | undefined;
-  /** The way of the programs to it. */
+  /** The proxy through which the tested programs reach the private PostgreSQL. */
   gateway: Gateway | undefined;
-  /** The wall clock of these servers and their workers. Undefined: the true one. */
+  /** The fake wall clock shared by servers and workers. Undefined: they use the system clock. */
   clock: MovedClock | undefined;
-  /** Sets up one more private PostgreSQL and one more clock, as far as the run has them. The guard stays the same. */
+  /** Creates another private PostgreSQL and fake clock, if the run uses them, for a parallel trial. The connection guard is shared. */
   openForLane: ServerSetOptions["openForLane"];
-  /** It must be told of each port at which the run serves Redis. */
+  /** Blocks connections to the user's own servers. Call `allow` for each port on which the run serves Redis. */
   guard: Pick<Guard, "allow" | "check">;
   /** Aborts with a UsageError when the run must stop, because the programs use another server. */
   stopped: AbortSignal;
@@ -66,12 +67,12 @@ export interface Surroundings {
   close(): Promise<void>;
 }
 
-/** Each worker has its own address of Redis, which fills these places. */
+/** Placeholders for the Redis address, which differs per worker. */
 const REDIS_PLACES = { url: "{url}", host: "{host}", port: "{port}", nodes: "{nodes}", sentinels: "{sentinels}" };
-/** And its own port of PostgreSQL. */
+/** The placeholder for the PostgreSQL port, which differs per worker. */
 const POSTGRES_PORT_PLACE = "{pgport}";
 const USUAL_REDIS_PORT = 6_379;
-/** A run may open its surroundings several times, and warns only at the first. */
+/** The runs that have already warned about unguarded commands. A run may call `openSurroundings` several times. */
 const warned = new WeakSet<CommandIo["progress"]>();
 
 /** @throws UsageError before any command of the user has run, if one of them would reach a server of the user */
@@ -113,7 +114,7 @@ export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, 
       : undefined;
     const database = postgres === undefined ? undefined : await startDatabase(postgres, hooks, owner, shown, clock);
     const redirected = redirectAddresses(addresses, { postgres: database?.address, redis });
-    // With several servers, the run has a better value for it.
+    // With several Redis servers, the run sets REDIS_URLS itself, to list them all.
     if (/^(cluster|redlock)$/.test(wanted.topology)) delete redirected.REDIS_URLS;
     return {
       plan: { ...plan, env: { ...redirected, ...database?.variables, ...plan.env, ...guard.variables } },
@@ -130,7 +131,7 @@ export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, 
   });
   return {
     ...first,
-    // The notes of the setup would be those of the first again.
+    // Suppress the database setup's messages, which the first setup has already printed.
     openForLane: (owner) => openForLane(owner, { ...io, progress: { ...progress, note() {} } }),
     guard,
     stopped: stop.signal,
@@ -159,7 +160,7 @@ const POSTGRES_UNUSED_MESSAGE =
 function listProtectedAddresses(wanted: SurroundingsOptions, project: Project, { progress }: CommandIo): OwnAddress[] {
   const { postgres, listen = USUAL_REDIS_PORT } = wanted;
   learnProjectSecrets(project.cwd, project.commands);
-  // The run will try to take this port. The guard allows it only once that has worked.
+  // Exempt the port that the run will listen on. The guard allows connections to it only once the run has bound it.
   const all = findOwnAddresses({ ...project, allowed: [...(project.allowed ?? []), nameAddress("localhost", listen)] });
   const addresses = all.filter(({ kind }) => kind === "redis" || postgres !== undefined);
   checkOwnAddresses(addresses, project);

@@ -1,4 +1,5 @@
-// A search on reused processes sends each request hundreds of times. So it must not reach a real provider, also without a private network.
+// A search on reused processes repeats each request hundreds of times, so it must not reach real third-party APIs, even without a
+// private network.
 import { messageOf, UnavailableError } from "../../core/errors.ts";
 import { findLauncher, isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { listUnguarded } from "../../core/own-servers/unguarded.ts";
@@ -9,8 +10,9 @@ const REACHES_PROVIDERS =
   "The search sends each request hundreds of times. With --network host, each of them reaches the real payment and email providers that your service calls, unless you stub them.";
 
 /**
- * Resolves with true if the guard of Node processes must refuse all outside hosts, instead of a private network.
- * @param network the one that the run has asked for @throws UnavailableError if the guard does not reach the service
+ * Returns true if no private network is available, so the connection guard in Node processes must block all external hosts.
+ * @param network the requested `--network` value
+ * @throws UnavailableError if the service has processes that the guard cannot cover
  */
 export async function checkNetwork(network: unknown, plan: AppPlan, { cwd, progress }: CommandIo): Promise<boolean> {
   if (isInPrivateNetwork()) return false;

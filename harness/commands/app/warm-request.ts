@@ -18,16 +18,16 @@ export async function makeWarmAppRequest(app: CheckedApp): Promise<SimulationReq
   };
 }
 
-/** Unless the user names the fault, the schedules of a slow job end after this time. */
+/** The time limit of the redelivery search, unless `--only-faults` names that fault. */
 const MAX_SEARCH_MS = 120_000;
 
-/** Makes the request for the search with which a real run of jobs begins. */
+/** Builds the request for the redelivery search, which precedes the timed trials. */
 export async function makeRedeliveryRequest(app: CheckedApp): Promise<SimulationRequest> {
   const request = await makeWarmAppRequest(app);
   const isNamed = app.options.values.onlyFaults.includes(REDELIVER);
   return {
     ...request,
-    // The whole run has the reports, the plan and the known findings.
+    // The enclosing run handles the reports, the plan and the known findings.
     reporters: [],
     plan: undefined,
     accepted: [],

@@ -32,19 +32,19 @@ export const STUBS_IN_TRIALS_MESSAGE =
 export interface WarmRequest extends JobRedeliveryOptions {
   redisBin?: string | undefined;
   showOutput?: boolean | undefined;
-  /** True: trials follow, which have no stubs. */
+  /** True: timed trials run after this search. They do not support stubs. */
   isBeforeTrials?: boolean | undefined;
 }
 
 export interface WarmContext extends WarmRequest {
-  /** Undefined if that of the service's options. */
+  /** Overrides the `--network` value stored with the service. */
   network?: string | undefined;
   simulation: SimulationRef;
   run: Run<"simulation">;
   io: CommandIo;
 }
 
-/** @param live gets the function that lists the routes while the search is in progress */
+/** Runs the search on reused processes. @param live receives `listRoutes`, for reporting route coverage during the search */
 export async function searchWarm(
   context: WarmContext,
   options: SimulationSearchOptions,
@@ -98,9 +98,9 @@ async function withRunner<Result>(
   const { cwd, signal, progress } = io;
   const { postgres, listen: port, warm: _, network: stored, ...service } = fillSecretsIn(simulation.app!);
   const { plan } = readService(service, cwd, { isVirtual: false });
-  // A worker that always uses the usual port must not find the user's Redis there.
+  // A worker with a hard-coded port 6379 must reach the test's Redis, not the user's.
   const listen = port === undefined ? plan.redelivery && (await chooseExtraPort()) : Number(port);
-  // The trials do each job for real, too, and need no private network.
+  // Skip network isolation if timed trials follow, because they run the same jobs without it.
   const refusesOutside = !isBeforeTrials && (await checkNetwork(network ?? stored, plan, io));
   const wanted = {
     plan,

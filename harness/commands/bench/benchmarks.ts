@@ -121,7 +121,7 @@ function steadyClock() {
   return { now: () => 1_700_000_000_000 + (readings++ >> 3) };
 }
 
-/** The hybrid logical clock: a local event, and a message that arrives. */
+/** Benchmarks of the hybrid logical clock: timestamping a local event, and receiving a timestamp. */
 const clockBenchmarks: readonly MicroBenchmark[] = [
   {
     name: "clock/hlc-now",
@@ -153,7 +153,7 @@ const clockBenchmarks: readonly MicroBenchmark[] = [
 
 const HISTOGRAM_OPERATIONS = 20_000;
 
-/** The histogram that latencies are kept in. */
+/** Benchmarks of the latency histogram. */
 const measureBenchmarks: readonly MicroBenchmark[] = [
   {
     name: "measure/histogram-record",
@@ -176,7 +176,7 @@ const measureBenchmarks: readonly MicroBenchmark[] = [
   },
 ];
 
-/** One command to a server, and the same through the fault proxy without a fault. */
+/** Benchmarks one Redis round trip, directly and through the idle fault proxy. */
 function proxyBenchmarks(servers: BenchServers): readonly MicroBenchmark[] {
   return [
     {
@@ -216,10 +216,10 @@ const KEYS = 1_000;
 const BARE = "lock/bare-ioredis";
 const RELEASE = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) end return 0`;
 
-/** Acquire and release of every lock, one cycle after the other, against the same two commands without a library. */
+/** Benchmarks each lock's sequential acquire/release cycle against the same two commands in plain ioredis. */
 function lockBenchmarks(servers: BenchServers): readonly MicroBenchmark[] {
   const locks = lockRegistry.filter(
-    // The server of `mutex-server` is part of a lock run, and there is none here.
+    // `mutex-server` needs its own server, which only `harness lock` starts.
     ({ name, family, queue }) => (family === "own" || family === "npm") && queue === undefined && name !== MUTEX_SERVER,
   );
   return [bare(servers), ...locks.map(({ name, family }) => cycle(name, family === "npm", servers))];
@@ -358,7 +358,7 @@ function receives(entry: CrdtEntry): MicroBenchmark {
   };
 }
 
-/** The built-in types are synchronous. */
+/** Loads a built-in CRDT adapter. The cast is safe because all built-in adapters are synchronous. */
 const loadEntry = ({ name, module }: CrdtEntry): Promise<CrdtAdapter> =>
   loadAdapter({ name, path: builtFile(`workloads/${module}.js`) }) as Promise<CrdtAdapter>;
 

@@ -24,9 +24,9 @@ interface Measured {
 }
 
 /**
- * Measures benchmarks in turns. Each runs once in each round, and every second round has the opposite order. So a slow minute of the machine slows
- * all of them. The first round is a warm-up and does not count. The figure is the median of the medians of the rounds. An abort ends the run after
- * the current benchmark.
+ * Runs the benchmarks interleaved: once per round, in reverse order every other round, so that machine noise affects all alike. The
+ * first round is a discarded warm-up. The result is the median of the per-round medians. An abort takes effect after the current
+ * benchmark.
  */
 export async function runBenchmarks(
   benchmarks: readonly MicroBenchmark[],
@@ -139,12 +139,9 @@ export interface MicroBenchmark {
 }
 
 export interface PreparedBenchmark {
-  /**
-   * Does the operation once, and the caller measures the time. Or it does the operation many times, and returns their number and their time together.
-   * In this case, preparations do not count.
-   */
+  /** Either performs one operation, which the caller times, or times a batch itself, excluding setup, and returns the `Batch`. */
   run(): Promise<undefined> | Batch | undefined;
-  /** A sentence that a reader of the figure must know. Called at the end. */
+  /** Returns a caveat to print with the benchmark's result. Called after the last round. */
   warning?(): string | undefined;
   close?(): Promise<void>;
 }

@@ -125,7 +125,7 @@ export const sameOption: SameOption = (kind, key, base, head) => {
   };
   const valuesOf = (written: unknown) =>
     [written ?? option.default ?? option.whenAbsent ?? []].flat().map(String).flatMap(read);
-  // The default may only be described by a sentence, or another version may have other values.
+  // Parsing can fail: the default may be a prose description, or the value may come from another Holdfast version.
   return tryOr(() => isDeepStrictEqual(valuesOf(base), valuesOf(head)), false);
 };
 
@@ -183,7 +183,7 @@ function readWords(words: readonly string[], cwd: string): Words {
   if (kind !== undefined) rest.shift();
   const config = rest[0] !== undefined && isFile(resolve(cwd, rest[0])) ? resolve(cwd, rest[0]) : undefined;
   if (config !== undefined) rest.shift();
-  // For `harness bench`, such words are names of benchmarks.
+  // For `harness bench`, positional arguments are benchmark names.
   if (rest[0] !== undefined && !rest[0].startsWith("-") && kind !== "bench") {
     throw new UsageError(
       `"${rest[0]}" is not recognized. Expected a build (a folder with dist/harness/cli/bin.js), a project's path, a configuration file, a command (${comparedKinds.join(", ")}) or an option.`,
@@ -199,7 +199,10 @@ function buildAt(path: string): string | undefined {
   return existsSync(bin) ? bin : undefined;
 }
 
-/** A bare name is never a project, because it may be a command or a benchmark. Nor is a Holdfast checkout that was not built. */
+/**
+ * Resolves an argument to a project folder. Excludes bare names, which may be commands or benchmarks, and unbuilt Holdfast
+ * checkouts.
+ */
 function projectAt(word: string, cwd: string): string | undefined {
   const path = resolve(cwd, word);
   const isFolder = /^\.|\//.test(word) && existsSync(path) && statSync(path).isDirectory();

@@ -40,16 +40,16 @@ export interface TurnsRequest extends CompareRequest {
 
 /** One side of `harness compare --run`: a build of Holdfast, and what it runs. */
 export interface Side {
-  /** Its name in reports: the text that the user wrote. */
+  /** The side's name in reports: the argument as the user wrote it. */
   label: string;
   kind: ComparedKind;
   /** The absolute path of the build's command. */
   bin: string;
   /** True: the user named a build for this side. */
   foreign: boolean;
-  /** The project folder in which it runs. Default: the comparison's own. */
+  /** The side's working directory. Default: that of `harness compare`. */
   cwd?: string | undefined;
-  /** Its options, without those that the comparison decides. */
+  /** The side's command-line options, excluding those that `harness compare` sets itself. */
   args: readonly string[];
 }
 
@@ -208,7 +208,7 @@ function interruption(reason: string, played: number, pairs: number): Pick<Compa
   };
 }
 
-/** The result if no pair is complete. It only says what should be compared. */
+/** The placeholder result of a comparison that ended before base and head had each completed a round. */
 function noPair(
   { base, head, statistics }: TurnsRequest,
   { labels, ...meta }: CompareMeta,
@@ -355,14 +355,14 @@ async function playAll(plan: PairPlan, context: PairContext): Promise<PlayedPair
   return played;
 }
 
-/** The order of a pair. It is the opposite of the last pair's: ABBA. */
+/** Whether base or head runs first in a pair of rounds. The order alternates (ABBA). */
 export function orderOf(number: number): readonly ("base" | "head")[] {
   return number % 2 === 1 ? ["base", "head"] : ["head", "base"];
 }
 
 /**
- * Adds `--no-control` to a side if its build has this option. Controls take two thirds of the time, and do not show a
- * difference between the sides.
+ * Adds `--no-control` if the side's build supports it. No-lock baselines take two thirds of the time, and are the same for base and
+ * head.
  */
 async function withoutControls(side: Side, context: ProcessContext): Promise<Side> {
   if (side.kind !== "lock") return side;
@@ -480,7 +480,7 @@ function forgetHistory(folder: string): void {
 const hasBenchmarks = ({ base, head }: Record<"base" | "head", RunResult>): boolean =>
   [base, head].every((side) => side.kind === "lock" && side.latency !== undefined);
 
-/** In a run with benchmarks, the round shares the machine with other work. So the latency benchmark stands for its calls. */
+/** Replaces each round's lock latencies with those of the latency benchmark, because rounds share the machine with other work. */
 function withBenchmarkTimings(result: RunResult): RunResult {
   if (result.kind !== "lock") return result;
   const arms = result.arms.map((arm) => {

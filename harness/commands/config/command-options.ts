@@ -19,7 +19,7 @@ import { lockOptions } from "../../lock/options.ts";
 const verdict = "Verdict";
 const runs = "Interleaved runs";
 
-/** The smallest relative change of a metric that counts: 0.1 for `acquire.p99=10`. */
+/** A metric's regression threshold, as a fraction: 0.1 for `acquire.p99=10`. */
 export interface MetricThreshold {
   metric: string;
   share: number;

@@ -107,7 +107,7 @@ function findConfigFile(folder: string): string | undefined {
   return above === folder || existsSync(join(folder, ".git")) ? undefined : findConfigFile(above);
 }
 
-/** If package.json is broken, npm reports it. */
+/** Whether package.json has a `harness` key. An unparsable file counts as having none, because npm reports that error. */
 const hasSection = (manifest: string): boolean => "harness" in Object(peekJson(manifest));
 
 async function load(path: string, shown: string): Promise<unknown> {
@@ -148,7 +148,7 @@ export function configSchema(): z.ZodObject {
   });
 }
 
-/** Values are written as on the command line. The options check them. */
+/** The configuration schema for an option table. It checks only types; each option's parser validates the value. */
 function tableSchema(table: OptionTable): z.ZodObject {
   const single = z.union([z.string(), z.number(), z.boolean()]);
   const many = z.union([single, z.array(z.union([single, z.record(z.string(), z.unknown())]))]);
@@ -189,7 +189,7 @@ function elsewhere(key: string, section: OptionTable | undefined): string | unde
   return common === undefined ? undefined : ` ${common} belongs at the top level, not under a command.`;
 }
 
-/** The option that a key of the file is for. */
+/** Maps a key in the configuration file to its option's key. */
 function optionKey(table: OptionTable, key: string): string {
   return Object.entries(table).find(([name, option]) => fileKey(name, option) === key)?.[0] ?? key;
 }

@@ -9,7 +9,7 @@ import { mentionCall, nameCall, quoteSource } from "../../traffic/places/quote-s
 const readPlace = ({ detail }: Evidence): string | undefined =>
   typeof detail?.place === "string" ? detail.place : undefined;
 
-/** The steps of a defect with the lines of their commands, and the code of these and of its evidence. */
+/** Adds source locations to a defect's reproduction steps, and quotes the source code of the faulted and the offending commands. */
 export function explainDefect(
   { schedule, findings, faultCalls = [] }: Pick<Defect, "schedule" | "findings" | "faultCalls">,
   cwd: string,
@@ -20,7 +20,7 @@ export function explainDefect(
     return call?.place ? `${step} That ${call.command} is sent at ${nameCall(call, cwd)}.` : step;
   });
   const evidence = findings[0]?.evidence ?? [];
-  // The commands before it only set the scene.
+  // The last annotated command is the one that causes the violation. Earlier ones are context.
   const harm = evidence.findLast((event) => event.note !== undefined && readPlace(event) !== undefined);
   const sources = quoteSource(
     [
@@ -33,7 +33,7 @@ export function explainDefect(
   return sources.length > 0 ? { steps, sources } : { steps };
 }
 
-/** The finding with its places as paths from the working folder. */
+/** Makes the source locations in a finding's evidence relative to the working directory. */
 export const withRelativePlaces = (finding: Finding, cwd: string): Finding => ({
   ...finding,
   evidence: finding.evidence.map((event) => {

@@ -55,18 +55,19 @@ interface ExploreRequest extends ResolvedRequest {
   budget: Budget;
   skipFaults: readonly LockSearchFaultName[];
   cores: number | undefined;
-  /** If this is set, this schedule is played in place of a search. */
+  /** A schedule to replay instead of searching. */
   schedule: Schedule | undefined;
-  /** The defect that `schedule` once showed. If it does not show it now, a short search looks for this defect. */
+  /** The defect that `schedule` originally exposed. If the replay no longer reproduces it, a short search looks for it. */
   defect: KnownDefect | undefined;
-  /** The name or path of the lock in the tests that are written. */
+  /** The lock's name or path in generated regression tests. */
   lockInTests: string;
   testRunner: TestRunner;
 }
 
 /**
- * @param given what the test of a defect gives. Without it, the command searches
- * @throws UsageError if the lock does not exist, or the schedule cannot be played
+ * Validates the options of `harness explore --lock`.
+ * @param given the schedule and defect from a regression test. Without them, the command searches
+ * @throws UsageError if the lock does not exist, or the schedule cannot be replayed
  */
 export async function makeExploreRequest(
   options: Resolved<typeof exploreTable>,
@@ -88,7 +89,8 @@ export async function makeExploreRequest(
   const subject = await subjectOf(lock!, await findChecks(values.check, baseFolder(origins.check, context)));
   const schedule = given.schedule === undefined ? undefined : parseSchedule(given.schedule);
   const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect, subject.checks !== undefined);
-  // The faults of a schedule wait for certain commands. Without `defect`, a lock that sends other commands would pass untried.
+  // A schedule's faults are triggered by specific commands. Without `defect` to search for, a lock whose commands changed would pass
+  // untested.
   if (!defect !== !schedule)
     throw impossible(
       "The options `schedule` and `defect` must be used together. `harness explore` writes a test that has both.",
@@ -106,7 +108,7 @@ export async function makeExploreRequest(
   const seed = values.seed ?? randomInt(2 ** 32);
   return {
     ...(await resolveRequest("explore", exploreTable, options, context, { seed })),
-    // A regression test fails while its defect is there.
+    // Ignore known findings in a regression test, which must fail until the defect is fixed.
     ...(schedule && { accepted: undefined }),
     subject,
     seed,
@@ -227,7 +229,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
   };
 }
 
-/** The margin that is measured for each kind of limit. */
+/** For each kind of tolerated failure, the fault whose longest safe duration is measured. */
 const MARGIN_OF: Readonly<Record<string, string>> = { "outlived lease": "worker-stop", "late grant": "delay-reply" };
 
 function withMargin(finding: Finding, margins: Explored["margins"]): Limit[] {
@@ -235,11 +237,14 @@ function withMargin(finding: Finding, margins: Explored["margins"]): Limit[] {
   return limitLines([finding]).map((line) => (margin ? { ...line, message: `${line.message} ${margin.told}` } : line));
 }
 
-/** A fault may only happen to be there when another mistake does harm. Then the advice that it suggests would not help. */
+/** Whether the injected fault may be incidental to the defect, in which case the fix suggested for that fault would not help. */
 const isUncertain = ({ needsExactTiming, schedule, findings }: Defect): boolean =>
   schedule.faults.length > 0 && (needsExactTiming || findings[0]!.diagnosis?.certainty === "likely");
 
-/** Defects with a known cause come first, and limits last. In each group, those without a fault come first, and the less certain ones last. */
+/**
+ * Sorts defects: diagnosed ones first, and those inherent to all TTL locks last. Within a group, fault-free ones come first and
+ * uncertain ones last.
+ */
 export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
   const ranked = gravestFirst(defects.map(({ findings }) => findings[0]!));
   const group = ({ inherent, findings }: Defect) =>
@@ -250,7 +255,7 @@ export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
   return defects.toSorted((a, b) => group(a) - group(b) || setup(a) - setup(b) || rank(a) - rank(b));
 }
 
-/** Writes the files of all defects. The one that a test asks for has the number 1, or else the gravest one. */
+/** Writes each defect's plan and test. Defect 1 is the one that a regression test asked for, or else the most severe. */
 function storeDefects(
   defects: readonly Defect[],
   request: ExploreRequest,
@@ -294,7 +299,7 @@ function store(
   });
   // Scripts copy defect-N.regression.mjs, which jest cannot run. So a project with jest gets that file, too.
   const runners: TestRunner[] = testRunner === "jest" ? ["jest", "node:test"] : [testRunner];
-  // A limit of all locks gets no test, because it could never fail.
+  // A failure inherent to all TTL locks is tolerated, so a regression test for it could never fail.
   const testFiles = defect.inherent ? [] : runners.map((runner) => nameTestFile(`defect-${number}`, runner));
   for (const each of testFiles) run.storing(() => run.folder.writeFile(each.name, formatTestFile(each, [test])));
   return {
@@ -308,14 +313,14 @@ function store(
   };
 }
 
-/** Returns the command that plays the plan again. */
+/** Writes a plan into the run folder, and returns the command that replays it. */
 function storePlan(file: string, plan: LockPlan, run: Run<"explore">, cwd: string): string {
   run.storing(() => run.folder.writeFile(file, serializePlan(plan)));
   return formatReplayCommand(relative(cwd, join(run.folder.path, file)), { virtual: true });
 }
 
 interface TestedDefect {
-  /** These three are options of `explore`. */
+  /** `lock`, `check` and `skipFaults` are passed to `explore()` in the generated test. */
   lock: string;
   check?: readonly string[] | undefined;
   skipFaults?: readonly string[] | undefined;

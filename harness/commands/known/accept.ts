@@ -19,7 +19,7 @@ import { addToKnownFile, readKnownFile } from "./file.ts";
 export interface AcceptRequest {
   /** The folder of the run. */
   folder: string;
-  /** Undefined: the file that the run has read. */
+  /** The known-findings file to write. Default: the one that the run used. */
   path: string | undefined;
   reason: string;
   /** Processor time to search for further findings. Undefined: twice that of the run. */
@@ -64,7 +64,7 @@ export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<
 
 const DEFAULT_TIME_MS = 20_000;
 
-/** A search ends at its first new violation, and one defect often shows under several faults. This goes on, and collects them all. */
+/** Repeats a search without stopping at the first violation, to collect all findings. One defect often appears under several faults. */
 async function searchOn(
   { simulation: subject, seed, search }: SimulationResult,
   known: readonly FindingKey[],
@@ -80,7 +80,7 @@ async function searchOn(
     const { passedOver = [] } = await searchVirtually(simulation, {
       ...search,
       seed,
-      // The next run may get further in its time, or have another seed.
+      // Search twice as long, because a later run may cover more schedules or use another seed.
       timeMs: timeMs ?? (search ? 2 * search.timeMs : DEFAULT_TIME_MS),
       isTimeGiven: timeMs !== undefined,
       schedules: schedules === 1 ? 1 : schedules && 2 * schedules,

@@ -51,7 +51,7 @@ const entrySchema = z.strictObject({
 export const knownFileSchema = z.strictObject({
   $schema: z.string().optional(),
   schema: z.literal(SCHEMA),
-  // A list whose last entry was deleted is an empty text.
+  // YAML parses `findings:` without entries as an empty string.
   findings: z.union([z.literal(""), z.array(entrySchema)]).optional(),
 });
 
@@ -59,7 +59,7 @@ const NEW_FILE = `# Violations that do not fail a run. Give each a reason, and c
 schema: ${SCHEMA}
 `;
 
-/** Values stay texts: a reason may be `no`, and a property `404`. */
+/** Parses the known-findings file. Scalars stay strings, because a reason may be `no`, and a property `404`. */
 function openFile(path: string): { document: Document; entries: AcceptedFinding[] } {
   const refused = (problem: string, next = "Correct it, or name another file with --known") =>
     new UsageError(`${path} cannot be read as known findings: ${problem}. ${next}.`, { code: "BAD_KNOWN" });
@@ -77,7 +77,7 @@ function openFile(path: string): { document: Document; entries: AcceptedFinding[
   const { schema, findings } = Object(value);
   if (/^harness\.known\/\d+$/.test(schema) && schema !== SCHEMA)
     throw refused(`its schema is "${schema}", not "${SCHEMA}"`, "Use the version of Holdfast that wrote it");
-  // Without the union, a mistake is named with its entry.
+  // Validate without the union type, so that Zod's error names the invalid entry.
   const exact = Array.isArray(findings) ? knownFileSchema.extend({ findings: z.array(entrySchema) }) : knownFileSchema;
   const parsed = exact.safeParse(value);
   if (!parsed.success) throw refused(describeIssues(parsed.error));
@@ -104,12 +104,12 @@ function splitByFault({
   }));
 }
 
-/** A file that does not exist has no entries. @throws UsageError */
+/** Reads the known findings. A missing file counts as empty. @throws UsageError */
 export const readKnownFile = (path: string): AcceptedFinding[] => openFile(path).entries;
 
 const EXAMPLE_LENGTH = 200;
 
-/** Adds entries. The others stay, with their reasons and comments. @throws UsageError, StorageError */
+/** Appends to the known-findings file, preserving existing entries and comments. @throws UsageError, StorageError */
 export function addToKnownFile(
   path: string,
   command: KeyedCommand,

@@ -14,7 +14,7 @@ export async function loadAccepted(
   const named = values.known as string | undefined;
   if (named === "none") return [];
   const path = named === undefined ? resolve(context.cwd, KNOWN_FILE) : pathOf(named, origins.known, context);
-  // The parser takes a moment to load.
+  // The YAML parser is slow to load, so import it only if the file exists.
   if (existsSync(path)) return (await import("./file.ts")).readKnownFile(path);
   if (named === undefined) return [];
   throw new UsageError(`--known ${named}: there is no file ${path}. \`harness accept --known ${named}\` writes it.`, {

@@ -14,7 +14,7 @@ export const testsFixedKey = ({ values, origins }: Options): boolean =>
     (text) => text.includes("call=") && hasFixedKey(parseWorkloadText(text).options),
   );
 
-/** These keep the key busy for a fifth of the time. */
+/** Load defaults for a lock with a fixed key. They keep the key locked 20% of the time. */
 export function chooseFixedKeyDefaults(options: Options): { keys?: string; rate?: string; jobTime?: string } {
   return testsFixedKey(options) ? { keys: "1", rate: "240", jobTime: "constant(50ms)" } : {};
 }

@@ -29,16 +29,16 @@ import { buildName } from "../version.ts";
 import { showLockProgress } from "./progress.ts";
 import type { Search } from "./search.ts";
 
-/** What to run, and where. */
+/** The plan of a lock run on real processes, and the servers to run it on. */
 export interface RealRunRequest {
   plan: LockPlan;
-  /** With `--sweep`. The plan is then that of its first step. */
+  /** Set with `--sweep`. `plan` is then the plan of the sweep's first step. */
   sweep?: PlannedSweep | undefined;
   /** The benchmarks with which the run ends. */
   benchmarks?: readonly BenchmarkName[];
   /** The locks whose commands, round trips and sleeps are counted in virtual time. */
   countedLocks?: readonly MatrixLock[];
-  /** True: a trial that missed its situation runs again. A replay runs only the attempts in its plan. */
+  /** True: retry a trial that failed to produce its intended failure case. A replay runs only the attempts in its plan. */
   repeatsTrials?: boolean;
   /** The servers of --redis. Empty: the run starts its own. */
   externalServers: readonly NodeAddress[];
@@ -50,9 +50,9 @@ export interface RealRunRequest {
 
 interface PhaseOptions {
   run: Run<"lock">;
-  /** Gets the journals and the history. */
+  /** The folder to which the journals and the merged history are written. */
   folder: RunFolder;
-  /** False: an earlier part of the run has shown that the locks can work. */
+  /** False: skip the locks' initial smoke test, because an earlier part of the sweep has passed it. */
   triesLocksFirst?: boolean;
   redis: RedisInstallation;
   environment: ServerEnvironment;
@@ -61,7 +61,7 @@ interface PhaseOptions {
 }
 
 interface PlayedPhases {
-  /** What ended the run early. */
+  /** The error that ended the run early. */
   error?: unknown;
   hadServers: boolean;
   repeats: PlannedTrial[];
@@ -152,7 +152,7 @@ async function countAllCosts(locks: readonly MatrixLock[], owner: ProcessOwner):
       await import("../explore/explore.ts"),
     ];
     if (owner.signal.aborted) break;
-    // A lock that cannot be simulated has only its timings.
+    // A lock that cannot be simulated gets no command counts, only measured timings.
     const costs = await countCosts(await subjectOf(lock), owner).catch(() => undefined);
     if (costs) all.push({ arm: lock.name, ...costs });
   }

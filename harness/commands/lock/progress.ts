@@ -17,7 +17,7 @@ export interface LockProgressLine {
   end(): void;
 }
 
-/** One line for the whole run. Rounds run concurrently, so it counts them instead of naming one. */
+/** Shows the progress line of a lock run. Rounds run concurrently, so the line shows how many have finished. */
 export function showLockProgress(
   plan: LockPlan,
   progress: Progress,
@@ -58,14 +58,14 @@ export function showLockProgress(
   };
 }
 
-/** `round 2 of 3, no lock`. The rounds are those that the report counts, and trials are counted apart. */
+/** Labels a round for the progress line, such as `round 2 of 3, no lock`. Trials are numbered separately, as in the report. */
 export function nameOfRound(
   { arms, rounds, trials = [] }: LockPlan,
   { arm: { name: arm, role, lock }, round: { round }, trial }: Pick<PlannedArmRound, "arm" | "round" | "trial">,
 ): string {
   if (rounds.some((one) => one.round === round)) {
     const title = armTitle({ name: arm, role, lock: lock.name });
-    // A part of a sweep has one round of several.
+    // A sweep runs each round under a separate plan, so the total is unknown here.
     const of = rounds.length === 1 ? "" : ` of ${rounds.length}`;
     const isBaseline = role === "control" && arms.some(({ name }) => name === arm);
     return `round ${round}${of}, ${isBaseline ? title.role : title.name}`;

@@ -71,15 +71,15 @@ export interface LockRequest extends ResolvedRequest, RealRunRequest {
   virtual: boolean;
   /** True: the run is in virtual time only because no Redis was found. */
   lacksRedis?: true | undefined;
-  /** Only a long run in virtual time has parts. */
+  /** The separately judged parts of a long simulation. Undefined for other runs. */
   parts?: PlannedParts | undefined;
   /** These locks are also searched in virtual time. */
   searchedLocks: readonly MatrixLock[];
-  /** The user's locks, if the plan only measures their cost. Each meets rivals once after the rounds, in virtual time. */
+  /** The user's locks, if the planned load has no contention. Each gets one mutual exclusion check in virtual time after the rounds. */
   uncontestedLocks?: readonly MatrixLock[] | undefined;
   redisBin?: string | undefined;
   runtime?: "process" | "docker";
-  /** What was changed to fit the options to each other, as sentences. */
+  /** Messages that tell the user which settings Holdfast chose or adjusted automatically. */
   adjustments?: readonly string[];
   /** Assumptions about the locks that may be wrong, as sentences. */
   warnings?: readonly string[];
@@ -154,7 +154,7 @@ function completeOptions(given: LockOptions): { options: LockOptions; adjustment
 /** A BullMQ worker fetches one job per round trip, so it holds few jobs right after a Redis pause. */
 const BULLMQ_CATCH_UP_MS = 500;
 
-/** Plans the comparison and the trials. */
+/** Plans the rounds that compare the locks with their baselines, and the failure trials. */
 async function planRun(
   options: LockOptions,
   context: RequestContext,
@@ -182,7 +182,7 @@ async function planRun(
   const time = readJobTime(values.jobTime, folderOf("jobTime"));
   const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf);
   const lockInQueue = locks.some(({ found }) => queueOfLock(found) !== undefined);
-  // The careful handler was asked for, but the queue cannot acknowledge inside the lock.
+  // If the queue cannot acknowledge a job while the lock is held, the handler uses a "done" marker instead.
   const usesDoneMarker = (ack !== values.ack && !lockInQueue) || undefined;
   const experiment: LockExperiment = {
     values,
@@ -239,7 +239,7 @@ function planSweep(
     roundMs: askedMs,
     first: {
       value,
-      // Without faults, the second baseline shows nothing.
+      // A sweep has no faults, so the baseline without the "already done?" check would add no information.
       arms: arms.map(({ name }) => name).filter((name) => name !== PLAIN_BASELINE),
       roundMs: of === "rate" ? shortestRoundMs(value, askedMs) : roundMs,
     },
@@ -288,7 +288,7 @@ async function loadWorkloads(
   return { locks, job: { ...job, idempotent }, queue, ack };
 }
 
-/** Whether the user asked for a special experiment. Then the run has neither trials nor a search. */
+/** Whether the options define a custom experiment, such as explicit faults or a sweep. Such a run has no trials and no search. */
 const isSpecial = ({ values, origins }: LockOptions): boolean =>
   isGiven(origins.faults) ||
   values.sweep !== undefined ||
@@ -309,7 +309,7 @@ function chooseBenchmarks(options: LockOptions, plan: LockPlan): BenchmarkName[]
   const { values } = options;
   if (values.sweep !== undefined || values.rate === "max" || !isSelfContained({ ...values, redis: [] })) return [];
   if (isSpecial(options) && benchmarkScale(plan) < 1) return [];
-  // Both benchmarks need many keys.
+  // The latency and throughput benchmarks need many keys, so a fixed-key lock cannot run them.
   if (testsFixedKey(options)) return [];
   return values.redis.length === 0 || values.allowSaturation ? ["latency", "throughput"] : ["latency"];
 }
@@ -352,7 +352,7 @@ function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[])
   );
 }
 
-/** Refuses what cannot reach the process of a lock in another language. */
+/** Rejects options that a non-JavaScript lock cannot support: remote workers, and verified TLS through the fault proxy. */
 function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers }: LockValues): void {
   const path = arms.find(({ lock }) => isBridged(lock))?.lock.path;
   if (path === undefined) return;
@@ -364,7 +364,7 @@ function refuseBesideBridge({ arms, proxied }: LockPlan, { redis, remoteWorkers 
     );
 }
 
-/** The order of acknowledgement: what the user set, or what the queue can do. */
+/** Whether jobs are acknowledged before or after the unlock: the `--ack` value, or else the mode that the queue supports. */
 function acknowledgement({ values, origins }: LockOptions, queue: FoundWorkload): LockPlan["ack"] {
   const possible = acknowledgements(queue);
   if (possible.includes(values.ack)) return values.ack;
@@ -391,7 +391,7 @@ export async function readFaults(
 ): Promise<FaultPlan> {
   const entries: FaultEntry[] = [];
   for (const text of texts) {
-    // A fault ends with its name or a parenthesis, and never like a file.
+    // A fault expression ends with a name or a parenthesis, so a file extension identifies a path.
     const isFile = /^[^\n]+\.(ya?ml|json[c5]?)$/i.test(text.trim());
     if (!isFile && !/^\s*[[{]/.test(text)) {
       entries.push(...parseEntries({ name: "--faults", text }));

@@ -45,7 +45,10 @@ const MAX_SCHEDULES = 2_000;
 const MAX_REPLAYS = 3;
 const LONGEST_REPLAY_MS = 15_000;
 
-/** Searches the locks in virtual time while the first baselines run. Real processes get only a few faults, and the search tries hundreds. */
+/**
+ * Searches the locks in virtual time while the first baselines run. The search tries hundreds of fault schedules; real rounds can
+ * try only a few.
+ */
 export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: Run<"lock">, io: CommandIo): Search {
   const over = new AbortController();
   const signal = AbortSignal.any([io.signal, over.signal]);
@@ -59,7 +62,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
 
   async function searchLock(lock: MatrixLock): Promise<void> {
     const subject = await subjectOf(lock, plan.checks);
-    // The workers need the other cores.
+    // Search on one core, because the real workers are running on the others.
     const options = {
       seed,
       budget: { schedules },
@@ -85,7 +88,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
     });
     found.warnings.push(...warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
     if (explored.doubt) found.doubts.push(explored.doubt);
-    // The replays need what the trials need.
+    // Replaying defects requires the same local servers and proxy as trials, so a run without trials skips it.
     if (!plan.trials) return;
     const replays = defects
       .map(({ tag, schedule }, index) => ({
@@ -143,7 +146,7 @@ function describeHarmless({ suspicions }: Explored): string | undefined {
 const writeCommand = (lock: MatrixLock, seed: number, { cwd }: CommandIo, check?: readonly string[]): string =>
   formatRerunCommand("explore", { lock: lockTextIn(lock, cwd), check, seed });
 
-/** Where no two workers want one key, a lock that locks nothing is the fastest of all. Its figures must not pass. */
+/** Checks mutual exclusion in virtual time after a run without contention, in which a no-op lock would pass as the fastest. */
 export async function markLocksThatDoNotExclude(
   result: LockResult,
   locks: readonly MatrixLock[],
@@ -153,7 +156,7 @@ export async function markLocksThatDoNotExclude(
   const owner = { signal: io.signal, supervisor: await run.supervisor() };
   const rows: Extract<Property, { state: "not tested" }>[] = [];
   for (const lock of locks) {
-    // A lock that cannot be simulated stays as the run has judged it.
+    // A lock that cannot be simulated keeps its verdict from the real run.
     if (!(await letsRivalsIn(await subjectOf(lock), owner).catch(() => false))) continue;
     const message = `The real-time run did not expose a defect in ${lock.name}. In virtual time, two workers held the lock at the same time, even without faults. To reproduce this, run: ${writeCommand(lock, result.seed, io)}`;
     rows.push({ arm: lock.name, name: "mutual exclusion", state: "not tested", message });
@@ -168,7 +171,10 @@ export async function markLocksThatDoNotExclude(
   return { ...result, properties, leftOut, doubts, status: verdictOf(properties), statusReason: doubts.join(" ") };
 }
 
-/** What the search adds to the table of the run. Each row gets the size of the whole search, as the rest of the report does. */
+/**
+ * The properties and findings that the search adds to the run's result. Each passed property reports the search's total number of
+ * schedules.
+ */
 function tableOf(
   { properties, defects, further, limits, tried }: Explored,
   cwd: string,

@@ -15,8 +15,8 @@ import { mergeProperties } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 
-// A sweep consists of usual runs, its parts. Each is judged as soon as it ends, and only its figures are kept, so memory and disk do
-// not grow with the sweep. The folder gets plan and history of the first part that failed, or else of the first part.
+// A sweep is a series of ordinary runs, called parts. Each is judged when it ends, and only its metrics are kept, which bounds
+// memory and disk use. The run folder keeps the plan and history of the first failed part, or else of the first part.
 
 export interface SweepTools {
   run: Run<"lock">;
@@ -53,7 +53,10 @@ class SweepRecorder {
     this.tools = tools;
   }
 
-  /** Adds the points of a step. If its rounds were too short for its jobs, a backlog only seems to grow, and it runs again. */
+  /**
+   * Measures one step of the sweep. Rounds that are short relative to the job time can mimic a growing backlog, so they are rerun
+   * for longer.
+   */
   async measure(step: SweepStep): Promise<void> {
     let points = await this.runStep(step);
     const roundMs = roundMsForJobs(points.filter(hasGrowingBacklog));
@@ -76,7 +79,7 @@ class SweepRecorder {
     };
     const rows = judged.flatMap((part) => part.properties ?? []);
     const properties = mergeProperties(rows);
-    // The grants of one step say nothing for a step at which the lock stood still.
+    // Successful acquires at one sweep step must not hide that the lock made no progress at another.
     const standstills = rows.flatMap(({ arm, name, ...row }) =>
       name === "progress" && row.state === "not tested" ? [{ arm, property: name, message: row.message }] : [],
     );
@@ -98,7 +101,7 @@ class SweepRecorder {
   private async runStep(step: SweepStep): Promise<SweepPoint[]> {
     const { value, roundMs } = step;
     const plan = this.sweep.planOf(step);
-    // A real round at a high rate has ten thousands of jobs, so each is a part of its own.
+    // A real round at a high rate has tens of thousands of jobs, so each round is judged separately to bound memory.
     const parts = this.tools.virtual ? [plan] : plan.rounds.map((round) => ({ ...plan, rounds: [round] }));
     const points: SweepPoint[] = [];
     for (const part of parts) {

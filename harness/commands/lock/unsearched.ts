@@ -1,4 +1,4 @@
-// What a JavaScript lock gets instead of the search, if it cannot be simulated.
+// Fallback trials on real processes, for a JavaScript lock that cannot be searched in virtual time.
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { knownScenarios, trialScenarios } from "../../../workloads/matrix-cases/registry.ts";
@@ -25,14 +25,14 @@ import { nameOfRound } from "./progress.ts";
 
 type AnyLockRun = Run<"lock"> | Run<"explore">;
 
-/** The trials of a lock without a search, except those that the plan has already. Their rounds follow `lastRound`. */
+/** Plans the extra trials that replace the virtual-time search. Their rounds are numbered after `lastRound`. */
 export async function planTrialsWithoutSearch(
   lock: MatrixLock,
   { seed, trials = [] }: Pick<LockPlan, "seed" | "trials">,
   lastRound: number,
 ): Promise<PlannedTrial[]> {
   const planned = trials.filter(({ plan }) => plan.arms[0]?.name === lock.name).map(({ scenario }) => scenario);
-  // A trial that relied on the search runs again, and now waits for its situation.
+  // Rerun trials that left a failure case to the search, because they must now produce that case themselves.
   const scenarios = trialScenarios.filter(
     ({ name, reach }) => !planned.includes(name) || reach.some(({ isCoveredBySearch }) => isCoveredBySearch),
   );
@@ -49,8 +49,8 @@ export const cannotWork = (error: unknown): error is UsageError =>
   error instanceof UsageError && error.code === "WORKER_REFUSED";
 
 /**
- * Tries a plain acquire and release. Without a Redis, nothing shows that the lock is at fault.
- * @throws UsageError with the lock's own error, if it cannot work
+ * Whether a plain acquire and release also fails on real processes. False if no Redis is available to check.
+ * @throws UsageError with the lock's own error, if the lock throws on first use
  */
 export async function failsOnRealProcesses(subject: Subject, run: AnyLockRun, io: CommandIo): Promise<boolean> {
   try {

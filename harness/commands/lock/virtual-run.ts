@@ -1,4 +1,4 @@
-// `harness lock --virtual`.
+// Runs `harness lock --virtual`, which simulates servers and workers in virtual time.
 import { appendFileSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { HistoryHeader } from "../../contracts/history.ts";
@@ -50,7 +50,7 @@ async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Pro
   await search?.trials();
   const { explored = [], warnings = [], doubts = [], unsimulated = [] } = (await search?.end()) ?? {};
   const now = metaNow(run.interruption());
-  // The rounds ran in the same simulation, so their findings say nothing about such a lock.
+  // If the search could not simulate a lock, the simulated rounds' findings about that lock are unreliable too.
   if (unsimulated.length > 0)
     return unfinishedResult(request, {
       ...now,
@@ -71,7 +71,7 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
   const results: LockResult[] = [];
   const over = new AbortController();
   const hasNewFinding = (part: LockResult) => applyAccepted(part, request.accepted ?? []).status === "failed";
-  // The later parts begin at once, but count only after the first.
+  // The later parts run concurrently with the first, but their results are added only after the first has finished.
   const hasFailedFirst = simulateAndSearch(simulation).then((first) => {
     results.push(first);
     resultSoFar = (interrupted) => ({
@@ -108,12 +108,12 @@ const simulatedHeader = ({ folder, startedAt }: Run<"lock">): HistoryHeader => (
   startedAtMonotonicNs: "0",
 });
 
-/** A further process pays for its start with about this many jobs. */
+/** The number of simulated jobs that justifies the startup cost of another process. */
 const JOBS_A_PROCESS = 5_000;
 
 /**
- * Runs the rounds on all cores. An interrupted round is not written, because an incomplete history would cause false findings.
- * Returns the gap of the Redis model that ended the run, if there is one.
+ * Simulates the rounds on all cores. An interrupted round is not written, because an incomplete history would cause false findings.
+ * Returns the error message if a feature that the Redis model lacks ended the run.
  */
 export async function storeSimulatedHistory(
   { plan, parts }: LockRequest,
@@ -124,7 +124,7 @@ export async function storeSimulatedHistory(
   const { onAllCores } = await import("../../lock/virtual/process.ts");
   const plannedRounds = listArmRounds(plan);
   const startedMs = performance.now();
-  // The first part has the trials. So it does not tell how long the others take.
+  // Show no time estimate during the first part: it includes the trials, so it takes longer than the others.
   const show = (done: number) =>
     parts
       ? showSimulated(io.progress, `simulating part 1 of ${parts.count}`, startedMs)

@@ -5,9 +5,9 @@ import type { LockRequest } from "./request.ts";
 import { type lockTable, makeLockRequest } from "./request.ts";
 
 /**
- * The same run in virtual time, for a machine on which no Redis can be had.
- * @param error what ended the real run
- * @throws that error, if it has another reason, or if the options ask for real processes or cannot be simulated
+ * Builds the same request for virtual time, as a fallback when no Redis is available.
+ * @param error the error that ended the real run
+ * @throws that error, if it has another cause, or if the options require real processes
  */
 export async function makeRequestWithoutRedis(
   error: unknown,

@@ -52,7 +52,7 @@ const planSchema = z.object({
   /** The values of --lock. Files have their absolute path. */
   locks: z.array(z.string()),
   scenarios: z.array(z.string()),
-  /** True: --self-test. Only cells that test the checks run. */
+  /** True with --self-test, which runs only the cells that have an expected verdict. */
   selfTest: z.boolean().optional(),
   /** True: every cell is simulated in virtual time. */
   virtual: z.boolean().optional(),

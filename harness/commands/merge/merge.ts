@@ -102,7 +102,7 @@ export async function mergeResults(
   );
 }
 
-/** Joins the parts of a convergence run into one result, and makes its reports. */
+/** Merges the shards of a `harness converge` run into one result. */
 async function mergeConverge(
   inputs: readonly MergeInput<"converge">[],
   options: RunRequest,
@@ -189,9 +189,7 @@ function requestOf({ plan, result }: ConvergePart, run: ConvergeRun, options: Ru
   };
 }
 
-/**
- * Joins the parts of a matrix into one, as if one machine had run all cells. The new folder has the cells of all parts.
- */
+/** Merges the shards of a matrix, as if one machine had run all cells. The new run folder gets every shard's cells. */
 async function mergeMatrix(
   inputs: readonly MergeInput<"matrix">[],
   options: RunRequest,
@@ -241,7 +239,7 @@ function readMatrixPart({ source, folder, result }: MergeInput<"matrix">): Matri
   return { source, folder, result, plan, shard: plan.shard };
 }
 
-/** The results of all cells. @throws UsageError if a cell ran in two parts */
+/** Collects the outcomes of all matrix cells. @throws UsageError if a cell ran in two shards */
 function unite(parts: readonly MatrixPart[], cells: readonly Cell[]): Map<string, CellOutcome> {
   const outcomes = new Map<string, CellOutcome>();
   const ranIn = new Map<string, MatrixPart>();

@@ -3,16 +3,16 @@ import { readTextFile } from "../../core/text-file.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { completeShards, type MergedShard, refuseDifferent, type Shard, shardText } from "../../results/shards.ts";
 
-/** A result to merge, and its place. */
+/** A result to merge, and the folder that it was read from. */
 export interface MergeInput<Kind extends Result["kind"] = Result["kind"]> {
-  /** Its name in messages. */
+  /** The folder's path as shown in messages. */
   source: string;
   /** The absolute path of the run folder. */
   folder: string;
   result: Extract<Result, { kind: Kind }>;
 }
 
-/** A part of a run that was made with --shard. */
+/** The result of one `--shard` of a run. */
 export interface Part {
   source: string;
   shard: Shard;
@@ -20,9 +20,9 @@ export interface Part {
 }
 
 /**
- * The parts in their order.
- * @param whole returns the values that must be the same in all parts
- * @throws UsageError if the parts do not belong together, or are not complete
+ * Checks that the shards form one complete run, and sorts them.
+ * @param whole returns the values that must be equal in all shards
+ * @throws UsageError if shards are missing or come from different runs
  */
 export function partsOfOne<Read extends Part>(
   read: readonly Read[],
@@ -33,7 +33,7 @@ export function partsOfOne<Read extends Part>(
   return completeShards(read);
 }
 
-/** From the start of the first part to the end of the last one. */
+/** The time span from the earliest shard's start to the latest shard's end. */
 export function spanOf(parts: readonly Part[]): { startedAt: Date; durationMs: number } {
   const times = parts.map(({ result }) => Date.parse(result.startedAt));
   const startedMs = Math.min(...times);

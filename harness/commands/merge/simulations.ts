@@ -19,7 +19,7 @@ import { isWhole, type MergeInput, mergedShard, partsOfOne, readText, spanOf } f
 /** The result of one shard, from a folder or from an agent. */
 export interface SearchedShard {
   result: SimulationResult;
-  /** The text of a file in its folder. */
+  /** Reads a file from the shard's run folder. */
   read(name: string): string;
 }
 
@@ -40,12 +40,12 @@ export async function mergeSimulations(
     return { ...input, shard: input.result.shard, read: (name: string) => readText(join(input.folder, name)) };
   });
   const parts = partsOfOne(read, ({ result }) => describeSearch(result));
-  // A machine that runs an archive of the code knows no commit.
+  // A shard that ran outside a Git checkout has no commit to compare.
   refuseDifferent(
     parts.filter(({ result }) => result.environment.code),
     ({ result }) => ({ "the commit of the code": result.environment.code?.commit }),
   );
-  // A shard that was killed has not listed them.
+  // An interrupted shard has not recorded its known findings.
   refuseDifferent(
     parts.filter(({ result }) => result.status !== "interrupted"),
     ({ result }) => ({
@@ -69,7 +69,7 @@ export async function mergeSimulations(
   });
 }
 
-/** What must be the same in all shards. */
+/** The search settings that must be equal in all shards. */
 function describeSearch({ simulation, simulations, seed, config }: SimulationResult): Record<string, unknown> {
   const options = Object.entries(config).filter(
     ([key]) => !aboutOutput.has(key) && !["config", "shard", "cores"].includes(key),
@@ -85,7 +85,7 @@ function withoutShard({ config: { shard: _, ...config }, replay }: SimulationRes
   return { config, replay: replay.replace(/ --shard \S+/, "") };
 }
 
-/** The files of the counterexamples of a result, within its folder. */
+/** The paths of a result's counterexample files, relative to its run folder. */
 export function listFiles({ counterexample, further = [], simulations = [] }: SimulationResult): string[] {
   const listOwn = ({ test }: SimulationCounterexample) => [COUNTEREXAMPLE_FILE, TIMELINE_FILE, test ?? []].flat();
   const own = [
@@ -96,13 +96,13 @@ export function listFiles({ counterexample, further = [], simulations = [] }: Si
 }
 
 interface Target {
-  /** It gets the counterexamples. */
+  /** The folder into which the counterexamples are copied. */
   folder: RunFolder;
   cwd: string;
   accepted: readonly AcceptedFinding[];
 }
 
-/** One result of shards that belong together. @throws StorageError */
+/** Merges the shards of one search or suite into a single result. @throws StorageError */
 export function joinShards(
   parts: readonly SearchedShard[],
   whole: Whole,
@@ -131,7 +131,7 @@ function joinSearch(parts: readonly SearchedShard[], whole: Whole, folder: RunFo
     const earlier = simplestFirst.slice(0, rank).map(({ result }) => result.counterexample?.property);
     if (!counterexample || earlier.includes(counterexample.property)) return part.result;
     if (rank === 0) return copyCounterexample(part, folder, cwd);
-    // A report shows one counterexample. Those of other properties are named in their rows.
+    // A report details only one counterexample. Other violated properties get a replay command in their table rows.
     const copied = copyCounterexample(part, makeInnerFolder(folder, `shard-${shard!.index + 1}`), cwd);
     return { ...copied, properties: noteReplay(copied) };
   });

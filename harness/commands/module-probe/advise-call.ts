@@ -8,8 +8,8 @@ import { createCallTester } from "./try-call.ts";
 import { adviseOnVariables } from "./unset-variables.ts";
 
 /**
- * Says how to test a module: with a command whose call has worked, or else with a wrapper to complete.
- * Undefined: nothing in it looks like a lock.
+ * Suggests how to test a lock module: a command with a verified `--call`, or else a wrapper template.
+ * Undefined if no export looks like a lock.
  */
 export async function adviseCall(
   module: Exports,
@@ -17,7 +17,7 @@ export async function adviseCall(
   stubPort: number,
   command: string,
 ): Promise<string | undefined> {
-  // A wrong guess may throw in a callback.
+  // Ignore uncaught errors, because a wrongly guessed call may throw from a callback.
   process
     .removeAllListeners("uncaughtException")
     .removeAllListeners("unhandledRejection")
@@ -44,5 +44,5 @@ export async function adviseCall(
   ].join("\n\n");
 }
 
-/** An instance with one use needs no variable. */
+/** Inlines a variable that is used once: `locks = new X(); locks.run()` becomes `new X().run()`. */
 const shorten = (call: string): string => call.replace(/^(locks|mutex) = (new [^;]*); \1(\.[^;]*)$/, "$2$3");

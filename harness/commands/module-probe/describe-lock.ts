@@ -8,11 +8,11 @@ import { type Exports, projectOf } from "../../lock/call/project.ts";
 import { capabilitiesOfLock, flawOfCapabilities, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
 
 export interface LockDescription extends Omit<LockModule, "createLock"> {
-  /** The whole message, if the module cannot be used. */
+  /** The error message, if the lock module is unusable. */
   refusal?: string;
   /** True: the module has loaded, and the right `--call` may make it usable. */
   needsCall?: boolean;
-  /** True: the call gets its `redis` from Holdfast. */
+  /** True: Holdfast creates the `redis` client that the `--call` expression uses. */
   isClientSupplied?: boolean;
 }
 
@@ -36,13 +36,13 @@ export function describeLock(module: Record<string, unknown>, path: string): Loc
   return { capabilities, changedDefaults, packages };
 }
 
-/** How long the setup of a call may wait here, and then its first acquire, in ms. A slower one is left to the run. */
+/** The probe's timeout for a `--call` expression's setup, and for its first acquire. A timeout is not an error. */
 const CALL_LIMIT_MS = 500;
 
 /**
- * Sets a call up with the stub at this port, and acquires a key. A setup that throws, or a TypeError, shows that the call does not fit
- * the module. A run would blame the lock for that.
- * @param onSetUp gets the description before the acquire, which may end the process
+ * Tries the `--call` expression against the Redis stub on `port`. A setup error or a TypeError means that the expression does not
+ * match the module, which a run would misreport as a lock defect.
+ * @param onSetUp receives the description before the acquire, which may exit the process
  */
 export async function describeCall(
   module: Record<string, unknown>,
@@ -79,7 +79,7 @@ export async function describeCall(
   }
 }
 
-/** A wrong or missing argument, or a client that the application connects at its start. */
+/** Whether an error indicates a wrong or missing argument, or a Redis client that the application normally connects at startup. */
 const isMisuse = (error: unknown): boolean =>
   error instanceof TypeError ||
   /The client is closed|not (been )?initiali[sz]ed|value is not an integer/i.test(messageOf(error));

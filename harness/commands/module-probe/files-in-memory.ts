@@ -3,10 +3,10 @@ import { confine } from "../../simulation/node/confinement.ts";
 import { useSynchronousFilePromises, useSynchronousTwins } from "../../simulation/node/escapes.ts";
 import { callInOverlay, simulateFiles } from "../../simulation/virtual/files.ts";
 
-/** Gives this process the files of a simulation. Only the translations of TypeScript reach the disk, so that the next run finds them. */
+/** Redirects this process's file writes to memory. Only the TypeScript compile cache is written to disk, for reuse by later runs. */
 export function keepFilesInMemory(): void {
   const cache = translations();
-  // A refused call throws, and the simulation will report it.
+  // A forbidden Node API call only throws here. The simulation reports it later.
   confine({ isHarness: () => false, giveUp() {}, isLocalName: () => false, isStub: () => false });
   useSynchronousTwins();
   useSynchronousFilePromises();

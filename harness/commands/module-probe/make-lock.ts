@@ -5,7 +5,7 @@ import { messageOf } from "../../core/errors.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import { capabilitiesOfLock, PROBE_KEY, verifyLock } from "../../lock/worker/verify-lock.ts";
 
-/** How long createLock and `close` may wait here, in ms. If they wait for an answer of Redis, they would wait for ever. */
+/** The timeout for createLock and `close`. The probe's server never replies, so waiting for Redis would hang forever. */
 const MAKE_LIMIT_MS = 300;
 /** The code of the error with which createLock refuses its options. */
 const BAD_OPTIONS = "BAD_OPTIONS";

@@ -17,7 +17,7 @@ export async function startStubRedis(onConnection: () => void = () => {}): Promi
 }
 
 async function createModel(): Promise<RedisModel> {
-  // Most modules never connect.
+  // Import the Redis model lazily, because most modules never connect while loading.
   const { RedisModel } = await import("../../simulation/redis/model.ts");
   return new RedisModel({
     nowMs: Date.now,

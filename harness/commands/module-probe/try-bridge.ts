@@ -23,7 +23,7 @@ export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: 
   const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
   if (unknown !== undefined)
     return refuse(`A ${extname(path)} lock has no option "${unknown}". It takes ${OPTIONS.join(", ")}`);
-  // The connections of another language cannot be redirected. So a lock with an address of its own must not even start.
+  // Only Node's connections can be redirected, so never start a non-JavaScript lock that may have a hard-coded Redis address.
   if (language && !/REDIS_(URL|PORT)/.test(readTextFile(path)))
     return refuse(
       `${path} does not mention REDIS_URL. ${USE_THE_ADDRESS}. If another file reads it, mention REDIS_URL in a comment to skip this check`,

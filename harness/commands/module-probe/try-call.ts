@@ -6,7 +6,7 @@ import { adaptByCall, hasFixedKey } from "../../lock/call/call.ts";
 import type { Exports } from "../../lock/call/project.ts";
 import type { CallTrial, TryCall } from "../../lock/call/suggest/suggest-call.ts";
 
-/** No lock has this TTL by itself, so a key with it shows that the call passes the TTL in the right unit. */
+/** An unusual TTL. Finding it on a key proves that the call passes the TTL, and in the right unit. */
 const TTL_MS = 47_000;
 /** A lock may add a margin to its TTL, and a busy machine reads the TTL late. */
 const TTL_TOLERANCE_MS = 11_000;
@@ -20,7 +20,7 @@ const DATABASES = 16;
 
 class Hang extends Error {}
 
-/** @throws Hang, so that a late trial does not go on to delete the keys of the next one */
+/** Awaits a step with a timeout. @throws Hang, so that a timed-out attempt cannot resume and delete the next attempt's keys */
 async function inTime<Value>(step: Value | Promise<Value>): Promise<Value> {
   const value = await withinWait(WAIT_MS, Promise.resolve(step));
   if (value === LATE) throw new Hang();
@@ -55,7 +55,7 @@ export function createCallTester(module: Exports, path: string, port: number): T
     const grant = await inTime(lock.acquire(name, TTL_MS, { signal: new AbortController().signal }));
     if ("error" in grant) throw grant.error;
     if (grant.outcome !== "granted") return "it did not acquire a free key";
-    // A key has the name or a hash of it, unless it is fixed.
+    // The lock's Redis key contains the lock name or a hash of it, unless the lock uses a fixed key.
     const held = [...(await readTtls())].filter(
       ([key]) => hasFixedKey({ call }) || key.includes(name) || /[\da-f]{8}/.test(key),
     );
@@ -81,7 +81,7 @@ export function createCallTester(module: Exports, path: string, port: number): T
     return { ...trial, problem };
   }
 
-  // A lock that connects on its first use may fail that use.
+  // Retry the first few calls, because a lock that connects lazily may fail on first use.
   return async (call) => {
     const first = await tryOnce(call);
     return first.problem === undefined || counts.calls > 4 ? first : await tryOnce(call);

@@ -13,7 +13,7 @@ const VALUES: readonly (readonly [RegExp, string])[] = [
 
 const assignments = new Set<string>();
 
-/** From now on, notes each Redis setting that the module looks for in vain. */
+/** Starts recording the Redis environment variables that the module reads but that are unset. */
 export function watchUnsetVariables(): void {
   process.env = new Proxy(process.env, {
     get(env, name) {
@@ -26,7 +26,7 @@ export function watchUnsetVariables(): void {
   });
 }
 
-/** Undefined: the module has missed no setting. */
+/** Suggests an `export` command for the unset Redis variables that the module read. Undefined if there were none. */
 export function adviseOnVariables(): string | undefined {
   if (assignments.size === 0) return undefined;
   return `It reads Redis settings that are not set. Set them, and run the command again:\n\n  export ${[...assignments].join(" ")}`;

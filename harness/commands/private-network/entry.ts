@@ -14,7 +14,7 @@ const channel = new Channel<Outside, Inside>(port, { record, abort: (reason) => 
 // The supervisor of the run cleans up after this process.
 port.onClose(() => process.exit());
 
-// What a user's module prints goes to stderr without its secrets, as it does outside.
+// Send the output of users' modules to stderr with secrets redacted, as the main process does.
 const write = process.stderr.write.bind(process.stderr);
 for (const stream of [process.stdout, process.stderr])
   stream.on("error", () => {}).write = ((chunk: Uint8Array | string, ...rest: []) =>

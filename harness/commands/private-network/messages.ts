@@ -9,20 +9,20 @@ import type { Recorders } from "./recorders.ts";
 export interface Order {
   name: keyof Recorders;
   request: RunRequest;
-  /** The reporters that also run inside, to keep their files current. */
+  /** The reporters that also run in the private network's process, to update their files during the run. */
   liveReporters: string[];
   io: Pick<CommandIo, "environment" | "cwd" | "argv" | "colour" | "width">;
   secrets: KnownSecrets;
 }
 
-/** What the process in the private network offers. */
+/** The RPC methods of the process inside the private network. */
 export interface Inside {
   /** Rejects with the error that ended the run, whether it has a result or not. */
   record(order: Order): Promise<void>;
   abort(reason: string): void;
 }
 
-/** What the user's process offers. */
+/** The RPC methods of the CLI process, which stays outside the private network. */
 export interface Outside extends Progress, Pick<CommandIo, "stdout" | "stderr" | "setRunFolder"> {
   begin(begin: RunBegin): void;
   recorded(result: Result, secrets: KnownSecrets): void;

@@ -14,10 +14,10 @@ import type { RecordedRun, RunRequest } from "../run.ts";
 import type { Inside, Outside } from "./messages.ts";
 import { type Recorders, recorders } from "./recorders.ts";
 
-/** The network of a run, and the servers that it starts. A missing one must be fetched before the run loses the way out. */
+/** A run's network mode and the servers that it needs. Missing binaries must be downloaded before the run enters a private network. */
 export interface NetworkNeeds {
   isPrivate: boolean;
-  /** True: where the system allows no private network, the run begins without one, and guards its processes in another way or stops. */
+  /** True: if private networks are unavailable, start anyway. The run then falls back to the connection guard, or stops. */
   hasSubstitute?: boolean | undefined;
   redis?: Pick<FindRedisOptions, "redisBin"> | undefined;
   hasPostgres: boolean;
@@ -38,7 +38,10 @@ export function recordInNetwork<Name extends keyof Recorders>(
   return recording as ReturnType<Recorders[Name]>;
 }
 
-/** A stored service names its private network, because its setup may reach the user's servers in any other. */
+/**
+ * Reads the network needs from a stored service. A replay keeps the private network, without which its setup could reach the user's
+ * servers.
+ */
 export const readNeeds = (app: Readonly<Record<string, unknown>> = {}, named?: string): NetworkNeeds => ({
   isPrivate: (named ?? app.network) === "private",
   hasSubstitute: Boolean(app.warm) && named === undefined,

@@ -3,7 +3,10 @@ import type { CommandIo } from "../io.ts";
 import type { ReplayRequest } from "../simulation/replay.ts";
 import type { SimulationRequest } from "../simulation/request.ts";
 
-/** The runs that can have a private network. A request goes to another process, so all but its reporters must be data. */
+/**
+ * The kinds of run that support a private network. Requests are sent to another process, so every field but `reporters` must be
+ * serializable.
+ */
 export const recorders = {
   app: async (request: AppRequest, io: CommandIo) => (await import("../app/run.ts")).recordAppRun(request, io),
   simulation: async (request: SimulationRequest, io: CommandIo) =>

@@ -28,7 +28,7 @@ export async function appReplay(
   const stored = fillSecretsIn(readStoredPlan(path, "app", (value) => appPlanSchema.parse(value)));
   const given = dropEmptyPlaceholder(stored.given ?? readOlderOptions(path, stored));
   const { redis, redisBin, network = given.options.network } = options.texts;
-  // A file names no server that a run may touch.
+  // Never connect to a server address taken from a stored plan. The user must pass it again.
   if (given.options.redis && !redis?.length)
     throw impossible("This plan ran on a server that Holdfast did not start. Pass its address with --redis URL.");
   const texts: Texts = {
@@ -55,7 +55,7 @@ function keepTimedKills({ killsAtEachStep, effects, work }: AppPlan, { options }
   return mayBeStepped && killsAtEachStep === undefined ? { assume: [...(options.assume ?? []), NO_STEPPED_KILLS] } : {};
 }
 
-/** A plan of 0.4 had no second delivery, and its jobs had other numbers. */
+/** Skips the `redeliver` fault when replaying a 0.4 plan, which predates it. The fault would shift the job ids. */
 function skipNewerFaults({ redelivery, work }: AppPlan, { options }: GivenToApp): Texts {
   const hadAllFaults =
     !options.faults?.length && !options.onlyFaults?.length && chooseMode(options).runner === "trials";
@@ -75,7 +75,7 @@ function dropEmptyPlaceholder({ options, command }: GivenToApp): GivenToApp {
   return { options: Object.fromEntries(entries), command: command.map(drop) };
 }
 
-/** Older plans do not have the options, but the result beside them does. It has no secrets, so variables come from the plan. */
+/** Recovers the options of an older plan from its result.json. Results are redacted, so environment variables come from the plan. */
 function readOlderOptions(path: string, { command, env }: AppPlan): NonNullable<AppPlan["given"]> {
   if (!existsSync(join(dirname(path), RESULT_FILE)))
     throw impossible(`${path} does not list the run's faults. Copy that run's ${RESULT_FILE} into the same folder.`);

@@ -14,8 +14,8 @@ import { lastingPath } from "../stored-run.ts";
 import { crdtOfCounterexample } from "../workloads.ts";
 
 /**
- * Reads a counterexample, whose run then says whether its schedule still fails.
- * @param named the file, as the user wrote it
+ * Prepares the replay of a `harness converge` counterexample, to check whether it still fails.
+ * @param named the file's path, as the user wrote it
  */
 export function counterexampleReplay(
   named: string,

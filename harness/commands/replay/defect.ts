@@ -13,7 +13,7 @@ import { faultsOf } from "./stored-plan.ts";
 interface FoundDefect {
   tag: string;
   title: string;
-  /** Every lock has this limit. */
+  /** True: no lock with a TTL can prevent this failure. */
   inherent: boolean;
 }
 
@@ -26,7 +26,7 @@ export function defectOf(path: string): FoundDefect | undefined {
   return defect && { tag: defect.tag, title: causeOfDefect(result, defect).title, inherent: defect.inherent };
 }
 
-/** The result with the defect as its first finding, so that the headline names it. The plan of a defect never has a control. */
+/** Moves the replayed defect to the top of the findings, for the headline, and rewords the note about the missing baseline. */
 export function aboutDefect(result: LockResult, { tag }: FoundDefect): LockResult {
   return {
     ...result,

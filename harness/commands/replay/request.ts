@@ -136,7 +136,7 @@ function replayInNetwork(request: ReplayRequest, cwd: string): PreparedRun {
   return { ...simulationReplay(request, cwd), record: (io) => recordInNetwork("counterexample", request, io, needs) };
 }
 
-/** The file that the user means, and what it holds: the counterexample of a simulation or of replicas, or a plan. */
+/** Resolves the argument of `harness replay` to a file, and detects which kind of counterexample or plan it contains. */
 function findStored(named: string | undefined, cwd: string) {
   const ofSimulation = counterexamplePath(named, cwd);
   if (ofSimulation !== undefined) return { kind: "simulation", path: ofSimulation } as const;

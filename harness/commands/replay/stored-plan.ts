@@ -34,8 +34,8 @@ export async function readLockPlan(path: string, servers: ServerValues): Promise
 type ServerValues = Pick<OptionValues<typeof lockOptions>, "redis" | "redisBin" | "allowFaultsOnExternal" | "virtual">;
 
 /**
- * The path of the plan. The user can name the plan, or the folder of its run. The default is the latest run. Of a search, it is the plan
- * of the first defect.
+ * Resolves a plan file or run folder (default: the latest run) to the plan's path. For a lock search, returns the first defect's
+ * plan.
  */
 export function planPath(named: string | undefined, cwd: string): string {
   if (named !== undefined && namesFile(named)) return resolve(cwd, lastingPath(named, cwd));

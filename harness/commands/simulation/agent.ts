@@ -20,7 +20,7 @@ interface Machine {
 
 export const isSimulationOrder = (data: unknown): boolean => Object(data).schema === ORDER_SCHEMA;
 
-/** What an agent does for a shard of simulations. @throws ZodError if the order is damaged */
+/** Parses a queued simulation shard into the task that an agent runs. @throws ZodError if the message is invalid */
 export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Machine): AgentWork {
   const { campaign, shard, simulations, isSuite, search, accepted } = simulationOrderSchema.parse(data);
   return {
@@ -29,7 +29,7 @@ export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Ma
     async run(signal, onProgress): Promise<Pick<SimulationAnswer, "schema" | "result" | "files">> {
       const found = simulations.map((one) => findOrdered(one, io.cwd));
       const outFolder = makeOwnedFolder(supervisor);
-      // The machine that has given the order knows the options and the commands of the result.
+      // Leave `config` and `replay` empty. The coordinator fills them in when it merges the shards.
       const output = { argv: [], outFolder, reporters: [], json: false, config: {}, replay: "", accepted };
       const members = found.map(
         (simulation): SimulationRequest => ({ ...output, simulation, search: { ...search, shard, cores } }),

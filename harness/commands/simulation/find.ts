@@ -9,7 +9,7 @@ import type { AppInVirtualTime } from "../../simulation/scene/app-driver.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
 
 export interface NamedSimulation extends SimulationRef {
-  /** Its name in commands and tests: that of a shipped simulation, or the path from the working folder. */
+  /** The simulation's name in commands and tests: a built-in name, or a path relative to the working directory. */
   name: string;
 }
 
@@ -57,6 +57,6 @@ export function findSimulation(text: StoredSimulation, cwd: string): NamedSimula
   return { name, file: realpathSync(file), member: member ?? "default" };
 }
 
-/** Whether agents may run a simulation: it is shipped, or its file is below the working folder, also after links are followed. */
+/** Whether agents may run a simulation: it must be built in, or its real path must be inside the working directory. */
 export const isShared = ({ name, file }: NamedSimulation, cwd: string): boolean =>
   isShipped(name) || relative(realpathSync(cwd), file).split(sep)[0] !== "..";

@@ -16,8 +16,8 @@ export function namesSeveral(text: string, cwd: string): boolean {
 }
 
 /**
- * The names of the simulations that files, folders and patterns stand for, each once, in the same order on every machine.
- * @throws UsageError if one of them stands for none
+ * Expands files, folders and globs to unique simulation names, in a deterministic order.
+ * @throws UsageError if an argument matches no simulation
  */
 export async function listSimulations(given: readonly string[], cwd: string): Promise<string[]> {
   const names = new Map<string, string>();
@@ -39,7 +39,7 @@ async function findFiles(text: string, cwd: string): Promise<string[]> {
     expandDirectories: false,
     ignore: SKIPPED.map((name) => `**/${name}/**`),
   });
-  // `ignore` does not reach above the base.
+  // The glob's `ignore` patterns do not apply to matches outside the base folder.
   const isSkipped = (path: string) =>
     relative(base, path)
       .split(sep)

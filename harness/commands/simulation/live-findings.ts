@@ -1,4 +1,4 @@
-// What a search on real processes prints while it runs, because it can take many minutes.
+// Prints findings as they occur, because a search on real processes can take many minutes.
 import { relative } from "node:path";
 import { visible } from "../../../reports/format.ts";
 import type { Confirmed } from "../../search/explored.ts";

@@ -7,15 +7,15 @@ import { findingKeySchema } from "../../verdict/finding-key.ts";
 
 export const ORDER_SCHEMA = "harness.simulation-shard/1";
 
-/** The order for an agent: one shard of the search of each simulation. It names files, and carries no code. */
+/** The message that asks an agent to search one shard of each simulation. It contains file names, never code. */
 export const simulationOrderSchema = z.object({
   schema: z.literal(ORDER_SCHEMA),
-  /** Id of the result of the whole. */
+  /** The id of the run that the shard belongs to. */
   campaign: z.string(),
   shard: shardSchema,
   /** Paths from the working folder, with the hash of the file. A shipped simulation has none. */
   simulations: z.array(z.object({ name: z.string(), sha256: z.string().optional() })).min(1),
-  /** True: the result lists its simulations, also if there is only one. */
+  /** True: return a suite result, even for a single simulation. */
   isSuite: z.boolean(),
   search: z.object({
     seed: z.int(),
@@ -24,7 +24,7 @@ export const simulationOrderSchema = z.object({
     schedules: z.int().positive().optional(),
     faults: z.array(z.enum(COMMAND_FAULTS)).readonly().optional(),
   }),
-  /** The known findings of the machine that gives the order. The agent's own file does not count. */
+  /** The coordinator's known findings. The agent ignores its own known-findings file. */
   accepted: z.array(findingKeySchema.extend({ command: z.literal("explore"), subject: z.string() })).readonly(),
 });
 
@@ -32,7 +32,7 @@ export const simulationAnswerSchema = z.object({
   schema: z.literal("harness.simulation-shard-answer/1"),
   ...signatureSchema.shape,
   result: simulationResultSchema,
-  /** The texts of the files of its counterexamples, by their paths in the run's folder. */
+  /** The contents of the counterexample files, keyed by their paths in the run folder. */
   files: z.record(z.string(), z.string()),
 });
 

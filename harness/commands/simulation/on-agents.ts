@@ -14,7 +14,7 @@ import type { SimulationOptions, SimulationRequest } from "./request.ts";
 import { beginResult } from "./run.ts";
 import type { SuiteRequest } from "./suite.ts";
 
-/** Undefined: this machine runs everything. @throws UsageError */
+/** Validates `--agents` and its related options. Undefined if the search runs locally. @throws UsageError */
 export function readAgents({ values, origins }: SimulationOptions): Agents | undefined {
   const isAskedFor = (key: keyof typeof values) => /^(flag|code)$/.test(origins[key]?.kind ?? "");
   const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue, schedules } = values;

@@ -15,7 +15,7 @@ import { recordExplored } from "./run.ts";
 import { replayVirtually } from "./search.ts";
 import { SUITE_FOLDER } from "./suite.ts";
 
-/** The counterexample of a simulation that the user means by a file or a run. Undefined: it is something else. */
+/** Resolves a file or run folder to a simulation's counterexample file. Undefined if it is not one. */
 export function counterexamplePath(named: string | undefined, cwd: string): string | undefined {
   const path =
     named !== undefined && (namesFile(named) || isOfSimulation(resolve(cwd, named)))
@@ -42,11 +42,11 @@ function findInRun(folder: string, cwd: string): string {
 
 export interface ReplayRequest extends RunRequest {
   path: string;
-  /** Undefined: in virtual time. */
+  /** The Redis options for `--real`. Undefined: replay in virtual time. */
   real: Pick<FindRedisOptions, "redisBin" | "runtime"> | undefined;
-  /** Undefined: that of the stored run. */
+  /** The `--network` value. Default: the same as in the stored run. */
   network?: string | undefined;
-  /** Undefined: without a debugger. */
+  /** The debugger settings for `--inspect` or `--break`. */
   debugging?: Omit<Debugging, "tell"> | undefined;
 }
 
@@ -93,7 +93,7 @@ export function simulationReplay(
         const observed = await replay.judgeOther(
           await runOnRealStage({ simulation, schedule, virtual, redis, hints: replay.realHints }, owner),
         );
-        // Real processes take no stacks, and their faults strike at the same commands.
+        // Real processes capture no stack traces, so copy the source locations from the same faults in the virtual run.
         for (const struck of observed.timeline?.faults ?? []) {
           const same = virtual.timeline?.faults.find(({ fault }) => isDeepStrictEqual(fault.at, struck.fault.at));
           Object.assign(struck, { place: same?.place, caller: same?.caller });
@@ -116,7 +116,7 @@ export function simulationReplay(
   return { request, record: isWarm ? recordWarm : record, planText: () => counterexampleText(simulation, known) };
 }
 
-/** Why a real run may lack a violation of virtual time. */
+/** Explains why a violation found in virtual time may not reproduce on real processes. */
 function describeDifference(faults: readonly CommandFault[]): string {
   const timing = "Real delays vary, so another run may reproduce the violation.";
   return faults.some(({ name }) => SEARCH_FAULTS[name].refusesConnections)

@@ -33,14 +33,14 @@ export interface SimulationRequest extends ResolvedRequest {
     | "shard"
     | "goesOn"
   >;
-  /** Only `harness app --virtual` has one. */
+  /** The plan to store with the run. Set only by `harness app`. */
   plan?: AppPlan | undefined;
-  /** What the verdict must name as not tested. */
+  /** The faults and checks that the report lists as not tested. */
   leftOut?: readonly string[] | undefined;
   warm?: WarmRequest | undefined;
-  /** The command that runs the same scenario on warm processes. */
+  /** The command that runs the same scenario on real, reused processes. */
   warmCommand?: string | undefined;
-  /** It is run first. Only if it passes, the search follows. */
+  /** A regression test's counterexample, which is replayed first. The search runs only if the replay passes. */
   known?: KnownCounterexample | undefined;
 }
 
@@ -59,7 +59,7 @@ export function readShard({
   return shard;
 }
 
-/** @param counterexample as a regression test gives it @throws UsageError */
+/** Validates the options for one simulation. @param counterexample passed by a regression test @throws UsageError */
 export async function makeSimulationRequest(
   named: StoredSimulation,
   options: SimulationOptions,

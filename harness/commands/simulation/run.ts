@@ -31,7 +31,7 @@ import { LiveFindings } from "./live-findings.ts";
 import type { SimulationRequest } from "./request.ts";
 import { replayVirtually, searchVirtually } from "./search.ts";
 
-/** If no schedule ends for this long, the progress says what the running one does. */
+/** Once a schedule has run for this long, the progress line shows its current activity. */
 const LONG_SCHEDULE_MS = 5_000;
 
 /** Runs `harness explore FILE` without its reports. @param folder default: a new one */
@@ -110,7 +110,7 @@ export function recordSimulationRun(
   });
 }
 
-/** The runs before the first schedule count, too. So the estimate waits until the search has taken a while. */
+/** Whether the search needs over two more minutes. Setup runs inflate early estimates, so this waits for 15 s of CPU time. */
 const takesMinutes = ({ cpuMs, schedules, left = 0 }: SearchProgress): boolean =>
   cpuMs > 15_000 && (cpuMs * left) / (schedules + 1) > 120_000;
 
@@ -123,7 +123,7 @@ interface Recording extends ResolvedRequest {
   folder?: RunFolder | undefined;
 }
 
-/** What an interrupted search has to say. */
+/** The partial results to report if the search is interrupted. */
 interface SoFar {
   schedules: number;
   found?: string;
@@ -215,7 +215,10 @@ export function recordExplored(
 
 type StoredFindings = Pick<SimulationResult, "counterexample" | "further">;
 
-/** @param earlier their files are removed, because a finding may have moved up or have been withdrawn */
+/**
+ * Writes each finding's files. @param earlier the previously stored findings, whose files are deleted because findings may be
+ * renumbered or withdrawn
+ */
 function storeFindings(
   [first, ...others]: readonly Confirmed[],
   earlier: StoredFindings,

@@ -1,4 +1,5 @@
-// Chooses who searches or replays a simulation. A scenario has a search and a judge of its own.
+// Dispatches virtual-time searches and replays: scenarios have their own search and checks, and other simulations use the generic
+// ones.
 import type { VirtualReplay } from "../../scenario/virtual/search.ts";
 import type { Explored } from "../../search/explored.ts";
 import type { FaultSchedule } from "../../search/strategy.ts";
@@ -7,7 +8,7 @@ import { type SimulationSearchOptions, searchSimulation } from "../../simulation
 import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
 import type { SimulationRef } from "../../simulation/scene/definition.ts";
 
-/** Few simulations need it, and it takes a moment to load. */
+/** The scenario search is imported lazily, because it is slow to load and few simulations need it. */
 const loadScenarioSearch = () => import("../../scenario/virtual/search.ts");
 
 export function searchVirtually(simulation: SimulationRef, options: SimulationSearchOptions): Promise<Explored> {
@@ -17,7 +18,7 @@ export function searchVirtually(simulation: SimulationRef, options: SimulationSe
   });
 }
 
-/** Runs one schedule. @param use may judge further runs of it until it resolves */
+/** Replays one schedule in virtual time. @param use receives the replay, and can check other runs of the schedule until it resolves */
 export async function replayVirtually<Result>(
   simulation: SimulationRef,
   schedule: FaultSchedule,

@@ -20,7 +20,7 @@ import {
 } from "./request.ts";
 import { beginResult, recordSimulationRun } from "./run.ts";
 
-/** Within the folder of a run, it has a folder for each simulation. */
+/** The run's subfolder that contains one folder per simulation. */
 export const SUITE_FOLDER = "simulations";
 const CAN_RUN = "the simulation can be run";
 
@@ -88,7 +88,7 @@ function recordSuite(request: SuiteRequest, io: CommandIo): Promise<RecordedRun<
   });
 }
 
-/** An error that would end the command makes only this simulation UNKNOWN. */
+/** Searches one simulation of a suite. An error makes that simulation UNKNOWN instead of aborting the suite. */
 async function searchMember(
   member: SimulationRequest,
   folderName: string,

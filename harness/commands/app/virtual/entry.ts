@@ -1,4 +1,4 @@
-// A process that simulates loads this file when it needs the trial of `harness app`.
+// The driver of `harness app --virtual`, which simulation processes load on demand.
 
 import { dirname, resolve } from "node:path";
 import { chooseStartMs } from "../../../app/virtual/tick-faults.ts";
@@ -23,7 +23,7 @@ function readGiven(given: AppInVirtualTime, place: AppPlace): { plan: AppPlan; m
   return { ...remembered(services, JSON.stringify(given), read), folder };
 }
 
-/** The clock of scheduled work starts shortly before a tick. */
+/** For a cron job, starts the virtual clock shortly before the job is due. */
 function findStart(plan: AppPlan): { start?: Date } {
   const timetable = findTimetable(plan);
   return timetable ? { start: new Date(chooseStartMs(plan, timetable)) } : {};
@@ -42,7 +42,7 @@ export const simulateApp: AppDriver["simulateApp"] = (sim, given, place) => {
   return runTrialOf(sim, given, place);
 };
 
-/** The options were checked before the run began. Those of an older counterexample must still replay, also with an empty `{effects}`. */
+/** Skips the `{effects}` check: new runs have already passed it, and old counterexamples with an empty `{effects}` must still replay. */
 export const defineApp: AppDriver["defineApp"] = ({ postgres, network: _, ...options }, place) => ({
   simulate: (sim) => runTrialOf(sim, options, place),
   ...(options.due !== undefined && findStart(readGiven(options, place).plan)),

@@ -15,7 +15,7 @@ import { readPlan } from "../read-plan.ts";
 import { REDELIVER } from "../redelivery-plan.ts";
 import type { GivenToApp } from "../stored-options.ts";
 
-/** The options that say what the program is, what work it gets, and what must hold. */
+/** The options that define the tested service: its processes, its workload and the properties to check. */
 export const SERVICE_OPTIONS = [
   ...(["workers", "role", "startWithin", "env", "effect", "effectFile", "effectSql", "effectHttp"] as const),
   ...(["guarantee", "check", "never", "recoverWithin", "answerWithin", "assume"] as const),
@@ -25,7 +25,7 @@ export const SERVICE_OPTIONS = [
 
 const commandSchema = z.union([z.string().transform((line) => [line]), z.array(z.string())]).default([]);
 
-/** Reads the service of a search, as a counterexample stores it or `simulateApp` gets it. @throws UsageError */
+/** Builds the plan and mode from service options, as stored in a counterexample or passed to `simulateApp`. @throws UsageError */
 export function readService(
   { command: given, ...options }: AppInVirtualTime,
   cwd: string,
@@ -42,7 +42,7 @@ export function readService(
   const mode = chooseMode({ ...code.texts, virtual: [String(isVirtual)] });
   const [ofJobs] = mode.work === "actions" ? listRefused(ONLY_FOR_JOBS, { given: code.texts }) : [];
   if (ofJobs) throw toRefusal(ofJobs);
-  // The only search of jobs on real processes is that of a second delivery.
+  // For jobs on real processes, the only search is the redelivery test.
   const defaults = mode.runner === "trials" ? { ...WARM_MODE.defaults, onlyFaults: REDELIVER } : mode.defaults;
   const texts = Object.fromEntries(Object.entries(defaults).map(([key, text]) => [key, [text]]));
   const { values } = resolveOptions(appOptions, [code, { kind: "derived", nameOf: () => mode.name, texts }]);
@@ -55,7 +55,7 @@ export function readService(
   return { plan, mode };
 }
 
-/** Of the options of a run, those that describe the service, as code gives them. */
+/** Extracts the service options from a command line, in the form that `simulateApp` accepts. */
 export function describeApp(texts: GivenToApp["options"], command: readonly string[]): AppInVirtualTime {
   const app: Record<string, unknown> = command.length > 0 ? { command } : {};
   for (const key of [...SERVICE_OPTIONS, "postgres"] as const) {

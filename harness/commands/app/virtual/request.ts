@@ -13,7 +13,10 @@ const ON_BOTH_TESTBEDS = Object.fromEntries(
 const UNCOMPARED_ROWS_NOTE =
   "writes that --effect-sql does not select (add --check, or run the faults worker-kill and redeliver without --virtual)";
 
-/** A command must keep working when `--virtual` is added. So the report names what has no effect, and nothing is refused. */
+/**
+ * Lists the flags and checks that have no effect in virtual time. They are reported, not rejected, so that adding `--virtual` keeps
+ * a command working.
+ */
 function listIgnored({ mode, options }: CheckedApp): string[] {
   const flags = listIgnoredFlags(mode, options.origins);
   return [
@@ -27,7 +30,7 @@ function listIgnored({ mode, options }: CheckedApp): string[] {
 export async function makeVirtualAppRequest(app: CheckedApp): Promise<SimulationRequest> {
   const { mode, options, command, plan } = app;
   const request = await makeSearchRequest(app);
-  // Without faults, the search has no schedule that runs across a month.
+  // With `--faults none`, no schedule crosses a month boundary.
   const unplayed = options.values.faults.join() === "none" ? "month" : "year";
   if (mode.work === "jobs")
     return { ...request, leftOut: [...listUnseenWork(plan, unplayed), ...REAL_RUN_ONLY_FAULTS, ...listIgnored(app)] };
