@@ -74,7 +74,7 @@ export class Channel<Theirs extends Functions<Theirs>, Ours extends Functions<Ou
     if (!this.closedBy) this.port.send({ type: "call", name, args } satisfies Message);
   }
 
-  /** Rejects the calls that wait, and all later ones, with the reason. A second reason changes nothing. */
+  /** Rejects all pending and future calls with `reason`. Closing again has no effect. */
   close(reason: Error): void {
     if (this.closedBy) return;
     this.closedBy = reason;

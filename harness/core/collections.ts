@@ -18,13 +18,10 @@ export function greatest<Value>(values: readonly Value[], measure: (value: Value
   return values.reduce((best, value) => (measure(value) > measure(best) ? value : best));
 }
 
-/**
- * Makes a function that computes its answer once for each object and keeps it as long as the object lives. Several checks
- * need the same facts of a round: the first one computes them.
- */
+/** Memoizes `compute` per object, for the object's lifetime. This lets several checks share the data derived from one round. */
 export function oncePerObject<Key extends object, Value>(compute: (key: Key) => Value): (key: Key) => Value {
-  // The answer is a private field of the object. In a WeakMap, an answer that refers to its object would keep the whole round alive until
-  // the next full garbage collection.
+  // Cache the result in a private field of the key. In a WeakMap, a result that references its key would keep the whole round alive
+  // until the next full garbage collection.
   class WithAnswer extends SameObject {
     readonly #answer: Value;
 

@@ -10,10 +10,10 @@ function runWith<Value>(disk: boolean, work: () => Value): Value {
   }
 }
 
-/** Runs work of Holdfast itself, such as translating a module. It uses the real disk, and not the files of a schedule. */
+/** Runs Holdfast's own code, such as module compilation, against the real file system instead of the simulated one. */
 export const onDisk = <Value>(work: () => Value): Value => runWith(true, work);
 
-/** Within `onDisk`, runs work that may call the user's code. */
+/** Switches back to the simulated file system inside `onDisk`, for work that may call the user's code. */
 export const offDisk = <Value>(work: () => Value): Value => runWith(false, work);
 
 export const isOnDisk = (): boolean => usesDisk;

@@ -8,7 +8,10 @@ import { tryOr } from "./try-or.ts";
 export interface EnvFile {
   path: string;
   variables: Record<string, string>;
-  /** True: a command names it, or the usual loaders read it. False: it is for another package or stage, such as `.env.production`. */
+  /**
+   * True if a command names this `.env` file or common loaders read it. False for another package's or stage's file, such as
+   * `.env.production`.
+   */
   isLoaded: boolean;
 }
 
@@ -16,7 +19,7 @@ type Variables = Readonly<Record<string, string | undefined>>;
 
 const ENV_FILE = /^\.env([.-].+)?$|\.env$/;
 const TEMPLATE = /[.-](example|sample|template|dist|vault)\b/;
-/** Deep enough for `apps/api/.env`. */
+/** How many folder levels to search for `.env` files: enough for `apps/api/.env`. */
 const FOLDER_DEPTH = 2;
 
 /**
@@ -55,7 +58,8 @@ export function learnProjectSecrets(cwd: string, commands: readonly string[] = [
     ...files.filter(({ isLoaded }) => isLoaded).map(({ variables }) => variables),
   );
   for (const { variables } of files) {
-    // Some loaders expand references, and some do not. A reference may lead to the same file or to another.
+    // Register both raw and expanded values, because only some loaders expand `$NAME`. A reference may resolve in the same file or
+    // another.
     learnVariables(variables);
     for (const scope of [
       { ...ofLoadedFiles, ...variables, ...process.env },
@@ -95,7 +99,7 @@ export function withScripts(commands: readonly string[], cwd: string): string[] 
 
 export const splitWords = (line: string): string[] => line.split(/[\s=;&|<>()'"`]+/).filter(Boolean);
 
-/** The folders above that belong to the project: up to the root of its repository, or else those with a package.json. */
+/** The project's ancestor folders: up to the repository root or, outside a repository, those that contain a package.json. */
 function listFoldersAbove(cwd: string): string[] {
   const folders = [cwd];
   while (!existsSync(join(folders.at(-1)!, ".git"))) {
@@ -118,7 +122,10 @@ export function listFolder(folder: string) {
   return tryOr(() => readdirSync(folder, { withFileTypes: true }), []);
 }
 
-/** Node's `parseEnv` loses the variable after a line that it does not understand. This takes what Node, dotenv or a shell would. */
+/**
+ * Matches a `.env` assignment as Node, dotenv or a shell would. Node's `parseEnv` is not used, because it drops the variable after
+ * an invalid line.
+ */
 const ASSIGNMENT = /^[ \t]*(?:export[ \t]+)?([\w.-]+)(?:[ \t]*=|: )[ \t]*(?:"([^"]*)"|'([^']*)'|`([^`]*)`|(.*))/gm;
 
 function readVariables(path: string): Record<string, string> {
@@ -127,7 +134,7 @@ function readVariables(path: string): Record<string, string> {
     // `.env` may be the folder of a Python environment, or the pipe of a password manager.
     text = statSync(path).isFile() ? readTextFile(path) : "";
   } catch {
-    // The user's programs cannot read it either.
+    // Ignore an unreadable `.env` file, which the user's programs cannot load either.
     return {};
   }
   return Object.fromEntries(

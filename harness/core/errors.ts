@@ -23,7 +23,7 @@ export class UsageError extends HarnessError {
   }
 }
 
-/** The error for values that are valid one by one, but not together. */
+/** Creates the usage error for an invalid combination of options. */
 export const impossible = (message: string) => new UsageError(message, { code: "IMPOSSIBLE" });
 
 /** Something is missing, such as Redis, a port or a package. The message says how to get it. Exit code 69. */

@@ -1,4 +1,4 @@
-/** The header of the IETF's draft and of Stripe, and those of PayPal, Mercado Pago, Checkout.com, Chargebee and Azure. */
+/** Idempotency key headers: the IETF draft's (also Stripe's), then those of PayPal, Mercado Pago, Checkout.com, Chargebee and Azure. */
 const HEADERS = [
   "idempotency-key",
   "paypal-request-id",
@@ -8,7 +8,7 @@ const HEADERS = [
   "repeatability-request-id",
 ];
 
-/** The key by which a provider carries out a repeated call only once. @param headers with names in small letters */
+/** Returns a request's idempotency key, if it has one. @param headers with lowercase names */
 export const readIdempotencyKey = (
   headers: Readonly<Record<string, string | string[] | undefined>>,
 ): string | undefined => HEADERS.map((name) => headers[name]?.toString()).find((key) => key !== undefined);

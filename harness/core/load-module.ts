@@ -51,9 +51,7 @@ const JAVASCRIPT = /\.m?js$/;
 const importFile = (file: string): Promise<unknown> =>
   JAVASCRIPT.test(file) ? import(pathToFileURL(file).href) : importTypeScript(file);
 
-/**
- * The loaders by their cache folder. They are kept, because creating a loader takes longer than loading a small module.
- */
+/** jiti instances by cache folder. They are reused, because creating one takes longer than loading a small module. */
 const loaders = new Map<string | false, Promise<Jiti>>();
 
 export function typeScriptLoader(): Promise<Jiti> {
@@ -71,7 +69,7 @@ async function createLoader(fsCache: string | false): Promise<Jiti> {
 /** Recognises standard (TC39) decorators. Legacy decorators have no such context. */
 const STANDARD_DECORATOR = /\bClass(Method|Getter|Setter|Field|Accessor)?DecoratorContext\b/;
 
-/** @throws Error if the translation would change what the decorators of this file do */
+/** @throws Error if the file uses standard (TC39) decorators, which jiti would compile as legacy decorators */
 export function refuseStandardDecorators(path: string): void {
   if (JAVASCRIPT.test(path) || !STANDARD_DECORATOR.test(readFileSync(path, "utf8"))) return;
   throw new Error(
@@ -96,8 +94,8 @@ export async function importTypeScript(path: string): Promise<unknown> {
 }
 
 /**
- * The folder for translated files. Without it, each process would need 140 ms to translate a file again. The default of jiti is a folder in the
- * temporary folder, which is never removed, and which another user could have made.
+ * The cache folder for compiled TypeScript, which saves each process 140 ms. jiti's default is under the temporary folder, where it
+ * is never removed and could have been created by another user.
  */
 export function translations(): string | false {
   const cache = lastingCacheFolder();
@@ -130,8 +128,8 @@ export function exportedFunction<Fn>(module: Record<string, unknown>, name: stri
 }
 
 /**
- * Where an error happened: `line 2` of the module, or `FILE:2` in a file of the user that it requires or calls. Undefined if it is not known. The column is left out, because it is wrong after the
- * translation. For a syntax error in an ES module, only the command `node` prints the line, so it is started.
+ * Locates an error: `line 2` in the module itself, or `FILE:2` in another of the user's files. Omits the column, which compilation
+ * changes. For a syntax error in an ES module, runs `node --check` to get the line.
  */
 export function placeOfError(error: unknown, path: string): string | undefined {
   if (!(error instanceof Error)) return undefined;

@@ -30,7 +30,7 @@ export function startNodeChild(entry: string, options: NodeChildOptions): NodeCh
   const { name, supervisor, launcher = [], nodeFlags = [], args = [], outputs, signal, ...rest } = options;
   const [file, ...words] = [...launcher, process.execPath, ...nodeFlags, builtFile(entry), ...args];
   const how: SpawnOptions = { ...rest, serialization: "advanced", stdio: ["ignore", "ignore", ...outputs, "ipc"] };
-  // A user's test has no supervisor. Loading execa there would slow down every test file.
+  // Without a supervisor, as in a user's test suite, use plain spawn: loading execa would slow down every test file.
   const child = supervisor ? spawnOwned(supervisor, file!, words, how as Options) : spawn(file!, words, how);
   const port = childProcessPort(child, name);
   return { child, port: signal ? closedOnAbort(port, signal) : port };

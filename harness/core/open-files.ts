@@ -4,10 +4,10 @@ import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { tryOr } from "./try-or.ts";
 
 export interface TcpSocket {
-  /** As `listOpenFiles` names it: `socket:[1234]`. */
+  /** The socket's link target in /proc/PID/fd, such as `socket:[1234]`. */
   name: string;
   localPort: number;
-  /** 0: the socket listens. */
+  /** The peer's port, or 0 for a listening socket. */
   remotePort: number;
 }
 
@@ -29,12 +29,12 @@ export function listListeningPorts(pids: readonly number[]): number[] {
   return [...new Set(listening.map(({ localPort }) => localPort))];
 }
 
-/** The `name` of each is a path, or has a form such as `socket:[1234]`. */
+/** Lists a process's open file descriptors. `name` is a path, or has a form such as `socket:[1234]`. */
 export const listOpenFiles = (pid: number | string): { descriptor: string; name: string }[] =>
   tryOr(() => readdirSync(`/proc/${pid}/fd`), []).flatMap((descriptor) => {
     const name = tryOr(() => readlinkSync(`/proc/${pid}/fd/${descriptor}`), undefined);
     return name === undefined ? [] : { descriptor, name };
   });
 
-/** Empty: the file cannot be read. */
+/** Reads a file under /proc. Returns "" if it is unreadable. */
 export const readProcFile = (path: string): string => tryOr(() => readFileSync(`/proc/${path}`, "utf8"), "");

@@ -6,9 +6,8 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 
 /**
- * The ports are below the range that systems use for outgoing connections (Linux from 32768, others from 49152). A port in
- * that range could be taken while its server restarts. And a client that tries again and again to reach a dead server there
- * can connect to itself.
+ * Ports are chosen below the ephemeral range (from 32768 on Linux, 49152 elsewhere). An ephemeral port could be taken while its
+ * server restarts, and a client that keeps reconnecting to it can end up connected to itself.
  */
 const LOWEST = 20_000;
 const HIGHEST = 31_999;
@@ -53,7 +52,7 @@ export async function freePort(host = LOOPBACK): Promise<number> {
   return port;
 }
 
-/** Tries to bind the socket. A sandbox that forbids UDP has no reservations. */
+/** Reserves a TCP port by binding the UDP port of the same number. True if another run holds it; false if a sandbox forbids UDP. */
 const isReservedByOther = (socket: Socket, port: number): Promise<boolean> =>
   new Promise((resolve) => {
     socket.on("error", ({ code }: NodeJS.ErrnoException) => resolve(code === "EADDRINUSE"));

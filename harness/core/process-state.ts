@@ -9,7 +9,7 @@ export async function processState(pid: number): Promise<ProcessState> {
   return letter === "T" || letter === "t" ? "stopped" : "running";
 }
 
-/** True: a thread of the process runs, or waits for a processor or the disk. Only Linux tells. */
+/** Whether any thread of the process is runnable or in disk wait. Always false outside Linux. */
 export function hasRunnableThread(pid: number): boolean {
   try {
     return readdirSync(`/proc/${pid}/task`).some((thread) =>
@@ -20,7 +20,7 @@ export function hasRunnableThread(pid: number): boolean {
   }
 }
 
-/** With this variable, Linux asks `ps` as other systems do, so that tests can try that way. */
+/** Whether to read /proc. HOLDFAST_WITHOUT_PROC forces the `ps` fallback on Linux, so that tests can cover it. */
 export const hasProc = (): boolean => process.platform === "linux" && !process.env.HOLDFAST_WITHOUT_PROC;
 
 /** True: one of these processes or of their descendants runs, or waits for a processor or the disk. It asks `ps` once, and does not block. */
@@ -80,7 +80,7 @@ function fieldsFromProc(pid: number | `${number}/task/${string}`): string[] | un
 }
 
 async function runPs(...args: string[]): Promise<string> {
-  // Every command loads this file at its start, and Linux never needs the module.
+  // Import child_process lazily: every CLI command loads this file at startup, and Linux does not need `ps`.
   const { execFile } = await import("node:child_process");
   return await new Promise((resolve) => execFile("ps", args, (error, text) => resolve(error ? "" : text)));
 }

@@ -13,8 +13,8 @@ export interface RandomStream {
 }
 
 /**
- * The random numbers for one purpose. Each purpose and each round has its own numbers. So if a plan has other faults, the jobs still arrive at the
- * same times.
+ * Creates an independent random stream for each purpose and round, so that changing a plan's faults does not change its job arrival
+ * times.
  */
 export function randomStream(seed: number, ...purpose: readonly (string | number)[]): RandomStream {
   const generator = xoroshiro128plus(mix(seed, purpose.join("/")));

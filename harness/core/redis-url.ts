@@ -111,7 +111,7 @@ const PARAMETERS = new Map([
   ["ssl_cert_reqs", /^(cert_)?(none|optional|required)$/],
 ]);
 
-/** These tune the client of an application. A run has clients of its own, which try both IPv4 and IPv6. */
+/** URL parameters that only tune an application's client, and are ignored. Holdfast's own clients try both IPv4 and IPv6. */
 const OF_OTHER_CLIENTS =
   /^(family|protocol|client_name|decode_responses|encoding|health_check_interval|max_connections|(\w+_)?timeout|socket_keepalive)$/;
 

@@ -39,7 +39,7 @@ export async function runCommand(file: string, args: readonly string[], options:
     killSignal: "SIGKILL",
     stripFinalNewline: false,
     reject: false,
-    // The supervisor cleans up, also after SIGKILL. The clean-up of execa would add signal handlers beside those of the run.
+    // The supervisor handles cleanup, even after SIGKILL. execa's cleanup would install competing signal handlers.
     cleanup: false,
   });
   const { pid } = child;

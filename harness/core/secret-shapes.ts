@@ -4,17 +4,17 @@ import { tryOr } from "./try-or.ts";
 export interface FoundSecret {
   start: number;
   end: number;
-  /** What the text calls it: `STRIPE_KEY`, `Authorization`, `postgres password`. */
+  /** The secret's name in the text, such as `STRIPE_KEY`, `Authorization` or `postgres password`. */
   name: string;
-  /** The word right before it. */
+  /** The word that immediately precedes the secret. */
   label: string;
 }
 
 const STRONG_WORD = /^(secret|password|passwd|passphrase)$/;
 const LAST_WORD = /^(token|key|apikey|pass|pwd|auth|authorization|cookie|credentials?|signature|sig)$/;
-/** A word before `key` or `token` that shows it to be a name or a number, which reports need. */
+/** Prefixes that make a `key` or `token` non-secret, as in `cacheKey`. Reports need these values. */
 const NOT_SECRET = /^(idempotency|cache|lock|queue|redis|routing|partition|sort|primary|stream|dedup|fencing|owner)$/;
-/** Such a word at the end names something about a secret: `PASSWORD_FILE`. */
+/** Suffixes that denote metadata about a secret, as in `PASSWORD_FILE`. */
 const ABOUT_SECRET = /^(file|path|dir|name|id|url|ttl|ms|length|rounds)$/;
 
 /** Whether a variable, header, parameter or field with this name has a secret. */
@@ -29,18 +29,21 @@ export function isSecretName(name: string): boolean {
   return LAST_WORD.test(last) && !NOT_SECRET.test(before);
 }
 
-/** A blank, a variable, or a placeholder such as `{id}`. */
+/** Matches a value that is not a literal secret: `***`, a variable reference, or a placeholder such as `{id}`. */
 const STANDS_FOR_SOMETHING = /^\*\*\*|^\$\{?[A-Z_]\w*\b[^\w]*$|\{(secret:\w+|[a-z]+)\}/;
-/** A regular expression, as in `--effect 'password=(\S+)'`. A value may have been cut before its backslash. */
+/** Matches the start of a regular expression, as in `--effect 'password=(\S+)'`, even if the value was cut at the backslash. */
 const STARTS_A_PATTERN = /^\(?(\?[:<]|\.[*+]|\\[sSdDwW]|\[.{1,60}\][*+{])|^\((\[\^?|[a-z]+\|[a-z|]+\)?)?$|^\[\^?$/;
 const IS_SETTING = /^(true|false|yes|no|on|off|enabled|disabled|none|null|undefined|\d{1,3})$/i;
 
-/** Whether the value of this name is a secret. A bare `key` or `token` is mostly that of Redis or of a lock, so it must be long. */
+/**
+ * Whether a named value is a secret. A bare `key` or `token` is usually a Redis key or lock token, so it counts only if the value is
+ * long.
+ */
 export function isSecretValue(name: string, value: string, { isInUrl = false } = {}): boolean {
   return !STANDS_FOR_SOMETHING.test(value) && isSecretVariable(name, value, { isInUrl });
 }
 
-/** The same for the value of a variable, which stands for nothing else. */
+/** Like `isSecretValue`, for an environment variable, whose value is always literal and never a placeholder. */
 export function isSecretVariable(name: string, value: string, { isInUrl = false } = {}): boolean {
   if (findWebhookTokens(name, value).length > 0) return true;
   if (value === "" || value === "***" || IS_SETTING.test(value) || !isSecretName(name)) return false;
@@ -49,7 +52,7 @@ export function isSecretVariable(name: string, value: string, { isInUrl = false 
   return !isAmbiguous || /^[\w.+/=-]{16,}$/.test(value);
 }
 
-/** Whoever knows the URL of a webhook can call it. These are the parts of its path that nobody could guess. */
+/** Returns the unguessable path segments of a webhook URL, which act as its credential. */
 export function findWebhookTokens(name: string, value: string): string[] {
   const path = /^https?:\/\/[^/\s]+([^?#\s]*)/.exec(value)?.[1];
   if (!path || !/hook|slack|discord|telegram/i.test(`${name} ${value}`)) return [];
@@ -58,7 +61,7 @@ export function findWebhookTokens(name: string, value: string): string[] {
     .filter((part) => (/\d/.test(part) ? part.length >= 16 : /[A-Z]/.test(part) && part.length > 20));
 }
 
-/** As in `LEADER_KEY=leader:main`. A report with blanks for its keys could not be read. */
+/** Whether a value is a Redis key name, as in `LEADER_KEY=leader:main`. Redacting these would make reports unreadable. */
 const isKeyOfRedis = (name: string, value: string): boolean =>
   /key$/i.test(name) &&
   !/api|access|auth|private|secret|sign|crypt/i.test(name) &&
@@ -73,11 +76,11 @@ interface Shape {
 
 const isLiteral = (_name: string, value: string): boolean => !STANDS_FOR_SOMETHING.test(value);
 
-/** These cannot be taken for anything else, so they count in any text. */
+/** Unambiguous secret patterns, which are redacted in any text. */
 const ANYWHERE: readonly Shape[] = [
   {
     pattern: /(?<name>\b[a-z][a-z\d+]{0,20}):\/\/[^\s/:@"'`]*:(?<value>[^\s/"'`]+)(?=@)/gi,
-    // The help writes `redis://user:password@host`.
+    // Do not redact the help's own example, `redis://user:password@host`.
     isSecret: (name, value) => isLiteral(name, value) && value !== "password",
     suffix: " password",
   },
@@ -91,14 +94,14 @@ const ANYWHERE: readonly Shape[] = [
   },
   { pattern: /\b(?<name>Bearer) (?<value>[\w.~+/=-]{16,})/g, isSecret: isLiteral },
   {
-    // As a program prints its environment or its settings.
+    // Matches `name=value` and `name: "value"`, as in a dump of a program's environment or settings.
     pattern: /\b(?<name>[\w-]{1,60})(?:=|\\?["']?[:=] ?\\?["'])(?<value>[^\s"'`\\&,;)]+)/g,
     isSecret: (name, value) =>
       /secret|password|passwd|api.?key|(access|auth).?(key|token)/i.test(name) && isSecretValue(name, value),
   },
 ];
 
-/** These count only in what the user gives as options, where no key of Redis and no token of a lock is meant. */
+/** Broader secret patterns, applied only to the user's options. Elsewhere they would match Redis keys and lock tokens. */
 const IN_OPTIONS: readonly Shape[] = [
   {
     pattern:
@@ -117,7 +120,7 @@ export const findSecrets = (text: string): FoundSecret[] => (/[:=]|Bearer/.test(
 /** The secrets in the value of an option, or in a command. */
 export const findSecretsInOption = (text: string): FoundSecret[] => find(text, [...IN_OPTIONS, ...ANYWHERE]);
 
-/** In the order of the text. Of two that overlap, the earlier shape counts. */
+/** Returns the secrets sorted by position. If two matches overlap, the earlier pattern wins. */
 function find(text: string, shapes: readonly Shape[]): FoundSecret[] {
   const found: FoundSecret[] = [];
   for (const { pattern, isSecret, suffix = "" } of shapes) {

@@ -1,5 +1,4 @@
-// Secrets are learned where options come in, and hidden where text leaves: as `***` for a reader, and as `{secret:NAME}` in a file that
-// runs again.
+// Secrets are registered on input and redacted on output: as `***` in reports, and as `{secret:NAME}` in replayable files.
 
 import {
   decodePercents,
@@ -13,17 +12,17 @@ import {
 import { blankSeenSecrets } from "./seen-secrets.ts";
 
 interface Secret {
-  /** The environment variable that stands for it. */
+  /** The environment variable that supplies the secret in a replay. */
   variable: string;
-  /** The words after which it was given. */
+  /** The labels, such as flag or field names, that preceded the secret in the input. */
   labels: Set<string>;
-  /** Also finds its escaped forms. */
+  /** Matches the secret, including its JSON-escaped and URL-encoded forms. */
   pattern: RegExp;
 }
 
-/** By value, the longest first, because one may be a part of another. */
+/** The registered secrets by value, longest first, because one secret may contain another. */
 let secrets: Map<string, Secret> | undefined;
-/** A simulation replaces `process.env`. */
+/** The real environment, captured before a simulation replaces `process.env`. */
 const inherited = process.env;
 
 /** A user's program inherits the environment and may print it, so its secrets are known from the start. */
@@ -34,7 +33,7 @@ function knownSecrets(): Map<string, Secret> {
   return secrets;
 }
 
-/** What one process knows, for another that goes on with its run. */
+/** The registered secrets, as passed to another process of the same run. */
 export type KnownSecrets = ReadonlyMap<string, Secret>;
 export const shareSecrets = (): KnownSecrets => knownSecrets();
 
@@ -42,7 +41,10 @@ export function adoptSecrets(shared: KnownSecrets): void {
   secrets = new Map([...knownSecrets(), ...shared].sort(([a], [b]) => b.length - a.length));
 }
 
-/** A line of a longer secret, such as a private key, is hidden by itself from this length on. Programs print line by line. */
+/**
+ * The minimum length at which one line of a multi-line secret, such as a private key, is redacted by itself. Output is read line by
+ * line.
+ */
 const SHORTEST_LINE = 16;
 
 /** Hides the secrets among these variables from now on: a value under a secret's name, and the password of a URL. */
@@ -60,7 +62,7 @@ export function learnVariables(variables: Readonly<Record<string, string | undef
   }
 }
 
-/** From now on this text is hidden. @param label the word after which it was given */
+/** Registers a secret for redaction. @param label the word that preceded it in the input */
 export function keepSecret(value: string | undefined, name = "password", label = name): void {
   if (value === undefined || value === "") return;
   const known = knownSecrets();
@@ -70,14 +72,14 @@ export function keepSecret(value: string | undefined, name = "password", label =
   const spelled = [...value].map(spellings).join("");
   const pattern = new RegExp(ORDINARY.test(value) ? asCredential(spelled, labels) : spelled, "gu");
   adoptSecrets(new Map([[value, { variable, labels, pattern }]]));
-  // A report shows the path of a call without the rest of its URL.
+  // Also register a webhook's path tokens, because reports show request paths without the rest of the URL.
   for (const token of findWebhookTokens(name, value)) keepSecret(token, `${name} token`);
-  // A program takes cookies apart before it prints them.
+  // Also register each cookie's value, because a program may print cookies individually.
   const cookies = /^cookie$/i.test(name) ? [...value.matchAll(/([\w-]+)=([^;\s]{8,})/g)] : [];
   for (const [, cookie = "", part] of cookies) keepSecret(part, `${cookie} cookie`, cookie);
 }
 
-/** A variable that has another value here would give a repeated run the wrong secret, perhaps that of production. */
+/** Chooses a variable name for a secret. Skips names that are set to another value, which could give a replay a production secret. */
 function freeVariable(name: string, value: string): string {
   const wanted = name
     .replace(/(?<=[a-z])(?=[A-Z])|\W+/g, "_")
@@ -113,7 +115,7 @@ function flagBefore(words: readonly unknown[], index: number): string | undefine
   return /^--([\w-]+)$/.exec(before)?.[1];
 }
 
-/** A password such as `redis` or `1` is also part of other text. Blanks there would spoil the text, and give the password away. */
+/** Matches weak passwords, such as `redis` or `1`. Redacting every occurrence would garble the output and reveal the password. */
 const ORDINARY = /^(?:[A-Za-z][a-z]{0,9}|\d{1,5}|.{1,3})$/su;
 
 /** Finds a word only where a credential stands: in a URL, or shortly after its label or a word such as "password" or "AUTH". */
@@ -129,7 +131,7 @@ type Replace = (secret: Secret) => string;
 const BLANK = "***";
 const blank: Replace = () => BLANK;
 const mark: Replace = ({ variable }) => `{secret:${variable}}`;
-/** The place of a secret in a stored file. The group is its variable. */
+/** Matches a secret's placeholder in a stored file, and captures its environment variable. */
 export const SECRET_MARK = /\{secret:(\w+)\}/g;
 
 /** @param label the name of the field or flag whose value the text is */
@@ -153,7 +155,7 @@ export const blankSecrets = (text: string): string => blankAll(text);
 const blankAll = (text: string, label?: string): string =>
   blankSecretShapes(blankSeenSecrets(replaceKnown(text, blank, label), BLANK));
 
-/** Shortens a text for a reader. Secrets go first, because a part of one could not be recognised later. */
+/** Redacts secrets, then truncates. In the opposite order, a truncated secret would not be recognized. */
 export function cut(whole: string, most: number): string {
   const text = blankSecrets(whole);
   return text.length > most ? `${text.slice(0, most - 1)}…` : text;
@@ -162,11 +164,11 @@ export function cut(whole: string, most: number): string {
 /** Like `blankSecrets`, for every text in a JSON value. */
 export const blankSecretsIn = <Value>(value: Value): Value => mapTexts(value, blankAll);
 
-/** For texts that were made before a secret in them was seen. */
+/** Redacts credentials observed in HTTP traffic from a JSON value, whose strings may predate their discovery. */
 export const blankSeenSecretsIn = <Value>(value: Value): Value =>
   mapTexts(value, (text) => blankSeenSecrets(text, BLANK));
 
-/** For data that is judged later. Two names that only look like secrets must stay different. */
+/** Redacts only registered secrets, for data that checks will read. Pattern-based redaction could make two distinct names equal. */
 export const blankKnownSecretsIn = <Value>(value: Value): Value =>
   mapTexts(value, (text, label) => replaceKnown(text, blank, label));
 
@@ -176,7 +178,7 @@ export const hasKnownSecret = (text: string): boolean => replaceKnown(text, blan
 export const markSecretsIn = <Value>(value: Value): Value =>
   mapTexts(value, (text, label) => replaceKnown(text, mark, label));
 
-/** The same in the text of a file. A secret of digits alone is left, because it may be a part of any number. */
+/** Replaces secrets in a file's text with `{secret:NAME}`. Skips all-digit secrets, which could match part of any number. */
 export function markSecretsInFile(text: string): string {
   let marked = text;
   for (const [value, secret] of knownSecrets())

@@ -1,8 +1,8 @@
-// The credentials that pass in a scenario's requests and answers. Each schedule may make new ones, so they are looked up by their start, and not by a
-// pattern each. No variable stands for them, because a repeated run makes them again.
+// Redacts credentials observed in a scenario's HTTP traffic. Every schedule may create new ones, so they are indexed by prefix
+// instead of having a regular expression each. They need no environment variables, because a replay recreates them.
 import { decodePercents, isSecretValue } from "./secret-shapes.ts";
 
-/** A shorter value, or a shorter start of one, could be any other text. */
+/** The length of the indexed prefix. Shorter values are not redacted, because they could match unrelated text. */
 const START_LENGTH = 8;
 const WORD = /^[A-Za-z][a-z]{0,14}$/;
 
@@ -18,7 +18,7 @@ export function keepSeenSecrets(values: Iterable<string> = []): void {
 
 export const listSeenSecrets = (): string[] => [...byStart.values()].flatMap((values) => [...values]);
 
-/** A simulated schedule begins with this, so that its texts do not depend on the schedules before it. */
+/** Clears the observed credentials before each simulated schedule, so that its output does not depend on earlier schedules. */
 export const forgetSeenSecrets = (): void => byStart.clear();
 
 /** Hides the cookies and the credentials in these headers from now on. */
@@ -37,7 +37,7 @@ function learnCookie(pair: string): void {
     .replaceAll('"', "");
   const decoded = decodePercents(value);
   keepSpellings(decoded);
-  // A service stores the id within a signed cookie, such as `s:ID.SIGNATURE`, by itself.
+  // Also register the parts of a signed cookie (`s:ID.SIGNATURE`), because a service stores the session id separately.
   keepSeenSecrets([value, ...decoded.split(/[:.|]/).filter(({ length }) => length >= 2 * START_LENGTH)]);
 }
 
@@ -54,8 +54,8 @@ const keepSpellings = (value: string): void =>
   keepSeenSecrets([value, JSON.stringify(value).slice(1, -1), String(new URLSearchParams({ "": value })).slice(1)]);
 
 /**
- * Also blanks the start of a secret where a text or a literal ends. A text may have been shortened before the secret was seen, and the quoted
- * code of a service may put one together.
+ * Redacts observed credentials, including a prefix that ends at an ellipsis, a quote or `$`. The text may have been truncated before
+ * the secret was observed, and quoted source code may build a secret from pieces.
  */
 export function blankSeenSecrets(text: string, blank: string): string {
   if (byStart.size === 0) return text;

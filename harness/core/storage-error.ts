@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { dirname, relative, resolve } from "node:path";
 import { messageOf, UnavailableError } from "./errors.ts";
 
-/** The errors of a file system, in words. */
+/** Human-readable descriptions of file system error codes. */
 const REFUSALS: Readonly<Record<string, string>> = {
   ENOSPC: "there is no space left",
   EDQUOT: "the quota is used up",
@@ -68,7 +68,7 @@ export function storageErrorOf(error: unknown, path: string, elsewhere?: string)
   return code !== undefined && code in REFUSALS ? notWritten(path, error, elsewhere) : error;
 }
 
-/** Finds an error of the machine among the causes of this error, and returns it as a `StorageError`. */
+/** Finds a system resource error, such as a full disk, in an error's cause chain, and returns it as a `StorageError`. */
 export function machineErrorOf(error: unknown): StorageError | undefined {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
     if (cause instanceof StorageError) return cause;

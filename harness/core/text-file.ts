@@ -43,7 +43,7 @@ export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    // The tolerant parser is slower, and knows the line of a mistake.
+    // Fall back to JSON5, which is slower, but accepts comments and reports the line of a syntax error.
   }
   try {
     return JSON5.parse(text);
@@ -62,7 +62,7 @@ function whyNoJson(text: string, { message, lineNumber, columnNumber }: JsonErro
   return `it is not JSON (line ${lineNumber}, column ${columnNumber}: unexpected ${found}${hint})`;
 }
 
-/** The content of a JSON file. Undefined if it cannot be read: for a look at a file that another reader will explain. */
+/** Parses a JSON file, or returns undefined on any error. Use it where a later read reports the error. */
 export function peekJson(path: string): unknown {
   return tryOr(() => parseJson(readTextFile(path)), undefined);
 }

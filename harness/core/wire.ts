@@ -1,4 +1,4 @@
-// Stand-ins and tunnels are written on wires, so that they work on simulated connections and on real sockets.
+// `Wire` abstracts a byte stream, so that stubs and tunnels work on both simulated connections and real sockets.
 import type { Socket } from "node:net";
 
 /** One end of a connection. The other end calls these functions. */
@@ -32,10 +32,10 @@ export function whenDrained(socket: Socket | undefined, callback: () => void): v
   else callback();
 }
 
-/** A socket is read at most this far ahead of the wire that gets its bytes. */
+/** The number of bytes to forward before pausing the socket until the receiver catches up. */
 const READ_AHEAD_BYTES = 256 * 1024;
 
-/** Passes the bytes of a socket on, no faster than they are read. */
+/** Forwards a socket's bytes to a wire, with backpressure. */
 export function passBytes(socket: Socket, to: Wire): void {
   let unreadBytes = 0;
   socket.on("data", (bytes: Buffer) => {

@@ -24,5 +24,5 @@ export function withArticle(noun: string): string {
 /** Whether a line of a program's output names an error, as the runtimes of most languages print one. */
 export const looksLikeError = (line: string): boolean => /(Error|Exception)\b|fatal|panic/.test(line);
 
-/** Replaces each part that has a digit, or that is too long for a word. */
+/** Normalizes a key or path: segments that look like ids (with a digit, or over 20 characters) become `*`. */
 export const withoutIds = (text: string): string => text.replace(/[^:/.]*\d[^:/.]*|[^:/.]{21,}/g, "*").slice(0, 80);

@@ -5,7 +5,7 @@ import { didYouMean } from "./nearest.ts";
 import { fillSecretsIn } from "./secret-variables.ts";
 import { formatDurationMs, parseDurationMs, parseInteger, parseRate, type Rate, UnitError } from "./units.ts";
 
-/** How a value is written and read. `parse` throws `UnitError`. */
+/** The syntax and parser of an option's value. `parse` throws `UnitError`. */
 export interface ValueType<Value> {
   /** The placeholder in the help: `DURATION`, `N`, `NAME|FILE`. */
   argument: string;
@@ -16,7 +16,7 @@ export interface ValueType<Value> {
 
 /** The description of an option, for help, completion, documentation and the configuration file. */
 export interface OptionData {
-  /** One sentence, without a full stop at the end. */
+  /** The option's help text: one sentence, without a final period. */
   summary: string;
   /** Heading in the help. */
   group: string;
@@ -33,7 +33,7 @@ export interface OptionData {
   boolean: boolean;
   /** Set if the option has another key in the configuration file. Its `name=value` pairs are an object there. */
   inFile?: { key: string; map: true };
-  /** Set if another command has an unrelated option of this name. This variable sets only this one. */
+  /** A command-specific environment variable, for an option whose name means something else in another command. */
   variable?: string;
   /** A second flag for the same option, without its dashes. */
   alias?: string;
@@ -41,7 +41,7 @@ export interface OptionData {
   presets?: readonly Preset[];
 }
 
-/** A named set of values. They override the defaults, and every other source overrides them. */
+/** A named set of option values. They override the defaults, but not flags, environment variables or the configuration file. */
 export interface Preset {
   name: string;
   summary: string;
@@ -121,7 +121,7 @@ export const flagName = (key: string): string => key.replace(/[A-Z]/g, (letter) 
 /** `jobTime` -> `HARNESS_JOB_TIME` */
 export const variableName = (key: string): string => `HARNESS_${flagName(key).replaceAll("-", "_").toUpperCase()}`;
 
-/** The variables of an option. The first that is set counts. */
+/** The environment variables that can set an option, in order of precedence. */
 export const listVariableNames = (key: string, { variable }: OptionData): string[] =>
   variable === undefined ? [variableName(key)] : [variable, variableName(key)];
 
@@ -158,7 +158,7 @@ export function splitList(text: string): string[] {
 export const shellLiteral = (text: string): string =>
   /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 
-/** A word of a command that is printed or stored. A variable stands in place of each secret. */
+/** Shell-quotes an argument for printing or storage, and replaces each secret with an environment variable. */
 export const shellQuote = (text: string): string => shellCommand([text]);
 
 /** Like `shellQuote`, for all words of a command. */
@@ -167,7 +167,7 @@ export const shellCommand = (words: readonly string[]): string => markSecretsIn(
 function withVariables(word: string): string {
   const parts = word.split(SECRET_MARK);
   if (parts.length === 1) return shellLiteral(word);
-  // An interactive shell expands ! also in double quotes.
+  // An interactive shell expands ! even inside double quotes.
   const literal = (text: string) => text.replace(/["$`\\]/g, "\\$&").replaceAll("!", `"'!'"`);
   const variable = (name: string, next = "") => (/^\w/.test(next) ? `\${${name}}` : `$${name}`);
   return `"${parts.map((part, index) => (index % 2 === 0 ? literal(part) : variable(part, parts[index + 1]))).join("")}"`;
@@ -198,7 +198,7 @@ export function whole({ min = 1, max = 1_000_000_000_000 }: { min?: number; max?
   };
 }
 
-/** One of a few words. */
+/** An option value that must be one of `choices`. */
 export function oneOf<const Choice extends string>(...choices: readonly Choice[]): ValueType<Choice> {
   return {
     argument: choices.join("|"),
@@ -211,7 +211,7 @@ export function oneOf<const Choice extends string>(...choices: readonly Choice[]
   };
 }
 
-/** Any text that is not empty. */
+/** An option value that may be any non-empty string. */
 export function text(argument: string): ValueType<string> {
   return {
     argument,
@@ -260,7 +260,7 @@ export const rate: ValueType<Rate> = { argument: "RATE", parse: parseRate };
 /** The seed of everything random: a whole number of 32 bits, so that it is short to paste. */
 export const seed: ValueType<number> = whole({ min: 0, max: 0xffff_ffff });
 
-/** The address of a Redis server. Messages name the option. */
+/** A Redis URL as an option value. Its error messages refer to `--redis`. */
 export const redisUrl: ValueType<NodeAddress> = { argument: "URL", parse: (written) => parseRedisUrl(written) };
 
 export const agentsUrl: ValueType<NodeAddress> = {
@@ -275,7 +275,7 @@ export const httpUrl: ValueType<URL> = {
     const text = written.trim();
     const isUrl = /^https?:\/\//i.test(text);
     const address = isUrl ? text : `http://${text}`;
-    // A bare word would pass as the name of a host.
+    // Require a scheme or a port, because any bare word would parse as a host name.
     const isAddress = isUrl || /^(\[[\da-f:]+\]|[\w.-]+):\d+\/?$/i.test(text);
     if (!isAddress || !URL.canParse(address)) {
       throw new UnitError(`"${written}" is not a valid address; use a value such as http://127.0.0.1:8474.`);
@@ -284,7 +284,7 @@ export const httpUrl: ValueType<URL> = {
   },
 };
 
-/** `2/5`: the second of five parts. Counted from 0 in code. */
+/** A `--shard` value: `2/5` is the second of five shards. The parsed index is zero-based. */
 export const shard: ValueType<{ index: number; count: number }> = {
   argument: "I/N",
   parse(written) {
@@ -310,7 +310,7 @@ export interface Origin {
 export const isGiven = (origin: Origin | undefined): boolean =>
   origin !== undefined && !["default", "derived", "preset"].includes(origin.kind);
 
-/** The values of one source. `texts` has one entry for each occurrence of an option, by the option's key. */
+/** The raw option values from one source, such as the command line. `texts` maps each option's key to its occurrences. */
 export interface Given {
   kind: OriginKind;
   /** Names an option in this source, for messages and origins. */
@@ -320,7 +320,7 @@ export interface Given {
 
 export interface Resolved<Table extends OptionTable> {
   values: OptionValues<Table>;
-  /** As written; undefined if nothing was given and there is no default. */
+  /** Each option's unparsed values. Undefined if the option is unset and has no default. */
   texts: Readonly<Record<string, readonly string[] | undefined>>;
   origins: Readonly<Record<string, Origin>>;
 }
@@ -357,7 +357,7 @@ export function resolveOptions<Table extends OptionTable>(
   return { values: values as OptionValues<Table>, texts, origins };
 }
 
-/** No name, path or fault is longer. Looking for the nearest name of a longer text would take minutes. */
+/** The maximum length of an option value. Computing a "did you mean" suggestion for a longer one would take minutes. */
 const LONGEST_VALUE = 100_000;
 
 function refuseTooLong(name: string, given: readonly string[]): void {
@@ -407,7 +407,7 @@ function readOrExplain<Value>(name: string, given: readonly string[] | undefined
   }
 }
 
-/** For each option: the options that go back to their defaults if this one is given. A value from a stronger source stays. */
+/** Maps an option to the options that it resets to their defaults, if they come from a source of lower precedence. */
 export type Overrides<Table extends OptionTable> = Partial<Record<keyof Table, readonly (keyof Table)[]>>;
 
 const strength: Readonly<Record<OriginKind, number>> = {
@@ -449,7 +449,7 @@ export function withoutOverridden<Table extends OptionTable>(
   return { values: values as Resolved<Table>["values"], texts, origins };
 }
 
-/** Gives other defaults to some options. A value from any other source stays. */
+/** Replaces the defaults of some options, without changing values that came from any other source. */
 export function withDefaults<Table extends OptionTable>(
   table: Table,
   options: Resolved<Table>,

@@ -95,7 +95,8 @@ export type Rate = { perMinute: number } | "max";
 export function parseRate(text: string): Rate {
   const written = text.trim().toLowerCase();
   if (written === "max") return "max";
-  // Many people write a thousand so. Only for a rate per second is the fraction the likely meaning.
+  // Reject "1,200" and "1.200", which may contain a thousands separator. Only in a per-second rate is the period taken as a decimal
+  // point.
   const [, thousands, rest, per = ""] =
     /^([1-9]\d{0,2})(?:[,' ]|\.(?!\d+\s*\/\s*s))(\d{3})(\s*\/.*)?$/.exec(written) ?? [];
   if (thousands !== undefined) {

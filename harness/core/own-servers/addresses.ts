@@ -4,29 +4,29 @@ import { nameAddress } from "../host-names.ts";
 export type ServerKind = "postgres" | "redis";
 export type Variables = Readonly<Record<string, string | undefined>>;
 
-/** Where a private server is. Each text may be a placeholder of `--env`. */
+/** The address of a test server that the run starts. Each string may be an `--env` placeholder, such as `{port}`. */
 export interface PrivateServer {
   url: string;
   host: string;
   port: string;
   password?: string | undefined;
-  /** What replaces a list of servers. Default: `host:port`. */
+  /** The value for variables that list several servers. Default: `host:port`. */
   nodes?: string;
   sentinels?: string;
   /** Whether a Redis URL keeps its database number. `url` must then have none. */
   keepsDatabase?: boolean;
 }
 
-/** A variable that says where a server is. */
+/** An environment variable that contains a Redis or PostgreSQL address. */
 export interface Address {
   variable: string;
   kind: ServerKind;
   isUrl: boolean;
-  /** Only a value that begins with a URL has it. */
+  /** The URL scheme, if the variable's value starts with a URL. */
   scheme?: string | undefined;
-  /** Each as `nameAddress` writes it. */
+  /** The `host:port` pairs in the value, normalized by `nameAddress`. */
   endpoints: string[];
-  /** The variables that lead to a private server in its place. Undefined if a private server cannot serve this kind of address. */
+  /** Returns the variables that redirect this address to a test server. Undefined if the address format cannot be redirected. */
   redirect: ((to: PrivateServer) => Record<string, string>) | undefined;
 }
 
@@ -48,7 +48,7 @@ export function findAddresses(variables: Variables): Address[] {
   });
 }
 
-/** Services that speak HTTP in front of a database, and settings that only their own client understands. */
+/** Detects addresses that cannot be redirected: Redis REST APIs, Prisma proxy URLs and .NET connection strings. */
 function readUnsupported(variable: string, value: string): Address | undefined {
   const isRedis = /(REDIS|KV)_REST(_API)?_URL$/.test(variable) && /^https?:/.test(value);
   const isDotNetFormat = /(^|;) ?Host=/i.test(value) && /; ?(Database|Username)=/i.test(value);
@@ -57,7 +57,7 @@ function readUnsupported(variable: string, value: string): Address | undefined {
   return { variable, kind: isRedis ? "redis" : "postgres", isUrl: false, endpoints: [], redirect: undefined };
 }
 
-/** `host=db.example dbname=shop`. libpq takes a URL in its place. */
+/** Parses a libpq connection string such as `host=db.example dbname=shop`. It is redirected with a URL, which libpq also accepts. */
 function readKeywords(variable: string, value: string): Address | undefined {
   if (!/^\w+=/.test(value) || !/(^| )dbname=/.test(value)) return undefined;
   const read = (keyword: string) => new RegExp(`(?:^| )${keyword}=(\\S+)`).exec(value)?.[1];
@@ -67,7 +67,7 @@ function readKeywords(variable: string, value: string): Address | undefined {
 
 const REDIS_NAME = /(^|_)(REDIS|VALKEY|KEYDB)(_|$)/i;
 
-/** `REDIS_NODES=a:6379,b:6379` */
+/** Parses a server list such as `REDIS_NODES=a:6379,b:6379`. */
 function readServerList(variable: string, value: string): Address | undefined {
   const servers = value.split(",").map((server) => server.trim());
   const isList = servers.every((server) => /^(\[[\da-f:]+\]|[\w.-]+):\d{4,5}$/i.test(server));
@@ -91,7 +91,7 @@ const URLS = {
   redis: new RegExp(String.raw`\b((?:redis|valkey)s?(?:[+-]\w+)?|sentinel)${AFTER_SCHEME}`, "gi"),
 };
 
-/** A URL may stand anywhere in a value, as in a list or in JSON. */
+/** Finds Redis and PostgreSQL URLs anywhere in a value, including inside a list or JSON. */
 function readUrls(variable: string, value: string): Address[] {
   if (!value.includes("://")) return [];
   if (value.startsWith("unix://") && REDIS_NAME.test(variable))
@@ -124,7 +124,10 @@ function makeRedisUrl(path: string, query: string, { url, keepsDatabase }: Priva
   return keepsDatabase && database ? `${url}/${database}` : url;
 }
 
-/** The user and the database stay, because the setup may make them. The query goes, because it can name a host or ask for TLS. */
+/**
+ * Rewrites a PostgreSQL URL. Keeps the user and database, which the setup may create, but drops the query, which can set a host or
+ * require TLS.
+ */
 function makePostgresUrl(scheme: string, login: string, path: string, { host, port, password }: PrivateServer): string {
   const user = /^[\w.-]+(?=:|$)/.exec(login)?.[0] ?? "postgres";
   const database = /^\/[\w.-]+$/.test(path) ? path : "/postgres";
@@ -142,14 +145,14 @@ const KIND_BY_PORT: Readonly<Record<string, ServerKind | "other">> = {
   27017: "other",
 };
 
-/** `DB_HOST`, with the `DB_PORT` and `DB_PASSWORD` beside it. A port alone is one of this machine. */
+/** Parses an address split across variables such as `DB_HOST`, `DB_PORT` and `DB_PASSWORD`. A port without a host means localhost. */
 function readHostAndPort(variable: string, variables: Variables): Address | undefined {
   const [, prefix, part] = /^(\w+?)(HOST|HOSTNAME|HOSTADDR|SERVER|PORT)$/.exec(variable) ?? [];
   if (prefix === undefined || (part === "PORT" && variables[`${prefix}HOST`])) return undefined;
   const host = part === "PORT" ? "localhost" : variables[variable]!;
   const port = variables[`${prefix}PORT`];
   if (host.includes("://") || (part === "PORT" && !/^\d+$/.test(port ?? ""))) return undefined;
-  // `REDIS_EXPORTER_PORT` is no port of Redis.
+  // Only the word right before PORT counts: `REDIS_EXPORTER_PORT` is not a Redis port.
   const name = part === "PORT" ? (prefix.split("_").findLast(Boolean) ?? "") : prefix;
   const engine = ["CONNECTION", "DIALECT", "CLIENT", "TYPE"].map((word) => variables[prefix + word] ?? "");
   if (OTHER_DATABASE.test([prefix, ...engine].join())) return undefined;

@@ -11,13 +11,13 @@ import { type GuardSettings, installGuard } from "./preload.ts";
 import { isInPrivateNetwork } from "./private-network.ts";
 import { describeRefusal, PRELOAD_FILE, refusalSchema } from "./refusal.ts";
 
-/** Lets the Node processes of the user speak Redis or PostgreSQL only to private servers, and to those that an option names. */
+/** Restricts the Redis and PostgreSQL connections of the user's Node processes to test servers and servers named in options. */
 export interface Guard {
-  /** The variables that arm it in a process and its children. */
+  /** The environment variables that enable the guard in a process and its children. */
   variables: Record<string, string>;
-  /** Adds a private server, by its IP address. Call it only once the run listens there. */
+  /** Allows connections to a test server's IP address and port. Call it only after the run has bound that port. */
   allow(address: { host: string; port: number | string }): void;
-  /** Reports a refusal now. Call it when a process has ended, because a refusal may be the cause. */
+  /** Checks immediately for a blocked connection. Call it when a process exits, because a blocked connection may be the cause. */
   check(): void;
   close(): void;
 }
@@ -29,7 +29,7 @@ export interface GuardOptions {
   addresses: readonly OwnAddress[];
   refusesOutside?: boolean | undefined;
   supervisor: Supervisor;
-  /** Is notified once why the run must stop. */
+  /** Called for the first blocked connection, with the error that stops the run. */
   onRefusal(error: Error): void;
 }
 
@@ -39,7 +39,7 @@ export function openGuard(options: GuardOptions): Guard {
   const { project, kinds, addresses, refusesOutside = false, supervisor, onRefusal } = options;
   // Guarded processes communicate through files, which they can use synchronously even just before a crash.
   const folder = makeOwnedFolder(supervisor);
-  // A program may change its user. So all may enter the folder, but only the programs know the names in it.
+  // A program may switch users, so anyone may enter the folder. Others cannot list it, and the file names are random.
   chmodSync(folder, 0o711);
   const prefix = randomUUID();
   const makeFile = (name: string, text: string, mode: number) => {

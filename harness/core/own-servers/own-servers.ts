@@ -12,11 +12,11 @@ import { type Address, findAddresses, type PrivateServer, type ServerKind, type 
 import { isInPrivateNetwork } from "./private-network.ts";
 
 export interface OwnAddress extends Address {
-  /** Undefined if it is in the environment. */
+  /** The `.env` file that contains the address. Undefined if it comes from the process environment. */
   file: EnvFile | undefined;
   /** For messages: `DIRECT_URL in .env`. */
   label: string;
-  /** False: the programs get another value for this variable anyway, or none. Its endpoints are still the user's. */
+  /** False if the variable is overridden or never loaded. Its endpoints are protected in either case. */
   isInUse: boolean;
 }
 
@@ -25,7 +25,7 @@ export interface Project {
   environment: Variables;
   /** The user's commands, as lines for the shell. */
   commands: readonly string[];
-  /** The variables of `--env`. They stay as they are, and their servers may be used. */
+  /** The variables from `--env`. They are not redirected, and connections to their servers are allowed. */
   given?: Variables;
   /** Further endpoints that the programs may use. */
   allowed?: readonly string[];
@@ -75,12 +75,12 @@ export const findDatabaseScheme = (addresses: readonly OwnAddress[]): string | u
   addresses.find(({ variable, kind, isInUse }) => variable === "DATABASE_URL" && kind === "postgres" && isInUse)
     ?.scheme;
 
-/** These commands let a file win over the variables that are set. */
+/** Matches commands that let a `.env` file override existing environment variables. */
 const OVERRIDES = /\benv-cmd\b|\bdotenvx?\b.* (-o|--override|--overload)\b|\bDOTENV_CONFIG_OVERRIDE=/i;
 /** The words by which a shell loads a file: `. ./.env`, or `export $(grep -v '^#' .env)`. */
 const LOADS_IN_SHELL = /^(\.|source|export|eval|xargs)$/;
 
-/** @throws UsageError if one of these addresses cannot be led to a private server */
+/** @throws UsageError if one of the user's server addresses cannot be redirected to a test server */
 export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, commands }: Project): void {
   if (isInPrivateNetwork()) return;
   const unsupported = addresses.find(({ isInUse, redirect }) => isInUse && !redirect);
@@ -107,7 +107,7 @@ export function checkOwnAddresses(addresses: readonly OwnAddress[], { cwd, comma
   }
 }
 
-/** The variables that lead these addresses to the private servers. */
+/** Returns the environment variables that redirect the user's server addresses to the test servers. */
 export function redirectAddresses(
   addresses: readonly OwnAddress[],
   servers: Partial<Record<ServerKind, PrivateServer | undefined>>,
@@ -115,7 +115,7 @@ export function redirectAddresses(
   const redirected: Record<string, string> = {};
   for (const [kind, server] of Object.entries(servers)) {
     const changes: Record<string, string> = {};
-    // Of two places that have a variable, the first counts.
+    // Iterate in reverse, so that the first source that defines a variable wins.
     for (const { variable, redirect } of addresses.filter((one) => one.isInUse && one.kind === kind).toReversed()) {
       // One value, such as a configuration in JSON, may have both kinds of address.
       const [again] = findAddresses({ [variable]: redirected[variable] }).filter((one) => one.kind === kind);

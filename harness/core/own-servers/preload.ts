@@ -7,24 +7,25 @@ export interface GuardSettings {
   kinds: readonly ServerKind[];
   /** The endpoints and socket files that the user has named in an option. */
   named: readonly string[];
-  /** The endpoints of servers that are known to be the user's. They are not even dialled. */
+  /** Known endpoints of the user's own servers. Connections to them are blocked before they open. */
   own: Readonly<Record<string, ServerKind>>;
-  /** True if only a Unix socket can lead out of the run. */
+  /** True in a private network, where only a Unix socket can reach an outside server. */
   isNetworkPrivate: boolean;
   /** True if a connection to another machine fails, as it does in a private network. The run goes on. */
   refusesOutside: boolean;
-  /** Has a line `IP:port` for each private server. It grows during the run. */
+  /** The allowlist file, with one `IP:port` line per test server. Lines are added during the run. */
   allowedFile: string;
-  /** Gets a line of JSON for each refused connection. */
+  /** The file to which each blocked connection is appended as a JSON line. */
   refusalsFile: string;
-  /** The pattern for the names of this machine. */
+  /** The source of the regular expression that matches loopback host names. */
   localNames: string;
   redisCommands: readonly string[];
 }
 
 /**
- * Guards the sockets of this process. Each Node process of the user's runs the text of this function first, so it may use nothing else of this module.
- * @param load the `require` of that process
+ * Installs the connection guard. This function is serialized and preloaded into the user's Node processes, so it must be
+ * self-contained.
+ * @param load the target process's `require`
  */
 export function installGuard(settings: GuardSettings, load: NodeJS.Require, intercept: typeof interceptConnect): void {
   const fs: typeof import("node:fs") = load("fs");
@@ -44,7 +45,8 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     return origin;
   }
 
-  // ioredis connects in a later turn, when the user's code is no longer on the stack. So the latest clients remember where they were made.
+  // ioredis connects asynchronously, when the user's code is no longer on the stack. So record where recent clients were
+  // constructed.
   const KEPT_CLIENTS = 100;
   const clients: { client: WeakRef<{ stream?: unknown }>; origin: Error }[] = [];
   const events = load("events");
@@ -59,17 +61,17 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
   function recognise(sent: string): ServerKind | "other" | undefined {
     if (sent.startsWith("\0")) {
       if (sent.length < 8) return undefined;
-      // After the length comes the major version 3, or 1234 for a request to encrypt or to cancel.
+      // In a PostgreSQL startup message, the length is followed by major version 3, or by 1234 for an encryption or cancel request.
       const bytes = Buffer.from(sent, "latin1");
       const [length, major, minor] = [bytes.readUInt32BE(0), bytes.readUInt16BE(4), bytes.readUInt16BE(6)];
       if (major === 1234 && minor >= 5678 && minor <= 5680) return "postgres";
       if (major !== 3) return "other";
-      // A request of Kafka can begin in the same way, but does not go on with the name of a parameter.
+      // A Kafka request can start with the same bytes, but only PostgreSQL continues with a parameter name.
       return length > 8 && sent.length === 8 ? undefined : /\w/.test(sent.charAt(8)) ? "postgres" : "other";
     }
     if (/^\*\d+\r\n/.test(sent)) return "redis";
     if (/^(\*\d*\r?|[A-Z]*)$/.test(sent)) return undefined;
-    // An inline command counts only in capitals, because memcached has the same words in small letters.
+    // Recognize inline Redis commands only in uppercase, because memcached uses the same words in lowercase.
     const [, name = "", rest = "", lineEnd] = /^([A-Z]+)( .*)?(?:\r?(\n)|\r?$)/.exec(sent) ?? [];
     if (!settings.redisCommands.includes(name.toLowerCase()) || /^ \/| HTTP\/1\.\d$/.test(rest)) return "other";
     return lineEnd || sent.length >= SNIFFED_BYTES ? "redis" : undefined;
@@ -79,7 +81,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     try {
       return fs.readFileSync(settings.allowedFile, "utf8").split("\n").includes(address);
     } catch {
-      // The run is over, and has no servers any more.
+      // The allowlist file is deleted when the run ends, along with the test servers.
       return false;
     }
   }
@@ -101,7 +103,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     try {
       fs.appendFileSync(settings.refusalsFile, `${JSON.stringify(refusal)}\n`);
     } catch {
-      // The connection is refused all the same.
+      // Block the connection even if it cannot be logged.
     }
     return new Error(`Holdfast blocked this connection: ${endpoint} is not one of this run's test servers.`);
   }
@@ -131,13 +133,13 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
 
   type Chunk = { chunk: Buffer | string; encoding: BufferEncoding };
 
-  /** Returns the error of a write that must not happen. */
+  /** Detects the protocol from outgoing bytes, and returns an error if the write must be blocked. */
   function inspect(socket: Socket, dial: Dial, chunks: readonly Chunk[]): Error | undefined {
     for (const { chunk, encoding } of chunks) {
       const bytes = typeof chunk === "string" ? Buffer.from(chunk.slice(0, SNIFFED_BYTES), encoding) : chunk;
       dial.sent += bytes.toString("latin1", 0, SNIFFED_BYTES - dial.sent.length);
     }
-    // Neither Redis nor PostgreSQL speaks first, as a mail server does.
+    // If the server spoke first, as in SMTP, the protocol is neither Redis nor PostgreSQL.
     const kind = socket.bytesRead > 0 ? "other" : recognise(dial.sent);
     if (kind === undefined) return undefined;
     if (kind !== "other" && settings.kinds.includes(kind) && !isAllowed(socket, dial))
@@ -146,7 +148,8 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     return undefined;
   }
 
-  // Every write of a socket ends here, with TLS before it is encrypted. Node calls it again for a write that had to wait for the connection.
+  // All socket writes pass through `_writeGeneric`, before any TLS encryption. Node calls it again for writes queued while
+  // connecting.
   const write = Reflect.get(prototype, "_writeGeneric");
   type Write = [isList: boolean, data: never, encoding: BufferEncoding, done: (error: Error) => void];
   Reflect.set(prototype, "_writeGeneric", function (this: Socket & { _parent: Socket }, ...args: Write) {

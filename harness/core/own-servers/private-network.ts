@@ -28,7 +28,7 @@ const PREPARE = `(
 [ $? = 0 ] && exec "$@"`;
 
 const ENTER = ["--net", "--mount", "sh", "-c", PREPARE, "sh"];
-/** The capabilities within a user namespace serve only to prepare it. */
+/** Drops the user namespace's capabilities, which are needed only to set up the network and mounts. */
 const WITHOUT_CAPABILITIES = ["setpriv", "--ambient-caps=-all", "--inh-caps=-all"];
 const NOBODY = 65_534;
 
@@ -47,8 +47,8 @@ function listLaunchers(): string[][] {
 }
 
 /**
- * The words that start the command after them in a new private network.
- * @throws UnavailableError with the reason, if this system allows none
+ * Returns the command prefix that runs a program in a new network namespace.
+ * @throws UnavailableError with the reason, if this system forbids that
  */
 export async function findLauncher(): Promise<string[]> {
   let reason = "It needs the namespaces of Linux.";
@@ -63,7 +63,7 @@ export async function findLauncher(): Promise<string[]> {
   );
 }
 
-/** Resolves with what went wrong, if anything. */
+/** Tests a namespace launcher. Returns its error message, or undefined on success. */
 async function tryLauncher([file, ...args]: readonly string[]): Promise<string | undefined> {
   const { exitCode, stderr } = await runCommand(file!, [...args, "true"], { env: { ...process.env, LC_ALL: "C" } });
   return exitCode === 0 ? undefined : stderr.trim().split("\n")[0] || `${file} exited with ${exitCode}`;

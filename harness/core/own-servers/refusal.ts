@@ -6,7 +6,7 @@ import { findEnvFiles } from "../env-files.ts";
 import { tryOr } from "../try-or.ts";
 import { type OwnAddress, SERVER_NAMES } from "./own-servers.ts";
 
-/** What a guarded process says of a connection that it has stopped. `files` are the user's modules that it has loaded. */
+/** A guarded process's report of a blocked connection. `files` lists the user's modules that the process had loaded. */
 export const refusalSchema = z.object({
   kind: z.enum(["postgres", "redis"]),
   endpoint: z.string(),
@@ -47,7 +47,10 @@ function findCaller(stack: string): string | undefined {
   return places.find((place) => !place.includes("/node_modules/")) ?? places[0];
 }
 
-/** The first line that has the host, or for this machine the port. A tool such as knex connects with no code of the user's on its stack. */
+/**
+ * Searches the user's files for the blocked host (the port, for localhost). Tools such as knex connect with no user code on the
+ * stack.
+ */
 function findWrittenAddress({ endpoint, files }: Refusal, cwd: string): string | undefined {
   const part = endpoint.replace(/^localhost:|:\d+$|\/\.s\.PGSQL\.\d+$/, "");
   for (const file of [...files, ...findEnvFiles(cwd).map(({ path }) => path)]) {
@@ -59,6 +62,6 @@ function findWrittenAddress({ endpoint, files }: Refusal, cwd: string): string |
 }
 
 function readLines(file: string): string[] {
-  // The refusal matters more than this hint.
+  // Ignore read errors, so that the blocked connection is still reported, without a source location.
   return tryOr(() => (statSync(file).isFile() ? readFileSync(file, "utf8").split("\n") : []), []);
 }

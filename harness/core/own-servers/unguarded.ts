@@ -8,14 +8,14 @@ import { isInPrivateNetwork } from "./private-network.ts";
 const RUNS_IN_NODE = /^(node|nodejs|npm|pnpm|yarn|tsx|ts-node)$|\.[cm]?[jt]s$/;
 const NEVER_CONNECTS =
   /^(cd|echo|printf|cat|sleep|true|false|test|exit|export|mkdir|rm|cp|touch|grep|wc|sort|head|tail)$/;
-/** These run the command that follows them. */
+/** Matches words that precede the actual program: variable assignments, flags and wrappers such as `env`. */
 const PREFIX = /^(\w+=.*|-.*|exec|env|cross-env|npx)$/s;
-/** These come from npm, but connect from native code. */
+/** Tools that are installed from npm but connect from native code, which bypasses the Node guard. */
 const NATIVE = /^(prisma|dbmate|supabase|atlas|bun|deno)$/;
 
 type Commands = Pick<Project, "commands" | "cwd">;
 
-/** The programs that the guard of Node processes does not reach, as far as the words of the commands tell. */
+/** Lists the programs that bypass the Node connection guard, judging by their command lines. */
 export function listUnguarded({ commands, cwd }: Commands): string[] {
   const names = withScripts(commands, cwd)
     .flatMap(splitCommands)
@@ -23,7 +23,7 @@ export function listUnguarded({ commands, cwd }: Commands): string[] {
   return [...new Set(names)];
 }
 
-/** One line about those programs. Undefined if none is known. */
+/** The warning about programs that bypass the connection guard. Undefined if there are none. */
 export function describeUnguarded(project: Commands): string | undefined {
   const names = isInPrivateNetwork() ? [] : listUnguarded(project);
   if (names.length === 0) return undefined;
@@ -42,7 +42,7 @@ function findUnguarded(words: readonly string[], cwd: string): string | undefine
 /** The words of each simple command in a line. */
 function splitCommands(line: string): string[][] {
   const commands: string[][] = [[]];
-  // Without its braces, no substitution is one that the parser refuses.
+  // Replace `${` with `$`, because the shell parser throws on some braced substitutions.
   for (const entry of parse(line.replaceAll("${", "$"), (name) => `$${name}`)) {
     if (typeof entry === "string") commands.at(-1)!.push(entry);
     else if ("op" in entry && /^(&&?|\|\|?|;)$/.test(entry.op)) commands.push([]);

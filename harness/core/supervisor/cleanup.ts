@@ -7,7 +7,7 @@ import { z } from "zod";
 import { messageOf } from "../errors.ts";
 import { isAlive, markedProcesses, type ProcessIdentity, signalProcess } from "./process-identity.ts";
 
-/** The functions of the system that the clean-up needs. */
+/** The operating system calls that cleanup needs. */
 export interface CleanupSystem {
   isAlive(identity: ProcessIdentity): boolean;
   /** Processes of the run that may never have been registered. */
@@ -79,8 +79,8 @@ function livingProcesses(register: Register, system: CleanupSystem): ProcessIden
 const COMMAND_TIMEOUT_MS = 15_000;
 
 /**
- * These functions for the real system and the processes of one run.
- * @param parentPid the process that runs the experiment. It can have the mark too, but its group is the user's and must get no signal
+ * Implements `CleanupSystem` for the processes of one run.
+ * @param parentPid the main process, which is excluded: it may carry the run's marker, but its process group belongs to the user
  */
 export function realSystem(runId: string, parentPid?: number): CleanupSystem {
   return {
@@ -134,7 +134,7 @@ export function updateRegister(register: Register, order: Exclude<Order, { type:
   }
 }
 
-/** The orders to a supervisor. Each is a line of JSON on its standard input. */
+/** The messages to the supervisor process, sent as JSON lines on its standard input. */
 export const orderSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("own"), pid: z.int().positive(), startTime: z.string() }),
   z.object({ type: z.literal("disown"), pid: z.int().positive() }),
@@ -142,13 +142,13 @@ export const orderSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("disown-folder"), path: z.string() }),
   z.object({ type: z.literal("own-command"), command: z.array(z.string()).min(1) }),
   z.object({ type: z.literal("disown-command"), command: z.array(z.string()).min(1) }),
-  /** The normal end. If the pipe ends without this order, the process that runs the experiment was killed. */
+  /** A clean shutdown. If the pipe closes without this message, the main process was killed. */
   z.object({ type: z.literal("close") }),
 ]);
 
 export type Order = z.infer<typeof orderSchema>;
 
-/** What was left at the end, and whether it was removed. */
+/** The leftover processes and folders that the supervisor removed, and any cleanup failures. */
 const cleanupReportSchema = z.object({
   /** Processes that had to be killed. */
   killed: z.array(z.int()),

@@ -2,7 +2,8 @@ import { createInterface } from "node:readline";
 import { tryParseJson } from "../try-or.ts";
 import { cleanUp, emptyRegister, type Notice, orderSchema, realSystem, toLine, updateRegister } from "./cleanup.ts";
 
-// The supervisor follows the orders on standard input until the input ends. Then it cleans up everything that is left, and ends.
+// The supervisor process: reads resource registrations from standard input, and cleans up the remaining resources when the input
+// closes.
 
 /** Signals that a terminal, a shell or `kill` can send. A supervisor ignores them. Only the end of its pipe ends it. */
 const IGNORED_SIGNALS = ["SIGINT", "SIGHUP", "SIGTERM", "SIGQUIT", "SIGUSR2", "SIGPIPE"] as const;

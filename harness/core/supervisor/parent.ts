@@ -18,11 +18,11 @@ import { foreignProcesses, identify, marked, RUN_ID_VARIABLE, signalProcess } fr
 export interface Supervisor {
   readonly runId: string;
   readonly pid: number;
-  /** A copy of the supervisor with another group starts programs that `endForeign` ends apart from the others. Default: 0. */
+  /** Tags the user's programs started through this handle, so that `endForeign` kills only that group. Default: 0. */
   readonly group?: number;
   /** Every child must have these variables. On Linux, the supervisor then also finds a child that was not registered yet. */
   readonly childEnv: Readonly<Record<string, string>>;
-  /** For `spawnOwned`. It comes with the supervisor, so that workers and simulations, which have none, never load it. */
+  /** execa, for `spawnOwned`. It is loaded with the supervisor, so that workers and simulations never pay for the import. */
   readonly execa: ExecaMethod;
   /** Registers a running process. If the process has ended, a later process with the same id is never killed. */
   own(pid: number): void;
@@ -33,7 +33,7 @@ export interface Supervisor {
   /** Registers a command that undoes something, such as `docker rm --force NAME`. */
   ownCommand(command: readonly string[]): void;
   disownCommand(command: readonly string[]): void;
-  /** Resolves if the supervisor ends too early. After a crash, nothing would clean up then. */
+  /** Resolves if the supervisor dies during the run, which leaves nothing to clean up after a crash. */
   readonly lost: Promise<Error>;
   /** Cleans up everything that is still registered, and waits until the supervisor has ended. It can be called again. */
   close(): Promise<CleanupReport>;
@@ -42,16 +42,16 @@ export interface Supervisor {
 /** The code of the error that ends a run when its supervisor is gone. */
 export const SUPERVISOR_LOST = "SUPERVISOR_LOST";
 
-/** The time limit for its start, in ms. On a very busy machine, starting a process can take a minute. */
+/** The supervisor's startup timeout. On a very busy machine, starting a process can take a minute. */
 const START_TIMEOUT_MS = 180_000;
 const CLOSE_TIMEOUT_MS = 60_000;
 
 /** @param options.runId names the run among all others of this machine */
 export async function startSupervisor(options: { runId: string; entry?: string }): Promise<Supervisor> {
-  // testRedis starts no supervisor, and need not wait for the schemas of its messages.
+  // Import the message schemas lazily, because `testRedis` loads this file but starts no supervisor.
   const { cleanUp, emptyRegister, noticeSchema, realSystem, toLine, updateRegister } = await import("./cleanup.ts");
   const { runId, entry = builtFile("harness/core/supervisor/entry.js") } = options;
-  // Node starts this process, so that execa can load in the meantime.
+  // Use Node's own spawn, so that the supervisor starts while execa is still loading.
   const child = spawn(process.execPath, [entry, runId], {
     detached: true,
     stdio: ["pipe", "pipe", "inherit"],
@@ -74,7 +74,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
   // A broken pipe shows in `ended`.
   child.stdin.on("error", () => {});
 
-  // This process also keeps the list. If the supervisor is killed, this process cleans up.
+  // Keep a copy of the registered resources, so that this process can clean up if the supervisor is killed.
   const register = emptyRegister();
   const order = (message: Order) => {
     if (message.type !== "close") updateRegister(register, message);
@@ -177,7 +177,7 @@ export function spawnOwned(
   return child;
 }
 
-/** Starts a program of the user in the same way. It ends with the run together with everything that it starts, even daemons. */
+/** Like `spawnOwned`, for a user's program. All its descendants, even daemons, are killed when the run ends. */
 export const spawnForeign: typeof spawnOwned = (supervisor, ...program) =>
   marked(supervisor.runId, () => spawnOwned(supervisor, ...program), supervisor.group);
 

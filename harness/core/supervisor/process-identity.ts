@@ -7,7 +7,7 @@ import { tryOr } from "../try-or.ts";
 /** Identifies a process, so that a later process with the same id is not taken for it. */
 export interface ProcessIdentity {
   pid: number;
-  /** When it started, as the system prints it. It is only compared. */
+  /** The process's start time in the system's own format. It is only compared for equality. */
   startTime: string;
 }
 
@@ -86,10 +86,7 @@ function childrenFromPs(): (pid: number) => ProcessIdentity[] {
 /** Every process of a run has this variable, so that processes that were never registered are found too. */
 export const RUN_ID_VARIABLE = "HOLDFAST_RUN_ID";
 
-/**
- * The processes of this run, without the caller: those with its id in their environment, or with its number as their limit of file locks. On
- * other systems than Linux, the list is empty.
- */
+/** Lists the run's other processes, identified by the run id in their environment or by their file-lock limit. Empty outside Linux. */
 export const markedProcesses = (runId: string): ProcessIdentity[] =>
   processesThat((pid) => hasVariable(pid, `${RUN_ID_VARIABLE}=${runId}`) || groupOf(pid, runId) !== undefined);
 
@@ -117,7 +114,7 @@ const lockLimitOf = (runId: string): number =>
 
 const MAX_GROUPS = 64;
 
-/** Undefined: the process has no mark of this run. */
+/** Decodes a process's group tag from its file-lock limit. Undefined if this run has not tagged the process. */
 export function groupOf(pid: number | string, runId: string): number | undefined {
   const group = Number(fileLocksOf(pid)) - lockLimitOf(runId);
   return group >= 0 && group < MAX_GROUPS ? group : undefined;

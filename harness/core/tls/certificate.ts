@@ -18,7 +18,7 @@ const VERSION_3 = der(0xa0, der(0x02, Buffer.from([2])));
 const ECDSA_WITH_SHA256 = sequence(objectId("2a8648ce3d040302"));
 const COMMON_NAME = objectId("550403");
 const SUBJECT_ALT_NAME = objectId("551d11");
-/** From 1970 to 2049, so that it also holds for a client with a faked clock. */
+/** Valid from 1970 to 2049, so that even a client with a fake clock accepts the certificate. */
 const VALIDITY = sequence(utcTime("700101000000Z"), utcTime("491231235959Z"));
 const LOOPBACK_ADDRESS = der(0x87, Buffer.from([127, 0, 0, 1]));
 
@@ -32,9 +32,9 @@ export interface Certificate {
 export function makeCertificate(hosts: readonly string[] = []): Certificate {
   const names = sequence(...["localhost", ...hosts].map((host) => der(0x82, Buffer.from(host))), LOOPBACK_ADDRESS);
   const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
-  // The first byte keeps the number positive.
+  // A leading 1 keeps the DER-encoded serial number positive.
   const serial = Buffer.concat([Buffer.from([1]), randomBytes(8)]);
-  // A client that trusts several of these finds the right one by its name.
+  // Use a unique subject name, because a client that trusts several certificates looks them up by name.
   const name = sequence(der(0x31, sequence(COMMON_NAME, der(0x0c, Buffer.from(`Holdfast ${serial.toString("hex")}`)))));
   const body = sequence(
     VERSION_3,

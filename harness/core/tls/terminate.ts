@@ -2,17 +2,17 @@ import type { Socket } from "node:net";
 import { createSecureContext, TLSSocket } from "node:tls";
 import { type Certificate, makeCertificate } from "./certificate.ts";
 
-/** TLS ends before the fault proxy reads a connection, so that faults and the log can read commands, and the server needs no TLS of its own. */
+/** Terminates TLS in front of the fault proxy, so that faults and the log can read commands, and the server needs no TLS. */
 export interface TlsTermination {
   /** The certificate that clients must trust, as PEM. */
   ca: string;
-  /** For a server that begins TLS in the middle of its dialogue. */
+  /** The key and certificate, for protocols that upgrade to TLS mid-connection, as with STARTTLS. */
   certificate: Certificate;
   /** Takes a client's connection, and gives its plain text. */
   decrypt(socket: Socket): Socket;
 }
 
-/** @param hosts the certificate holds for these, and for the loopback address */
+/** @param hosts the host names that the certificate covers, in addition to the loopback address */
 export function terminateTls(hosts: readonly string[] = []): TlsTermination {
   const { key, cert } = makeCertificate(hosts);
   const secureContext = createSecureContext({ key, cert });
