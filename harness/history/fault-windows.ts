@@ -9,14 +9,14 @@ export interface FaultWindow extends Pick<FaultDetail, "id" | "name" | "target" 
   workers: readonly number[];
   /** The numbers of the servers in the target. Empty if it names none: the fault may then concern all of them. */
   nodes: readonly number[];
-  /** True: a target begins with a server, as `node:1` does. It is more than the link of a client. */
+  /** True if the fault targets a server itself, as `node:1` does, rather than one client's link to it. */
   isAimedAtNode: boolean;
   /** What the fault does to workers, servers, keys and clocks. The checks judge by this, and never by the fault's name. */
   effects: FaultEffects;
   injected?: HistoryEvent;
   healed?: HistoryEvent;
   startNs: number;
-  /** The healing. A fault of one instant ends when it starts. A fault that was never healed ends with the round. */
+  /** When the fault was healed. An instantaneous fault ends at its start, and an unhealed one at the end of the round. */
   endNs: number;
   /** Why the fault could not be injected or healed. */
   error?: string;
@@ -46,12 +46,12 @@ export function reachesWorker({ workers }: FaultWindow, worker: number): boolean
   return workers.length === 0 || workers.includes(worker);
 }
 
-/** Makes a function that finds the spans that touch a stretch of time. A long run has thousands, and asks this for every job. */
+/** Indexes time spans for overlap queries. A long run has thousands of spans, and queries them for every job. */
 export function spansDuring<Some extends Span>(spans: readonly Some[]): (span: Span) => Some[] {
   const sorted = spans.toSorted((a, b) => a.startNs - b.startNs);
   const longestNs = sorted.reduce((longest, { startNs, endNs }) => Math.max(longest, endNs - startNs), 0);
   return ({ startNs, endNs }) => {
-    // The first one that may last until then.
+    // Binary search for the first span that could still be active at `startNs`.
     let [from, to] = [0, sorted.length];
     while (from < to) {
       const middle = (from + to) >> 1;
@@ -66,7 +66,7 @@ export function spansDuring<Some extends Span>(spans: readonly Some[]): (span: S
   };
 }
 
-/** Finds the interruptions that touch a stretch of time. */
+/** Returns a lookup of the faults that interrupted a worker, server or connection during a time span. */
 export const interruptionsDuring = oncePerObject((index: RoundIndex) =>
   spansDuring(faultWindows(index).filter(isInterruption)),
 );
@@ -162,7 +162,7 @@ export function workerPauses(index: RoundIndex, workerNumber: number): FaultWind
   return faultWindows(index).filter((window) => pausesWorker(window) && window.workers.includes(workerNumber));
 }
 
-/** Does the fault pause everything in the process, also the timers of the lock? */
+/** Whether a fault freezes the whole worker process, including the lock's renewal timers. */
 export function pausesWorker({ effects: { worker } }: Pick<FaultWindow, "effects">): boolean {
   return worker === "stopped" || worker === "blocked";
 }
@@ -176,8 +176,8 @@ export function machineDelayMs(index: RoundIndex, sample: HistoryEvent): number 
 }
 
 /**
- * How long the machine let workers wait for a processor, ns. It is the longest delay of the worker that waited least. If one worker waits longer
- * than all others, the reason may be its lock, and not the machine.
+ * Estimates the CPU scheduling delay in a time span: the smallest of the workers' maximum event loop delays. If only one worker is
+ * delayed, its lock may be the cause rather than machine load.
  */
 export function machineWaitNs(index: RoundIndex, { startNs, endNs }: Span): number {
   const delays = new Map<number, number>();
@@ -185,7 +185,7 @@ export function machineWaitNs(index: RoundIndex, { startNs, endNs }: Span): numb
     const { worker, atNs } = sample;
     const delayMs = loopDelayMs(sample);
     if (delayMs === undefined || atNs < startNs || atNs > endNs + SAMPLE_EVERY_NS) continue;
-    // The delay of a worker that was paused shows the pause, and not the machine.
+    // Skip paused workers, whose event loop delay comes from the injected pause rather than machine load.
     if (workerPauses(index, worker).some((pause) => intersects(pause, atNs - SAMPLE_EVERY_NS, atNs))) continue;
     delays.set(worker, Math.max(delayMs, delays.get(worker) ?? 0));
   }
@@ -195,8 +195,8 @@ export function machineWaitNs(index: RoundIndex, { startNs, endNs }: Span): numb
 /** A process may need this long to go on after a pause, ns. */
 const AWAKE_NS = 100e6;
 /**
- * To learn that its lock is lost, a process needs a processor this many times: to ask Redis, often to ask again with
- * the whole script, to read the replies, and to notify the job.
+ * How often a process must be scheduled to detect a lost lock: to query Redis, often to resend the full script, to read the replies,
+ * and to notify the job.
  */
 const STEPS_TO_LEARN = 4;
 
@@ -254,12 +254,12 @@ function assumptionsBrokenBy(window: FaultWindow): BrokenAssumption[] {
   ];
 }
 
-/** A busy or stopped server carries out the command of a fault only later. */
+/** When a fault's command completed, which is later than its injection if the server is busy or stopped. */
 export const doneNs = ({ atNs, detail }: HistoryEvent): number => Number(detail?.doneAtNs ?? atNs);
 
 /**
- * The clock jumps at the injection and jumps back at the healing. A clock that runs too fast or too slow is wrong all the
- * time.
+ * The time spans in which a fault changes a clock. An offset steps it at injection and at healing; drift affects the whole fault
+ * window.
  */
 function clockSteps({ effects, startNs, endNs, injected, healed }: FaultWindow) {
   if (!injected) return [];
@@ -282,7 +282,7 @@ export function interruptedNs(index: RoundIndex, span: Span, worker: number): nu
   ]);
 }
 
-/** The times in which faults interrupted so many servers that the others were no majority. */
+/** The time spans in which faults left fewer than a majority of the servers available. */
 function withoutMajority(interruptions: readonly FaultWindow[], nodes: number): Span[] {
   const spare = nodes - (Math.floor(nodes / 2) + 1);
   const edges = [...new Set(interruptions.flatMap(({ startNs, endNs }) => [startNs, endNs]))].sort((a, b) => a - b);

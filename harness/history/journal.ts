@@ -148,10 +148,7 @@ const BUFFER_BYTES = 1 << 16;
 /** No character of a JavaScript string takes more bytes than this in UTF-8. */
 const MAX_BYTES_PER_CHARACTER = 3;
 
-/**
- * Writes texts whole: `writeSync` may write less than it was given, on a full disk for instance, before it fails. Most
- * texts are short, and share one buffer.
- */
+/** Returns a writer that continues after short writes, which `writeSync` makes on a nearly full disk. Short strings reuse one buffer. */
 function wholeWriter(descriptor: number): (text: string) => void {
   const buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
   return (text) => {
@@ -276,10 +273,7 @@ async function refill(cursor: Cursor): Promise<boolean> {
   }
 }
 
-/**
- * A process takes the time of an event before it writes the event. Its lines may be out of order by the time in between,
- * ns.
- */
+/** The reordering window for journal lines. Events are timestamped before they are written, so lines can be out of order. */
 const HELD_BACK_NS = 30e9;
 const JOURNAL_CHUNK = 1 << 18;
 
@@ -310,9 +304,8 @@ async function* orderedLines(file: string): AsyncGenerator<TimedLine[]> {
 }
 
 /**
- * The time of a line, if the line is complete JSON. The merge needs nothing else, so it does not parse the event.
- * Most lines begin with the time and end with a brace, which is quick to see. A second time in the line means
- * that its beginning was cut off by a crash, and the next line follows on it.
+ * Extracts a journal line's timestamp, usually without parsing the JSON. Undefined for a torn line. A second timestamp means that a
+ * crash truncated one line, and the next was appended to it.
  */
 function timeOf(text: string): number | undefined {
   const leading = /^\{"atNs":(-?\d+),.*\}$/.exec(text)?.[1];
@@ -412,6 +405,6 @@ function countLines(buffer: Buffer, end: number): number {
   return newlines;
 }
 
-/** Holdfast writes neither UTF-16, nor a byte order mark, nor a carriage return. Such a file is read as a whole. */
+/** Detects a file that another tool re-encoded, by UTF-16, a byte order mark or carriage returns. Such a file is read in one piece. */
 const wasSavedAgain = (start: Buffer): boolean =>
   utf16Of(start) !== undefined || start[0] === 0xef || start.subarray(0, 1 << 16).includes("\r");

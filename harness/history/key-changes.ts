@@ -1,14 +1,14 @@
 import type { CommandDetail } from "../contracts/history.ts";
 import { isExpiryOption, isScript, readTtlMs } from "../redis/commands.ts";
 
-/** What a command does to its key, if the key is in the state that the command asks for. */
+/** The effect of a Redis command on its key, provided that the command's condition (such as NX) is met. */
 export type KeyChange =
   | Write
-  /** `ifValue`: only a string with this value. */
+  /** Deletes the key. With `ifValue`, only if it is a string with that value. */
   | { kind: "delete"; ifValue?: string | undefined }
   /** Removes the named fields or members, or those whose score lies in a range. */
   | { kind: "remove"; fits(member: string, value: string): boolean; isByName: boolean }
-  /** A TTL of null is none. `onlyIf` is the option of EXPIRE. With `fields`, only these fields of a hash expire. */
+  /** Sets the TTL, or removes it if null. `onlyIf` is EXPIRE's NX, XX, GT or LT. With `fields`, only those hash fields expire. */
   | { kind: "expire"; ttlMs: number | null; onlyIf?: string | undefined; fields?: readonly string[] }
   | { kind: "rename"; from: string; to: string; onlyIf: "absent" | "any" }
   /** `count`: INCR and its kin. `none`: the command neither reads nor changes the key. `unknown`: it may do anything. */
@@ -17,7 +17,7 @@ export type KeyChange =
 export interface Write {
   kind: "write";
   type: "string" | "hash" | "set";
-  /** A string has the one member "". The value of a member of a sorted set is its score. */
+  /** The members written. A string key is modeled as one member named "". A sorted set member's value is its score. */
   members: readonly (readonly [member: string, value: string])[];
   onlyIf: "absent" | "present" | "any";
   ifValue?: string | undefined;
@@ -28,10 +28,10 @@ export interface Write {
 const READS =
   /^(M?GET|GETRANGE|STRLEN|EXISTS|P?TTL|P?EXPIRETIME|TYPE|DIGEST|H(M?GET|GETALL|EXISTS|LEN|KEYS|VALS|STRLEN|P?TTL|SCAN)|Z(M?SCORE|CARD|COUNT|RANGE|RANGEBY.*|REV.*|RANK|SCAN)|L(LEN|RANGE|INDEX|POS)|S(CARD|MEMBERS|M?ISMEMBER|SCAN)|X(LEN|RANGE|REVRANGE|PENDING))$/;
 const WITHOUT_CHANGE = /^(TOUCH|WATCH|UNWATCH|MULTI|EXEC|DISCARD)$/;
-/** Redis answers with an error. */
+/** The effect of an invalid command: Redis returns an error and changes nothing. */
 const REFUSED: KeyChange = { kind: "none" };
 
-/** Reads a command of a trace. Its key is the first argument. */
+/** Determines how a traced Redis command changes its key, which is its first argument. */
 export function keyChangeOf({
   command,
   args,
@@ -110,7 +110,7 @@ export function keyChangeOf({
     case "FLUSHDB":
       return { kind: "flush" };
     default:
-      // The trace lists the commands that a script or a transaction runs.
+      // EVAL and EXEC count as no-ops, because the commands that they run are traced separately.
       if (isScript(command) || WITHOUT_CHANGE.test(command)) return { kind: "none" };
       return { kind: READS.test(command) ? "read" : "unknown" };
   }
@@ -182,7 +182,7 @@ function readZAdd(words: readonly string[]): KeyChange {
   return writeMembers("set", members, options.includes("NX") ? "absent" : options.includes("XX") ? "present" : "any");
 }
 
-/** A bound is a number, `-inf` or `+inf`. After `(` it is excluded. */
+/** Whether a score is within a Redis score range. A bound is a number, `-inf` or `+inf`, and a leading `(` makes it exclusive. */
 function isWithin(score: number, from: string, to: string): boolean {
   const [low, high] = [from, to].map((bound) => Number(bound.replace("(", "").replace(/inf/i, "Infinity")));
   return (from.startsWith("(") ? score > low! : score >= low!) && (to.startsWith("(") ? score < high! : score <= high!);

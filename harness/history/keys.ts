@@ -12,7 +12,7 @@ import { type CommandEvent, isCommand, isSameToken, type TraceEvent, wordsOf } f
 //
 // Where the replay cannot be sure, the key is unknown until a command or a reading settles it. Nothing is guessed.
 
-/** A string, a field of a hash or a member of a set on one server, from the command that wrote it to its end. */
+/** The lifetime of one Redis string, hash field or set member on one server, from its creation to its removal. */
 export interface Entry extends Span {
   node: number;
   physicalKey: string;
@@ -21,31 +21,34 @@ export interface Entry extends Span {
   member: string;
   value: string;
   written: Change;
-  /** The later commands that wrote it again or set the TTL of its key. */
+  /** Later commands that rewrote the entry or set its key's TTL. */
   changes: Change[];
-  /** Absent, and `endNs` infinite: it was still there when the trace ended. `lost`: the server lost it. */
+  /**
+   * How the entry ended. Absent, with an infinite `endNs`, if it outlived the trace. `lost` means data loss, such as a flush or
+   * eviction.
+   */
   end?: { how: "deleted" | "replaced" | "expired" | "lost" | "unknown"; event?: TraceEvent | undefined; by?: Change };
 }
 
 /** A command that changed an entry. */
 export interface Change {
   event: CommandEvent;
-  /** When the server ran it. */
+  /** When Redis executed the command. */
   atNs: number;
-  /** Undefined: a fault sent it, or the sender is not known. */
+  /** The worker that sent the command. Undefined if a fault sent it, or the sender is unknown. */
   worker: number | undefined;
-  /** The time that the key had left afterwards. null: it has no TTL. */
+  /** The key's remaining TTL after the command, or null if it has none. */
   ttlMs: number | null;
   /** True: the command set this TTL. */
   setsTtl: boolean;
-  /** The earlier command whose TTL the key keeps, also under a new name. Undefined: this one counted it anew, or there is none. */
+  /** The earlier command whose TTL still applies, even after a RENAME. Undefined if this command reset the TTL, or the key has none. */
   ttlFrom?: Change | undefined;
-  /** True: it depends on what the key held, in one step: by a condition, in a script that read the key, or under WATCH. */
+  /** True for an atomic check-and-set: a conditional command, a script that read the key first, or a transaction under WATCH. */
   isChecked: boolean;
 }
 
 export interface KeyStates {
-  /** In the order in which they began. */
+  /** All key entries, in order of creation. */
   entries: Entry[];
   /** The times in which the state of a key is not known. Without `physicalKey`: of all keys of the server. */
   unknown: (Span & { node: number; physicalKey?: string })[];
@@ -71,7 +74,10 @@ export function replayKeys(trace: readonly TraceEvent[], timeOf = (event: TraceE
 export const lastChangeOf = ({ written, changes }: Entry, atNs = Number.POSITIVE_INFINITY): Change =>
   changes.findLast((change) => change.atNs <= atNs) ?? written;
 
-/** The command from which the lease of an entry counts at a moment. A member of a set may have its lease in its score, so each write counts. */
+/**
+ * The command that last started or renewed an entry's lease, as of `atNs`. For a set member any write counts, because its score may
+ * encode the lease.
+ */
 export function lastLeaseOf(entry: Entry, atNs?: number): Change {
   const last = lastChangeOf(entry, atNs);
   return entry.type === "set" ? last : (last.ttlFrom ?? last);
@@ -84,21 +90,21 @@ interface Key {
   physicalKey: string;
   db: number;
   entries: Map<string, Entry>;
-  /** By the clock of the server, which decides. */
+  /** The expiry time on the Redis server's clock, which is authoritative. */
   expiresMs: number;
   expiresNs: number;
   /** The command that set this expiry. */
   ttlFrom?: Change | undefined;
-  /** Set while the state is not known. */
+  /** The current time span in which the key's state is unknown, if any. */
   unknown?: Span | undefined;
-  /** The entries that expired last, until the server has given notice of it. */
+  /** Recently expired entries whose keyspace notification has not arrived yet. */
   unnoticed: Entry[];
 }
 
-/** A real server stamps a command a little after it ran. This close to an expiry, their order is not known, ms. */
+/** A command this close to a key's expiry cannot be ordered against it, because real Redis timestamps commands slightly late. */
 const UNSURE_MS = 5;
 
-/** The keys of one server, command by command. */
+/** Reconstructs one Redis server's keys by replaying its command trace. */
 export class ServerReplay {
   private readonly node: number;
   private readonly states: KeyStates | undefined;
@@ -107,12 +113,12 @@ export class ServerReplay {
   private script: { read: string[]; written: Entry[] } = { read: [], written: [] };
   /** The keys that each connection watches, and whether it has sent MULTI. */
   private readonly watches = new Map<string, { keys: string[]; isInTransaction: boolean }>();
-  /** Until this time, a key that the trace has not shown yet may have been written in a gap. */
+  /** Until this time, a key seen for the first time has an unknown state, because it may have been written during a gap in the trace. */
   private unsureUntilNs = Number.NEGATIVE_INFINITY;
   private longestTtlMs = 0;
   private nowNs = 0;
 
-  /** @param states collects what has been. Without it, only the present is kept. */
+  /** @param states receives the history of every key. Without it, only the current state is kept */
   constructor(node: number, states?: KeyStates) {
     this.node = node;
     this.states = states;
@@ -129,7 +135,7 @@ export class ServerReplay {
     else if (detail.kind === "expired") this.noteExpiry(this.keyOf(detail), event);
   }
 
-  /** The string that the key of this command holds at its time. Undefined: none, or it is not known. */
+  /** The string stored at a command's key when the command runs. Undefined if the key is absent or its state is unknown. */
   findString({ db = 0, physicalKey, serverMs }: CommandDetail): Entry | undefined {
     const key = this.keys.get(`${db} ${physicalKey}`);
     return key && key.expiresMs >= serverMs ? key.entries.get("") : undefined;
@@ -169,7 +175,7 @@ export class ServerReplay {
     } else if (leftMs < 0) this.expire(key, Math.min(key.expiresNs, this.nowNs));
     if (key.unknown && !hasSureResult(change)) return;
     if (key.unknown) this.settle(key);
-    // A key has one expiry here, which is right only if all fields of a hash share it.
+    // The replay tracks one expiry per key, so a hash whose fields have different TTLs becomes unknown.
     const fields = fieldsWithTtl(change);
     if (fields && [...key.entries.keys()].some((field) => !fields.includes(field))) this.forget(key, event);
     else this.change(key, change, event);
@@ -195,7 +201,7 @@ export class ServerReplay {
     return watch?.isInTransaction === true && watch.keys.includes(physicalKey);
   }
 
-  /** The command as a change of this key. Call it when the key has its new TTL. */
+  /** Builds the record of a command's change to a key. Call it after updating the key's TTL. */
   private changeBy(event: CommandEvent, key: Key, { hasCondition = false, setsTtl = false } = {}): Change {
     const { detail } = event;
     const ttlMs = Number.isFinite(key.expiresMs) ? Math.round(key.expiresMs - detail.serverMs) : null;
@@ -234,7 +240,7 @@ export class ServerReplay {
         return;
       }
       case "rename":
-        // The trace has this command once for each of its keys.
+        // RENAME is traced once per key, so apply it only for the destination.
         if (key.physicalKey === change.to)
           this.rename(this.keyOf({ ...event.detail, physicalKey: change.from }), key, change, event);
         return;
@@ -261,7 +267,10 @@ export class ServerReplay {
     }
   }
 
-  /** True if a write keeps the entry: it has the same value, or its writer changes it and names the old value, as in a renewal of `token:expiry`. */
+  /**
+   * Whether a write updates an entry rather than replacing it: the value is unchanged, or its owner does a compare-and-set, as in
+   * renewing `token:expiry`.
+   */
   private continues(entry: Entry, value: string, { worker, isChecked, event }: Change): boolean {
     if (entry.type === "set" || entry.value === value || this.script.written.includes(entry)) return true;
     if (worker !== entry.written.worker || !isChecked) return false;
@@ -278,7 +287,7 @@ export class ServerReplay {
   }
 
   private rename(from: Key, to: Key, { onlyIf }: { onlyIf: string }, event: CommandEvent): void {
-    // Without its source the command fails, unless the trace lacks that key.
+    // With no known source key, RENAME either failed or moved an untraced key, so the destination becomes unknown.
     if (from.entries.size === 0) {
       this.forget(to, event);
       return;
@@ -317,13 +326,16 @@ export class ServerReplay {
     this.clear(key, { how: "expired", event: event ?? notice }, atNs);
   }
 
-  /** The TTLs that other holders gave the key were no part of this member's lease. */
+  /** Expires a set member. Discards the TTLs that other holders later set on the key, which did not extend this member's lease. */
   private expireMember(key: Key, entry: Entry, event: CommandEvent, atNs: number): void {
     entry.changes = entry.changes.filter((change) => change.atNs <= lastWriteOf(entry).atNs + 1e6);
     this.end(key, entry, { how: "expired", event }, atNs);
   }
 
-  /** Notices come on another connection than the commands, and may overtake them. So a notice ends no entry. */
+  /**
+   * Attaches an expiry notification to its entries without setting their end time: it arrives on another connection, and may
+   * overtake commands.
+   */
   private noteExpiry(key: Key, event: TraceEvent): void {
     const isDue = key.expiresNs <= this.nowNs + UNSURE_MS * 1e6;
     const noticed = isDue ? [...key.entries.values()] : key.unnoticed;
@@ -351,10 +363,10 @@ export class ServerReplay {
     key.unknown = undefined;
   }
 
-  /** A reading of the key that disagrees with the replay is right. */
+  /** Corrects the replayed state with a value polled from Redis, which takes precedence. */
   private correct(event: TraceEvent, reading: Extract<TraceDetail, { kind: "state" }>): void {
     const { serverMs, value, pttlMs } = reading;
-    // An old reading without a time may have overtaken commands.
+    // Ignore polls from older histories: they have no server timestamp, so they cannot be ordered against commands.
     if (serverMs === undefined) return;
     const key = this.keyOf(reading);
     if (value === null) {
@@ -367,7 +379,7 @@ export class ServerReplay {
       this.setTtl(key, pttlMs < 0 ? null : pttlMs, serverMs);
   }
 
-  /** Any key may have come or gone while the server was not traced. */
+  /** Marks all keys as unknown after a gap in the trace. */
   private skip({ forNs }: { forNs: number }): void {
     const endNs = this.nowNs;
     this.nowNs -= forNs;
@@ -380,7 +392,7 @@ export class ServerReplay {
 
 const lastWriteOf = ({ written, changes }: Entry): Change => changes.findLast(({ setsTtl }) => !setsTtl) ?? written;
 
-/** A sorted set has no TTL for each member. So the score is a time of day: when the lease ends, or when it began. */
+/** When a sorted set member's lease ends. Members have no TTL, so the score is read as the Unix time of the lease's end or start. */
 function leaseEndMs(entry: Entry): number {
   const { ttlMs } = lastChangeOf(entry);
   if (!/^\d{13}$/.test(entry.value)) return Number.POSITIVE_INFINITY;
@@ -389,7 +401,7 @@ function leaseEndMs(entry: Entry): number {
   return scoreMs > writtenMs + UNSURE_MS ? scoreMs : scoreMs + (ttlMs ?? Number.POSITIVE_INFINITY);
 }
 
-/** True if the key is in one state after the command, whatever it held before. */
+/** Whether a command determines the key's state regardless of its previous value. */
 function hasSureResult(change: KeyChange): boolean {
   if (change.kind === "delete") return change.ifValue === undefined;
   return change.kind === "write" && change.type === "string" && change.onlyIf === "any" && change.ttlMs !== undefined;

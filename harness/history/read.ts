@@ -50,8 +50,8 @@ export async function readHistoryFiles(files: readonly string[], merged: boolean
 }
 
 /**
- * Says what is missing from the history of a run that came to its end. Otherwise the checks would conclude that the missing events did not
- * happen. undefined: nothing is missing.
+ * Explains why a finished run's history is incomplete, or returns undefined. Checks would otherwise assume that the missing events
+ * never happened.
  */
 export function whatIsMissing({ header, torn, events }: StoredHistory): string | undefined {
   if (events === 0) return "The recorded history has no events, so this run cannot be checked again";
@@ -204,8 +204,8 @@ function broken(file: string, line: number, problem: string): UsageError {
 }
 
 /**
- * Gives what is wrong with an event, or nothing. This does not use the schema, which takes ten times as long for a million
- * events. A test ensures that both agree.
+ * Validates a history event, and returns the error message, if any. This is ten times as fast as the Zod schema. A test checks that
+ * both agree.
  */
 export function problemOf(value: unknown): string | undefined {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return "it is not an object";

@@ -7,7 +7,7 @@ import { remembered } from "../core/remembered.ts";
 /** One call of the lock, the queue or the effect log: its start and its answer. Either may be missing, for example after a kill. */
 export interface RecordedCall {
   invoke?: HistoryEvent;
-  /** The answer. Absent if the call never returned. */
+  /** The call's completion event. Absent if the call never returned. */
   end?: HistoryEvent;
 }
 
@@ -20,7 +20,7 @@ export interface Execution {
   key?: string;
   deliver?: HistoryEvent;
   acquires: readonly RecordedCall[];
-  /** The questions to the queue whether this is still the latest delivery of the job. */
+  /** The handler's "already done?" checks, which ask the queue whether this is still the job's latest delivery. */
   looks: readonly RecordedCall[];
   extends: readonly RecordedCall[];
   effects: readonly RecordedCall[];
@@ -28,7 +28,7 @@ export interface Execution {
   releases: readonly RecordedCall[];
   lost: readonly HistoryEvent[];
   skips: readonly HistoryEvent[];
-  /** Its last event of any kind. */
+  /** The execution's last event of any kind. */
   last: HistoryEvent;
 }
 
@@ -39,26 +39,24 @@ export interface Incarnation {
   started?: HistoryEvent;
   ready?: HistoryEvent;
   stopping?: HistoryEvent;
-  /** How it ended, if it did: `exited`, `crashed` or `killed`. */
+  /** The process's termination event, if any: `exited`, `crashed` or `killed`. */
   ended?: HistoryEvent;
-  /** `killed`: stamped before the signal was sent. */
+  /** The `killed` event, which is timestamped before the signal is sent. */
   killed?: HistoryEvent;
   /** The last event that the process itself wrote. */
   lastOwn?: HistoryEvent;
-  /**
-   * How far its times may be from the truth, ns. Absent: it runs on the same machine as the orchestrator, with the same clock.
-   */
+  /** The error bound of a remote worker's timestamps. Absent for a local worker, which shares the orchestrator's clock. */
   clockErrorNs?: number;
 }
 
-/** The events of one lock in one round, sorted so that the checks find them. It is built once, in one pass. */
+/** One lock's events in one round, indexed for the checks. The index is built once, in a single pass. */
 export interface RoundIndex {
   armRound: ArmRound;
   /** By execution id, in the order of their first events. */
   executions: ReadonlyMap<string, Execution>;
-  /** By job. */
+  /** The calls that enqueued the jobs, by job id. */
   arrivals: ReadonlyMap<string, RecordedCall>;
-  /** By `<worker>.<incarnation>`. */
+  /** The worker processes, keyed by `<worker>.<incarnation>`. */
   incarnations: ReadonlyMap<string, Incarnation>;
   faults: readonly HistoryEvent[];
   /** The effect log, in its order. */
@@ -66,7 +64,7 @@ export interface RoundIndex {
   samples: readonly HistoryEvent[];
   references: readonly HistoryEvent[];
   trace: readonly HistoryEvent[];
-  /** By outcome: `load-start`, `load-end`, `healed`, `drained`, `gave-up`. */
+  /** The round's milestone events: `load-start`, `load-end`, `healed`, `drained` and `gave-up`. */
   milestones: ReadonlyMap<string, HistoryEvent>;
 }
 
@@ -149,7 +147,7 @@ function noteWorker(incarnation: Incarnation, event: HistoryEvent): void {
       incarnation.started ??= event;
       break;
     case "ready":
-      // Both the process and the orchestrator report this. Only the process says what its lock can do.
+      // Both the worker and the orchestrator record `ready`. Prefer the worker's event, which has the lock's capabilities.
       if (!incarnation.ready?.detail?.capabilities) incarnation.ready = event;
       break;
     case "stopping":
@@ -237,8 +235,8 @@ function draft(id: string, event: HistoryEvent): ExecutionDraft {
 }
 
 /**
- * An answer belongs to the oldest call that is still open. A call may get two answers: first that its outcome is unknown,
- * then, after a retry, the real one. The last answer counts.
+ * Pairs a completion event with the oldest pending call. If a retry resolves a call's unknown outcome, the later completion replaces
+ * the first.
  */
 function noteOperation(operations: readonly RecordedCall[], event: HistoryEvent): readonly RecordedCall[] {
   const list = operations === NONE ? [] : (operations as RecordedCall[]);
@@ -260,7 +258,7 @@ function numberOr(value: unknown, otherwise: number): number {
 
 type KnownCapabilities = Pick<LockCapabilities, "renewal" | "nodes"> &
   Required<Pick<LockCapabilities, "lease" | "decides" | "tellsLoss" | "holders" | "keepsTtl" | "usesRedis">> & {
-    /** The lock may take another TTL than the one of the plan. */
+    /** True if the lock may use its own TTL instead of the planned one. */
     choosesTtl: boolean;
     hasTokens: boolean;
     /** The round ran in virtual time. */
@@ -296,9 +294,8 @@ export function findIncarnation(index: RoundIndex, { worker, incarnation }: Inca
 }
 
 /**
- * How far the times that a process recorded may be from the truth, ns. It is 0 for workers on the orchestrator's machine. The
- * clocks of other machines are compared with it, and the comparison has a known error. Every check uses this error in favour
- * of the lock: no finding comes from a wrong clock.
+ * The error bound of a worker's timestamps: 0 for local workers, and the clock synchronization error for remote ones. Checks apply
+ * it in the lock's favour, so that clock error never causes a finding.
  */
 export function clockErrorNs(index: RoundIndex, id: IncarnationId): number {
   return findIncarnation(index, id)?.clockErrorNs ?? 0;
@@ -308,8 +305,8 @@ export function clockErrorNs(index: RoundIndex, id: IncarnationId): number {
 export const SAMPLE_EVERY_NS = 1.2e9;
 
 /**
- * The longest time for which a worker's event loop was held up since the sample before, ms. Undefined: it was not measured. A 0
- * means the same: on a machine that is too busy, the measurement itself gets no processor core.
+ * A worker's maximum event loop delay since the previous sample, or undefined if unmeasured. A recorded 0 counts as unmeasured,
+ * because an overloaded machine can starve the monitor itself.
  */
 export function loopDelayMs({ detail }: HistoryEvent): number | undefined {
   const delayMs = detail?.loopDelayMaxMs;

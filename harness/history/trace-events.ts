@@ -17,7 +17,7 @@ export function wordsOf({ command, args, scriptArgs = [], physicalKey }: Command
   return [...own, ...scriptArgs].filter((word) => word !== physicalKey);
 }
 
-/** A shorter text may equal another one by chance. */
+/** The minimum length for matching a lock token as a substring. A shorter one could match by chance. */
 const MIN_TOKEN_LENGTH = 8;
 
 /** True if two texts name the same holder: they are equal, or a value such as `token:expiry` or JSON contains the token. */

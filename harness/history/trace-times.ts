@@ -3,30 +3,30 @@ import { groupBy, oncePerObject } from "../core/collections.ts";
 import { coveredNs, faultWindows, makesServerUnreachable, reachesNode } from "./fault-windows.ts";
 import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
 
-/** How exactly the time of a command at a real server is known, ns. */
+/** The error bound of a traced command's execution time on a real Redis server. */
 const COMMAND_TIME_ERROR_NS = 50e6;
 
-/** True: each command has its true time, as in virtual time. */
+/** Whether the trace's timestamps are exact, as they are in virtual time. */
 export const isExact = oncePerObject((index: RoundIndex): boolean => capabilitiesOf(index).isSimulated);
 
-/** How far the time that `carriedOutNs` gives may be after the truth, ns. */
+/** The maximum amount by which a traced command's estimated execution time can be late. */
 export const timeErrorNs = (index: RoundIndex): number => (isExact(index) ? 0 : COMMAND_TIME_ERROR_NS);
 
 const originals = new WeakMap<HistoryEvent, HistoryEvent>();
 
-/** A copy of an event of the trace with more facts. It has the same times. */
+/** Copies a trace event with extra fields. Timing lookups treat the copy as the original. */
 export function amended<Event extends HistoryEvent>(event: Event, facts: Partial<Event>): Event {
   const copy = { ...event, ...facts };
   originals.set(copy, originals.get(event) ?? event);
   return copy;
 }
 
-/** If a command seems to be received later than this, ns, the server's clock may have jumped instead. */
+/** The longest plausible delay in receiving a traced command. A longer one may be a jump of the server's clock. */
 export const MAX_LATE_NS = 5e9;
 
 /**
- * When Redis carried out a command of the trace, ns. This is the time at which the harness received it, minus its delay. It is
- * later than the truth by the shortest delay of all commands, and never later than the receipt.
+ * Estimates when Redis executed a traced command: the receive time minus the measured delay. The estimate is late by the smallest
+ * delay of any command, and never exceeds the receive time.
  */
 export const carriedOutNs = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => number) => {
   const lateness = traceLateness(index);
@@ -45,10 +45,9 @@ export const isTimeKnown = oncePerObject((index: RoundIndex): ((event: HistoryEv
 });
 
 /**
- * How late each command, poll and clock reading of the trace was received, ns. Each one carries the server's own time. The distance between
- * this time and the receipt is compared with the shortest distance on the same server. A fault that moves the server's clock
- * changes the distance, so the commands before and after it are compared separately. While a clock runs too fast or too slow,
- * no delay is known.
+ * The delivery delay of each trace event: its receive time minus its server timestamp, relative to the smallest such offset on that
+ * server. A clock step changes the offset, so events before and after it are handled separately. No delay is known while the clock
+ * drifts.
  */
 export const traceLateness = oncePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, number> => {
   const lateness = new Map<HistoryEvent, number>();
@@ -57,7 +56,7 @@ export const traceLateness = oncePerObject((index: RoundIndex): ReadonlyMap<Hist
   for (const own of groupBy(commands, ({ detail }) => String(detail?.node)).values()) {
     for (const stretch of splitAtClockSteps(index, own)) {
       const shortestNs = stretch.reduce((least, event) => Math.min(least, distanceOf(event)), Number.POSITIVE_INFINITY);
-      // A time in whole ms may be up to 1 ms before the truth. This is no delay.
+      // A server timestamp in whole milliseconds is rounded down by up to 1 ms, which must not count as delay.
       const roundedNs = stretch.every(({ detail }) => Number.isInteger(detail?.serverMs)) ? 1e6 : 0;
       for (const event of stretch) {
         lateness.set(event, Math.max(0, distanceOf(event) - shortestNs - roundedNs));
@@ -67,7 +66,10 @@ export const traceLateness = oncePerObject((index: RoundIndex): ReadonlyMap<Hist
   return lateness;
 });
 
-/** The part of a command's lateness that the machine caused. A server that is stopped just after a command reports it only when it goes on. */
+/**
+ * Subtracts injected server pauses from a traced command's delay. A server that is paused right after a command reports it only when
+ * it resumes.
+ */
 export function subtractPauses(index: RoundIndex, { atNs, detail }: HistoryEvent, lateNs: number): number {
   if (lateNs <= COMMAND_TIME_ERROR_NS) return lateNs;
   const pauses = faultWindows(index).filter(
@@ -130,7 +132,7 @@ function clockSteps(index: RoundIndex, node: number): ClockStep[] {
     .sort((a, b) => a.latestNs - b.latestNs);
 }
 
-/** The position of the first command after the jump: the one at which the distance changed most. */
+/** The index of the first command after a clock step, found by the jump in the offset between receive time and server time. */
 function stepAt(commands: readonly HistoryEvent[], from: number, { earliestNs, latestNs }: ClockStep): number {
   const changes: { position: number; changeNs: number }[] = [];
   for (let position = from; position < commands.length; position += 1) {

@@ -17,7 +17,7 @@ const FIELDS = [...INTEGERS, ...DOUBLES, ...STRINGS] as const;
 const KNOWN: ReadonlySet<string> = new Set(["atNs", ...FIELDS]);
 /** The bit after those of FIELDS: more fields follow, as JSON. */
 const REST_BIT = FIELDS.length;
-/** The event has the time itself, because the difference is too great for a number to hold exactly. */
+/** Flags an absolute timestamp, used when the delta from the previous event is not a safe integer. */
 const ABSOLUTE_BIT = REST_BIT + 1;
 
 /**
@@ -104,7 +104,7 @@ class Writer {
     return this.buffer.subarray(0, this.size);
   }
 
-  /** Seven bits a byte, the least first. */
+  /** Writes an unsigned varint: seven bits per byte, least significant first. */
   varint(value: number): void {
     this.room(10);
     let rest = value;
@@ -115,10 +115,7 @@ class Writer {
     this.buffer[this.size++] = rest;
   }
 
-  /**
-   * The sign comes first, and then the absolute value. The usual way, to double the value, would lose a bit of the greatest
-   * numbers.
-   */
+  /** Writes the sign and the magnitude separately. Zigzag encoding would lose a bit of the largest safe integers. */
   signed(value: number): void {
     this.varint(value < 0 ? 1 : 0);
     this.varint(Math.abs(value));

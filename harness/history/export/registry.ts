@@ -36,7 +36,7 @@ export const csv: ExportFormat = {
 function cell(value: unknown): string {
   if (value === undefined || value === null) return "";
   const text = typeof value === "object" ? JSON.stringify(value) : String(value);
-  // A spreadsheet would take such a text for a formula.
+  // Prevent CSV injection: a spreadsheet treats text that starts with these characters as a formula.
   const safe = typeof value === "string" && /^[=+@\t\r-]/.test(text) ? `'${text}` : text;
   return /[",\r\n]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
 }
@@ -114,7 +114,7 @@ export const exportFormats: readonly ExportFormat[] = [csv, json, jepsen, binary
 /** A format in which other programs read a history. */
 export interface ExportFormat {
   name: string;
-  /** One sentence, without a full stop at the end. */
+  /** The format's help text: one sentence, without a final period. */
   summary: string;
   /** Name of the file beside the history. */
   file: string;
