@@ -1,4 +1,4 @@
-// What every search of schedules is given, and what it returns.
+// The options and result types shared by all searches of fault schedules.
 import type { CommandFaultName } from "../contracts/command-fault.ts";
 import type { Shard } from "../results/shards.ts";
 import type { RouteRow, Share } from "../results/simulation-schema.ts";
@@ -18,19 +18,19 @@ export interface SearchOptions {
   timeMs: number;
   /** Whether the user gave `--time`. A default time limit yields to `schedules`, and never cuts the first pass short. */
   isTimeGiven: boolean;
-  /** These two override the options of the simulation. */
+  /** `schedules` and `faults` override the simulation's own options. */
   schedules?: number | undefined;
   faults?: readonly CommandFaultName[] | undefined;
   /** The faults to try if nobody has named any. Default: all. */
   defaultFaults?: readonly CommandFaultName[] | undefined;
   cores?: number | undefined;
-  /** `schedules` are those of all shards together, and `timeMs` is for each. */
+  /** The shard to run. `schedules` is the total across all shards, but `timeMs` applies to each. */
   shard?: Shard | undefined;
   /** Known findings, which do not stop the search. */
   known?: readonly FindingKey[] | undefined;
-  /** True if each violation becomes a known one. */
+  /** True: add each violation to the known findings and continue, as `harness accept` does. */
   collects?: boolean | undefined;
-  /** True if the search goes on for its time after a violation, and reports one for each property, kind and cause. */
+  /** True: keep searching after a violation, and report one violation per property, kind and cause. */
   goesOn?: boolean | undefined;
   /** The folder to which source paths in warnings are relative. */
   cwd?: string | undefined;
@@ -49,7 +49,7 @@ export interface Confirmed {
   residue?: Observed["residue"];
   foundAfter?: number | undefined;
   needsExactTiming?: boolean | undefined;
-  /** The other kinds that have the same cause. */
+  /** Other kinds of violation with the same cause. */
   alike?: string[] | undefined;
 }
 
@@ -66,7 +66,7 @@ export interface Explored {
   passedOver?: PassedOver[] | undefined;
   /** The most severe violation. */
   confirmed?: Confirmed | undefined;
-  /** The other violations of a search that went on, the most severe first. */
+  /** The remaining violations, most severe first, if the search continued after the first. */
   further?: Confirmed[] | undefined;
   share?: Share | undefined;
   scheduleMs?: number | undefined;

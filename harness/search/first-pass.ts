@@ -1,7 +1,7 @@
 import { count } from "../core/words.ts";
 import type { Covered } from "./strategy.ts";
 
-/** The property that is not tested if the first pass did not run, or ran out of time. */
+/** The property reported as not tested if the search did not finish its first pass, which tries each fault at each kind of command. */
 export const FIRST_PASS = "each fault at each kind of command";
 
 type Kinds = Pick<Covered, "kinds" | "kindsCovered">;
@@ -9,13 +9,13 @@ type Kinds = Pick<Covered, "kinds" | "kindsCovered">;
 export const describeMissed = ({ kinds, kindsCovered }: Kinds): string =>
   `${kinds - kindsCovered} of ${kinds} kinds of commands were not tested with every fault`;
 
-/** The entry of `leftOut` for a first pass that needs more than the given number of schedules. */
+/** The "not tested" note for a search whose `--schedules` is too small to try each fault at each kind of command. */
 export const describeTooFew = (schedules: number, covered: Kinds): string =>
   `with ${schedules} schedules, ${describeMissed(covered)}`;
 
 /**
- * Says how much a search needs whose time was over before its first pass.
- * @param left the schedules of the first pass that did not run
+ * Suggests a `--time` for a search that timed out before trying each fault once.
+ * @param left the number of first-pass schedules that did not run
  */
 export function describeNeededTime(left: number, spent: { schedules: number; cpuMs: number }): string {
   const option = estimateTimeOption(spent.schedules + left, { schedules: spent.schedules, ms: spent.cpuMs });
@@ -28,5 +28,5 @@ export function estimateTimeOption(schedules: number, spent: { schedules: number
   return `--time ${Math.max(1, Math.ceil((TIME_MARGIN * neededMs) / 1000))}s`;
 }
 
-/** The schedules that are left may be slower than those that ran. */
+/** The safety factor for a suggested `--time`, because the remaining schedules may be slower than the completed ones. */
 const TIME_MARGIN = 1.5;

@@ -14,7 +14,7 @@ export interface PassedOver extends FindingKey {
   foundAfter: number;
 }
 
-/** A schedule with the faults that struck, and what it showed. */
+/** A schedule, reduced to the faults that were actually injected, and the result of running it. */
 export interface Played<Run> {
   schedule: FaultSchedule;
   run: Run;
@@ -30,7 +30,7 @@ export class KnownFindings<Run extends Observed> {
   /** Caches the latest fault-free run, because removing the fault from most schedules gives that same run. */
   private baseline: { text: string; run: Run } | undefined;
 
-  /** @param play runs a schedule, and passes over `keys` */
+  /** @param play runs a schedule, ignoring the violations that match `keys` */
   constructor(keys: readonly FindingKey[], play: (schedule: FaultSchedule) => Promise<Run>) {
     this.keys = [...keys];
     this.play = play;
@@ -60,7 +60,7 @@ export class KnownFindings<Run extends Observed> {
     return played;
   }
 
-  /** Makes a violation a known one, with the faults that it needs. */
+  /** Adds a violation to the known findings, after shrinking its schedule to the faults that it requires. */
   async add(schedule: FaultSchedule, violation: Violation, foundAfter: number): Promise<void> {
     const withOneLess = (one: FaultSchedule) =>
       one.faults.map((_, at) => ({ ...one, faults: one.faults.toSpliced(at, 1) }));
@@ -76,7 +76,7 @@ export class KnownFindings<Run extends Observed> {
     this.baseline = undefined;
   }
 
-  /** From now on, runs pass over violations of this property and kind that have its causes, whatever their faults. */
+  /** Makes later runs ignore violations with the same property, kind and causes, regardless of their faults. */
   noteReported(violation: Violation): void {
     const { property, kind, causes } = violation;
     const isLast = [...this.reported].filter((key) => isSame(key, violation)).length + 1 >= MAX_CAUSES;

@@ -1,7 +1,7 @@
 /** The date boundaries to test: an ordinary midnight, the end of a 31-day month before a shorter one, and New Year. */
 const NEW_DAYS_MS = [Date.UTC(2026, 0, 15), Date.UTC(2026, 1, 1), Date.UTC(2027, 0, 1)];
 
-/** A moment of a run, and the `TZ` of the process that works then. */
+/** A time within a run, and the `TZ` of the process that is active at that time. */
 export interface Moment {
   atMs?: number | undefined;
   timeZone?: string | undefined;
@@ -14,7 +14,7 @@ export function findStartsBeforeMidnight({ atMs, timeZone }: Moment): number[] {
   return [...new Set(midnightsMs)].map((midnightMs) => midnightMs - atMs).filter((startMs) => startMs >= 0);
 }
 
-/** How far a zone is ahead of UTC. Node takes a zone that it does not know for UTC. */
+/** A time zone's UTC offset at the given time. An unknown zone counts as UTC, as it does in Node. */
 export function findOffsetMs(timeZone: string | undefined, atMs: number): number {
   if (timeZone === undefined) return 0;
   try {

@@ -1,12 +1,15 @@
 // A time limit alone would make a search shallower on a slow machine. So a default search continues until it has run a minimum number of schedules.
 import { estimateTimeOption } from "./first-pass.ts";
 
-/** Chosen from the detection rates of `npm run soak -- generated-replicas` and `npm run soak -- depth`. The reference pages have the figures. */
+/**
+ * The minimum schedules per search, chosen from the detection rates of `npm run soak -- generated-replicas` and `npm run soak --
+ * depth`.
+ */
 export const MIN_SCHEDULES = { replicas: 1_000, simulation: 2_000 } as const;
 /** A default search gives up on the minimum after this time. */
 export const MAX_TIME_FOR_MINIMUM_MS = 60_000;
 
-/** The remark for a search whose time ended below the minimum. */
+/** The warning for a search that timed out before running the minimum number of schedules. */
 export function describeShallowSearch(
   subject: string,
   spent: { schedules: number; ms: number },

@@ -10,40 +10,46 @@ import type { FaultSchedule, SeenCommand, Times } from "./strategy.ts";
 /** A command of a run, and when it was sent. */
 export type TimedCommand = CommandPlace & { atMs: number };
 
-/** What to run, and how much to keep of it. */
+/** A request to run one schedule, with the options that control what is recorded. */
 export interface RunOrder {
   schedule: FaultSchedule;
   /** True if every process loads its own copy of every package. */
   isFresh?: boolean | undefined;
-  /** True if `group.fetch` passes a starting process over at once. Stored schedules without `waitsForStarts` need this. */
+  /**
+   * True if `group.fetch` skips a process that is still starting, instead of waiting. Needed for stored schedules without
+   * `waitsForStarts`.
+   */
   skipsStarting?: boolean | undefined;
   /** True if each HTTP request has a connection of its own, and a closed port resets it. Stored schedules without `keepsHttpAlive` need this. */
   closesHttp?: boolean | undefined;
-  /** True if two undeclared addresses of Redis are one server. Stored schedules need this, since 0.2.0 found them so. */
+  /** True if all undeclared Redis addresses map to one server, as in 0.2.0. Needed to replay stored schedules. */
   joinsAddresses?: boolean | undefined;
-  /** `commands`: all commands, and the times of the code. `timeline`: also all that happened. Default: only what guides a search. */
+  /**
+   * What to record. `commands`: every command, TTL and timeout. `timeline`: all events too. Default: only the data that guides the
+   * search.
+   */
   keeps?: "commands" | "timeline" | undefined;
-  /** True if the entries of the timeline get their lines of code. This takes a stack for each promise. */
+  /** True: add source locations to timeline entries. This captures a stack trace for every promise. */
   findsPlaces?: boolean | undefined;
   /** A debugger stops at these calls. */
   stopsAt?: readonly Stop[] | undefined;
-  /** True if an event of this run may never end, so its steps are counted. */
+  /** True if the run is suspected of an infinite loop, so the steps within each event are counted. */
   isSuspect?: boolean | undefined;
-  /** True if an error of the simulation does not keep the run from saying what happened. */
+  /** True: return the run's observations even if the simulation throws. */
   ignoresError?: boolean | undefined;
   /** The run is given up when it has used this much processor time. */
   mostCpuMs?: number | undefined;
-  /** The commands of an earlier run, which this one follows. In virtual time, packets then take as long as between real processes. */
+  /** The command order of an earlier run, which this run reproduces. Virtual time then uses the packet latency of real processes. */
   follows?: readonly TimedCommand[] | undefined;
   /** The `TestRunSettings` of a scenario run. */
   hints?: unknown;
 }
 
-/** What a run has to say beside its verdict. */
+/** A run's warnings, tolerated failures and assumptions, which are reported with its verdict. */
 export interface Remarks {
   /** Warnings by subject. A search keeps the first for each subject. */
   warnings: Record<string, string>;
-  /** With `needsExample`, the report adds the faults of the shortest schedule that showed the limit. */
+  /** Tolerated failures. With `needsExample`, the report adds the faults of the shortest schedule that caused the failure. */
   limits: (Limit & { needsExample?: boolean })[];
   assumptions: Assumption[];
   /** The fields that a comparison has left out as noise. */
@@ -53,23 +59,26 @@ export interface Remarks {
 /** An alternative workload that a simulation offers. A schedule selects it with `trial`. */
 export interface LoadOffer {
   name: string;
-  /** Where its faults strike: at the kinds of commands that the usual load lacks, or at a statement in the midst of it. */
+  /** Where to inject faults: at the kinds of commands that the default workload never sends, or at an SQL statement mid-workload. */
   aimsAt: "new kinds" | "statements";
 }
 
 /** What one run of a simulation showed. */
 export interface Observed {
-  /** The credentials of its requests, which the process that reports must hide, too. */
+  /** Credentials observed in the run's requests, which the reporting process must also redact. */
   seenSecrets?: string[] | undefined;
   /** The outlines of the scenarios, if this simulation plays any. */
   scenarios?: unknown;
   /** Alternative workloads, for simulations that can keep working while a fault is repeated. */
   loads?: LoadOffer[] | undefined;
-  /** Schedules that the simulation asks for, such as faults at a tick. They bring their own wrong clocks, so no clock steps at a command. */
+  /**
+   * Extra schedules that the simulation requests, such as faults at a cron tick. They include clock skew, so the search adds no
+   * clock steps at commands.
+   */
   schedules?: Omit<FaultSchedule, "seed">[] | undefined;
-  /** What stayed behind in the servers: a sentence for each subject. */
+  /** Descriptions of the state left over in Redis or PostgreSQL after the run, by subject. */
   residue?: Record<string, string> | undefined;
-  /** What the trial of a scenario has left. */
+  /** The final state that a scenario run produced. */
   outcome?: unknown;
   remarks?: Remarks | undefined;
   violation?: Violation | undefined;
@@ -81,7 +90,7 @@ export interface Observed {
   gap?: string | undefined;
   /** Whether the run was abandoned because it exceeded `mostCpuMs`. */
   isOutOfTime?: boolean | undefined;
-  /** How many events the processes had. */
+  /** The number of events that the simulated processes executed. */
   events?: number | undefined;
   /** The faults that were really injected. */
   struck: CommandFault[];
@@ -110,9 +119,9 @@ export interface Observed {
 
 export interface RecordedTimeline {
   entries: RecordedEntry[];
-  /** For each entry, a hash of all its bytes. */
+  /** A hash of each entry's unabridged content, for comparing two runs. */
   hashes: string[];
-  /** The faults that struck, with the titles of their scripts, and the calls that sent their commands. */
+  /** The injected faults, with Lua script titles and the source locations of the affected commands. */
   faults: StruckFault[];
   /** The commands in the order in which they were sent. */
   order: TimedCommand[];

@@ -7,7 +7,7 @@ interface Command {
   traits?: readonly CommandTrait[] | undefined;
 }
 
-/** Held commands go on this far apart, which is more than a few round trips. */
+/** The interval at which delayed commands are released. It exceeds a few round trips. */
 const GAP_MS = 10;
 const LOOKS_AHEAD = 200;
 
@@ -32,7 +32,7 @@ export function drawOvertaking(commands: readonly Command[], maxDelays: number, 
   }));
 }
 
-/** Whether their order can matter: one may write what the other uses. */
+/** Whether two commands conflict: they may access the same key, and at least one may write. */
 function conflict(one: Command, other: Command): boolean {
   const [key, otherKey] = [readKey(one), readKey(other)];
   return (key === undefined || otherKey === undefined || key === otherKey) && (mayWrite(one) || mayWrite(other));
@@ -40,7 +40,7 @@ function conflict(one: Command, other: Command): boolean {
 
 const mayWrite = ({ traits = [] }: Command): boolean => traits.includes("write") || !traits.includes("redis");
 
-/** Undefined if it may use anything, as a script or an HTTP request does. */
+/** The Redis key that a command accesses. Undefined if it could access anything, as a script or an HTTP request can. */
 function readKey({ at, traits }: Command): string | undefined {
   const [name, key] = at.command.split(" ");
   return traits?.includes("redis") && name !== "EVAL" ? key : undefined;

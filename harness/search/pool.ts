@@ -1,9 +1,9 @@
 import { deferred } from "../core/deferred.ts";
 
-/** Runs one schedule, usually in another process. It gets a second call before the first has ended, and must queue it. */
+/** Runs one schedule, usually in another process. It must queue calls that arrive while a schedule is running. */
 export type Runner<Schedule, Outcome> = (schedule: Schedule) => Promise<Outcome>;
 
-/** Adds the processor time of this process to an outcome. A search counts its budget in it. */
+/** Adds the CPU time that `run` used to its outcome. Search budgets are measured in CPU time. */
 export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<Outcome & { cpuMs: number }> {
   const before = process.cpuUsage();
   const outcome = await run();
@@ -11,12 +11,12 @@ export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<O
   return { cpuMs: (user + system) / 1e3, ...outcome };
 }
 
-/** When a search ends: after this much processor time, or after so many schedules. Its first, systematic part may run longer. */
+/** A search's budget, as CPU time or as a number of schedules. The systematic first pass may exceed it. */
 export type Budget = { timeMs: number } | { schedules: number };
 
 export interface SearchProgress {
   phase: "searching" | "measuring margins" | "running sequential baselines" | "confirming";
-  /** Schedules that only shrink a defect or measure a margin do not count. */
+  /** The number of schedules run so far, excluding those for shrinking or for measuring margins. */
   schedules: number;
   cpuMs: number;
   budget: Budget;
@@ -101,7 +101,7 @@ export async function runInOrder<Schedule, Outcome>(
 
 function taskOf<Schedule, Outcome>(schedule: Schedule): Task<Schedule, Outcome> {
   const { promise: outcome, resolve: settle } = deferred<Outcome>();
-  // The campaign may end before it asks for this outcome.
+  // Avoid an unhandled rejection if the search ends before awaiting this outcome.
   outcome.catch(() => {});
   return { schedule, outcome, settle };
 }

@@ -11,7 +11,7 @@ export const NO_CRASH = "no crash without faults";
 
 export interface Violation {
   property: string;
-  /** One of several ways in which the property breaks. */
+  /** The kind of violation, if the property can fail in several ways. */
   kind?: string | undefined;
   message: string;
   /** `file:line` of the assertion or the error. */
@@ -21,7 +21,7 @@ export interface Violation {
   rank?: number | undefined;
   /** The strings that identify the affected job and all other jobs. They select the timeline entries to show. */
   jobs?: { own: string[]; others: string[] } | undefined;
-  /** The part of the run that led to it. The excerpt has no entries from outside. Default: all. */
+  /** The time span that the report's timeline excerpt is limited to. Default: the whole run. */
   span?: { fromMs: number; untilMs: number } | undefined;
   /** The suspected causes. A violation that has all causes of an earlier finding is a duplicate of it. */
   causes?: string[] | undefined;
@@ -31,7 +31,7 @@ export interface Violation {
 
 const assertions = new Map<string, string>();
 
-/** The innermost `file:line` of a stack that is in a file of the user. It follows no source map, since it names a property. */
+/** The innermost user `file:line` in a stack trace. Source maps are not applied, because the location identifies a property. */
 export function placeIn(stack: string | undefined): string | undefined {
   const frame = parseFrames(stack).find(({ file }) => !findPackage(file));
   return frame && `${frame.file}:${frame.line}`;
@@ -76,14 +76,14 @@ export const isAssertion = (error: unknown): boolean =>
 export function violationOf(error: unknown, property: string, atMs: number): Violation {
   if (!(error instanceof Error)) return { property, message: `It threw ${cut(inspect(error), 300)}`, atMs };
   const text = isAssertion(error) ? error.message : `${error.name}: ${error.message}${causeOf(error)}`;
-  // Node quotes the code of `assert.ok` from the file, at a column that the translation has moved.
+  // Drop the source that Node quotes for `assert.ok`. Compilation shifts columns, so the quote is wrong.
   const message = stripVTControlCharacters(text).replace(/^(The expression evaluated to a falsy value).*/s, "$1");
   return { property, message: cut(message.trim(), 1_000), place: findOwnPlace(error.stack), atMs };
 }
 
 const causeOf = ({ cause }: Error): string => (cause instanceof Error ? ` (${cause.message})` : "");
 
-/** Gives `node:assert` in a form that tells where it is called. @param wantsPlace false: the call is part of another property */
+/** Wraps `node:assert` to report each call's source location. @param wantsPlace returns false while another property is being checked */
 export function watchedAssert<Assert extends object>(
   assert: Assert,
   wantsPlace: () => boolean,

@@ -10,10 +10,13 @@ const MAX_SERIES = 20_000;
 /** Repeats a schedule's last fault at the next command of the same kind. Only repeated faults exhaust a retry counter, and coverage guidance would not find that. */
 export class Repeats<Schedule extends { faults: CommandFault[] }> {
   private readonly waiting: Schedule[] = [];
-  /** The series of faults that have been drawn. Lengths within a factor of 4 count as one. */
+  /** The fault sequences already queued. Fault durations within a factor of 4 count as equal. */
   private readonly known = new Set<string>();
 
-  /** @param kind that of the command of the last fault @param commands those after that fault */
+  /**
+   * Queues schedules that repeat the last fault. @param kind the faulted command's kind @param commands the commands sent after that
+   * fault
+   */
   learn(schedule: Schedule, kind: string, commands: readonly Command[]): void {
     const { faults } = schedule;
     const last = faults.at(-1)!;

@@ -1,9 +1,9 @@
 import type { CommandFault } from "../contracts/command-fault.ts";
 
 /**
- * Makes a schedule smaller until no single change keeps its finding.
- * @param smallerThan the schedules that are one change smaller, the boldest change first
- * @param findAgain runs a schedule. Undefined if it does not show the finding
+ * Shrinks a failing schedule until no single simplification still reproduces the finding.
+ * @param smallerThan returns the candidates that are one step simpler, most aggressive first
+ * @param findAgain runs a schedule, and returns undefined if the finding does not reproduce
  */
 export async function shrink<Schedule, Found extends { schedule: Schedule }>(
   found: Found,
@@ -12,7 +12,7 @@ export async function shrink<Schedule, Found extends { schedule: Schedule }>(
 ): Promise<Found> {
   let smallest = found;
   let candidates = [...smallerThan(found.schedule)];
-  // After a success it goes on at the same place, because the changes before that place will mostly fail again.
+  // After a successful step, resume at the same candidate index, because earlier candidates would mostly fail again.
   for (let at = 0, failed = 0; failed < candidates.length; ) {
     at %= candidates.length;
     const smaller = await findAgain(candidates[at]!);
@@ -32,10 +32,13 @@ export function onceEach<Schedule, Outcome>(run: (schedule: Schedule) => Promise
   };
 }
 
-/** Lengths that are easy to read. A fault is not cut to the very edge of its effect, because a real run would then miss it. */
+/** The round durations to which faults shrink. A fault shrunk to its exact minimum would not reproduce on real processes. */
 const ROUND_MS = [1, 10, 100, 1e3, 1e4, 1e5, 1e6].flatMap((unit) => [10, 20, 50].map((step) => step * unit));
 
-/** The lists with one fault less, and then those with one fault that is rarer, or about a tenth or half as long. */
+/**
+ * Yields shrink candidates: first with one fault removed, then with one fault repeated less often or cut to about a tenth or half of
+ * its duration.
+ */
 export function* smallerFaults<Fault extends Pick<CommandFault, "ms" | "times">>(
   faults: readonly Fault[],
 ): Generator<Fault[]> {

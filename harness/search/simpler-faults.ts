@@ -13,9 +13,9 @@ const PARTS: Partial<Record<CommandFaultName, readonly CommandFaultName[]>> = {
 };
 
 /**
- * The lists with one delay in place of two successive faults, and then those with one fault of a simpler kind.
- * @param allowed the faults of the search. A counterexample has no others
- * @param longestMs a delay of this length lasts until the faults are healed
+ * Yields shrink candidates: first with two consecutive faults merged into one delay, then with one fault replaced by a simpler kind.
+ * @param allowed the faults enabled for the search; candidates use no others
+ * @param longestMs the duration of a delay that lasts until faults are healed
  */
 export function* simplerFaults(
   faults: readonly CommandFault[],

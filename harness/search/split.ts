@@ -2,10 +2,7 @@ import type { Shard } from "../results/shards.ts";
 
 export const WHOLE: Shard = { index: 0, count: 1 };
 
-/**
- * The items of one shard. Each item goes to exactly one shard. Each round of the deal begins one shard later, so that no shard always gets
- * the same command.
- */
+/** Yields one shard's items, distributed round-robin. The starting shard rotates, so that no shard always gets the same command. */
 export function* dealTo<Item>({ index, count }: Shard, items: Iterable<Item>): Generator<Item, undefined> {
   let position = 0;
   for (const item of items) {
@@ -14,6 +11,6 @@ export function* dealTo<Item>({ index, count }: Shard, items: Iterable<Item>): G
   }
 }
 
-/** How many of these schedules a shard runs. Each needs at least the one without faults. */
+/** The number of schedules that one shard runs. Every shard runs at least the fault-free schedule. */
 export const countShare = (schedules: number, { index, count }: Shard): number =>
   Math.max(1, Math.ceil((schedules - index) / count));

@@ -25,15 +25,15 @@ export interface EventBudget {
 
 export type FaultSchedule = z.infer<typeof faultScheduleSchema>;
 
-/** A command at which a fault could have struck. */
+/** A command observed in a run, at which a fault can be injected. */
 export interface SeenCommand extends Moment {
   at: CommandPlace;
-  /** The same for commands that the same line of code sends, in whichever process. */
+  /** Groups the commands that the same line of code sends, in any process. */
   kind: string;
-  /** The kind, with the command before it and what its script did. It stands in for a branch of the code. */
+  /** Approximates a code branch, for coverage guidance: the command's kind, the preceding command, and what its Lua script did. */
   branch: string;
   traits?: readonly CommandTrait[] | undefined;
-  /** Only the commands of a scenario have their text: that of a statement, or the words of a command to Redis. */
+  /** The SQL text, or in `words` the Redis arguments. Recorded only for scenarios. */
   sql?: string | undefined;
   words?: readonly string[] | undefined;
   /** Whether a transaction is still open after this command. Known on real processes only. */
@@ -46,11 +46,11 @@ export interface SeenCommand extends Moment {
   rowCount?: number | undefined;
 }
 
-/** The times that the code under test has set, ms. */
+/** The TTLs and timeouts that the code under test has set, from which fault durations are derived. */
 export interface Times {
   ttlsMs: readonly number[];
   timeoutsMs: readonly number[];
-  /** How long faults could strike. A longer fault is healed early. */
+  /** The length of the fault injection window. A longer fault is healed when the window ends. */
   windowMs: number;
 }
 
@@ -62,10 +62,10 @@ const MAX_REMEMBERED = 50_000;
 const MAX_DRAWS = 100;
 const MAX_TARGETS = 2_000;
 const MAX_PLACES = 50;
-/** After the first pass, one schedule in so many puts a midnight at a further command. */
+/** After the first pass, every Nth schedule starts the clock so that midnight falls on another command. */
 const MIDNIGHT_EVERY = 15;
 
-/** A short length, one just past each of the shortest TTLs and timeouts, and one that lasts until the faults are healed. */
+/** The fault durations to try: a short one, one just above each of the shortest TTLs and timeouts, and the whole injection window. */
 export function lengthsOf({ ttlsMs, timeoutsMs, windowMs }: Times): number[] {
   const shortest = (timesMs: readonly number[]) =>
     timesMs
@@ -80,7 +80,7 @@ export function lengthsOf({ ttlsMs, timeoutsMs, windowMs }: Times): number[] {
   return lengths;
 }
 
-/** The faults with each of their lengths. Every name comes once before any comes a second time. */
+/** Expands faults into their variants, such as durations, ordered so that every fault appears once before any repeats. */
 export function variantsOf(names: readonly CommandFaultName[], lengthsMs: readonly number[]): FaultVariant[] {
   const longestMs = Math.max(...lengthsMs);
   const ofName = (name: CommandFaultName): FaultVariant[] => {
@@ -95,7 +95,7 @@ export function variantsOf(names: readonly CommandFaultName[], lengthsMs: readon
   return inTurns(names.flatMap(ofName), ({ name }) => name).flat();
 }
 
-/** Whether a fault means something at this command. */
+/** Whether a fault applies to this command. */
 export function canStrike({ name }: FaultVariant, { traits = [] }: Pick<SeenCommand, "traits">): boolean {
   const { needs, spares } = SEARCH_FAULTS[name];
   return (needs === undefined || traits.includes(needs)) && !(spares && traits.includes(spares));
@@ -114,7 +114,7 @@ export function inTurns<Item>(items: readonly Item[], kindOf: (item: Item) => st
   return turns;
 }
 
-/** Changes a count. One that reaches 0 is removed. */
+/** Adds `change` to a counter in the map, and deletes the counter when it reaches 0. */
 function count<Key>(counts: Map<Key, number>, key: Key, change: number): void {
   const sum = (counts.get(key) ?? 0) + change;
   if (sum > 0) counts.set(key, sum);
@@ -129,7 +129,7 @@ interface Target {
   places: { schedule: FaultSchedule; at: CommandPlace }[];
 }
 
-/** How much of the run without faults has had each fault. */
+/** Fault coverage: how many of the fault-free run's commands, and kinds of commands, have been tested with every fault. */
 export interface Covered {
   faults: CommandFaultName[];
   variants: number;
@@ -140,7 +140,7 @@ export interface Covered {
   branches: number;
 }
 
-/** A schedule of the systematic part, and the command that it is for. */
+/** A systematically generated schedule, and the command that it targets. */
 interface Single {
   schedule: FaultSchedule;
   command: SeenCommand;
@@ -173,9 +173,9 @@ export class Strategy {
   isFirstPassDrawn = false;
 
   /**
-   * @param commands those of the run with this seed and without faults
-   * @param movesStart false: the simulation has set its start
-   * @param shard it gets its share of the systematic schedules, and combines faults with random numbers of its own
+   * @param commands the commands of the fault-free run with this seed
+   * @param movesStart whether schedules may change the start time; false if the simulation fixes it
+   * @param shard selects a subset of the systematic schedules, and a separate random stream for fault combinations
    */
   constructor(
     seed: number,
@@ -199,10 +199,11 @@ export class Strategy {
         ({ kind }) => kind,
       ),
     }));
-    // The faults that fit every command find the most, so they come first.
+    // Faults that apply to every command find the most bugs, so they run first.
     const general = aimed.filter(({ variant }) => SEARCH_FAULTS[variant.name].needs === undefined);
     const special = aimed.filter((one) => !general.includes(one));
-    // Each special fault is tried once well before its other commands, so that a busy loop that it causes is known when those are drawn.
+    // Try each command-specific fault once early, so that any busy loop it causes is known before its remaining schedules are
+    // generated.
     const [scouts = [], ...others] = inTurns([...dealTo(shard, this.eachAtEach(special, 0, 1))], ({ schedule }) =>
       writeFault(schedule.faults[0]!),
     );
@@ -227,12 +228,12 @@ export class Strategy {
     return schedule;
   }
 
-  /** From now on, this fault has only the short length. */
+  /** Limits this fault to `SHORT_MS` in all later schedules. */
   keepShort(name: CommandFaultName): void {
     this.short.add(name);
   }
 
-  /** Takes note of a schedule that has run. @param commands those after its last fault */
+  /** Updates coverage and search targets after a schedule has run. @param commands the commands sent after its last fault */
   learn(schedule: FaultSchedule, commands: readonly SeenCommand[]): void {
     const aim = this.aims.get(schedule);
     const last = schedule.faults.at(-1);
@@ -265,7 +266,7 @@ export class Strategy {
     return [...this.leftAtKind.values()].reduce((total, left) => total + left, 0);
   }
 
-  /** Where systematic schedules have still to run, by the number of the kind and of the command. */
+  /** The indexes of the command kinds and commands that still have systematic schedules pending. */
   get left(): { kindsLeft: number[]; commandsLeft: number[] } {
     const kinds = [...new Set(this.commands.map(({ kind }) => kind))];
     return {
@@ -327,7 +328,10 @@ export class Strategy {
     return way < 0.9 ? this.overtaking() : this.swarm();
   }
 
-  /** The faults at the commands of these turns. Turn 0 has the first command of each kind. */
+  /**
+   * Yields a single-fault schedule per fault variant and command, for occurrences `from` to `until` of each kind of command (0 is
+   * the first).
+   */
   private *eachAtEach(
     aimed: readonly { variant: FaultVariant; turns: SeenCommand[][] }[],
     from: number,
@@ -351,7 +355,10 @@ export class Strategy {
     return { depth, tries: 0, variants: inTurns(shuffled, ({ name }) => name).flat(), places: [] };
   }
 
-  /** One more fault, at the branch that was tried least. A branch that only a fault reveals, such as a recovery, is a target, too. */
+  /**
+   * Coverage-guided step: adds a fault at the least-tried code branch, including branches that only a fault reaches, such as
+   * recovery code.
+   */
   private guided(): FaultSchedule {
     const cost = ({ tries, depth }: Target) => tries * (1 + depth);
     let target: Target | undefined;

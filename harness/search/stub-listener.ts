@@ -37,7 +37,7 @@ export function answerWith(
       }
       outgoing.end();
     } catch (error) {
-      // Any other error is how a stub fails, unless it is a mistake in its code.
+      // A stub may throw to simulate a broken connection. Only failed assertions and programming errors fail the test.
       if (isAssertion(error) || error instanceof TypeError || error instanceof ReferenceError) failed(error);
       outgoing.destroy();
     }

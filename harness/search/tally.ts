@@ -8,13 +8,13 @@ import type { Observed } from "./observed.ts";
 import { ENDS, NO_CRASH, type Violation } from "./properties.ts";
 
 const MAX_CRASHES = 3;
-/** Larger sets of faults are too many to store. */
+/** The size of the largest fault combination to record. Larger combinations are too numerous to store. */
 const MAX_COMBINED_FAULTS = 3;
 
 /** Makes the table of properties from the runs of one simulation. */
 export class Tally {
   schedules = 0;
-  /** At each index, the schedules in which so many faults struck. */
+  /** Element N counts the schedules in which N faults were injected. */
   readonly schedulesByFaults: number[] = [];
   private readonly seenLimits: { limit: Limit; example: readonly CommandFault[] }[] = [];
   readonly assumptions: Assumption[] = [];
@@ -31,12 +31,12 @@ export class Tally {
   private readonly warningsBySubject = new Map<string, string>();
   readonly masked = new Set<string>();
 
-  /** The sets of kinds of faults that struck in a schedule that ran to its end. */
+  /** The combinations of fault names injected in schedules that ran to completion. */
   get struck(): string[][] {
     return [...this.faultCombinations.values()];
   }
 
-  /** Each limit once, with its example if it has one. */
+  /** The distinct tolerated failures, each with its shortest example, if any. */
   get limits(): readonly Limit[] {
     return this.seenLimits.map(({ limit, example }) => {
       const faults = example.map((fault) => describeFault(fault)).join(" ");
@@ -98,8 +98,9 @@ export class Tally {
   }
 
   /**
-   * The violated property comes first, and those that every simulation has come last. Beside a violation, none counts as held.
-   * @param further the other violations of a search that went on. Then the other properties were tested, and may have held
+   * Builds the property table, with violations first and built-in properties last. If the search stopped at a violation, no property
+   * passes.
+   * @param further the remaining violations of a search that continued, in which case other properties can pass
    */
   properties(violation?: Violation, further?: readonly Violation[]): Property[] {
     const rows = new Map<string, Property>();
@@ -117,7 +118,7 @@ export class Tally {
     return [...rows.values()].sort((a, b) => rank(a) - rank(b));
   }
 
-  /** The evidence for each property. One that brings none of its own is a check, a situation, or the end of the simulation. */
+  /** Collects the evidence that each property was tested. Plain checks, `sim.sometimes` and completion use their schedule counts. */
   private gatherSupport(): Map<string, Support> {
     const all = new Map<string, Support>();
     const hasDoneAnything = [...this.held.keys(), ...this.situations.keys(), ...this.known.keys()].some(
@@ -137,7 +138,7 @@ export class Tally {
     return all;
   }
 
-  /** The properties that a violation has kept from being tested to the end, as an entry of `leftOut`. */
+  /** The "not tested" note for the properties that were not fully checked, because a violation stopped the search. */
   nameUnfinished({ property }: Violation): string[] {
     const names = [...new Set([...this.held.keys(), ...this.situations.keys()])].filter(
       (name) => name !== property && !this.untestedReasons.has(name) && !this.known.has(name) && !isBuiltIn(name),
@@ -146,7 +147,7 @@ export class Tally {
     return [`the other properties${listed}, because the first violation ends the run`];
   }
 
-  /** @param areCrashesFindings true: the report has them already */
+  /** @param areCrashesFindings true: omit crashes, because they are already reported as findings */
   warnings(areCrashesFindings = false): string[] {
     const assertsNothing = this.held.has(ENDS) && [...this.held.keys()].every(isBuiltIn);
     return [
