@@ -5,7 +5,7 @@
 
 /** One request for the server's time. All times are ns. Each clock has its own origin. */
 export interface RoundTrip {
-  /** By the clock of the side that asks. */
+  /** The send time on the client's clock. */
   sentNs: number;
   receivedNs: number;
   /** The server's answer, rounded down to its resolution. */
@@ -31,7 +31,7 @@ interface Range {
   highNs: number;
 }
 
-/** The server's time minus the time of the side that asks. */
+/** The bounds on the server's clock offset from the client, from one round trip. */
 function offsetOf({ sentNs, receivedNs, serverNs }: RoundTrip): Range {
   return { lowNs: serverNs - receivedNs, highNs: serverNs + SERVER_RESOLUTION_NS - sentNs };
 }
@@ -106,14 +106,14 @@ export function boundOver(
   return Math.ceil(worstNs + MAX_DRIFT * widestGapNs);
 }
 
-/** The range of the difference of the clocks, at a time of the other clock. */
+/** The bounds on the offset between two clocks, at time `atNs` on the remote clock. */
 interface KnownDifference extends Range {
   atNs: number;
 }
 
 /**
- * The difference at one round trip of the other side, from the local round trips before and after it. The range covers
- * both, because only one is right if the server's clock jumped in between.
+ * Bounds the clock offset at one remote round trip, using the local round trips before and after it. The result covers both
+ * estimates, because only one is valid if the server's clock jumped in between.
  */
 function differenceAt(trip: RoundTrip, own: readonly RoundTrip[]): KnownDifference[] {
   const ranges = neighbours(own, trip.serverNs).map((neighbour) => difference(trip, neighbour));
@@ -128,7 +128,7 @@ function differenceAt(trip: RoundTrip, own: readonly RoundTrip[]): KnownDifferen
   ];
 }
 
-/** Makes each range smaller with the help of all others, as far as the possible drift allows it. */
+/** Tightens each clock offset interval by intersecting it with its neighbours, widened by the maximum drift. */
 function narrowed(differences: readonly KnownDifference[]): KnownDifference[] {
   const sweep = (list: readonly KnownDifference[]) => {
     const out: KnownDifference[] = [];
@@ -137,7 +137,7 @@ function narrowed(differences: readonly KnownDifference[]): KnownDifference[] {
       const driftNs = last ? MAX_DRIFT * Math.abs(one.atNs - last.atNs) : 0;
       const lowNs = Math.max(one.lowNs, last ? last.lowNs - driftNs : one.lowNs);
       const highNs = Math.min(one.highNs, last ? last.highNs + driftNs : one.highNs);
-      // The ranges exclude each other, so a clock jumped. The range stays as it is.
+      // Disjoint intervals mean that a clock jumped, so keep the original interval.
       out.push(lowNs <= highNs ? { ...one, lowNs, highNs } : one);
     }
     return out;

@@ -1,7 +1,7 @@
 import { sum } from "./sums.ts";
 
 /**
- * Jain's index of fairness: (Σx)² / (n Σx²). It is 1 if all have as much, and 1/n if one has everything. null: nobody has anything.
+ * Jain's fairness index, (Σx)² / (n Σx²): 1 if all amounts are equal, 1/n if only one is nonzero, and null if all are zero.
  * Example: [10, 10, 0, 0] gives 0.5.
  */
 export function jainIndex(amounts: readonly number[]): number | null {

@@ -68,7 +68,7 @@ function summaryOf(histogram: Histogram): LatencySummary {
   };
 }
 
-/** The compressed form begins with a cookie and a length. Its content has the ratio at this offset. */
+/** A compressed HdrHistogram has an 8-byte header (cookie and length). The conversion ratio is at byte 32 of the inflated payload. */
 const [PREFIX_BYTES, RATIO_OFFSET] = [8, 32];
 
 /** hdr-histogram-js writes the conversion ratio as the integer 1. The format has a double there, which other readers take for 5e-324. */

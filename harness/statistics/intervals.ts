@@ -1,7 +1,7 @@
 import { mean } from "./quantiles.ts";
 import { sum } from "./sums.ts";
 
-/** The lower and the upper end, both from 0 to 1. */
+/** A confidence interval for a proportion, with bounds from 0 to 1. */
 type Interval = [lower: number, upper: number];
 
 /**
@@ -93,7 +93,7 @@ function logGamma(value: number): number {
 }
 
 interface Rate {
-  /** From 0 to 1. If n is 0, the rate is 0. */
+  /** The observed proportion, from 0 to 1. It is 0 for an empty sample. */
   rate: number;
   /** The 95 % interval. With 0 cases, it goes from 0 to the one-sided upper bound. */
   interval: Interval;
@@ -106,9 +106,9 @@ export interface Proportion {
 }
 
 /**
- * The rate over all rounds, with its interval. One pause hits many jobs of a round at once. So jobs are not independent of each other, but
- * rounds are. The interval is that of as many independent jobs as would explain the spread of the rounds (Korn and Graubard 1998).
- * A single round has no spread, so its jobs count as independent.
+ * The pooled rate of all rounds, with its 95% interval. One pause hits many jobs, so rounds are independent but jobs are not. The
+ * interval uses the effective sample size implied by the variance between rounds (Korn and Graubard 1998). With one round, jobs
+ * count as independent.
  */
 export function rateOverRounds(rounds: readonly Proportion[]): Rate {
   const seen = sum(rounds, (round) => round.seen);
@@ -119,7 +119,7 @@ export function rateOverRounds(rounds: readonly Proportion[]): Rate {
   if (length === 1) return { rate, interval: exactInterval(seen, n) };
   const variance = ((length / (length - 1)) * sum(rounds, (round) => (round.seen - rate * round.n) ** 2)) / n ** 2;
   const independent = variance === 0 ? n : Math.min(n, (rate * (1 - rate)) / variance);
-  // A few rounds tell their spread only roughly.
+  // Reduce the effective sample size further, because the variance is estimated from few rounds.
   const effective = independent * (Z / studentT975(length - 1)) ** 2;
   return { rate, interval: exactInterval(rate * effective, effective) };
 }
@@ -132,7 +132,10 @@ export function rateRatio95(base: Proportion, head: Proportion): [lower: number,
   return [head.seen === 0 ? 0 : ratioAt(lower), ratioAt(upper)];
 }
 
-/** One pause hits several jobs together, so counts vary more than independent jobs would. A rise must certainly exceed this share. */
+/**
+ * The relative rise that a count must significantly exceed to be a regression. One pause hits several jobs, so counts are
+ * overdispersed.
+ */
 export const COUNT_THRESHOLD = 0.25;
 
 export interface Estimate {

@@ -1,4 +1,4 @@
-/** The quantile of sorted values: the smallest value for which at least this share of the values is not greater. */
+/** The nearest-rank quantile of sorted values, or null if there are none. */
 export function quantile(sorted: ArrayLike<number>, share: number): number | null {
   if (sorted.length === 0) return null;
   const rank = Math.max(1, Math.ceil(share * sorted.length));
@@ -19,7 +19,7 @@ export function tailQuantile(sorted: ArrayLike<number>, share: number): number |
 /** The width of a quantile's confidence bounds, in standard errors of its rank. Two give about 95%. */
 const STANDARD_ERRORS = 2;
 
-/** The confidence bounds of a quantile are the quantiles at these two shares, whatever the distribution. */
+/** The two quantile levels whose values form a distribution-free confidence interval for the given quantile. */
 export function confidenceShares(count: number, share: number): [lower: number, upper: number] {
   const margin = STANDARD_ERRORS * Math.sqrt((share * (1 - share)) / count);
   return [Math.max(0, share - margin), Math.min(1, share + margin)];

@@ -58,7 +58,7 @@ function invertTest(steps: readonly number[], pAt: (shift: number) => number, le
   return { estimate, lo: sorted[lowest]!, hi: sorted[highest + 1]! };
 }
 
-/** Searches between an accepted and a refused gap, and returns the last accepted one. */
+/** Bisects for the edge of a confidence interval: returns the last index at which the test does not reject the shift. */
 function furthest(accepted: number, refused: number, isAccepted: (gap: number) => boolean): number {
   let [inside, outside] = [accepted, refused];
   while (Math.abs(outside - inside) > 1) {
@@ -109,7 +109,7 @@ interface RankSumDistribution {
 
 const withoutTies = new Map<string, RankSumDistribution>();
 
-/** The distribution of these ranks. Without ties, it depends only on the sizes. So it is computed once. */
+/** The null distribution of the rank sum. Without ties it depends only on the sample sizes, so it is cached. */
 function knownDistribution(ranks: readonly number[], size: number): RankSumDistribution {
   if (new Set(ranks).size < ranks.length) return rankSumDistribution(ranks, size);
   const sizes = `${size} of ${ranks.length}`;
@@ -129,11 +129,11 @@ function rankSumDistribution(ranks: readonly number[], size: number): RankSumDis
   const ways = Array.from({ length: size + 1 }, () => new Float64Array(highest + 1));
   ways[0]![0] = 1;
   for (const [seen, rank] of sorted.entries()) {
-    // With fewer ranks taken, the remaining ones could not fill the sample.
+    // Skip subsets that are too small to reach `size` with the remaining ranks.
     const fewest = Math.max(1, size - (sorted.length - 1 - seen));
     for (let taken = Math.min(size, seen + 1); taken >= fewest; taken--) {
       const [to, from] = [ways[taken]!, ways[taken - 1]!];
-      // The other ranks that are taken have a sum between that of the lowest and that of the highest so far.
+      // The previously chosen ranks sum to at least the smallest, and at most the largest, `taken - 1` ranks seen so far.
       const [least, most] = [sumOfFirst[taken - 1]!, sumOfFirst[seen]! - sumOfFirst[seen - taken + 1]!];
       for (let total = least; total <= most; total++) to[total + rank]! += from[total]!;
     }
@@ -185,7 +185,7 @@ function signedRanks(differences: readonly number[]): { ranks: number[]; positiv
   return { ranks, positive };
 }
 
-/** The chance of each sum if every rank is in the sum with a chance of one half. */
+/** The null distribution of the signed-rank statistic, in which each rank is included with probability 1/2. */
 function sumsOfSubsets(ranks: readonly number[]): Float64Array {
   const total = ranks.reduce((sum, rank) => sum + rank, 0);
   const chances = new Float64Array(total + 1);
@@ -219,7 +219,7 @@ export function holm(ps: readonly number[]): number[] {
 export const SAMPLES_FOR = { p50: 10, p90: 50, p99: 500 } as const;
 
 interface GatedArm {
-  /** In the median round. With `--rate max`, there are no responses. */
+  /** The sample counts of the median round. `--rate max` has no response times. */
   acquiresPerRound: number;
   responsesPerRound: number;
 }

@@ -22,10 +22,7 @@ const LATE_MS = 1;
 /** A job that is not added within this time, in ms, counts as dropped. */
 const DROPPED_MS = 1000;
 
-/**
- * How well the load generator followed its plan. A job is late by the time at which it was added minus its planned
- * time.
- */
+/** Measures how closely the load generator kept to its schedule. A job's lag is its enqueue time minus its planned time. */
 export function startFigures(starts: readonly Start[]): StartFigures {
   const lateMs: number[] = [];
   let late = 0;
