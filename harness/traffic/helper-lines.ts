@@ -2,8 +2,8 @@ import { groupBy } from "../core/collections.ts";
 import type { RecordedEntry } from "./timeline.ts";
 
 /**
- * Gives each command of a helper, such as `query(sql)`, the line that called the helper, because that line chose the command.
- * A helper is a line that sends commands with different names, for different callers.
+ * Attributes commands sent through a wrapper, such as `query(sql)`, to the wrapper's caller. A source line counts as a wrapper if it
+ * sends different commands for different callers.
  */
 export function skipHelperFrames(entries: readonly RecordedEntry[]): RecordedEntry[] {
   const commands = entries.filter(({ kind, caller }) => kind === "command" && caller !== undefined);

@@ -6,18 +6,18 @@ const PROMPT_MS = 20;
 
 export const HTTP_REQUEST = /^(GET|HEAD|OPTIONS|POST|PUT|PATCH|DELETE) [\w.:-]+\/\S*$/;
 export const BLOCKING = /^(B[LRZ]\w*(POP|MOVE)\w*|XREAD\w*|WAIT\w*) /;
-/** The text of a command lacks some of its arguments: see `shownCommand`. */
+/** Matches a command whose arguments were abbreviated for display by `shownCommand`. */
 const ABRIDGED = /…|\(\d+ bytes\)|^EVAL ("[^"]*"|\w+)$|^(?!EVAL )(\S+ ){7}/;
 
 const hasLostReply = ({ fault }: RecordedEntry): boolean => fault === effectOf({ name: "lose-reply" });
 
-/** One entry for each command, with its fault and its prompt reply. */
+/** Merges each command's timeline entry with its fault and its immediate reply, and marks resent commands. */
 export const joinEntries = (entries: readonly RecordedEntry[]): RecordedEntry[] =>
   withResends(withReplies(withFaults(entries)));
 
 /**
- * Leaves out each fault that its command shows. A process can react to a signal before its command has arrived,
- * so the command moves ahead of that reaction. It never passes another command or process, whose order is evidence.
+ * Drops fault entries that their command's entry already shows. A process can react to a signal before its command arrives, so the
+ * command is moved ahead of that reaction, but never past another command or another process's entry.
  */
 function withFaults(entries: readonly RecordedEntry[]): RecordedEntry[] {
   const joined: RecordedEntry[] = [];
@@ -67,14 +67,17 @@ function withResends(entries: readonly RecordedEntry[]): RecordedEntry[] {
   return entries.map((entry) => (resends.has(entry) ? { ...entry, isSentAgain: true } : entry));
 }
 
-/** The same command, if the process sends it before any new work. An `EXEC` is the same if its whole transaction is. */
+/**
+ * Finds the resend of a command whose reply was lost, if it precedes any new work. An `EXEC` matches only if its whole transaction
+ * does.
+ */
 function resendOf(entries: readonly RecordedEntry[], lostAt: number): RecordedEntry | undefined {
   const { process, text } = entries[lostAt]!;
   const isOwn = (one: RecordedEntry) => one.kind === "command" && one.process === process;
   const before = entries.slice(0, lostAt + 1).filter(isOwn);
   const lost = before.slice(text === "EXEC" ? before.findLastIndex((one) => one.text === "MULTI") : -1);
   if (lost.some((one) => ABRIDGED.test(one.text) || HTTP_REQUEST.test(one.text))) return undefined;
-  // A client sends again all that was unanswered, which may begin before the lost command.
+  // After reconnecting, a client resends all unanswered commands, which may include some before the lost one.
   const unanswered = before.slice(before.findLastIndex(({ reply }) => reply !== undefined) + 1);
   const repeatable = new Set([...unanswered, ...lost].map((one) => one.text));
   const since: RecordedEntry[] = [];

@@ -14,7 +14,7 @@ import { noteRequest } from "./places/calls.ts";
 import type { SentRequest } from "./places/match-requests.ts";
 import { kindOfCommand, shownCommand, shownReply } from "./timeline.ts";
 
-/** One direction of a link. While it is held, everything waits, and keeps its order. */
+/** A pausable FIFO queue for one direction of a connection. */
 class Gate {
   private holds = 0;
   private isDraining = false;
@@ -25,7 +25,7 @@ class Gate {
     else act();
   }
 
-  /** Returns the function that ends this hold. */
+  /** Pauses the queue, and returns the function that resumes it. */
   hold(): () => void {
     this.holds += 1;
     return () => {
@@ -47,7 +47,7 @@ export interface Request {
   bytes: Buffer;
   /** Present only while source lines are being captured. */
   sent?: SentRequest | undefined;
-  /** Undefined if no fault is aimed at it. */
+  /** The normalized command, such as `GET user:*`. Undefined for requests that faults never target, such as handshakes. */
   kind: string | undefined;
   /** The arguments of a Redis command. */
   words?: readonly string[];
@@ -57,7 +57,7 @@ export interface Request {
   heldCommit?: { commit: HeldCommit; openGate?(): void };
 }
 
-/** The process at the near end of a link. Its links fall silent when it has started again. */
+/** The client process of a connection. After the process restarts, requests on its old connections are dropped. */
 export interface Sender {
   readonly starts: number;
 }
@@ -74,19 +74,19 @@ export interface LinkEnds<From extends Sender = Sender> {
 
 /** The callbacks by which a link reports its traffic and lets it be delayed. */
 export interface LinkWatcher<From extends Sender = Sender> {
-  /** True if `record` needs no statements of PostgreSQL now. */
+  /** Returns true while PostgreSQL statements need not be recorded. */
   skipsStatements?(): boolean;
   /** Called as soon as the client's bytes arrive, even behind a paused request. Returns the `arrival` number of their requests. */
   numberArrival?(): number;
-  /** Calls `go` when the request may be looked at. */
+  /** Lets the watcher delay a request before fault injection. It calls `go` to let the request proceed. */
   admit(link: Link<From>, kind: string, go: () => void, arrival?: number): void;
-  /** The client sends the request now. Returns the fault that has struck at it. */
+  /** Called when the client sends a request. Returns the fault injected at that request, if any. */
   sending(link: Link<From>, kind: string, name?: string): CommandFault | undefined;
-  /** The server gets the request now. */
+  /** Called when a request reaches the server. */
   arriving(link: Link<From>, kind: string): void;
-  /** Undefined if the run keeps no timeline. */
+  /** Adds a timeline entry. Undefined if the run records no timeline. */
   record: ((link: Link<From>, kind: TimelineEntry["kind"], text: string, whole?: string) => TimelineEntry) | undefined;
-  /** The client gets bytes from the server now. */
+  /** Called when reply bytes reach the client. */
   replying(link: Link<From>): void;
   closed(link: Link<From>): void;
 }
@@ -95,26 +95,26 @@ const HTTP_REQUEST = /^([A-Z]{3,7}) (\/[^ ?]*)\S* HTTP\/1\.[01]\r\n/;
 export const isHttp = (bytes: Buffer): boolean => HTTP_REQUEST.test(bytes.toString("latin1", 0, 2_000));
 export const isResp = (bytes: Buffer): boolean => bytes[0] === 0x2a;
 
-/** A connection between a client and a server. It cuts what the client sends into requests, so that a fault can strike at each one. */
+/** A proxied client-server connection. It splits the client's byte stream into requests, so that a fault can be injected at each one. */
 export class Link<From extends Sender = Sender> implements Wire {
-  /** Undefined if the client is the simulation itself. */
+  /** The client process. Undefined if the simulation's own code opened the connection. */
   readonly actor: From | undefined;
-  /** The index of its Redis server. That of the first one for HTTP. */
+  /** The index of the Redis server that the connection leads to. 0 for other connections. */
   readonly redisServer: number;
   /** True if the process talks to its own port, with no network between. */
   readonly isToItself: boolean;
-  /** True if its requests are the effects of `harness app`. */
+  /** True if the connection leads to the `--effect-http` endpoint of `harness app`. */
   readonly isToReceiver: boolean;
-  /** Called once, in place of passing on what the client sends next. */
+  /** If set, the client's next bytes are dropped, and this is called once instead. */
   onFirstBytes: (() => void) | undefined;
   readonly whenRead: Wire["whenRead"];
   readonly up = new Gate();
   readonly down = new Gate();
   /** Called once, when the next reply has passed. */
   afterReply: (() => void) | undefined;
-  /** True if the server closes it after it has refused a write, as a demoted primary of ElastiCache does. */
+  /** True if the server closes the connection after a READONLY error, as a demoted ElastiCache primary does. */
   closesAtReadOnly = false;
-  /** The request that a fault may strike now, or that the server gets now. */
+  /** The request that is currently being checked for faults or delivered to the server. */
   request: Request | undefined;
   private readonly incoming = new Gate();
   private readonly client: Wire;
@@ -170,7 +170,7 @@ export class Link<From extends Sender = Sender> implements Wire {
     return this.batcher !== undefined;
   }
 
-  /** Call it while the present request is being sent. The result tells how that request commits by itself, and costs nothing until then. */
+  /** Returns a lazy check of whether and how the current SQL request autocommits. Call it while that request is being sent. */
   askAutocommit(): () => Autocommit | undefined {
     const { batch } = this.request!;
     const { mayBeIdle, isInStep } = this.transaction;
@@ -178,8 +178,9 @@ export class Link<From extends Sender = Sender> implements Wire {
   }
 
   /**
-   * Lets the present request do its writes, and holds its commit. A request that does not commit by itself is held as a whole.
-   * Returns the function that ends the hold. @param onHeld is called once, when only the hold keeps the request from going on
+   * Lets the current SQL request write, but pauses its autocommit. If that is impossible, pauses the whole request. Returns the
+   * resume function.
+   * @param onHeld called once, when the request reaches the pause
    */
   holdCommit(onHeld = () => {}): () => void {
     const request = this.request!;
@@ -242,7 +243,7 @@ export class Link<From extends Sender = Sender> implements Wire {
       else if (batch) this.statements?.sent(batch);
       else if (record && (words || kind)) {
         const text = kind && (words ? shownCommand(words, kind) : this.shownRequest(bytes));
-        // A report of telemetry has the machine's free memory and uptime, so its bytes differ between two equal runs.
+        // Ignore telemetry payloads when comparing runs: they contain free memory and uptime, which are nondeterministic.
         const whole = kind && isTelemetry(kind) ? kind : bytes.toString("latin1");
         this.unanswered.push(text ? record(this, "command", text, whole) : words);
         this.isSubscribed ||= /^[PS]?SUBSCRIBE /.test(kind ?? "");
@@ -325,7 +326,10 @@ export class Link<From extends Sender = Sender> implements Wire {
     if (entry) Object.assign(this.watcher.record!(this, "reply", entry.text, reply), { reply });
   }
 
-  /** The handshake is left out of the timeline. But a wrong database explains a crash, and its number is no secret. */
+  /**
+   * Records a failed Redis SELECT. The timeline omits other handshake commands, but a wrong database number can explain a crash and
+   * is not secret.
+   */
   private recordFailedSelect(words: readonly string[]): TimelineEntry | undefined {
     const text = cut(words.join(" "), 40);
     return /^select /i.test(text) ? this.watcher.record!(this, "command", `SELECT${text.slice(6)}`) : undefined;
@@ -353,7 +357,7 @@ export class Link<From extends Sender = Sender> implements Wire {
     this.client.lost();
   }
 
-  /** Ends the connection after what the client has got so far, as a server does that goes down. @param lastWords the server sends these first */
+  /** Closes the connection gracefully, like a server that shuts down. @param lastWords final bytes to send to the client */
   hangUp(lastWords?: Buffer): void {
     if (this.isCut) return;
     this.isCut = true;

@@ -8,9 +8,9 @@ import { type RecordedEntry, withTitles } from "./timeline.ts";
 export interface StruckFault {
   fault: CommandFault;
   atMs: number;
-  /** The keys, channels, tables or hosts of its command. */
+  /** The keys, channels, tables or hosts that the faulted command accesses. */
   touches: readonly string[];
-  /** The line that sent its command, and the line that called that function. */
+  /** The source line that sent the faulted command. `caller` is one stack frame above it. */
   place: string | undefined;
   caller: string | undefined;
   stop: Stop | undefined;
@@ -20,20 +20,20 @@ export interface StruckFault {
 export class RequestLog {
   private readonly struck = new Map<Pick<Request, "sent">, { fault: CommandFault; entry: RecordedEntry }>();
 
-  /** Takes the entry of the link's present request. */
+  /** Annotates the timeline entry of the connection's current request with its keys and any injected fault. */
   addCommand({ request }: Pick<Link, "request">, entry: RecordedEntry): void {
     if (!request) return;
     describeRequest(request, entry);
     const struck = this.struck.get(request);
     if (!struck) return;
     const effect = effectOf(struck.fault);
-    // The reader must see when a partition begins, and its command comes only after it.
+    // A partition keeps its own timeline entry to show when it began, because its command arrives only after it ends.
     if (struck.fault.name === "partition") struck.entry.text = effect;
     else struck.entry.isWithCommand = true;
     entry.fault = struck.entry.isWithCommand ? effect : "was paused until now";
   }
 
-  /** Takes the entry of a fault that has struck at the link's present request. */
+  /** Records a fault injected at the connection's current request. */
   addFault(link: Pick<Link, "request">, fault: CommandFault, entry: RecordedEntry): void {
     describeRequest(link.request!, entry);
     this.struck.set(link.request!, { fault, entry });
@@ -44,7 +44,7 @@ export class RequestLog {
   }
 
   listFaults(): StruckFault[] {
-    // A repeated fault is listed where it struck first, with the count of its last time.
+    // List a repeated fault once, at its first injection, with its final repeat count.
     const byPlace = groupBy([...this.struck], ([, { fault }]) => JSON.stringify(fault.at));
     const firsts = [...byPlace.values()].map((same) => ({
       ...same[0]![0],
@@ -64,7 +64,7 @@ export class RequestLog {
 
 function describeRequest({ sent, words, kind = "" }: Request, entry: RecordedEntry): void {
   sent?.shownBy.push(entry);
-  // The kind of a statement has its table in the second place, and that of an HTTP request its host.
+  // The second word of `kind` is the table of an SQL statement, or the host of an HTTP request.
   entry.touches = words ? findSubjects(words) : (/^\S+ ([^/ #]+)/.exec(kind)?.slice(1) ?? []);
 }
 

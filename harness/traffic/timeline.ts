@@ -6,7 +6,7 @@ import type { TimelineEntry } from "../results/simulation-schema.ts";
 
 /** Commands by which a client opens and closes its connection. No fault is aimed at them. */
 const HANDSHAKE = new Set(["HELLO", "CLIENT", "INFO", "SELECT", "AUTH", "QUIT"]);
-/** The first argument of these is a value, or there is none. */
+/** Redis commands that take no key. */
 const WITHOUT_KEY = new Set(["PING", "ECHO", "SCAN", "WAIT"]);
 
 const hashes = new Map<string, string>();
@@ -21,7 +21,7 @@ function hashOf(script: string): string {
   });
 }
 
-/** The comment with which a script begins, or else the commands that it can send. */
+/** A Lua script's display title: its leading comment, or else the Redis commands that it calls. */
 function titleOf(script: string): string {
   const comment = /^\s*--(?:\[\[)?\s*([^\n\]]+)/.exec(script)?.[1];
   const calls = [...script.matchAll(/redis\.p?call\(\s*["'](\w+)/g)].map(([, name = ""]) => name.toUpperCase());
@@ -38,7 +38,7 @@ export function kindOfCommand([word = "", first = "", second = ""]: readonly str
   return first === "" || WITHOUT_KEY.has(name) ? name : `${name} ${withoutIds(first)}`;
 }
 
-/** Gives each script in a text its title in place of its hash. A client may send the hash long before the script. */
+/** Replaces a Lua script's hash with its title. This is a separate step, because a client may send EVALSHA long before the script. */
 export const withTitles = (text: string): string =>
   text.replace(/\bEVAL ([\da-f]{6})\b/, (whole, hash: string) =>
     titles.get(hash) ? `EVAL "${titles.get(hash)}"` : whole,
@@ -46,15 +46,15 @@ export const withTitles = (text: string): string =>
 
 export function shownCommand(words: readonly string[], kind: string): string {
   if (!kind.startsWith("EVAL ")) return [words[0]!.toUpperCase(), ...words.slice(1, 8).map(shownValue)].join(" ");
-  // A script with many keys is one of a library, whose arguments tell a reader nothing.
+  // Omit long argument lists, which come from a library's scripts and mean nothing to the user.
   const args = words.length > 8 ? [] : words.slice(3);
   return [kind, ...args.map(shownValue)].join(" ");
 }
 
-/** A secret is recognised only as a whole. So this much of a value is read, in bytes, though little of it is shown. */
+/** The number of bytes to scan for secrets before truncating a value for display, because only complete secrets are recognized. */
 const MAX_SECRET = 4_096;
 
-/** A reply in RESP, in a few words. */
+/** Abbreviates a RESP reply for the timeline. */
 export function shownReply(bytes: Buffer): string {
   const text = blankSecrets(bytes.toString("latin1", 0, MAX_SECRET)).slice(0, 400);
   if (/^([$*]-1|_)\r/.test(text)) return "nil";
@@ -70,31 +70,31 @@ function shownValue(bytes: string): string {
   return /^[\da-f-]{24,}$/.test(text) ? `${text.slice(0, 6)}…` : cut(text, 32);
 }
 
-/** An entry with what only the choice of the excerpt needs. */
+/** A timeline entry with internal fields, which are used to select the report's excerpt. */
 export interface RecordedEntry extends TimelineEntry {
-  /** The keys, channels, tables or hosts of its command. */
+  /** The keys, channels, tables or hosts that the command accesses. */
   touches?: readonly string[] | undefined;
   /** The line that called the function of `place`. */
   caller?: string | undefined;
-  /** True if this fault stands in the entry of its command. */
+  /** True if this fault is displayed on its command's row instead of its own. */
   isWithCommand?: boolean | undefined;
-  /** True if it is a line of output that no property reads. So it may differ between two runs. */
+  /** True for an output line that no property checks, and that may therefore differ between runs. */
   isUnread?: boolean | undefined;
 }
 
-/** A longer timeline loses entries from its middle. */
+/** The maximum timeline length. Beyond it, entries are dropped from the middle. */
 export const MAX_ENTRIES = 200_000;
 
-/** What happened in a run, for a reader and for the comparison of two runs. */
+/** A run's event log, used in reports and to check that two runs are identical. */
 export class Timeline {
   readonly entries: RecordedEntry[] = [];
-  /** For each entry, a hash of all its bytes. */
+  /** A hash of each entry's unabridged content. */
   readonly hashes: string[] = [];
-  /** True if it takes no entry but the violation. */
+  /** Once closed, the timeline accepts only violation entries. */
   isClosed = false;
   private leftOut = 0;
 
-  /** @param whole all that the text stands for */
+  /** Appends an entry. @param whole the unabridged content, for the entry's hash */
   add(entry: RecordedEntry, whole = entry.text): RecordedEntry {
     if (this.isClosed && entry.kind !== "violation") return entry;
     if (this.entries.length >= MAX_ENTRIES) this.shorten();
@@ -108,7 +108,7 @@ export class Timeline {
     this.hashes.length = 0;
   }
 
-  /** Puts one entry in the place of the third quarter. */
+  /** Replaces the third quarter of the timeline with one "omitted" entry. */
   private shorten(): void {
     const [from, count] = [MAX_ENTRIES / 2, MAX_ENTRIES / 4];
     const { atMs, process } = this.entries[from]!;

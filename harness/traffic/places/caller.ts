@@ -7,7 +7,7 @@ export interface Caller {
   stack: string;
 }
 
-/** Who has called a function that is running now. One frame costs far less than the stack of an `Error`. */
+/** Captures the stack frame that called `callee`. One frame is far cheaper than a full `Error` stack. */
 export function callerOf(callee: Callee): Caller {
   const [caller, limit] = [{ stack: "" }, Error.stackTraceLimit];
   Error.stackTraceLimit = 1;
@@ -16,7 +16,7 @@ export function callerOf(callee: Callee): Caller {
   return caller;
 }
 
-/** The file and the line that have called a function that is running now. No source map changes them. */
+/** The `file:line` that called `callee`, without applying source maps. */
 export function placeOfCaller(callee: Callee): string | undefined {
   const { prepareStackTrace } = Error;
   Error.prepareStackTrace = (_, [site]) => site;

@@ -4,17 +4,17 @@ import { promiseHooks } from "node:v8";
 import { matchRequests, type Receipt, type SentRequest, type Waiter, type Write } from "./match-requests.ts";
 import { type Origin, OriginReader } from "./origins.ts";
 
-/** Is notified what the sockets of processes do. */
+/** Observes the socket traffic of simulated processes. */
 export interface SocketWatcher {
-  /** The other end will get this very buffer. */
+  /** Called on each write. The peer receives the same Buffer instance, so it can serve as a map key. */
   sending(socket: object, packet: Buffer): void;
-  /** Until the next event, code runs because this socket has got bytes. */
+  /** Called when a socket receives data. Code that runs before the next event is attributed to that data. */
   receiving(socket: object, packet?: Buffer): void;
 }
 
-// Finds the line of code behind each request, without knowing any client. The stack of a write seldom has it, because clients queue,
-// batch and resend. But a client makes a promise for each request when it is called, and settles it when the reply arrives.
-// This file records these facts, and `match-requests.ts` joins them. It only watches: it makes no promise and no event.
+// Finds the source line behind each request, for any client library. A write's stack trace rarely contains it, because clients
+// queue, batch and resend. But clients create a promise per call, and settle it when the reply arrives. This file records promises
+// and writes, and `match-requests.ts` pairs them. It creates no promises or events itself.
 
 /** Limits on captured stack traces, because a busy loop creates millions of promises. Later requests get no source line. */
 const MAX_IN_AN_EVENT = 20_000;
@@ -23,8 +23,8 @@ const MAX_IN_A_RUN = 500_000;
 const writes = new WeakMap<Buffer, { write: Write; requests: SentRequest[] }>();
 
 /**
- * Notes that a packet holds a request. Call it for each one in order, also for those of a handshake.
- * Undefined: nobody takes stacks.
+ * Registers a request contained in a packet. Call it for every request in order, including handshakes.
+ * Returns undefined if source locations are not being captured.
  */
 export function noteRequest(packet: Buffer, bytes: Buffer, name = ""): SentRequest | undefined {
   const noted = writes.get(packet);
@@ -43,9 +43,9 @@ interface Events {
 
 type OnPacket = (socket: object, packet: Buffer) => void;
 
-/** Watches the calls of one run, from its construction until `finish`. */
+/** Traces each request of a run back to its call site, from construction until `finish`. */
 export class Calls implements SocketWatcher {
-  /** Hears of the bytes that a socket receives. */
+  /** Called with each packet that a socket receives. */
   onReply: OnPacket | undefined;
   private readonly reader = new OriginReader();
   private readonly time: Events;
@@ -60,7 +60,7 @@ export class Calls implements SocketWatcher {
   private received: Receipt | undefined;
   private readonly lastReceipts = new WeakMap<object, Receipt>();
   private inEvent = { event: 0, captures: 0 };
-  /** Orders all that is recorded. */
+  /** A sequence number that orders the recorded writes, reads and promise events. */
   private tick = 0;
   private captureCount = 0;
 
@@ -74,7 +74,7 @@ export class Calls implements SocketWatcher {
     this.stops = [unwatch, this.watchPromises(), this.watchTicks(), this.watchFetch(), this.watchHttp()];
   }
 
-  /** Stops watching, and gives each request its place. */
+  /** Removes the hooks, and assigns a source location to each request. */
   finish(): void {
     if (this.stops.length === 0) return;
     for (const stop of this.stops.splice(0)) stop();
@@ -147,7 +147,7 @@ export class Calls implements SocketWatcher {
     }) as () => unknown;
   }
 
-  /** Prisma and DataLoader begin a query in the next tick, to which no promise leads. */
+  /** Propagates call sites across `process.nextTick`, where Prisma and DataLoader start queries outside any promise chain. */
   private watchTicks(): () => unknown {
     const { nextTick } = process;
     process.nextTick = (callback, ...args) => {
@@ -165,7 +165,7 @@ export class Calls implements SocketWatcher {
     return () => Object.assign(process, { nextTick });
   }
 
-  /** undici tells which request it writes to which socket. */
+  /** Tracks the call sites of `fetch` through undici's diagnostics channels, which link each request to its socket. */
   private watchFetch(): () => void {
     const listeners = Object.entries({
       "undici:request:create": (message: unknown): void => {
@@ -183,7 +183,7 @@ export class Calls implements SocketWatcher {
     };
   }
 
-  /** Each request of `node:http` goes to its agent while it is made. */
+  /** Tracks the call sites of `node:http` requests through `Agent.addRequest`, which runs while the request is constructed. */
   private watchHttp(): () => unknown {
     const agent = http.Agent.prototype as unknown as { addRequest(request: object, ...rest: unknown[]): void };
     const { addRequest } = agent;

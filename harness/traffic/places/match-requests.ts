@@ -2,7 +2,7 @@ import { groupBy } from "../../core/collections.ts";
 import type { Origin } from "./origins.ts";
 import { readLine } from "./places.ts";
 
-/** Bytes that a process got. */
+/** A packet that a process received on a socket. */
 export interface Receipt {
   socket: object;
   tick: number;
@@ -16,42 +16,42 @@ export interface Write {
   process: object;
   tick: number;
   origin: Origin;
-  /** True if Node has told which call it belongs to. */
+  /** True if Node's HTTP hooks identified the call site, so no heuristic matching is needed. */
   isExact: boolean;
-  /** The last bytes that its socket had got. */
+  /** The last packet received on the same socket before this write. */
   after: Receipt | undefined;
-  /** How many requests it holds. */
+  /** The number of requests in the packet. */
   requests: number;
 }
 
-/** A promise that was made with `new`. It may stand for a request. */
+/** A promise created with `new Promise`, which may be waiting for a request's reply. */
 export interface Waiter {
   process: object;
   origin: Origin;
   tick: number;
   settledTick: number;
-  /** The bytes that were being read when it was settled. */
+  /** The received packet that was being processed when the promise settled. */
   settledBy?: Receipt | undefined;
 }
 
 /** A command, a statement or an HTTP request. */
 export interface SentRequest {
   write: Write;
-  /** Its first word. */
+  /** The command name, SQL verb or HTTP method. */
   name: string;
-  /** The start of its bytes. */
+  /** The request's first bytes, as text. */
   text: string;
   /** The timeline entries that receive this request's source line and caller. */
   shownBy: { place?: string | undefined; caller?: string | undefined }[];
   origin?: Origin | undefined;
 }
 
-/** Of the promises that wait at one time, only the oldest are compared with a request. */
+/** The maximum number of pending promises, oldest first, to compare with one request. */
 const MAX_CANDIDATES = 200;
 
 const waitsAt = (waiter: Waiter, { tick }: Write): boolean => waiter.tick < tick && tick < waiter.settledTick;
 
-/** Gives each request its origin: that of the promise which stands for it, or else that of its packet. */
+/** Assigns each request a call site: that of its matching promise, or else that of the socket write. */
 export function matchRequests(requests: readonly SentRequest[], waiters: readonly Waiter[]): void {
   const inOrder = requests.toSorted((a, b) => a.write.tick - b.write.tick);
   const open = inOrder.filter(({ write }) => !write.isExact);
@@ -79,7 +79,7 @@ export function matchRequests(requests: readonly SentRequest[], waiters: readonl
 
 type Matched = Map<SentRequest, Waiter>;
 
-/** Replies come in the order of their requests. So do the promises that the bytes of one connection settle. */
+/** Matches requests to promises by order: on one connection, replies settle promises in the order in which the requests were sent. */
 function matchAnswered(requests: readonly SentRequest[], waiters: readonly Waiter[]): Matched {
   const matched: Matched = new Map();
   const answered = waiters.filter(({ settledBy }) => settledBy).sort((a, b) => a.settledTick - b.settledTick);
@@ -88,7 +88,7 @@ function matchAnswered(requests: readonly SentRequest[], waiters: readonly Waite
     const settled = bySocket.get(socket) ?? [];
     let next = 0;
     for (const [index, request] of own.entries()) {
-      // A reply that settles nothing is that of a handshake, or of a call with a callback.
+      // A reply that settles no promise belongs to a handshake or a callback-style call.
       const reply = own[index + 1]?.write.after;
       if (reply && reply.tick > request.write.tick && !reply.hasSettled) continue;
       while (next < settled.length && settled[next]!.settledBy!.tick < request.write.tick) next += 1;
@@ -98,7 +98,7 @@ function matchAnswered(requests: readonly SentRequest[], waiters: readonly Waite
   return matched;
 }
 
-/** The same bytes on another connection, while one promise waits, are one request that was sent twice. */
+/** Matches resent requests: identical bytes on another connection, while the same promise is pending, belong to the same call. */
 function matchResent(requests: readonly SentRequest[], matched: Matched): void {
   for (const same of groupBy(requests, ({ text }) => text).values()) {
     for (const [index, request] of same.entries()) {
@@ -114,15 +114,15 @@ function matchResent(requests: readonly SentRequest[], matched: Matched): void {
 }
 
 interface Unmatched {
-  /** The promises of the process that stand for no request so far, the oldest first. */
+  /** The process's promises that are not yet matched to a request, oldest first. */
   free: Waiter[];
-  /** The places at which clients make the promises of their requests. */
+  /** The source locations at which client libraries create their request promises. */
   makers: ReadonlySet<string | undefined>;
 }
 
 /**
- * For a request without a reply, or one that a client has batched under a promise of its own: of the promises that wait,
- * the one whose line of code has most of its words, and then the oldest.
+ * Fallback for unanswered or batched requests: picks the pending promise whose source line shares the most words with the request.
+ * The oldest wins a tie.
  */
 function matchByWords(requests: readonly SentRequest[], matched: Matched, { free, makers }: Unmatched): void {
   let waiting: Waiter[] = [];
@@ -141,7 +141,7 @@ function matchByWords(requests: readonly SentRequest[], matched: Matched, { free
       const isOfClient = !known && makers.has(maker);
       if (!isNamed && !isOfClient) continue;
       const shared = [...written].filter((word) => words.has(word)).length;
-      // A line that names another command is as good as one that names none: a key alone says little.
+      // Shared words count only if the source line contains the command's name, because a matching key alone is weak evidence.
       const score = 100 * Number(isOfClient) + (isNamed ? 10 + shared : 0);
       if (score > most) [best, most] = [waiter, score];
     }

@@ -1,10 +1,13 @@
 import { remembered } from "../../core/remembered.ts";
 import { findPackage, findPlace, isHoldfastFile, toPath } from "./places.ts";
 
-/** Deep enough to pass through a library and its client. */
+/** The stack depth to capture: enough to reach user code through a library and its database client. */
 const MAX_FRAMES = 40;
 
-/** A call in the code as it runs, and the event in which it is made. Both are the same in each run of a schedule. */
+/**
+ * A debugger breakpoint: a position in the executed code, and the event in which it is reached. Both are deterministic for a
+ * schedule.
+ */
 export interface Stop {
   file: string;
   line: number;
@@ -12,28 +15,28 @@ export interface Stop {
   event: number;
 }
 
-/** Why some code runs. */
+/** The call site that triggered the running code, directly or asynchronously. */
 export interface Origin {
-  /** The call in the user's code. */
+  /** The `file:line` of the call in the user's code. */
   call: string | undefined;
-  /** The user's line that has called the function of that call, which may be a mere wrapper. */
+  /** The next user frame above `call`, which is useful if `call` is inside a wrapper function. */
   caller: string | undefined;
-  /** True: that call is on the stack. False: it has returned, and this is work that it started. */
+  /** True if the user's call is still on the stack. False for asynchronous work that it started. */
   isDirect: boolean;
-  /** True if the call is `new`. What an object does later is its own work. */
+  /** True for a constructor call. The object's later background work is not attributed to that call. */
   isConstruction: boolean;
-  /** Where a debugger sees the call being made. */
+  /** The breakpoint at which a debugger can observe the call. */
   stop: Stop | undefined;
-  /** The place in the package that uses the client, or else in the client. */
+  /** The fallback source location: in the library that calls the database client, or else in the client itself. */
   library: string | undefined;
-  /** For a promise that is made with `new`: the innermost place. */
+  /** For `new Promise`: the source location that created the promise. */
   maker: string | undefined;
 }
 
 interface Frame {
   place: string;
   position: Omit<Stop, "event">;
-  /** Undefined if it is the user's. */
+  /** The frame's npm package. Undefined for the user's own code. */
   package: string | undefined;
 }
 
@@ -48,11 +51,11 @@ function takeCallSites(): NodeJS.CallSite[] {
   return sites;
 }
 
-/** Makes origins of stacks. */
+/** Derives call sites from stack traces, and caches the resolved frames. */
 export class OriginReader {
   private readonly frames = new Map<string, Map<number, Frame> | undefined>();
 
-  /** The origin of the running code. @param before that of the promise which it has waited for */
+  /** Finds the call site of the running code. @param before the call site of the promise whose continuation is running */
   read(event: number, before: Origin | undefined): Origin {
     const origin: Origin = {
       call: undefined,
@@ -76,7 +79,7 @@ export class OriginReader {
       const isOutside = frame.package === undefined || (!isSameFamily(frame, client ?? frame) && !origin.library);
       if (!site.isAsync() && (isOutside || !client)) origin.stop = { event, ...frame.position };
       if (frame.package === undefined) {
-        // V8 adds the functions that await this one. The call that began the work is nearer.
+        // V8's async frames only show who awaits this code. Prefer the call that started the work.
         if (site.isAsync() && before?.call && !before.isConstruction) break;
         const outer = sites.slice(index + 1).map((one) => this.frameAt(one));
         origin.caller = outer.find((one) => one && !one.package && one.place !== frame.place)?.place;
@@ -92,7 +95,7 @@ export class OriginReader {
       : origin;
   }
 
-  /** Undefined if it belongs to Node or to Holdfast. */
+  /** Resolves a V8 call site to a source location. Undefined for frames in Node or Holdfast. */
   private frameAt(site: NodeJS.CallSite): Frame | undefined {
     const file = site.getFileName();
     if (!file) return undefined;
@@ -110,5 +113,5 @@ export class OriginReader {
   }
 }
 
-/** The packages of one scope are one client. */
+/** Whether two frames belong to the same client library. Packages in one npm scope count as one library. */
 const isSameFamily = (one: Frame, other: Frame): boolean => one.package?.split("/")[0] === other.package?.split("/")[0];

@@ -6,14 +6,15 @@ import { onDisk } from "../../core/disk.ts";
 import { remembered } from "../../core/remembered.ts";
 import type { StackFrame } from "../../results/common-schema.ts";
 
-// A place is `file:line`. The loader keeps the lines of what it translates, so only files that the user has built need a source map.
+// Resolves stack frames to source locations ("places"), written as `file:line`. Holdfast's loader preserves line numbers, so only
+// files that the user compiled need source maps.
 
 const HOLDFAST_FILE = /[/\\]dist[/\\](chunks|harness)[/\\]/;
 const PACKAGE = /.*[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)((?:@[^/\\]+[/\\])?[^/\\]+)/;
 /** Prisma copies its runtime beside the client that it generates, which may be in any folder of the project. */
 const PRISMA_RUNTIME = /[/\\](generated|prisma)[/\\](\w+[/\\])?runtime[/\\](client|library)\.m?js\b/;
 const FRAME = /^ +at (?:(.*?) \(|async )?((?:file:|\/).*?):(\d+):(\d+)\)?$/gm;
-/** A longer line is minified. */
+/** Source lines longer than this are assumed to be minified. */
 const MAX_WRITTEN_LINE = 1_000;
 
 export const isHoldfastFile = (path: string): boolean => HOLDFAST_FILE.test(path);
@@ -39,7 +40,7 @@ export function readLines(file: string): string[] {
 
 interface SourceFile {
   lines: string[];
-  /** `base` is what the names of its sources are relative to. */
+  /** The file's source map, and the base URL of its source paths. */
   map?: { entries: SourceMap; base: URL } | undefined;
 }
 
@@ -48,15 +49,15 @@ const files = new Map<string, SourceFile>();
 const readSource = (file: string): SourceFile =>
   remembered(files, file, () => {
     const lines = readLines(file);
-    // The line of a package is looked up where it is installed. Most do not ship their sources.
+    // Ignore the source maps of npm packages, because most do not ship their original sources.
     return { lines, map: findPackage(file) ? undefined : readMap(file, lines) };
   });
 
-/** The place that the user wrote. @param column counts from 1 */
+/** Maps a position in executed code to the original `file:line`. @param column 1-based */
 export function findPlace(file: string, line: number, column: number): string {
   const { lines, map } = readSource(file);
   const text = lines[line - 1];
-  // The translation of an ES module moves its columns, and in a minified one only they tell the line.
+  // Compiling an ES module shifts its columns, so the source map of a minified one would give the wrong line.
   if (!map || text === undefined || (text.length > MAX_WRITTEN_LINE && isEsm(file))) return `${file}:${line}`;
   for (const at of [Math.max(column - 1, text.search(/\S/)), text.length]) {
     const entry = map.entries.findEntry(line - 1, at);
@@ -72,7 +73,7 @@ export function readLine(place: string): string {
   return readSource(file).lines[line - 1]?.slice(0, MAX_WRITTEN_LINE) ?? "";
 }
 
-/** The frames of the code under test in a stack, as that code runs. The innermost is the first. */
+/** Parses a stack trace into the frames of the code under test, innermost first, without applying source maps. */
 export const parseFrames = (stack = ""): { name: string | undefined; file: string; line: number; column: number }[] =>
   [...stack.matchAll(FRAME)]
     .filter(([, , file = ""]) => !isHoldfastFile(file))
@@ -83,11 +84,11 @@ export const parseFrames = (stack = ""): { name: string | undefined; file: strin
       column: Number(column),
     }));
 
-/** The same frames, at the places that the user wrote. */
+/** Like `parseFrames`, with source maps applied. */
 export const listFrames = (stack?: string): StackFrame[] =>
   parseFrames(stack).map(({ name, file, line, column }) => ({ name, place: findPlace(file, line, column) }));
 
-/** The innermost place of a stack that the user wrote. */
+/** The innermost source location in a stack trace that is in the user's own code. */
 export const findOwnPlace = (stack?: string): string | undefined =>
   listFrames(stack).find(({ place }) => !findPackage(place))?.place;
 
@@ -117,7 +118,7 @@ function readMap(file: string, lines: readonly string[]): SourceFile["map"] {
     const base = payload.sourceRoot ? new URL(`${payload.sourceRoot}`.replace(/\/?$/, "/"), url) : url;
     return { entries: new SourceMap(payload), base };
   } catch {
-    // Without its map, the built file is the best place.
+    // If the source map is unreadable, report locations in the compiled file.
     return undefined;
   }
 }

@@ -9,10 +9,10 @@ import { readLines, splitPlace } from "./places.ts";
 const LINES_AROUND = 3;
 const MAX_LINE = 200;
 
-/** A place that a report is to show. */
+/** A source location to quote in a report. */
 export interface Mention {
   place?: string | undefined;
-  /** What went wrong there, as a sentence. */
+  /** A sentence that explains the problem at this source location. */
   note?: string | undefined;
 }
 
@@ -22,7 +22,7 @@ export interface Call {
   caller?: string | undefined;
 }
 
-/** `api.ts:6 (called from line 10)` */
+/** Formats a call site, such as `api.ts:6 (called from line 10)`. */
 export function nameCall({ place, caller }: Call, cwd: string): string | undefined {
   if (place === undefined || caller === undefined) return place && relative(cwd, place);
   const { file, line } = splitPlace(caller);
@@ -38,7 +38,7 @@ export const mentionCall = ({ place, caller }: Call, note: string, cwd: string):
         { place: caller, note: `This calls ${relative(cwd, place)}, whose command was hit by a fault.` },
       ];
 
-/** The lines around each place, without secrets. */
+/** Quotes the source lines around each location, with secrets redacted. */
 export function quoteSource(mentions: readonly Mention[], cwd: string): SourceExcerpt[] {
   return [...groupBy(mentions, ({ place }) => place)].flatMap(([place, own]) => {
     if (place === undefined) return [];
@@ -56,7 +56,7 @@ export function quoteSource(mentions: readonly Mention[], cwd: string): SourceEx
   });
 }
 
-/** Without a repository, the working folder stands for it. */
+/** A file's path relative to the Git root, or else to the working directory. Undefined for outside files and dependencies. */
 function findPathInRepository(file: string, cwd: string): string | undefined {
   let root = cwd;
   while (!existsSync(join(root, ".git")) && dirname(root) !== root) root = dirname(root);
@@ -64,12 +64,12 @@ function findPathInRepository(file: string, cwd: string): string | undefined {
   return steps[0] === ".." || steps.includes("node_modules") ? undefined : steps.join("/");
 }
 
-/** A text that code gives to a name, also as a default: `password: env.PW ?? "hunter2"`. */
+/** Matches a string literal assigned to a name, even as a fallback: `password: env.PW ?? "hunter2"`. */
 const NAMED_LITERAL =
   /\b((\w+)["']?\s*(?::\s*string\s*)?(?:[:=]|\?\?|\|\|)\s*(?:([\w.]+)\s*(?:\?\?|\|\|)\s*)?(["'`]))(?:\\.|(?!\4).)+/g;
-/** In code, a bare `key` is one of Redis. */
+/** Whether an identifier in source code names a secret. A plain `key` is assumed to be a Redis key. */
 const namesSecret = (name = ""): boolean => name !== "key" && isSecretName(name);
-/** A line within a key or a certificate. */
+/** Matches a base64 line of a PEM key or certificate. */
 const BASE64_LINE = /^\s*[A-Za-z\d+/=]{40,}\s*$/;
 
 function showLine(line: string): string {
