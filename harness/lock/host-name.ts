@@ -1,6 +1,6 @@
 import type { LockPlan } from "../contracts/lock-plan.ts";
 
-/** What `os.hostname()` and `HOSTNAME` say in a worker. Undefined: what they say on this machine. */
+/** The value of `os.hostname()` and `HOSTNAME` in a worker. Undefined if the worker uses this machine's name. */
 export const hostNameOf = ({ hasOwnHosts }: Pick<LockPlan, "hasOwnHosts">, worker: number): string | undefined =>
   hasOwnHosts ? `worker-host-${worker}` : undefined;
 

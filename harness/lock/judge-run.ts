@@ -39,10 +39,10 @@ export interface LockRunMeta
   unknown?: readonly string[];
 }
 
-/** The judgements of the comparison, the trials and the searches, as one. */
+/** The combined check results of a run's rounds, trials and searches. */
 interface JudgedRun
   extends Pick<LockCheckResults, "properties" | "leftOut" | "warnings" | "limits" | "doubts" | "checkErrors"> {
-  /** The violations with their causes, and the limits of the comparison. */
+  /** The violations with their causes, and the tolerated failures in the main rounds. */
   findings: Finding[];
   trials: TrialResult[];
   /** The names of the checks. */
@@ -74,7 +74,7 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOpti
   };
 }
 
-/** Judges the comparison and each trial, each by its own plan. */
+/** Judges a run's main rounds and each trial against their own plans, and merges the results. */
 export function judgeRun(
   { plan, armRounds }: CheckedRun,
   { scenarios, explored = [], latency = [], fullLoad = [], benchmarkCrashes = [], checks = [] }: RunOptions,
@@ -83,7 +83,7 @@ export function judgeRun(
   const trials = judgeTrials(plan.trials ?? [], armRounds, { scenarios, checks });
   const all = [comparison, ...trials];
   const crashes = judgeBenchmarkCrashes(benchmarkCrashes);
-  // The first evidence of each finding is kept, and the replay of a defect has no fault that it does not need.
+  // Put defect replays first: only a finding's first evidence is kept, and a replay has no unnecessary faults.
   const simplestFirst = [...new Set([...trials.filter(({ trial }) => trial.defect), ...all])];
   const real = uniteFindings([...simplestFirst, crashes].map(({ findings }) => findings));
   const searched = explored.flatMap(({ findings = [] }) => findings as Finding[]);

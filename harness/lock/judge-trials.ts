@@ -17,10 +17,10 @@ interface JudgedTrial extends LockCheckResults {
   result: TrialResult;
 }
 
-/** The trial of a defect needs nothing but its faults. */
+/** A trial that replays a defect has no required situations beyond its faults. */
 const SCENARIO_OF_DEFECT = { reach: [], summary: "" };
 
-/** Judges each trial that ran. Of several attempts at one trial, only the last can leave it untested, and only if all did. */
+/** Judges each trial that ran. A repeated trial is inconclusive only if all attempts were, and then only the last reports it. */
 export function judgeTrials(
   trials: readonly PlannedTrial[],
   armRounds: readonly ArmRound[],
@@ -62,7 +62,7 @@ function judgeTrial(
     { ...options, scenario: { ...options.scenario, reach }, defect: defect?.tag },
   );
   const { findings, limits } = judgement;
-  // A trial's load only creates its situation. A lock that polls, or has a long TTL of its own, need not get through the rest of it.
+  // Ignore unfinished jobs: a trial's load only sets up its failure case, and a lock that polls or has a long TTL need not drain it.
   const unfinished = jobs.doubts!(lockRoundOf(armRound, plan));
   const doubts = judgement.doubts.filter(({ message }) => !unfinished.includes(message));
   const round = lockRoundOf(armRound, plan);
@@ -84,7 +84,7 @@ function judgeTrial(
   return {
     ...judgement,
     findings: findings.map((finding) => ({ ...finding, message: `${finding.message} ${seen}` })),
-    // The search has judged a defect already. Its trial only shows it.
+    // The search has already judged the defect, so an inconclusive replay does not affect the verdict.
     doubts: defect ? [] : doubts.map(ofTrial),
     result: {
       scenario: name,
@@ -113,7 +113,7 @@ function missingFault(faults: readonly FaultRecord[]): string | undefined {
   return missing && `The fault ${missing.name} did not happen.`;
 }
 
-/** The rounds that belong to this plan. Each trial has a plan of its own, and the plain handler is not among its arms. */
+/** Selects the recorded rounds that belong to a plan, excluding other trials and the unjudged plain handler. */
 export function roundsOfPlan(armRounds: readonly ArmRound[], plan: LockPlan): ArmRound[] {
   const unjudged = plainArmsOf(plan).map(({ name }) => name);
   return armRounds.filter(
@@ -123,7 +123,7 @@ export function roundsOfPlan(armRounds: readonly ArmRound[], plan: LockPlan): Ar
 
 const BEYOND_TRIALS = `outages longer than ${LONGEST_OUTAGE_MS / 1_000} s and calls that hang after a connection fault`;
 
-/** What only the search tests, for a run whose locks were not all searched. */
+/** Describes the failure cases that went untested because a lock could not be searched in virtual time. */
 export function listUnsearched({ arms, trials = [] }: LockPlan): string[] {
   return [
     ...(arms.some(({ lock }) => isBridged(lock))

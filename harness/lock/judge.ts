@@ -21,19 +21,22 @@ export interface LockCheckResults {
   leftOut: string[];
   /** The violations, and the warnings that explain them. */
   findings: Finding[];
-  /** What looks wrong, and did no harm. */
+  /** Suspicious behavior that did no harm. */
   warnings: Finding[];
-  /** What no lock can prevent. */
+  /** Failures that no lock can prevent, which are reported as not guaranteed. */
   limits: Finding[];
-  /** True: something broke, if only by a limit. */
+  /** True if the lock failed in any way, even one that no lock can prevent. Redeliveries do not count. */
   broke: boolean;
-  /** The table has these already. They also hold against other rounds that tested the same property. */
+  /**
+   * The reasons why properties are inconclusive. `properties` already reflects them, but they also override passes from other
+   * rounds.
+   */
   doubts: InconclusiveReason[];
   /** A sentence for each check that threw. */
   checkErrors: string[];
 }
 
-/** Why a property cannot count as held. Without `arm` or `property`: of all. */
+/** Why a property cannot pass. If `arm` or `property` is absent, the reason applies to all locks or properties. */
 export interface InconclusiveReason {
   arm?: string | undefined;
   property?: string | undefined;
@@ -75,7 +78,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
     ),
   );
   if (scenario) {
-    // On a machine that was too busy, what depends on times does not count.
+    // Timing-dependent violations are inconclusive if the machine was too busy.
     const late = whyTooLate(armRounds, plan);
     const isInconclusive = (one: SortedCase) =>
       late !== undefined && one.kind === "violation" && one.text.timed === true;
@@ -104,7 +107,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
   };
 }
 
-/** The beginning of the sentence about a check that threw. */
+/** The message prefix for a check that threw an error. */
 export const CHECK_ERROR = "There was an error in a check:";
 
 function ownFindings(check: Check, run: CheckedRun, doubts: InconclusiveReason[]): Finding[] {
@@ -125,7 +128,10 @@ function ownFindings(check: Check, run: CheckedRun, doubts: InconclusiveReason[]
   });
 }
 
-/** The table before anything is known of violations. A scenario is about some of the properties, and leaves out the others. */
+/**
+ * Builds the property table from the evidence alone, before violations are applied. A scenario omits the properties that it does not
+ * exercise.
+ */
 function tableOf(
   rounds: readonly LockRound[],
   checks: readonly Check[],
@@ -151,7 +157,7 @@ function tableOf(
   return { rows, leftOut: [...new Set(lines)] };
 }
 
-/** The row of a property, or the reason why it is left out. */
+/** Returns a property's table row, or the reason why it is not applicable. */
 function weighRounds(arm: string, rounds: readonly LockRound[], checker: Checker): Property | string {
   const answers = rounds.map(checker.tested);
   const ofRounds = answers.filter((answer) => typeof answer === "object");
@@ -161,7 +167,7 @@ function weighRounds(arm: string, rounds: readonly LockRound[], checker: Checker
   return weighEvidence({ arm, name: checker.property }, support, () => checker.whyNotTested?.(rounds[0]!));
 }
 
-/** A scenario need not test each property. But it needs a grant, and the keys of its grants must be seen. */
+/** True if a scenario may omit this untested property. It may not if the lock was never granted, or its keys were not traced. */
 function hasNoOccasion(row: Property, rounds: readonly LockRound[], { claim }: Checker): boolean {
   if (row.state !== "not tested") return false;
   if (claim === "lock: keys") return rounds.every(({ holds }) => holds.length === 0);
@@ -178,7 +184,7 @@ function withViolations(rows: readonly Property[], findings: readonly Finding[])
   return [...table.values()];
 }
 
-/** A violation stands. Any other row that a doubt concerns is not tested. */
+/** Marks each property with an inconclusive reason as not tested, unless it is violated. */
 export function markInconclusive(properties: readonly Property[], doubts: readonly InconclusiveReason[]): Property[] {
   return properties.map((row) => {
     const { arm, name, state } = row;
@@ -187,7 +193,7 @@ export function markInconclusive(properties: readonly Property[], doubts: readon
   });
 }
 
-/** One line for each lock and kind of limit. */
+/** Builds one "Not guaranteed" line for each lock and kind of tolerated failure. */
 export function limitLines(limits: readonly Pick<Finding, "arm" | "limit" | "property" | "message">[]): Limit[] {
   return [...groupBy(limits, ({ arm, limit, property }) => `${arm}\n${limit ?? property}`).values()].map(([first]) => {
     const { arm, limit, property, message } = first!;

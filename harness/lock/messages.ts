@@ -3,16 +3,16 @@ import type { LockPlan, PlannedArm } from "../contracts/lock-plan.ts";
 import { messageOf, UnavailableError } from "../core/errors.ts";
 import { StorageError } from "../core/storage-error.ts";
 
-/** What a worker gets at its start: the plan, and who and where the worker is. */
+/** A worker's startup configuration: the plan, its identity and its server addresses. */
 export interface WorkerAssignment {
-  /** Without the rounds and trials, which may be long: a worker gets its jobs from the queue. */
+  /** The plan without its rounds and trials, which can be large. A worker gets its jobs from the queue. */
   plan: Omit<LockPlan, "rounds" | "trials">;
-  /** The arm that the worker belongs to. */
+  /** The lock or baseline that the worker runs. */
   arm: PlannedArm;
   round: number;
-  /** From 1. */
+  /** The worker's number, starting at 1. */
   worker: number;
-  /** From 1; counts the processes that were this worker, one after the other. */
+  /** Starts at 1, and increases each time the worker's process is restarted. */
   incarnation: number;
   /** CLOCK_MONOTONIC at the start of the run, ns, decimal. */
   startedAtMonotonicNs: string;
@@ -35,7 +35,7 @@ export interface WorkerAssignment {
 export type ClientMark =
   /** The worker connects to these ports of the proxy from an address of its own. */
   | { localAddress: string; ports: readonly number[] }
-  /** In place of each of these ports, the worker connects to another one, which is its own. */
+  /** Maps each shared proxy port to a port that only this worker uses. */
   | { ownPorts: Readonly<Record<number, number>> };
 
 /** What a worker process may call in the orchestrator. */
@@ -48,7 +48,7 @@ export interface OrchestratorFunctions {
 export interface WorkerExit {
   code: number | undefined;
   signal: string | undefined;
-  /** The end of what it wrote on stderr. */
+  /** The tail of the worker's stderr. */
   stderr: string;
 }
 

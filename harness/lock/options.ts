@@ -362,16 +362,16 @@ type Rule = (values: LockValues, given: (key: keyof LockValues) => boolean) => s
 const shortestRoundMs = 200;
 /** The memory that the checks need for one execution of a job, in bytes. 72,000 executions took just over 500 MB. */
 const bytesPerJobRun = 8_000;
-/** Each job runs once with each lock, and twice without. */
+/** The number of baselines: each job runs twice without a lock, besides once with each lock. */
 const controls = 2;
 
 /** A run in virtual time with more jobs than this is divided into parts. */
 const maxJobsInOnePart = 36_000;
 const jobsPerPart = 3_000;
-/** Faults need some seconds, also at a high rate. */
+/** The minimum length of each part of a long simulation. Faults need several seconds, even at a high job rate. */
 const shortestPartMs = 15_000;
 
-/** Into how many parts a run is divided. If the user chose the number of rounds, there are no more than these. */
+/** How many separately judged parts a long simulation is split into. It is not split if the user set `--rounds`. */
 export function countParts({ virtual, rate, duration, sweep }: LockValues, hasChosenRounds: boolean): number {
   const jobs = rate === "max" ? 0 : (rate.perMinute * duration) / 60_000;
   if (!virtual || sweep || hasChosenRounds || jobs <= maxJobsInOnePart) return 1;
@@ -382,7 +382,7 @@ export function countParts({ virtual, rate, duration, sweep }: LockValues, hasCh
 export const hasHotKeys = ({ rate, keys }: Pick<LockValues, "rate" | "keys">): boolean =>
   rate === "max" && keys !== "per-job";
 
-/** With fewer holds than this, one hold changes the figures of a round by more than a tenth. */
+/** The minimum number of lock holds per round. With fewer, a single hold changes the round's metrics by more than 10%. */
 const HOLDS_A_ROUND = 10;
 
 /** Options without a meaning where servers, network and workers are simulated. */
@@ -533,13 +533,13 @@ export function chooseSweepDefaults({ sweep, virtual }: LockValues): Defaults {
   return { ...always, rate: "250/s", duration: "3s", rounds: virtual ? "3" : "2" };
 }
 
-/** A long pause makes each round longer, so that the other faults keep their room. */
+/** Extends the default duration for a long Redis pause, so that the other faults still fit in each round. */
 export function choosePauseDefaults({ pause, rounds }: LockValues): Defaults {
   const extraMs = extraPauseMs(pause);
   return extraMs === 0 ? {} : { duration: `${DEFAULT_DURATION_MS + rounds * extraMs}ms` };
 }
 
-/** The defaults of workers that compete for keys, as a user would write them. */
+/** The option defaults for a hot-key run, in command-line syntax. */
 export function chooseHotKeyDefaults(values: LockValues): Defaults {
   const keys = values.sweep?.of === "keys" ? 1 : values.keys;
   if (!hasHotKeys({ ...values, keys })) return {};
@@ -547,7 +547,7 @@ export function chooseHotKeyDefaults(values: LockValues): Defaults {
   return { concurrency: "1", hold: `${holdMs}ms`, retryAfter: `${retryAfterMs}ms` };
 }
 
-/** The options at one value of their sweep. Without a sweep or a value, they stay as they are. */
+/** Returns the options for one step of a sweep. They are unchanged without a sweep or a value. */
 export function atSweptValue<Values extends LockValues>(values: Values, value: number | undefined): Values {
   if (values.sweep === undefined || value === undefined) return values;
   const { of } = values.sweep;

@@ -35,7 +35,10 @@ export async function loadChecks({ checks: paths = [] }: Pick<LockPlan, "checks"
   return checks;
 }
 
-/** The values of `--check` as the paths that a plan has. @throws UsageError as `loadChecks` */
+/**
+ * Resolves and validates the `--check` files, for the plan.
+ * @throws UsageError as `loadChecks`
+ */
 export async function findChecks(files: readonly string[], folder: string): Promise<string[] | undefined> {
   const checks = files.map((file) => resolve(folder, file));
   await loadChecks({ checks });

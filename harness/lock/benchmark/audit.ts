@@ -19,7 +19,7 @@ interface AuditedSystem {
   signal: AbortSignal;
 }
 
-/** Resolves with undefined if Redis's counters match the lock's calls. */
+/** Ends a benchmark's audit. Resolves with the mismatch, or with undefined if Redis's counters match the lock's calls. */
 export type FinishAudit = () => Promise<BenchmarkAudit | undefined>;
 
 /** The first calls may also set the lock up, so the control run is repeated. */
@@ -50,7 +50,7 @@ export async function startAudit(system: AuditedSystem): Promise<FinishAudit> {
   async function compare(): Promise<BenchmarkAudit> {
     const { releases, writes, keys } = await read();
     const grants = releases - start.releases;
-    // A call that failed, or is still in flight, may rightly have keys.
+    // A failed or in-flight lock call may legitimately have keys in Redis.
     const unreleased = (await system.countCalls()).acquires - releases;
     const explainedKeys = start.keys + grants * keysPerGrant + unreleased * writesPerGrant;
     return {

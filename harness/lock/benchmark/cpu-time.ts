@@ -24,7 +24,7 @@ function estimateCycleMs(cycles: readonly TimedCycle[]): Estimate | undefined {
   if (samplesMs.length < MIN_SAMPLES) return undefined;
   const [low, high] = confidenceShares(samplesMs.length, 0.5);
   const at = (share: number): number => quantile(samplesMs, share) ?? 0;
-  // A coarse clock can report no time at all.
+  // A coarse CPU clock can report zero time for a sample.
   return at(low) > 0 ? { value: at(0.5), interval: [at(low), at(high)] } : undefined;
 }
 

@@ -28,9 +28,9 @@ const WANTED_SAMPLES = 1_400;
 const MAX_P99_SPREAD = 1.45;
 const BLOCK_MS = 1_250;
 const MAX_MEASURE_MS = 12_500;
-/** Even a short run gets the samples that a p99 needs. */
+/** The minimum sample count for a p99, which even a short run collects. */
 const P99_SAMPLES = 1_000;
-/** A slow lock never reaches that number. Its samples are filtered if this share remains. */
+/** A slow lock never reaches `P99_SAMPLES`. Its disturbed samples are dropped if at least this fraction of all samples remains. */
 const MOSTLY_UNDISTURBED = 0.75;
 const SLICES = 8;
 /** How long requests are sent before the Redis pause, and again after it. */
@@ -43,14 +43,14 @@ export interface LatencyConditions extends Pick<CallSchedule, "serverPids"> {
   faults: readonly PlannedFault[];
   roundMs: number;
   workerCount: number;
-  /** True: the servers are the user's. They are never put under full load, and a partition stands for their pause. */
+  /** True if the user supplied the Redis servers. They are never put under full load, and a partition replaces the Redis pause. */
   isExternal: boolean;
   /** Times PINGs in a process without the lock, so that a lock cannot slow down its own reference. */
   timePings(schedule: CallSchedule): Promise<TimedCycle[]>;
   countLeaks: (() => Promise<Leaks>) | undefined;
 }
 
-/** The lock's cycles and the reference's, from the same period. */
+/** The lock cycles and reference PINGs of one measurement period. */
 interface Block {
   cycles: TimedCycle[];
   pings: TimedCycle[];
@@ -123,7 +123,7 @@ export async function measureLatency(
   return { ...measured, ...(await measurePause()), leaks: await countLeaks?.() };
 }
 
-/** The rate of the measurement, from the highest rate at which the lock answered in one of these phases. */
+/** Chooses the benchmark's request rate from the highest rate that the lock sustained in the warm-up phases. */
 export function chooseCallsPerSecond(phases: readonly (readonly TimedCycle[])[]): number {
   const capacity = Math.max(...phases.map(answersPerSecond));
   return capacity === 0 || capacity >= SUSTAINED_SHARE * CALLS_PER_SECOND
@@ -136,7 +136,7 @@ function answersPerSecond(cycles: readonly TimedCycle[]): number {
   return endsNs.length === 0 ? 0 : (endsNs.length * 1e9) / (endsNs.at(-1)! - cycles[0]!.dueNs);
 }
 
-/** The jitter must outlast the last call, so the end of the measurement heals it, long before this time. */
+/** A round length that is never reached, so that the jitter stays active until the measurement ends. */
 const ENDLESS_MS = 86_400_000;
 
 async function underFaults<Measured>(
@@ -186,7 +186,7 @@ async function collectSamples(
   };
 }
 
-/** Gives each cycle the first PINGs before the next cycle, so that a stall sets both aside. */
+/** Pairs each lock cycle with the reference PINGs that followed it, so that the stall filter drops both together. */
 const attachPings = ({ cycles, pings }: Block): TimedCycle[] =>
   cycles.map((cycle, index) => {
     const nextDueNs = cycles[index + 1]?.dueNs ?? Number.POSITIVE_INFINITY;
@@ -209,7 +209,7 @@ function isP99Uncertain(cycles: readonly TimedCycle[]): boolean {
   return (quantile(acquiresNs, upper) ?? 0) > MAX_P99_SPREAD * (quantile(acquiresNs, lower) ?? 0);
 }
 
-/** The network delays that last for the whole round, without their end. */
+/** Selects the latency faults that span the whole round, and removes their time limit. */
 export const permanentJitter = (faults: readonly PlannedFault[], roundMs: number): PlannedFault[] =>
   faults.flatMap(({ forMs = roundMs, ...fault }) => {
     const { name, trigger } = fault;

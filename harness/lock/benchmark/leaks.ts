@@ -12,7 +12,7 @@ const CYCLES = 20;
 /** A slow lock gets fewer cycles, but enough that a single timer is not taken for a leak. */
 const MIN_CYCLES = 10;
 const LIMIT_MS = 500;
-/** Cleanup that a lock does not await gets this long. */
+/** How long to wait for a lock's background cleanup before counting leaks. */
 const SETTLE_MS = 50;
 
 interface Cycle {
@@ -20,7 +20,7 @@ interface Cycle {
 }
 
 /**
- * The mean leftovers of a cycle. Async hooks slow every later promise, so this must be the last work of its process.
+ * Counts the mean leaked resources per lock cycle. Async hooks slow every later promise, so call this last in a process.
  * @param runCycle acquires and releases a free key, and resolves with whether both calls succeeded
  */
 export async function countLeaks(runCycle: (index: number) => Promise<boolean>): Promise<Leaks> {

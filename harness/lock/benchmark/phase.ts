@@ -4,15 +4,15 @@ import type { FinishAudit } from "./audit.ts";
 
 /** What the latency and throughput benchmarks both need. */
 export interface BenchmarkPhase {
-  /** Connected, and doing nothing yet. */
+  /** The benchmark's workers, connected and idle. */
   workers: Pick<RoundWorkers, "takeJobs" | "timeCalls" | "timeJobs">;
-  /** See `benchmarkScale`. */
+  /** The fraction of its full duration for which the benchmark runs. See `benchmarkScale`. */
   scale: number;
   /** The time since the start of the run. */
   nowNs(): number;
   /** A time by which every worker will have received a message that is sent now, in ns since the start of the run. */
   nextStartNs(): number;
-  /** Absent on the user's servers, whose counters include other clients. */
+  /** Compares Redis's counters with the lock's calls. Absent on external servers, whose counters include other clients. */
   finishAudit?: FinishAudit | undefined;
   signal: AbortSignal;
 }
@@ -26,6 +26,6 @@ export const benchmarkScale = ({ roundMs, rounds }: LockPlan): number =>
 
 const TYPICAL_MS_PER_LOCK = 16_000;
 
-/** An estimate for the progress line. */
+/** Estimates the benchmarks' total duration, for the progress line. */
 export const expectedBenchmarksMs = (plan: LockPlan): number =>
   plan.arms.filter(({ role }) => role === "lock").length * benchmarkScale(plan) * TYPICAL_MS_PER_LOCK;

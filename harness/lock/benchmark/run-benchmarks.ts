@@ -40,7 +40,7 @@ interface BenchmarkOptions extends WorkerSetup {
 
 const MESSAGE_DELAY_NS = 20e6;
 const SINGLE_CALL_GAP_NS = 3e6;
-/** On a busy machine, a worker may get to its single call this late. */
+/** How late a worker on a busy machine may still send the audit's control call. */
 const SINGLE_CALL_WAIT_NS = 5e9;
 /** How long a benchmark may take in addition to the length of a round. Only a lock that blocks its worker needs so long. */
 const TIMEOUT_MS = 120_000;
@@ -117,7 +117,10 @@ function planSteps(plan: LockPlan): Step[] {
   return steps;
 }
 
-/** Latency is measured on the path of the rounds. Throughput bypasses the fault proxy, which would be its bottleneck. */
+/**
+ * Starts a benchmark's workers. Latency is measured through the fault proxy, as in the rounds. Throughput bypasses the proxy, which
+ * would be its bottleneck.
+ */
 function startWorkers({ name, armRound }: Step, options: WorkerSetup): RoundWorkers {
   if (name === "latency") return workersFor(armRound, options, "benchmark");
   const { servers } = options;
@@ -140,7 +143,7 @@ async function latencyOf(
   const conditions = {
     serverPids: isBridged(arm.lock) ? undefined : pids,
     timePings,
-    // A built-in lock's process is reused for the throughput, which the count would slow down.
+    // Counting leaks slows a process for good, and a built-in lock's process is reused for the throughput benchmark.
     countLeaks: isBridged(arm.lock) || isBuiltIn(arm.lock) ? undefined : workers.countLeaks,
     faults: round.faults,
     roundMs: plan.roundMs,
@@ -163,7 +166,7 @@ async function throughputOf(
   }
 }
 
-/** Measures until a worker breaks or stops responding. */
+/** Runs a measurement with its audit. Rejects if a worker crashes or stops responding. */
 async function runPhase<Measured>(
   workers: RoundWorkers,
   { plan, servers, startedAtMonotonicNs, signal }: BenchmarkOptions,

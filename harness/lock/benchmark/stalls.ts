@@ -11,7 +11,10 @@ export interface Stall {
 }
 
 const TICK_MS = 1;
-/** Node's timers count whole milliseconds, so a smaller delay occurs on an idle machine too. */
+/**
+ * The shortest timer delay that counts as a stall. Node's timers count whole milliseconds, so shorter delays occur on an idle
+ * machine too.
+ */
 const MIN_STALL_NS = 1.3e6;
 /** The meter sees only the stalls of its own core, so nearby calls count as disturbed too. */
 const MARGIN_NS = 10e6;
@@ -21,7 +24,10 @@ const BURST_GAP_NS = 100e6;
 const NEGLIGIBLE_SHARE = 0.1;
 /** A cycle that used a processor for less than this share of its time was waiting, and not computing. */
 const BUSY_SHARE = 0.4;
-/** If a lock caused stalls in more cycles than this, they would cover nearly all samples, and nothing would be filtered. */
+/**
+ * The largest fraction of cycles that may be blamed for stalls. Beyond it, their stalls would cover nearly all samples, and nothing
+ * would be filtered.
+ */
 const MAX_TAIL_SHARE = 0.15;
 
 export async function withStalls<Measured>(

@@ -10,7 +10,7 @@ import { watchProcessors } from "../run/processors.ts";
 import type { BenchmarkPhase } from "./phase.ts";
 import { type JobSpan, type SliceSchedule, sliceAt, type TimedJobs, usesLock } from "./time-jobs.ts";
 
-/** Even a short run needs all of this, because cold workers reach only half of their peak. */
+/** The warm-up is not shortened for short runs, because cold workers reach only half of their peak throughput. */
 const WARM_UP_MS = 2_000;
 /** The measurement runs in blocks until its 95% interval is this narrow on each side, within the two time limits. */
 const TARGET_MARGIN = 0.05;
@@ -23,7 +23,7 @@ const MIN_PAIRS = 4;
 /** The first part of a slice does not count, because jobs of the previous slice are still running. */
 const HANDOVER_SHARE = 0.25;
 const TOP_UP_EVERY_MS = 10;
-/** More jobs than the workers can do between two top-ups. */
+/** The target queue depth: more jobs than the workers can finish between two top-ups. */
 const BACKLOG = 2_000;
 
 /**

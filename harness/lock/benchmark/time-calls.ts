@@ -100,7 +100,7 @@ export const lockOfPings = ({ ping }: ReferenceProbe): Caller["lock"] => ({
   release: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "released" }),
 });
 
-/** Undefined: too few calls succeeded in time. */
+/** Counts the resources that the worker's lock leaks. Resolves with undefined if too few calls succeeded in time. */
 export function countLeaksOf(worker: Caller): Promise<Leaks> {
   const counting = countLeaks(async (index) => {
     const cycle: TimedCycle = { worker: worker.assignment.worker, dueNs: 0 };

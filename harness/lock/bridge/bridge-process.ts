@@ -7,11 +7,14 @@ import { blankSecrets } from "../../core/secrets.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { reportStderr } from "./stderr.ts";
 
-/** What a bridge reads: `run` calls the lock, and `end` lets the work of this call return, or throw the error. */
+/** A message to a bridge process. `run` calls the lock. `end` makes that call's work callback return, or throw the error. */
 type Request = ["run", call: number, name: string, ttlMs: number] | ["end", call: number, error: string | null];
 
 const tookNs = z.number().nonnegative();
-/** What a bridge writes. `work`: the lock has called the work. `over`: the lock has returned, or has thrown the error. */
+/**
+ * A message from a bridge process. `work`: the lock has invoked the work callback. `over`: the lock has returned, or has thrown the
+ * error.
+ */
 const lineSchema = z.union([
   z.tuple([z.literal("ready")]),
   z.tuple([z.literal("work"), z.int(), tookNs]),
@@ -27,16 +30,17 @@ export interface BridgeProcess {
 
 interface BridgeListeners {
   onReport(report: Report): void;
-  /** The process has ended by itself, or has written what is no report. */
+  /** Called if the bridge process exits unexpectedly or writes an invalid message. */
   onFailure(error: Error): void;
 }
 
 const STDERR_TAIL = 4_000;
 
 /**
- * Starts the process of a lock, and waits until it has loaded the lock. It stays in the process group of the worker, so the faults
- * that stop or kill the worker reach it, too. Its calls overlap, so the blocking pipe of replicas cannot serve here.
- * @throws Error with the last words of the process, if it ends before it is ready
+ * Starts the process for a lock in another language, and waits until the lock is loaded. The process stays in the worker's process
+ * group, so faults that pause or kill the worker hit it too. Lock calls are concurrent, so the blocking pipe that replicas use does
+ * not fit.
+ * @throws Error with the last error line of stderr, if the process exits before it is ready
  */
 export function startBridgeProcess(
   [program = "", ...args]: readonly string[],
@@ -51,7 +55,7 @@ export function startBridgeProcess(
     stderr = blankSecrets(stderr + chunk).slice(-STDERR_TAIL);
   });
   createInterface({ input: child.stderr }).on("line", reportStderr);
-  // A broken pipe shows in `close`.
+  // The child's `close` handler reports a broken pipe.
   child.stdin.on("error", () => {});
   const exited = new Promise<void>((resolve) => child.once("exit", () => resolve()));
 

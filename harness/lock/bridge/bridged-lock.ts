@@ -16,13 +16,13 @@ interface Call {
 
 export function describeBridgedLock(module: BridgedModule): Partial<LockCapabilities> {
   const client = findLanguage(module)?.name ?? "another language";
-  // The process has one address, and knows nothing of the other servers of a run.
+  // The bridge process gets a single Redis address, so it cannot use Sentinel or Cluster.
   return { renewal: module.options?.renews === true ? "auto" : "none", client, sentinel: false, cluster: false };
 }
 
 /**
- * Makes a lock that lives in a process of another language. Its answers say how long the call took there.
- * @param onFailure is called if this process ends by itself. By default the worker crashes, as it would with a lock of its own
+ * Creates a proxy for a lock that runs in another language's process. Each result includes the call's duration in that process.
+ * @param onFailure is called if the process exits unexpectedly. By default the worker crashes, as it would with an in-process lock
  */
 export async function createBridgedLock(
   module: BridgedModule,
@@ -62,7 +62,7 @@ export async function createBridgedLock(
   let count = 0;
   return {
     ...lock,
-    // Nobody sees what the other process leaves open.
+    // Holdfast cannot check the bridge process for leaked handles.
     staysOpen: true,
     async acquire(key, ttlMs, options) {
       const call: Call = { name: context.keyPrefix + key };

@@ -5,10 +5,10 @@ import { builtFile } from "../../core/folders.ts";
 
 export const GUIDE = "docs/guides/lock-in-another-language.md";
 
-/** The folder with the bridge of a language, and with a lock that uses it. */
+/** The folder that contains a language's bridge and an example lock. */
 export const shippedBridgeFolder = (name: string): string => builtFile(`workloads/bridges/${name}`);
 
-/** Undefined: the file is its own bridge. */
+/** Detects a lock's language from its file extension. Undefined if the file implements the bridge protocol itself. */
 export function findLanguage({ path, options }: Omit<ConfiguredModule, "name">): BridgedLanguage | undefined {
   return options?.bridge === true ? undefined : BRIDGED_LANGUAGES.find(({ ending }) => ending === extname(path));
 }
@@ -24,7 +24,7 @@ export function bridgeCommand(lock: Omit<ConfiguredModule, "name">): string[] {
   return [...start, existsSync(own) ? own : join(shippedBridgeFolder(language.name), file), lock.path];
 }
 
-/** A lock that does nothing, for the same interpreter. Undefined: the lock is JavaScript, or is its own bridge. */
+/** Finds the no-op lock for the same language. Undefined if the lock is JavaScript, or implements the bridge protocol itself. */
 export function findBaseline<Module extends ConfiguredModule>(lock: Module): Module | undefined {
   const language = findLanguage(lock);
   return language && { ...lock, path: join(shippedBridgeFolder("baselines"), `no-lock${language.ending}`) };

@@ -1,4 +1,4 @@
-// The syntax of `--call`: its steps, and the names that they take from outside.
+// Parses `--call` into statements and their free variables.
 import { createRequire } from "node:module";
 import type * as Acorn from "acorn";
 import { remembered } from "../../core/remembered.ts";
@@ -13,15 +13,15 @@ export interface Reference {
 }
 
 export interface StepSyntax {
-  /** An expression. */
+  /** The source text of the statement's expression. */
   code: string;
-  /** The variable that gets its value. */
+  /** The variable to which the statement assigns its value. */
   result?: string | undefined;
   references: Reference[];
 }
 
 const OPTIONS: Acorn.Options = { ecmaVersion: "latest", allowAwaitOutsideFunction: true };
-/** The parser is loaded only here, because most commands have no call. */
+/** Loads acorn lazily, because most commands have no `--call` to parse. */
 export const loadParser = (): typeof Acorn => createRequire(import.meta.url)("acorn");
 
 /** @throws SyntaxError */
@@ -60,7 +60,7 @@ export function extractInstances(
   return { instances: [...instances.values()], rest };
 }
 
-/** What a chain of calls and members is applied to, the longest part first: `a().b`, `a()` and `a` for `a().b()`. */
+/** Lists the receivers in a call chain, longest first: `a().b`, `a()` and `a` for `a().b()`. */
 function listReceivers(node: Acorn.AnyNode): Acorn.AnyNode[] {
   if (node.type === "AwaitExpression") return listReceivers(node.argument);
   if (node.type !== "CallExpression" && node.type !== "MemberExpression") return [];
@@ -94,7 +94,7 @@ function splitAssignment(statement: Acorn.AnyNode): { result?: string; value: Ac
   throw new SyntaxError("each statement must be an expression, or an assignment to one variable");
 }
 
-/** The parts of a node that are code. A key or a member that is written as a name is none. */
+/** Lists an AST node's children, except labels and non-computed property names. */
 function listChildren(node: Acorn.AnyNode): Acorn.AnyNode[] {
   const isComputed = "computed" in node && node.computed;
   return Object.entries(node)
@@ -119,7 +119,7 @@ function listDeclared(node: Acorn.AnyNode): string[] {
   });
 }
 
-/** Undefined: the node is more than a variable and its members. */
+/** Splits `a.b.c` into its names. Undefined for any other kind of expression. */
 function readPath(node: Acorn.AnyNode): string[] | undefined {
   if (node.type === "Identifier") return [node.name === DEFAULT ? "default" : node.name];
   if (node.type !== "MemberExpression" || node.computed || node.optional) return undefined;

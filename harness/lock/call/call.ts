@@ -4,7 +4,10 @@ import { findNames } from "./names.ts";
 import { type Call, parseCall } from "./parse-call.ts";
 import { type Exports, type Project, projectOf } from "./project.ts";
 
-/** The call among the options of a lock. An adapter may have an option of its own with this name. */
+/**
+ * Reads the `--call` expression from a lock's options. It must contain a parenthesis, because an adapter may have its own option
+ * named `call`.
+ */
 export const callIn = ({ call }: Readonly<Record<string, unknown>>): string | undefined =>
   typeof call === "string" && call.includes("(") ? call : undefined;
 
@@ -19,13 +22,16 @@ export const WRAPPER_ENDING = ".holdfast.mts";
 
 export const GRANT_FLAGS = ["acquired", "granted", "locked", "ok", "success"];
 
-/** An acquire says no with a falsy value, or with an object such as `{ acquired: false }`. */
+/** An acquire signals refusal with a falsy value, or with an object such as `{ acquired: false }`. */
 function isGrant(result: unknown): boolean {
   if (typeof result !== "object" || result === null) return Boolean(result);
   return !GRANT_FLAGS.some((flag) => (result as Exports)[flag] === false);
 }
 
-/** Makes the adapter that a call describes. @throws Error if the call is wrong, or does not fit the module */
+/**
+ * Builds a lock adapter from a `--call` expression.
+ * @throws Error if the expression is invalid, or does not match the module's exports
+ */
 export function adaptByCall(
   module: Exports,
   text: string,
@@ -49,7 +55,7 @@ function defineByCall(
 ): LockModule {
   const { setup, preparation, acquire, release } = call;
   return defineLock({
-    // The module has one address, and knows nothing of the other servers of a run.
+    // The module gets a single Redis address, so it cannot use Sentinel or Cluster.
     capabilities: { renewal, sentinel: false, cluster: false, ...(call.takesTtl && { keepsTtl: true }) },
     async using(context) {
       const ofWorker = await loadNames(context);
@@ -61,7 +67,7 @@ function defineByCall(
           ttlMs,
           ttlSeconds: Math.ceil(ttlMs / 1_000),
           token: randomUUID(),
-          // Some locks hand their work a token or a handle.
+          // Some locks pass the work callback a token or a handle instead of an abort signal.
           work: (given?: unknown) => work(given instanceof AbortSignal ? given : undefined),
         };
         for (const step of preparation) ofJob[step.result] = await step.run(ofWorker, ofJob);
@@ -74,7 +80,7 @@ function defineByCall(
           await release.run(ofWorker, ofJob);
         }
       }
-      // The number of parameters says whether the lock promises the TTL.
+      // `defineLock` infers from the function's arity whether the lock uses the requested TTL.
       return { run: call.takesTtl ? run : (name, work, ...[ttlMs]) => run(name, work, ttlMs) };
     },
   });

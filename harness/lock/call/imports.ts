@@ -13,7 +13,7 @@ import { REST_LIBRARIES } from "./rest/address.ts";
 
 export type Exports = Record<string, unknown>;
 
-/** The project around a lock's file, as one process sees it. */
+/** Imports values from the project that contains a lock's file, within one process. */
 export interface Project {
   /** The value of a name in `listImports`. Undefined: there is no such name, or Holdfast supplies it. */
   importName(name: string): Promise<unknown>;
@@ -25,7 +25,7 @@ export interface Project {
 export interface Binding {
   specifier: string;
   from: string;
-  /** `*` is the whole module. */
+  /** The exported name, or `*` for the whole module. */
   exported: string;
   /** True: the lock's file itself imports the name. */
   isDirect?: boolean;
@@ -34,7 +34,7 @@ export interface Binding {
 const IMPORT =
   /\b(?:import|export|const|let|var)\s+(?:type\s+)?((?:[\w$]+\s*,\s*)?(?:\{[^{}]*\}|\*(?:\s*as\s+[\w$]+)?|[\w$]+))\s*(?:from\s*|=\s*require\()["']([^"'\n]+)["']/g;
 const EXPORT = /^export\s+(?:async\s+)?(?:function|class|const|let)\s+([\w$]+)|^(?:module\.)?exports\.([\w$]+)/gm;
-/** The lock's file, the service that it needs, and an index file between them. */
+/** How many levels of imports to follow: the lock's file, an index file, and the service behind it. */
 const DEPTH = 3;
 
 export const readSource = (file: string): string => onDisk(() => tryOr(() => readTextFile(file), ""));

@@ -5,10 +5,10 @@ import { ioredisOptions, type LockNode } from "../../contracts/lock-adapter.ts";
 import { encodeRequest } from "../../redis/encode-request.ts";
 import { encodeReply, RequestParser } from "../../redis/resp.ts";
 
-/** Stands between a client that knows nothing of a server, and gives each connection the server's TLS, login and database. */
+/** A local proxy that adds the Redis server's TLS, login and database to connections from a client that lacks these settings. */
 export interface LoginRelay {
   address: Pick<LockNode, "host" | "port">;
-  /** Lets this socket in. The relay is logged in, so it serves no other program of the machine. */
+  /** Allows this socket to use the relay. The relay is authenticated, so it rejects all other connections. */
   admit(socket: Socket): void;
   close(): void;
 }
@@ -51,7 +51,7 @@ function relay(client: Socket, node: LockNode): void {
   const login = password === undefined ? undefined : ["AUTH", ...(username ? [username] : []), password];
   const select = ["SELECT", String(db)];
   const greeting = [...(login ? [login] : []), ...(db === 0 ? [] : [select])];
-  // No command of the client is sent before the greeting has succeeded, because it would reach another database.
+  // Client commands wait until AUTH and SELECT have succeeded, because they could otherwise reach the wrong database.
   greet(server, greeting).then(
     () => {
       server.pipe(client);
@@ -92,7 +92,7 @@ function forwardRequests(client: Socket, server: Socket, replacements: Readonly<
   client.resume();
 }
 
-/** `HELLO 3 AUTH user password` logs in, too. */
+/** Removes the credentials from `HELLO 3 AUTH user password`. */
 function withoutLogin(words: string[]): string[] {
   if (words[0]!.toUpperCase() !== "HELLO") return words;
   const at = words.findIndex((word) => word.toUpperCase() === "AUTH");

@@ -4,7 +4,10 @@ import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
 import { findPackageFolder } from "../../simulation/scene/workspace-sources.ts";
 import { REST_LIBRARIES, REST_VARIABLES } from "./rest/address.ts";
 
-/** The variables that name the lock's Redis. A module that supports both protocols would switch to REST if it found those, too. */
+/**
+ * Chooses the environment variables that point a lock at Redis. Only REST clients get the REST variables, because a module that
+ * supports both protocols would switch to REST.
+ */
 export async function chooseVariables(file: string): Promise<NodeJS.ProcessEnv> {
   const mayUseRest = REST_LIBRARIES.some((name) => onDisk(() => findPackageFolder(name, file)));
   // Reading the imports needs the resolver, which is slow to load.
@@ -24,13 +27,16 @@ export function offerVariables(variables: NodeJS.ProcessEnv): () => void {
 
 const BEYOND_HANDSHAKE = /\*\d+\r\n\$\d+\r\n(?!(hello|auth|select|client|info|ping|script|p?subscribe|quit)\r)/i;
 
-/** False: a client only sets its connection up. A lock's module often imports idle clients of a cache or a database. */
+/**
+ * True if the written bytes contain a Redis command beyond the connection handshake. A lock's module often imports idle cache or
+ * database clients.
+ */
 export const usesKeys = (written: string): boolean => BEYOND_HANDSHAKE.test(written);
 
 /**
- * Returns the function that notes each address of its own at which a module uses keys. All lead to one server, and a lock that
- * counts on several would be judged wrongly.
- * @param refuse gets a sentence without a full stop, at the second address
+ * Returns a function that records each Redis address at which a module uses keys. All addresses are redirected to one server, so a
+ * lock that needs several would be judged wrongly.
+ * @param refuse is called at the second address, with a sentence that has no full stop
  */
 export function watchOwnAddresses(
   file: string,

@@ -4,30 +4,33 @@ import { remembered } from "../../core/remembered.ts";
 import { DEFAULT, extractInstances, type Reference, readSteps, type StepSyntax } from "./call-syntax.ts";
 import type { Exports } from "./project.ts";
 
-/** The names for which each job has a value. */
+/** The variables in `--call` that get a new value for each job. */
 export const PLACEHOLDERS: readonly string[] = ["name", "ttlMs", "ttlSeconds", "work", "token"];
 const CONSTANTS = ["undefined", "Infinity", "NaN"];
 const EXAMPLES = "'withLock(name, ttlMs, work)', or 'token = acquire(name, ttlMs); release(name, token)'";
 
 interface Step {
-  /** The two sources of names stay apart, because merging them for each job would take a tenth of a cycle of `--rate max`. */
+  /**
+   * Evaluates the statement. Worker and job variables are passed separately, because merging them would cost a tenth of a `--rate
+   * max` cycle.
+   */
   run(ofWorker: Exports, ofJob: Exports): unknown;
-  /** The variable that gets its value. Empty if there is none. */
+  /** The variable to which the statement assigns its value, or an empty string. */
   result: string;
 }
 
 export interface Call {
-  /** Runs once in each worker. */
+  /** The statements that run once in each worker. */
   setup: Step[];
-  /** Runs before each acquire, as `lock = new Lock(name)` does. */
+  /** The statements that run before each acquire, such as `lock = new Lock(name)`. */
   preparation: Step[];
   acquire: Step;
-  /** Absent: `acquire` takes the work, and releases the lock itself. */
+  /** The release statement. Undefined if `acquire` takes the work callback and releases the lock itself. */
   release: Step | undefined;
   /** False: the lock has a fixed key. */
   takesName: boolean;
   takesTtl: boolean;
-  /** What it needs from outside: `locks.withLock`, `redis`. */
+  /** The expression's free variables, such as `locks.withLock` and `redis`. */
   references: Reference[];
 }
 
@@ -43,7 +46,7 @@ function refuse(problem: string): never {
 const uses = (steps: readonly StepSyntax[], ...variables: string[]): boolean =>
   steps.some(({ references }) => references.some(({ path }) => variables.includes(path[0]!)));
 
-/** @throws Error */
+/** @throws Error if the text is not JavaScript, or does not both acquire and release a lock */
 function readValidSteps(text: string): StepSyntax[] {
   let steps: StepSyntax[];
   try {
@@ -97,6 +100,6 @@ function toFunction(code: string, variables: readonly string[], ofJob: ReadonlyS
     .filter((name) => !ofJob.has(name))
     .map((name) => (name === "default" ? `default: ${DEFAULT}` : name));
   const parameters = `{ ${fromWorker.join(", ")} }, { ${variables.filter((name) => ofJob.has(name)).join(", ")} }`;
-  // An async function adds a promise and two turns to each call.
+  // Use `async` only where needed, because it adds a promise and two microtask turns to each call.
   return new Function(`return ${/\bawait\b/.test(code) ? "async " : ""}(${parameters}) => (${code})`)() as Step["run"];
 }

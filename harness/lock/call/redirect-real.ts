@@ -16,15 +16,18 @@ type Address = Pick<LockNode, "host" | "port">;
 
 interface Redirection {
   to: Address;
-  /** Present if `to` is the address of this relay. */
+  /** The login relay that listens at `to`, if the server needs one. */
   relay?: LoginRelay | undefined;
-  /** The servers of the run. Connections to them stay as they are. */
+  /** The run's own servers. Connections to them are not redirected. */
   given: readonly Address[];
   /** True: an adapter may use other services, so only what looks like a client of Redis is redirected. */
   isAdapter: boolean;
-  /** True: a job or a queue of the user runs here too, and keeps its servers. Only what `asLock` starts is redirected. */
+  /**
+   * True if the user's job or queue runs in this process and must reach its own servers. Only connections opened inside `asLock` are
+   * then redirected.
+   */
   sharesProcess: boolean;
-  /** See `chooseVariables`. */
+  /** The environment variables that point the lock at Redis. See `chooseVariables`. */
   variables: NodeJS.ProcessEnv;
   onOwnAddress?(): void;
   /** A redirected connection has sent its first command for a key. */
@@ -35,13 +38,16 @@ const REDIS_PACKAGE = /node_modules[/\\](@redis|ioredis|iovalkey|redis\d*)[/\\]/
 
 let current: Redirection | undefined;
 let restore = (): void => {};
-/** It slows every promise of the process, so it is used only with `sharesProcess`. */
+/** Marks the lock's async context. AsyncLocalStorage slows every promise in the process, so it is used only with `sharesProcess`. */
 const inLock = new AsyncLocalStorage<true>();
 
-/** Leads the connections of a lock to the run's Redis, whatever address they name. Call it after `markConnections`, which needs the new address. */
+/**
+ * Redirects a lock's connections to the run's Redis, whatever their address. Call it after `markConnections`, which needs the new
+ * address.
+ */
 export function redirectLock(redirection: Redirection): void {
   current = redirection;
-  // A job of the user would take this address for its own server.
+  // In a shared process, the user's job would mistake the Redis variables for its own server's address.
   const withdrawAddress = redirection.sharesProcess ? undefined : offerVariables(redirection.variables);
   const restoreFetch = answerRestCalls(() => (redirection.sharesProcess && !inLock.getStore() ? undefined : process));
   const stopIntercepting = interceptConnect(net.Socket.prototype, (socket, destination) => {
@@ -70,7 +76,7 @@ export function redirectLock(redirection: Redirection): void {
   };
 }
 
-/** For a process that is used again. */
+/** Stops redirecting connections, so that the worker process can be reused. */
 export function endRedirection(): void {
   if (current) restore();
   current = undefined;
@@ -99,7 +105,7 @@ function watchFirstUse(socket: net.Socket, onUse: () => void): void {
   };
 }
 
-/** The usual ten frames may end within Node. */
+/** Captures a deep stack trace, because the default ten frames may all be Node internals. */
 function callers(): string {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 20;
@@ -108,7 +114,7 @@ function callers(): string {
   return stack;
 }
 
-/** Runs code of the lock. */
+/** Runs a function in the lock's async context, so that its connections are redirected. */
 export const asLock = <Value>(run: () => Value): Value => (current?.sharesProcess ? inLock.run(true, run) : run());
 
 /** Lets `createLock` and the methods of its lock run through `asLock`. */

@@ -3,10 +3,10 @@ import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
 import { isResp } from "../../traffic/link.ts";
 import { usesKeys } from "./own-address.ts";
 
-/** The processes whose connections are redirected, each with the function that is told of its addresses. */
+/** The simulated processes whose connections are redirected, each with a callback for the addresses that it uses. */
 export type RedirectedProcesses = Map<VirtualProcess, (host: string, port: number) => void>;
 
-/** Leads connections to addresses that the run does not have to its Redis. Call it when all servers listen. */
+/** Redirects connections for unknown addresses to the simulated Redis. Call it once all servers are listening. */
 export function redirectInNetwork(network: VirtualNetwork, redisPort: number): RedirectedProcesses {
   const processes: RedirectedProcesses = new Map();
   // A server that is down keeps its port.
@@ -20,7 +20,7 @@ export function redirectInNetwork(network: VirtualNetwork, redisPort: number): R
   return processes;
 }
 
-/** Only the first bytes show that a client means Redis. Any other connection is reset. */
+/** Forwards a connection to Redis if its first bytes are RESP, and resets it otherwise. */
 function onlyForRedisClients(redis: Listener, network: VirtualNetwork, onUse: () => void): Listener {
   return {
     process: redis.process,

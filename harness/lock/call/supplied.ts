@@ -1,4 +1,4 @@
-// What `--call` can pass to a lock in place of the application's own objects.
+// The substitutes that `--call` offers for an application's Redis client, logger and configuration.
 import type { EventEmitter } from "node:events";
 import { ioredisOptions, type LockContext } from "../../contracts/lock-adapter.ts";
 import { withinTime } from "../../core/waiting.ts";
@@ -7,7 +7,7 @@ import { REST_LOGIN } from "./rest/address.ts";
 
 type Client = EventEmitter & { connect?(): Promise<unknown> };
 
-/** A worker that restarts during an outage begins without a connection after this time. */
+/** How long to wait for the Redis connection. A worker that restarts during an outage then starts without one. */
 const CONNECT_LIMIT_MS = 1_000;
 const ignore = (): void => {};
 

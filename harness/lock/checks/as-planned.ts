@@ -5,11 +5,11 @@ import { machineDelayMs } from "../../history/fault-windows.ts";
 import { indexRound } from "../../history/round-index.ts";
 import { subtractPauses, traceLateness } from "../../history/trace-times.ts";
 
-// A scenario is planned to the millisecond. These functions say why a run of it was another one.
+// The message prefix for a scenario whose required situation did not occur.
 
 export const NOT_REACHED = "A situation that this test requires did not occur:";
 
-/** What the scenario needs and did not get, and why. Undefined: everything happened. */
+/** Explains which of the scenario's required situations did not occur, and why. Undefined if all occurred. */
 export function unreached(
   { reach }: Pick<Scenario, "reach">,
   armRounds: readonly ArmRound[],
@@ -22,7 +22,7 @@ export function unreached(
   return `${NOT_REACHED} ${needed}.${why === undefined ? "" : ` ${why}`}`;
 }
 
-/** If a job or a fault comes later than this, ms, the cell is not the one that was planned. */
+/** If a job or a fault starts more than this many ms late, the matrix cell did not run as planned. */
 export const LATE_MS = 150;
 
 /** Why the run was not the planned one: a fault failed, or it was cut short. Undefined: it ran as planned. */
@@ -36,12 +36,12 @@ export function whyNotAsPlanned(armRounds: readonly ArmRound[]): string | undefi
   return undefined;
 }
 
-/** Why findings that depend on times do not count: the machine was too busy. Undefined: it was not. */
+/** Describes evidence that the machine was too busy for timing-dependent findings to count. Undefined if there is none. */
 export function whyTooLate(armRounds: readonly ArmRound[], plan: LockPlan): string | undefined {
   return lateStart(armRounds, plan) ?? lateTrace(armRounds) ?? starvedWorker(armRounds, plan);
 }
 
-/** Shorter delays also happen on a quiet machine, ms. */
+/** Scheduling delays up to this length occur even on an idle machine. */
 const USUAL_DELAY_MS = 50;
 
 /**
@@ -60,7 +60,7 @@ function starvedWorker(armRounds: readonly ArmRound[], { ttlMs, commandTimeoutMs
   return undefined;
 }
 
-/** If the trace was read later than this, ms, the times in it are in doubt. */
+/** If the command trace was read more than this many ms late, its timestamps are unreliable. */
 const LATE_TRACE_MS = 250;
 
 function lateTrace(armRounds: readonly ArmRound[]): string | undefined {

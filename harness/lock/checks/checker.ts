@@ -8,45 +8,47 @@ import type { Support } from "../../verdict/evidence.ts";
 import { type Claim, NEVER_GRANTED } from "../../verdict/needs.ts";
 import type { LockRound } from "./round.ts";
 
-/** Decides one property of a lock from the facts of a round. */
+/** Checks one lock property, such as mutual exclusion, against a round's history. */
 export interface Checker {
   property: string;
-  /** What it reports, by tag: `ownership: deleted`. */
+  /** The finding classes that the checker reports, by tag, such as `ownership: deleted`. */
   classes: Readonly<Record<string, FindingClass>>;
-  /** What the property needs to hold in these rounds of one lock. */
+  /** Names the evidence that the property needs in order to pass in one lock's rounds. */
   claim: Claim | ((rounds: readonly LockRound[]) => Claim);
-  /** What happened in the round that speaks for the property. A text says why the lock or the plan leaves it out, in a few words. */
+  /** Counts the round's evidence for the property, or returns a short reason why the property is not applicable. */
   tested(round: LockRound): Support["evidence"] | string;
-  /** Why evidence is missing, if the round shows more than the claim says. */
+  /** A more specific reason for missing evidence than the claim's default message. */
   whyNotTested?(round: LockRound): string | undefined;
   cases(round: LockRound): Case[];
-  /** What may have violated the property, although the events do not tell. */
+  /** Describes possible violations that the history can neither prove nor rule out. */
   doubts?(round: LockRound): string[];
 }
 
-/** One thing that went wrong, or looks wrong. All cases of a class become one finding. */
+/** One occurrence of wrong or suspicious lock behavior. All occurrences with the same tag are merged into one finding. */
 export interface Case {
   tag: string;
-  /** When it happened, ns. */
   atNs: number;
-  /** The executions that took part. Cases are connected by them. */
+  /** The job executions involved. Shared executions link a cause to its consequences. */
   executions: readonly Execution[];
-  /** The finding shows the case with the greatest weight. Default: 0. */
+  /** The severity. A finding shows the occurrence with the greatest weight. Default: 0. */
   weight?: number;
   /** For how long a key without a holder stayed in Redis. */
   blockedNs?: number;
-  /** What happened, as sentences. Only facts. */
+  /** Describes what was observed, in full sentences and without guessing at the cause. */
   message(): string;
   notes(): readonly Note[];
-  /** What no lock can prevent here. The judge decides whether it is an excuse. */
+  /**
+   * The condition, such as an outlived lease, under which no lock could have prevented this. The judge decides whether to tolerate
+   * it.
+   */
   limit?: Limit | undefined;
-  /** Overrides `suspicion` of the class. */
+  /** True if this occurrence deserves only a warning. Overrides the finding class's `suspicion`. */
   isHarmless?: boolean | undefined;
-  /** Overrides what the class says of the cause. */
+  /** Overrides the finding class's default cause and fix. */
   diagnosis?: (() => Diagnosis | undefined) | undefined;
 }
 
-/** An event of the evidence, with what it shows. */
+/** An event in a finding's timeline, with its annotation. */
 export type Note = readonly [
   event: HistoryEvent | undefined,
   note: string,

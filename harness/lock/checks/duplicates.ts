@@ -8,7 +8,7 @@ import { plannedKill } from "./holds.ts";
 export interface Duplicate {
   index: RoundIndex;
   job: string;
-  /** In the order in which they were sent. */
+  /** The job's effects, in the order in which they were sent. */
   effects: readonly ExecutionEffect[];
   /**
    * `concurrent`: two of its executions worked at the same time. `sequential`: none did. `inherent`: sequential, and
@@ -16,7 +16,7 @@ export interface Duplicate {
    * its acknowledgement is unknown, or the queue refused the acknowledgement.
    */
   class: "concurrent" | "sequential" | "inherent";
-  /** The two executions that are shown. */
+  /** The two executions that the finding shows as evidence. */
   pair: readonly [ExecutionEffect, ExecutionEffect];
 }
 
@@ -33,10 +33,7 @@ function classify(index: RoundIndex, job: string, effects: readonly ExecutionEff
   return { index, job, effects, class: blamed ? "sequential" : "inherent", pair: blamed ?? pairs[0]! };
 }
 
-/**
- * The first pair that worked at the same time, or had the lock at the same time. A job has few executions: all pairs
- * are compared.
- */
+/** Finds the first two executions whose work or lock holds overlapped. A job has few executions, so all pairs are compared. */
 function overlappingPair(
   index: RoundIndex,
   effects: readonly ExecutionEffect[],

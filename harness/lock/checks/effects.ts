@@ -3,17 +3,17 @@ import { groupBy, oncePerObject } from "../../core/collections.ts";
 import { remembered } from "../../core/remembered.ts";
 import { clockErrorNs, type Execution, type RoundIndex } from "../../history/round-index.ts";
 
-/** The work that one execution really did. It counts once, even if a client sent it several times. */
+/** The side effect of one job execution. It counts once, even if a client resent it. */
 export interface ExecutionEffect {
   execution: string;
   job: string;
   /** The steps that the worker recorded. Absent if the worker's journal was lost. */
   steps: Execution | undefined;
-  /** The entry in the effect log. If there is none, the answer that the worker got. */
+  /** The effect log's entry, or else the confirmation that the worker received. */
   proof: HistoryEvent;
   /** When the worker sent the effect. */
   atNs: number;
-  /** When the work surely went on: from the grant, or the delivery, to the return of the last effect. */
+  /** The period in which the job was certainly running: from the grant, or the delivery, until its last effect returned. */
   startNs: number;
   endNs: number;
 }

@@ -8,11 +8,11 @@ import type { Case } from "./checker.ts";
 import { hitsOf } from "./fault-hits.ts";
 import type { LockRound } from "./round.ts";
 
-/** Beside its noted events, evidence has at most this many commands and events of faults: the last ones. */
+/** The most Redis commands and fault events that a timeline shows besides its annotated events. The latest are kept. */
 const MAX_COMMANDS = 8;
 const MAX_FAULT_EVENTS = 4;
 
-/** The noted events of a case, and between them the commands and faults of the workers that took part, in the order of time. */
+/** Builds a finding's timeline: its annotated events, plus the involved workers' commands and faults, in time order. */
 export function evidenceOf(round: LockRound, { notes, executions, kind }: Case & { kind?: string }): Evidence[] {
   const noted = new Map<HistoryEvent, Evidence>();
   for (const [event, note, ends] of notes()) {
@@ -26,7 +26,7 @@ export function evidenceOf(round: LockRound, { notes, executions, kind }: Case &
   const sent = round
     .commandsOn(executions[0]?.key ?? "\n", span)
     .filter((event) => noted.has(event) || workers.includes(event.detail.worker ?? 0))
-    // Of a script, the call and what it changed.
+    // For a Lua script, show the call and its writes, but not its reads.
     .filter(({ detail }) => detail.client !== "lua" || keyChangeOf(detail).kind !== "read");
   const commands = (kind === "violation" ? withoutRepeats(round, sent) : sent)
     .filter((event) => !noted.has(event))
@@ -47,10 +47,10 @@ export function evidenceOf(round: LockRound, { notes, executions, kind }: Case &
     .sort((a, b) => a.atNs - b.atNs);
 }
 
-/** Enough for a traceback through a client library. */
+/** Enough stderr lines for a traceback through a client library. */
 const MAX_STDERR_LINES = 40;
 
-/** What the first involved process with any such output had written to stderr by the end of its job. */
+/** The stderr tail of the first involved worker process that wrote any, up to the end of its job. */
 export function stderrOf({ index, capabilities }: LockRound, { executions, atNs }: Case): Pick<Finding, "stderr"> {
   const all = capabilities.isSimulated ? [] : index.armRound.events.filter(({ outcome }) => outcome === "stderr");
   for (const { worker, incarnation, last } of executions) {
@@ -93,7 +93,7 @@ export function faultEventsIn(round: LockRound, span: Span, workers: readonly nu
     .sort((a, b) => a.atNs - b.atNs);
 }
 
-/** The trace of a server has no replies. Those of the commands that take, renew and delete a string follow from the replayed key. */
+/** Infers the reply to SET, DEL or EXPIRE from the replayed key state, because a server's trace has no replies. */
 function replayedReply(round: LockRound, event: CommandEvent): string | undefined {
   if (!isCommand(event) || event.key === undefined) return undefined;
   const { command, args, node, physicalKey } = event.detail;

@@ -150,12 +150,12 @@ export interface Overlap extends Holders {
   endNs: number;
 }
 
-/** A lock notices by a timer that a lease has ended, and notifies its job within this time, ns. */
+/** The time that a lock's timer may take to tell the job that its lease has ended. */
 export const NOTICES_WITHIN_NS = 25e6;
 /** Servers and wall clocks count whole milliseconds. So a lease may end 1 ms early. */
 const ROUNDING_NS = 1e6;
 
-/** Each grant that made more holders than the limit, for more than a point in time. */
+/** Finds each grant after which a lock had more holders than it allows, for a nonzero time. */
 export const overlapsOf = oncePerObject((round: LockRound): (Overlap & { case: Case })[] => {
   const overlaps: (Overlap & { case: Case })[] = [];
   const active = new Map<string, Hold[]>();
@@ -166,7 +166,7 @@ export const overlapsOf = oncePerObject((round: LockRound): (Overlap & { case: C
     );
     active.set(later.key, endNs > startNs ? [...others, later] : others);
     if (endNs <= startNs) continue;
-    // Holders past their lease must not hide that too many others were within theirs.
+    // An expired holder must not mask a violation among the holders whose leases were still valid.
     const valid = others.filter((hold) => !hasExpired(hold, leaseAt(round, hold, startNs), startNs));
     const shown = valid.length >= round.capabilities.holders ? valid : others;
     if (shown.length < round.capabilities.holders) continue;
@@ -212,7 +212,7 @@ function whoHeld({ earlier, holders, startNs, endNs }: Overlap): string {
   return `${who} ${holders.length === 2 ? "both" : "all"} held ${earlier.key} for ${duration(endNs - startNs)}`;
 }
 
-/** A worker whose lease has ended holds nothing any more, whatever a fault did to the server or to a clock. */
+/** Explains an overlap by an expired lease. This takes precedence over any server or clock fault. */
 function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Explanation | undefined {
   const leases = [earlier, later].map((hold) => ({ hold, lease: leaseAt(round, hold, startNs) }));
   const ended = leases.find(({ hold, lease }) => hasExpired(hold, lease, startNs));
@@ -244,7 +244,10 @@ function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Exp
   };
 }
 
-/** What the lock had promised to a holder at this time. A lock that renews itself promises until it reports a loss, if it can. */
+/**
+ * The lease that a holder could rely on at this time. A self-renewing lock's lease lasts until it reports a loss, or a fault
+ * prevents that.
+ */
 function leaseAt(round: LockRound, hold: Hold, atNs: number): LeasePromise {
   if (round.renewal !== "auto") return round.promiseOf(hold, atNs);
   const late = lateGrantOf(round, hold);
@@ -266,7 +269,7 @@ function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWind
   if (tellsHolder(round, hold)) return undefined;
   const key = round.decidingKeyOf(hold);
   if (key && key.end?.how !== "expired" && key.end?.how !== "unknown") return undefined;
-  // One error must not end the renewals. Nor must a pause after which most of the lease is left.
+  // Neither a single error nor a pause that leaves most of the lease excuses a lock for not renewing.
   const leavesTime = ({ effects, endNs }: FaultWindow) =>
     key?.end?.how === "expired" &&
     !effects.link &&
@@ -284,8 +287,8 @@ function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWind
 }
 
 /**
- * The fault that took the key away. With several servers, it must have hit one on which the first worker had its key, and the second worker
- * must have needed this server for its majority.
+ * Explains an overlap by a fault that removed the first holder's key. With several servers, the fault must have hit one that stored
+ * that key, and that the second holder needed for its majority.
  */
 function lostKey(round: LockRound, { earlier, later }: Overlap): Explanation | undefined {
   const askedNs = Math.min(
@@ -326,14 +329,14 @@ function starvedMs(round: LockRound, { earlier, startNs }: Overlap): number | un
   return Math.min(actedNs, earlier.endNs) - key.endNs <= longestMs * 1e6 ? longestMs : undefined;
 }
 
-/** How long the worker of a hold had to wait for a processor between two moments, ms. */
+/** The longest time that a lock holder waited for a CPU within the period, in ms. */
 export function longestWaitMs({ index }: LockRound, { execution }: Hold, fromNs: number, toNs: number): number {
   const isWithin = ({ worker: number, atNs }: HistoryEvent) =>
     number === execution.worker && atNs >= fromNs && atNs <= toNs + SAMPLE_EVERY_NS;
   return Math.max(0, ...index.samples.filter(isWithin).map((sample) => machineDelayMs(index, sample)));
 }
 
-/** Writes of a worker that could no longer rely on its lock. */
+/** Finds writes that a worker made after it could no longer rely on its lock. */
 function lateEffectsOf(round: LockRound): Case[] {
   const done = new Set(
     [...effectsByJob(round.index).values()].flatMap((effects) => effects.map(({ execution }) => execution)),
@@ -377,12 +380,12 @@ function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Case | 
   }
   if (round.renewal === "auto") return undefined;
   const { endNs, from, basis } = round.promiseOf(hold, atNs);
-  // Only a step of the worker's clock lets a promise end before the call of acquire. The lease itself still runs.
+  // A lease can appear to end before acquire was called only if the worker's clock jumped. It is then still valid.
   if (endNs > atNs || endNs < (acquire.invoke?.atNs ?? 0)) return undefined;
   // The key may stay for longer than promised, and a lock that names no TTL may renew where the trace does not show it.
   const key = round.decidingKeyOf(hold);
   const { choosesTtl, tellsLoss } = round.capabilities;
-  // A wrapper such as `withLock` may have waited for its turn.
+  // A wrapper such as `withLock` may have waited for the lock, so its lease may start as late as the grant.
   const mayStay = key ? key.endNs + round.errorNs > atNs : choosesTtl || (!tellsLoss && atNs < startNs + ttlNs);
   if (basis === "ttl" && mayStay) return undefined;
   const note: Note = [from, `the lease ends ${duration(endNs - from.atNs)} after this`];

@@ -41,7 +41,7 @@ export function findFailedRenewal(round: LockRound, hold: Hold): FailedRenewal |
   return { fault, error, key, hasStopped: nextNs > dueNs && !isHindered };
 }
 
-/** What the history shows of a holder that sent no renewal after this time, although no fault was active. */
+/** Diagnoses why a holder sent no renewal after `sinceNs`, although no fault was active. */
 export function explainMissingRenewal(round: LockRound, hold: Hold, sinceNs: number): Diagnosis {
   const { execution } = hold;
   const silence = `The lock sent no renewal for ${duration(hold.endNs - sinceNs)}.`;

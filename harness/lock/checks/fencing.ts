@@ -125,7 +125,7 @@ function backwards(holds: readonly Fenced[]): Case[] {
     });
 }
 
-/** In the order in which the key changed hands on a server, the tokens must rise. */
+/** Checks that fencing tokens increase in the order in which holders took the key on each server. */
 function outOfOrder(round: LockRound, holds: readonly Fenced[]): Case[] {
   if (round.capabilities.holders > 1) return [];
   const taken = holds
@@ -159,7 +159,7 @@ function outOfOrder(round: LockRound, holds: readonly Fenced[]): Case[] {
   );
 }
 
-/** The commands by which the acquire of a hold may have counted its token. */
+/** The INCR commands by which a hold's acquire may have generated its fencing token. */
 function countsOf(round: LockRound, hold: Hold): CommandEvent[] {
   return (
     countsByWorker(round)
@@ -177,10 +177,10 @@ const countsByWorker = oncePerObject(({ trace }: LockRound) =>
   ),
 );
 
-/** A counter that begins at the time of day may expire. Then the tokens are large. */
+/** Fencing tokens from this size on are assumed to come from a counter that starts at the current time, which may safely expire. */
 const LARGEST_COUNT = 1e9;
 
-/** Each key that the first acquire counted up gets a TTL. So the counter of the tokens is one of them. */
+/** Detects a fencing counter with a TTL. If every key that the first acquire incremented gets a TTL, the counter must be among them. */
 function expiringCounter(round: LockRound, [first]: readonly Fenced[]): Case[] {
   const counts = first && first.fence < LARGEST_COUNT ? countsOf(round, first.hold) : [];
   const expiries = counts.map((count) => {
@@ -206,7 +206,7 @@ function expiringCounter(round: LockRound, [first]: readonly Fenced[]): Case[] {
   return [{ ...found, executions: fencedHolds(round).map(({ hold }) => hold.execution) }];
 }
 
-/** A write that was refused within its lease, or with `--fencing off` one that a resource would have refused. */
+/** Detects a write that was fenced off during a valid lease or, with `--fencing off`, an accepted write with a stale token. */
 function judgeWrite(round: LockRound, one: Fenced, holds: readonly Fenced[]): Case | undefined {
   const { hold, fence } = one;
   const { invoke: write, end } = hold.execution.effects.at(-1) ?? {};
@@ -247,7 +247,7 @@ function judgeWrite(round: LockRound, one: Fenced, holds: readonly Fenced[]): Ca
   );
 }
 
-/** The times of two tokens may differ by this much, and still come from one clock, ms. */
+/** Timestamp tokens whose clock offsets differ by less than this may still come from a single clock. */
 const CLOCKS_APART_MS = 500;
 
 /**

@@ -5,7 +5,7 @@ import { evidenceOf, stderrOf } from "./evidence.ts";
 import { callBudgetNs } from "./hang.ts";
 import type { LockRound } from "./round.ts";
 
-/** A case, as the judge has sorted it. */
+/** A checker's observation, classified as a violation, a warning, or not guaranteed (`limit`). */
 export interface SortedCase extends Case {
   round: LockRound;
   property: string;
@@ -13,7 +13,7 @@ export interface SortedCase extends Case {
   kind: NonNullable<Finding["kind"]>;
 }
 
-/** Makes one finding of all cases of a class, for each lock. A warning that explains a violation goes with the violations. */
+/** Merges each lock's anomalies into one finding per class. A warning that explains a violation is listed with the violations. */
 export function findingsOf(cases: readonly SortedCase[]): Record<"findings" | "warnings" | "limits", Finding[]> {
   const idOf = ({ round, tag, kind, limit }: SortedCase) => `${round.index.armRound.arm}\n${tag}\n${kind}\n${limit}`;
   const groups = groupBy(cases, idOf);
@@ -60,15 +60,18 @@ function toFinding(shown: SortedCase, count: number, cases: readonly SortedCase[
 
 interface Link {
   reason: SortedCase;
-  /** True: it happened before, and to one of the same executions. False: only to the same lock. */
+  /** True if the cause came first and involves one of the same job executions. False if it may only concern the same lock. */
   isProven: boolean;
 }
 
-/** A harmless leftover explains no wait that went on for longer than a call's time limit after the key was gone. */
+/**
+ * True if a harmless leftover key disappeared more than a call's time limit before `laterNs`, and so cannot explain a wait at that
+ * time.
+ */
 const isLongGone = ({ kind, atNs, blockedNs, round }: SortedCase, laterNs: number): boolean =>
   kind === "warning" && blockedNs !== undefined && laterNs - (atNs + blockedNs) > callBudgetNs(round);
 
-/** The case that this one follows from. Its class says which kinds can cause it, and the events say whether one did. */
+/** Finds the anomaly that caused this one. `followsFrom` lists the possible causes, and the history shows whether one applies. */
 export function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | undefined {
   const { round, text, executions, atNs } = found;
   const candidates = (text.followsFrom ?? []).flatMap((name) =>
@@ -82,7 +85,7 @@ export function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | 
   );
   const isEarlier = (other: SortedCase) => other.atNs <= atNs + round.errorNs;
   const sharing = candidates.filter((other) => other.executions.some((execution) => executions.includes(execution)));
-  // What only looks wrong explains less than a violation.
+  // Prefer a violation to a warning as the cause.
   const proof = sharing.find((other) => isEarlier(other) && other.kind !== "warning") ?? sharing.find(isEarlier);
   if (proof) return { reason: proof, isProven: true };
   const isOfSameLock = (other: SortedCase) => other.executions[0]?.key === executions[0]?.key && isEarlier(other);
@@ -91,7 +94,10 @@ export function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | 
   return reason && { reason, isProven: false };
 }
 
-/** A class with a fix is a cause itself. Any other finding has a cause only if its case, or one that it follows from, shows it. */
+/**
+ * Finds an anomaly's cause and fix. A finding class with a `fix` is a root cause. Any other needs a diagnosis from the anomaly
+ * itself or from its chain of causes.
+ */
 function diagnosisOf(found: SortedCase, cases: readonly SortedCase[]): Diagnosis | undefined {
   const { why, fix } = found.text;
   const own = found.diagnosis

@@ -1,4 +1,4 @@
-// The evidence for progress: those whom the lock kept out got it later.
+// Evidence for the progress check: workers that were refused a lock acquired it later.
 import { hasRivalLoops } from "../../contracts/lock-plan.ts";
 import { groupBy } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
@@ -8,7 +8,10 @@ import { isGranted } from "./holds.ts";
 import { jobFates } from "./job-fates.ts";
 import type { LockRound } from "./round.ts";
 
-/** Whether somebody needed a key that another one had. A second delivery of a job is refused, too, but needs no grant. */
+/**
+ * True if a worker needed a lock that another held, and so must get it eventually. A duplicate delivery is refused too, but needs no
+ * grant.
+ */
 export const owesHandOver = (round: LockRound): boolean =>
   hasRivalLoops(round.plan) || jobFates(round).waiting.size > 0;
 
@@ -30,12 +33,15 @@ export function countHandOvers(round: LockRound): number {
   return handOvers;
 }
 
-/** The last loops of a round are refused for as long as a release is under way. That is fewer tries, and a smaller share of the round. */
+/**
+ * The thresholds for reporting a key as never granted. A release in flight at the end of a round causes fewer refusals, for a
+ * shorter time.
+ */
 const LEAST = { refusals: 10, shareOfRound: 0.1 };
 
 /**
- * `--rate max` has no jobs that would stay undone, and its rounds may be too short to prove that a free key is never granted.
- * So a key that was refused until the end leaves progress open, however well the other keys did.
+ * With `--rate max`, describes keys that were refused until the round ended, each of which makes progress UNKNOWN. That mode has no
+ * jobs to remain unfinished, and its rounds may be too short to prove a violation.
  */
 export function describeUnservedKeys(round: LockRound): string[] {
   const { plan, index, holds } = round;

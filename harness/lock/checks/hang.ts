@@ -7,13 +7,16 @@ import type { LockRound } from "./round.ts";
 import { goneNs, isOwn, processEndNs, takenTimesOf } from "./taken-times.ts";
 import { findRetryEndNs } from "./unheld-keys.ts";
 
-/** A lock that states no limit (`budgetMs`) may take a TTL and this many ms more. */
+/** If a lock declares no `budgetMs`, each call may take one TTL plus this grace period. */
 const GRACE_MS = 5000;
 
 export const callBudgetNs = (round: LockRound): number =>
   (round.capabilities.budgetMs ?? round.ttlMs + GRACE_MS + (round.plan.ownTimerMs ?? 0)) * 1e6;
 
-/** A call does not hang while another worker may have the key, or while a fault pauses the process. */
+/**
+ * Detects a lock call that exceeded its time limit. Time does not count while another worker may hold the key, or a fault pauses the
+ * process.
+ */
 export function hang(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Case | undefined {
   const budgetNs = callBudgetNs(round);
   const pending = { startNs: invoke?.atNs ?? 0, endNs: end?.atNs ?? goneNs(round, execution) };
@@ -101,8 +104,9 @@ const countRequests = (round: LockRound, execution: Execution, during: Span): nu
 const holdsCommands = ({ effects }: FaultWindow): boolean => (effects.server ?? effects.link) !== undefined;
 
 /**
- * How many short faults a search or a trial has put near one call. Their waits add up, and how many meet depends on the seed. So each has a
- * budget of its own. None counts if the user chose the faults, if the lock states a limit, or if one fault alone outlasts the budget.
+ * Counts the short faults that a search or a trial injected near one call. Their delays add up, and their number depends on the
+ * seed, so each extends the call's time limit. Returns 0 if the user chose the faults, if the lock declares a limit, or if one fault
+ * alone outlasts the limit.
  */
 function countShortFaults(round: LockRound, execution: Execution, pending: Span, budgetNs: number): number {
   if (!round.plan.excusesLimits || round.capabilities.budgetMs !== undefined) return 0;

@@ -21,11 +21,11 @@ export interface Hold {
   acquire: RecordedCall & { end: HistoryEvent };
   startNs: number;
   endNs: number;
-  /** How far start and end may be from the truth, ns. 0 for a worker on this machine. */
+  /** The maximum clock error of `startNs` and `endNs`. 0 for a worker on this machine. */
   errorNs: number;
   /** What ended the hold. `gave up`: the job ended without a release, because nobody knows whether it was acknowledged. */
   endedBy: "release" | "lost" | "gave up" | "planned kill" | "death" | "end of round";
-  /** The event that shows the end, where there is one. */
+  /** The history event that ended the hold, if any. */
   endEvent?: HistoryEvent;
 }
 
@@ -74,7 +74,7 @@ function endOfHold(
   const incarnation = findIncarnation(index, execution);
   const reported = reportedEnd(index, execution, granted, nextGrantNs);
   const kill = incarnation && plannedKill(index, incarnation);
-  // The kill is stamped before its signal is sent. The worker may write events in between; the earlier time counts.
+  // A kill is timestamped before its signal is sent, and the worker may record events in between. The earlier time ends the hold.
   if (kill && kill.atNs >= granted.atNs && (!reported || kill.atNs < reported.endEvent.atNs)) {
     return { endNs: kill.atNs, endedBy: "planned kill", endEvent: kill.event };
   }
@@ -109,8 +109,8 @@ function reportedEnd(
 }
 
 /**
- * The last moment at which a worker that was killed on purpose surely lived. This is the injection of the kill, which is
- * stamped before the signal. If there is none, because the worker was asked to end and did not, it is its last own event.
+ * The last time at which a deliberately killed worker was certainly alive: the kill fault's timestamp, which precedes the signal.
+ * For a worker that was killed for ignoring a shutdown request, it is the worker's last event.
  */
 export function plannedKill(
   index: RoundIndex,
@@ -128,11 +128,11 @@ export function plannedKill(
   return { atNs: Math.min(killed.atNs, lastOwn?.atNs ?? killed.atNs), event: killed };
 }
 
-/** Until when a worker may believe that it has the lock, as the lock reported. On the monotonic clock. */
+/** The lease that a lock reported to its holder, on the monotonic clock. */
 export interface LeasePromise {
-  /** Infinite for a lock that renews itself, until it reports a loss. */
+  /** When the lease ends. Infinite for a self-renewing lock, until it reports a loss. */
   endNs: number;
-  /** The event that the promise was read from. */
+  /** The event from which the lease's end was derived. */
   from: HistoryEvent;
   basis: "validUntil" | "ttl" | "automatic renewal";
 }

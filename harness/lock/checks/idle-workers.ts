@@ -39,15 +39,12 @@ export function wedgedWorkers({ index, plan, allowedWaitNs }: LockRound): Case[]
   });
 }
 
-/**
- * To take a job, a worker needs a processor core several times: to ask the queue, to read the answer, to call acquire, to
- * write this down.
- */
+/** How often a worker needs a CPU to take one job: to poll the queue, read the reply, call acquire and record the event. */
 const STEPS_TO_TAKE_A_JOB = 4;
 
 interface IdleStretch extends Span {
   worker: number;
-  /** A job that waited during this time. */
+  /** A job that waited in the queue while the worker was idle. */
   waitingJob: string;
   last: HistoryEvent | undefined;
   next: HistoryEvent | undefined;
@@ -128,7 +125,7 @@ function loadChangesOf(index: RoundIndex, plan: LockPlan): LoadChange[] {
   return changes.sort((a, b) => a.atNs - b.atNs);
 }
 
-/** A job that lay in the queue, for any worker to take, from this time to its first delivery. */
+/** A job that any worker could have taken, from `sinceNs` until its first delivery. */
 interface QueuedJob {
   job: string;
   sinceNs: number;

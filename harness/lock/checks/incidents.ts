@@ -19,7 +19,10 @@ const FAULT_KINDS: Readonly<Record<string, (effects: FaultEffects) => unknown>> 
   "worker-pause": ({ worker }) => worker === "stopped" || worker === "blocked",
 };
 
-/** Tracing takes quadratic time. A round's earliest violations are traced, because they follow the fewest faults. */
+/**
+ * The most violations per class and round to trace to a cause, which takes quadratic time. The earliest are chosen, because they
+ * follow the fewest faults.
+ */
 const MAX_TRACED = 200;
 
 /** Adds the distinct incidents to each violated property. */
@@ -45,7 +48,7 @@ function toIncident(found: SortedCase, cases: readonly SortedCase[]): Incident {
   };
 }
 
-/** The first finding in the chain of proven links. */
+/** Returns the root cause's tag, following only proven causal links. */
 function findCause(found: SortedCase, cases: readonly SortedCase[]): string {
   if (WITHOUT_KEY.includes(found.tag)) return GRANT_WITHOUT_KEY;
   const link = linkOf(found, cases);
@@ -87,7 +90,10 @@ const holdsOf = ({ round, executions }: SortedCase): Hold[] =>
     round.holdsNamed(execution.key ?? "").filter((hold) => hold.execution === execution),
   );
 
-/** The check of grants skips a holder if another key existed meanwhile, because a lock may hand its key on. */
+/**
+ * True if a holder had no key on a majority of the servers. The grant check misses this if another key existed, because a lock may
+ * hand its key over.
+ */
 function hasHolderWithoutKey(found: SortedCase): boolean {
   const { round } = found;
   // While Redis refuses all writes, the trace shows no key to follow.

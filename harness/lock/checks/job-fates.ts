@@ -10,12 +10,12 @@ import { findRetryEndNs } from "./unheld-keys.ts";
 
 /** What happened to the jobs of a round. */
 interface JobFates {
-  /** The queue confirmed them, or they were executed. */
+  /** The jobs that the queue accepted, or that were executed. */
   offered: ReadonlySet<string>;
   executed: ReadonlySet<string>;
-  /** Acknowledged without being executed, as `--on-skip drop` says. */
+  /** The jobs that `--on-skip drop` acknowledged without executing them. */
   dropped: ReadonlySet<string>;
-  /** Neither executed nor dropped at the end of the round. Empty for a round that was cut short. */
+  /** The jobs that were neither executed nor dropped when the round ended. Empty for an interrupted round. */
   lost: ReadonlySet<string>;
   /**
    * Jobs that were not executed because another job held the key at their last try, with the time of that try, ns. They
@@ -68,7 +68,7 @@ function neverWorked(index: RoundIndex): boolean {
       .map(({ startNs }) => startNs),
   );
   const calls = [...index.executions.values()].flatMap(({ acquires }) => acquires);
-  // A call that a fault met may have taken the key. So all calls before the fault must have ended before it.
+  // An acquire that was hit by a fault may have taken the key, so every earlier call must have ended before the first fault.
   const early = calls.filter(({ invoke }) => invoke && invoke.atNs < firstFaultNs);
   return early.length > 0 && early.every(({ end }) => end?.error !== undefined && end.atNs < firstFaultNs);
 }
@@ -79,7 +79,7 @@ function isNearTheEnd({ index, allowedWaitNs }: LockRound, atNs: number): boolea
 
 /** The executions that waited for a key whose lease still ran when the round had to end. */
 function listLeaseWaiters(round: LockRound): Execution[] {
-  // The lease may end while the workers close. That answer comes too late for the jobs in the queue.
+  // A lease may expire while the workers shut down. An acquire that returns then is too late for the queued jobs.
   const gaveUpNs = round.index.milestones.get("gave-up")?.atNs ?? Number.POSITIVE_INFINITY;
   return [...round.index.executions.values()].filter(
     (execution) =>
@@ -91,7 +91,7 @@ function listLeaseWaiters(round: LockRound): Execution[] {
   );
 }
 
-/** Whether anybody was still at work when the round had to end, or waited for a lease. */
+/** True if any worker was still working, or waiting for a lease, when the round timed out. */
 const isBusyToTheEnd = (round: LockRound): boolean =>
   [...round.index.executions.values()].some(({ last }) => isNearTheEnd(round, last.atNs)) ||
   listLeaseWaiters(round).length > 0;
@@ -120,7 +120,7 @@ function neverAnswered(index: RoundIndex, open: readonly string[]): Set<string> 
   return new Set(open.filter((job) => !answered.has(job)));
 }
 
-/** A call of acquire, from its beginning to its answer. */
+/** One acquire call, from invocation to return. */
 interface Try {
   key: string;
   atNs: number;
@@ -146,8 +146,7 @@ function keptOut(round: LockRound): Map<string, number> {
     if (atNs >= (lastTries.get(job)?.atNs ?? 0))
       lastTries.set(job, { key, atNs, endNs: last.end?.atNs ?? goneNs(round, execution), refused, execution });
   }
-  // The holder may be an earlier try of the same job, whose worker has died.
-  // A worker that asked a moment later may have got the key before the answer to this try.
+  // The holder may be an earlier delivery of the same job whose worker died, or a worker that asked slightly later and won the race.
   const isHeld = ({ key, atNs, endNs, execution }: Try) =>
     takenTimesOf(round)(key).some(
       (taken) => taken.execution !== execution && taken.startNs <= endNs && atNs < taken.endNs,

@@ -63,7 +63,7 @@ export const jobs: Checker = {
   tested: ({ index, plan }) => (plan.load.kind === "max" ? "--rate max has none" : { jobs: effectsByJob(index).size }),
   whyNotTested: whyNoJob,
   cases(round) {
-    // A semaphore does not keep two deliveries of a job apart.
+    // A semaphore admits several holders, so it cannot prevent duplicate jobs.
     if (round.capabilities.holders > 1) return lostJobs(round);
     return [
       ...duplicatesOf(round.index).map((one) => duplicate(round, one)),
@@ -74,7 +74,10 @@ export const jobs: Checker = {
   doubts: unfinishedJobs,
 };
 
-/** Two executions at once follow from their overlap. Without one, the first had been told of its loss, or was gone. */
+/**
+ * Concurrent executions are tolerated on the same terms as their lock overlap. Without an overlap, the first holder had lost its
+ * lease or died.
+ */
 function limitOf(round: LockRound, pair: readonly (Execution | undefined)[]): Case["limit"] {
   const overlap = overlapsOf(round).find(({ holders }) =>
     pair.every((one) => holders.some(({ execution }) => execution === one)),
@@ -133,7 +136,7 @@ function notesOf({ steps, proof }: ExecutionEffect, which: string): Note[] {
   ];
 }
 
-/** A baseline without a lock must not lose a job either. */
+/** Finds jobs that never took effect. This check also applies to the baseline without a lock. */
 export function lostJobs(round: LockRound): Case[] {
   const { index, plan } = round;
   const { lost } = jobFates(round);
@@ -221,7 +224,7 @@ function lostUpdates(round: LockRound): Case[] {
   });
 }
 
-/** Jobs that a longer round might still have done. */
+/** Describes unfinished jobs that a longer round might have completed. */
 export function unfinishedJobs(round: LockRound): string[] {
   const { index, plan } = round;
   const { queued, waiting } = jobFates(round);

@@ -12,7 +12,10 @@ import { blockedDuring, blockedNotes, isMarker, isUndisturbed, marginNs, unheldS
 
 type Ending = "was refused" | "threw" | "kept waiting";
 
-/** The case is a violation if the key kept a worker out without any fault, and otherwise a warning. */
+/**
+ * Detects a key left by an unsuccessful acquire. It is a violation if it blocked a worker without any fault, and otherwise a
+ * warning.
+ */
 export function leftByAcquire(round: LockRound, entry: Entry): Case | undefined {
   const { written, startNs } = entry;
   if (round.holderOf(entry) || written.worker === undefined || isMarker(round, entry)) return undefined;
@@ -64,7 +67,7 @@ export function leftByAcquire(round: LockRound, entry: Entry): Case | undefined 
   };
 }
 
-/** The writer's acquires that were running when it wrote the entry, or else its last one. */
+/** The acquire calls that may have written a Redis entry: those that its worker had in flight, or else that worker's latest. */
 function findCalls(round: LockRound, entry: Entry): Asking[] {
   const since = (startNs: number): Asking[] =>
     askingDuring(round.index)({ startNs, endNs: entry.startNs }).filter(
@@ -80,7 +83,7 @@ const requestsOf = (round: LockRound, call: Asking): CommandEvent[] =>
     .commandsOn(call.name, call)
     .filter((event) => isRequest(event) && event.detail.worker === call.execution.worker);
 
-/** Undefined: the lock took the key back, or may have had a use for it. */
+/** How the acquire that left a key ended. Undefined if the lock deleted the key, or may have used it. */
 function findEnding(round: LockRound, entry: Entry, calls: readonly Asking[]): Ending | undefined {
   const call = calls[0]!;
   const holds = round.holdsNamed(call.name).filter(({ execution }) => execution.worker === entry.written.worker);
@@ -106,7 +109,7 @@ function isExplainedByFault(round: LockRound, entry: Entry, call: Asking, isLate
   const faults = round.faultsDuring(since, call.execution.worker);
   if (faults.length === 0) return false;
   if (round.capabilities.nodes === 1) return isLate;
-  // A slow server or network hides no attempt to delete the key.
+  // Slowness alone is no excuse, because the trace would still show an attempt to delete the key.
   return (
     faults.some(({ effects }) => effects.worker ?? effects.clock ?? effects.link ?? effects.server === "gone") ||
     round

@@ -112,7 +112,7 @@ function exits(round: LockRound): Case[] {
   });
 }
 
-/** Fewer samples than this prove no growth. There is one each second. */
+/** The fewest heap samples that can show memory growth. Workers take one per second. */
 const ENOUGH_SAMPLES = 30;
 const GROWTH_BYTES = 50 * 2 ** 20;
 

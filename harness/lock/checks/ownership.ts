@@ -64,7 +64,7 @@ export const ownership: Checker = {
 
 type Verb = "deleted" | "extended" | "replaced";
 
-/** One command that changed the entry of a hold. */
+/** One Redis command that changed a holder's key. */
 interface Touch {
   hold: Hold;
   entry: Entry;
@@ -76,9 +76,9 @@ function changesOf(round: LockRound, hold: Hold, entry: Entry): Case[] {
   const { how, by } = entry.end ?? {};
   const touches: Touch[] = [
     ...entry.changes.flatMap((change, at): Touch[] => {
-      // With the same value, an acquire seems only to extend the key that it overwrites.
+      // A racing acquire that overwrites the key with the same value looks like an extension in the trace.
       if (findRacedAcquire(round, entry, change)) return [{ hold, entry, change, verb: "replaced" }];
-      // A TTL for a key without one never makes a lease longer. So anybody may set it.
+      // Adding a TTL to a key that has none cannot lengthen a lease, so any worker may do it.
       const hadTtl = (entry.changes[at - 1] ?? entry.written).ttlMs !== null;
       return change.setsTtl && hadTtl ? [{ hold, entry, change, verb: "extended" }] : [];
     }),
@@ -97,7 +97,10 @@ function changesOf(round: LockRound, hold: Hold, entry: Entry): Case[] {
   });
 }
 
-/** Who else sent the command: another worker, or another job of the holder's worker. */
+/**
+ * Identifies who changed a holder's key: another worker, or another job in the same worker. Undefined if it was the holder, or is
+ * unknown.
+ */
 function thiefOf(
   round: LockRound,
   { hold, entry, change, verb }: Touch,
@@ -112,7 +115,7 @@ function thiefOf(
     releases.some(({ invoke, end }) => invoke && invoke.atNs <= atNs && (end?.atNs ?? atNs) + round.errorNs >= atNs);
   const releasing = candidates.find(isReleasing);
   if (sender !== hold.execution.worker) return releasing ?? candidates.at(-1) ?? { worker: sender };
-  // A timer of an earlier job writes the token of that job.
+  // An earlier job's leftover renewal timer is recognized by the token that it writes.
   const hasValue = ({ value }: Entry) => value !== entry.value && change.event.detail.args.includes(value);
   if (verb === "replaced" && entry.type === "string" && !change.isChecked)
     return round
@@ -121,16 +124,16 @@ function thiefOf(
   return verb === "deleted" && atNs < hold.endNs ? releasing : undefined;
 }
 
-/** The holder could still rely on the entry, and did not share it with others. */
+/** True if the change violates ownership: the holder's lease was still valid, and the entry was not shared with other holders. */
 function isTheft(round: LockRound, { hold, entry, change, verb }: Touch): boolean {
   if (change.atNs + 1e6 >= round.reliableUntilNs(hold, entry, change.atNs)) return false;
   // The holders of a semaphore share the TTL of their key, and in a string also its value.
   if (round.capabilities.holders > 1 && (verb === "extended" || entry.type === "string")) return false;
-  // A far longer TTL only tidies up, and the lease is kept in the data. Anybody may set it again.
+  // A very long TTL is only for garbage collection, with the real lease stored in the value. Any worker may refresh such a TTL.
   const isLease = (change.ttlMs ?? 0) < LONG_LEASE_FACTOR * round.plan.ttlMs || !change.isChecked;
   if (verb === "extended")
     return isLease && entry.type !== "set" && entry === round.entriesOf(hold).find(({ node }) => node === entry.node);
-  // A hash may have other fields beside the owner. The lock is taken away when none of the holder's is left.
+  // A holder may have several fields in a hash. It loses the lock only when the last one is removed.
   const siblings = round
     .entriesOf(hold)
     .filter(({ node, physicalKey }) => node === entry.node && physicalKey === entry.physicalKey);
@@ -180,7 +183,7 @@ function theft(round: LockRound, touch: Touch, thief: Pick<Execution, "worker"> 
   };
 }
 
-/** The last thing that the sender did with the key before, if that was a read outside of a script. */
+/** Finds the read of a non-atomic check-then-write: the sender's previous command on the key, if it was a read outside a script. */
 function separateRead(round: LockRound, { hold, entry, change }: Touch): CommandEvent | undefined {
   const own = round
     .commandsOn(hold.key, { startNs: 0, endNs: change.atNs })
@@ -190,7 +193,7 @@ function separateRead(round: LockRound, { hold, entry, change }: Touch): Command
         detail.worker === change.worker && detail.node === entry.node && detail.physicalKey === entry.physicalKey,
     );
   const kindOf = ({ detail }: CommandEvent) => keyChangeOf(detail).kind;
-  // After a pause, other timers and jobs of the worker may come between the two commands.
+  // After a pause, the worker's other timers and jobs may send commands between the read and the write.
   const before = own.filter((event) => event !== change.event && round.timeOf(event) < entry.startNs).at(-1);
   const last = own.filter((event) => event !== change.event).at(-1);
   return [before, last].find((event) => event && kindOf(event) === "read");
@@ -271,7 +274,10 @@ function unguarded({ hold, entry, change, verb }: Touch): Case {
   };
 }
 
-/** Holds of different locks may share a token, and a process that keeps its own jobs apart may have one for all. */
+/**
+ * Finds owner tokens that two holders of one lock shared. Different locks may share a token, as may jobs that one process serializes
+ * itself.
+ */
 function tokensUsedAgain(round: LockRound): Case[] {
   if (!round.capabilities.decides) return [];
   const tokens = round.holds.flatMap((hold) => {

@@ -2,7 +2,7 @@ import type { Evidence, Finding } from "../../contracts/check.ts";
 import type { CommandDetail } from "../../contracts/history.ts";
 import { groupBy } from "../../core/collections.ts";
 
-/** Tells a lock's commands apart without their keys and tokens. Undefined: the event is no command. */
+/** A Redis command's signature, ignoring keys and tokens. Undefined if the event is not a command. */
 function shapeOf({ detail, outcome }: Evidence): string | undefined {
   if (outcome === "hit") return `${detail?.name} ${detail?.command}`;
   if (detail?.kind !== "command") return undefined;
@@ -10,7 +10,10 @@ function shapeOf({ detail, outcome }: Evidence): string | undefined {
   return `${command} ${args.length} ${client === "lua"} ${command.startsWith("EVAL") ? args[0] : ""}`;
 }
 
-/** Real processes record no source lines. A command gets one if the search saw the same defect, and only one line sent such a command. */
+/**
+ * Copies source locations from the simulated search to a real run's finding, which records none. A command gets a location if the
+ * search found the same defect, and only one line sent such a command.
+ */
 export function withPlacesFrom(searched: readonly Finding[], finding: Finding): Finding {
   const own = searched.filter(({ arm }) => arm === finding.arm);
   if (!own.some(({ check, class: kind }) => check === finding.check && kind === finding.class)) return finding;

@@ -172,7 +172,7 @@ function unsuccessful({ index }: LockRound): Attempt[] {
     .sort((a, b) => a.invoke.atNs - b.invoke.atNs);
 }
 
-/** Refusals of a free lock. One is a warning. If they go on for longer than a worker may wait, nobody gets the lock. */
+/** Finds refusals of a free lock. A single refusal is a warning. Refusals for longer than the allowed wait are a liveness violation. */
 function refusals(round: LockRound): Case[] {
   const { index, capabilities } = round;
   const isQuorum = capabilities.nodes > 1;
@@ -210,8 +210,8 @@ const isInLastMs = (round: LockRound, { execution, invoke }: Attempt): boolean =
     .some((entry) => entry.end?.how === "expired" && Math.abs(entry.endNs - invoke.atNs) < 1e6);
 
 /**
- * For each attempt: the latest end of the taken times that began before its answer. Both lists are in the order of their starts, so
- * one pass is enough for the thousands of refusals of a hot key.
+ * Finds since when the lock had been free at each attempt: the latest end among the `taken` periods that began before its reply.
+ * Both lists are sorted by start, so one pass handles a hot key's thousands of refusals.
  */
 function findFreeSince(
   attempts: readonly Attempt[],
@@ -232,7 +232,10 @@ function findFreeSince(
   return freeSince;
 }
 
-/** A fault hit the attempt, or a wrapper such as `withLock` sent no command for the key: it may take another lock first. */
+/**
+ * True if a failed acquire is excused: a fault hit it, or a wrapper such as `withLock` sent no command for the key, perhaps because
+ * it takes another lock first.
+ */
 function isExcused(round: LockRound, attempt: Attempt): boolean {
   const { index, capabilities, errorNs } = round;
   const { execution } = attempt;
@@ -295,7 +298,7 @@ function noGrant(round: LockRound, attempts: readonly Attempt[], { startNs, endN
   };
 }
 
-/** Two names with one key: by the lock's `redisKeys`, or because the key of a holder kept another name out. */
+/** Finds two lock names that map to one Redis key, either from `redisKeys()` or because one name's holder blocked the other name. */
 function sharedKeys(round: LockRound): Case[] {
   const found = { tag: "hygiene: one key for two names", atNs: 0 };
   const quoted = (name: string) =>

@@ -13,7 +13,10 @@ export interface RacedAcquire {
   read: CommandEvent;
 }
 
-/** The acquire that made this change of an entry, if it raced. The value plays no part: it may be the same as that of the entry. */
+/**
+ * Finds the acquire that overwrote this entry in a check-then-set race. Values are ignored, because both acquires may write the same
+ * one.
+ */
 export function findRacedAcquire(round: LockRound, entry: Entry, change: Change): RacedAcquire | undefined {
   const { event, atNs, worker, isChecked } = change;
   if (isChecked || !isRequest(event) || keyChangeOf(event.detail).kind !== "write") return undefined;

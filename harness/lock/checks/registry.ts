@@ -26,11 +26,11 @@ export const checkers: readonly Checker[] = [
 
 const classes = new Map(checkers.flatMap((checker) => Object.entries(checker.classes)));
 
-/** What is known about the class of a finding. Undefined: only another version, or a user's check, has this class. */
+/** Looks up a finding's class. Undefined if it comes from another Holdfast version or from a user's check. */
 export const classOf = (finding: Pick<Finding, "check" | "class">): FindingClass | undefined =>
   classes.get(tagOf(finding));
 
-/** The first part of a tag. Results and emitted tests have these names. */
+/** The checks, named by the part of a finding's tag before the colon. Stored results and emitted tests use these names. */
 export const checkRegistry: readonly Pick<Check, "name" | "summary" | "classes">[] = Object.entries({
   exclusion: "A lock never has more holders than it allows",
   duplicates: "Every job is done only once",
@@ -52,7 +52,7 @@ export const checkRegistry: readonly Pick<Check, "name" | "summary" | "classes">
   return { name, summary, classes: Object.fromEntries(own) };
 });
 
-/** Findings in the order of the properties and their classes. What needs a lease to end comes after what does not. */
+/** Sorts findings by property and class. Warnings, and findings that need an expired lease, come last. */
 export function gravestFirst(findings: readonly Finding[]): Finding[] {
   const tags = [...classes.keys()];
   const rank = (finding: Finding) => {

@@ -106,7 +106,10 @@ export const release: Checker = {
   ],
 };
 
-/** The entries of holds, and what acquires without a grant wrote in the same way. Other keys may be mere notes. */
+/**
+ * The Redis entries that can block an acquire: holders' keys, and similar keys from unsuccessful acquires. Other keys may be mere
+ * metadata.
+ */
 function blockingEntries(round: LockRound): Entry[] {
   const ofHolds = round.holds.flatMap((hold) => round.keysOf(hold));
   const shapeOf = (entry: Entry) =>
@@ -126,7 +129,7 @@ export const longestOrphanNs = (round: LockRound): number =>
     return Math.max(longest, endNs - startNs);
   }, 0);
 
-/** An entry that stayed for longer than a lease after its holder was gone. */
+/** Detects a key that stayed in Redis for more than one lease after its holder was gone. */
 function orphan(round: LockRound, entry: Entry): Case | undefined {
   const name = nameOf(entry);
   const hold = round.holderOf(entry);
@@ -192,13 +195,13 @@ function orphan(round: LockRound, entry: Entry): Case | undefined {
   return { ...found, tag: "orphan lock: renewed after a failed release", message: renewed };
 }
 
-/** True if the change may come from a later acquire of the same worker, which enters again with the same value. */
+/** True if the change may come from the same worker's later acquire, which reenters the lock with the same value. */
 const mayHaveAsked = (round: LockRound, entry: Entry, { atNs, worker: sender }: Change): boolean =>
   askingDuring(round.index)({ startNs: atNs - round.errorNs, endNs: atNs }).some(
     ({ name, execution }) => name === nameOf(entry) && execution.worker === sender,
   );
 
-/** A release that nothing disturbed, and after which the key stayed until it expired. */
+/** Detects a release that left its key in Redis until expiry, although no fault was active. */
 function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
   const hold = round.holderOf(entry);
   const { invoke, end } = hold?.execution.releases[0] ?? {};
@@ -253,7 +256,7 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
   };
 }
 
-/** An entry with the value of a hold, which its worker wrote after the release had reached this server. It stayed until it expired. */
+/** Detects a key that its former holder recreated after the release had reached the server, and that stayed until it expired. */
 function writtenAgain(round: LockRound, entry: Entry): Case | undefined {
   const { written, node, value, startNs } = entry;
   if (round.holderOf(entry) || entry.end?.how !== "expired" || entry.type !== "string") return undefined;
@@ -287,7 +290,7 @@ function writtenAgain(round: LockRound, entry: Entry): Case | undefined {
   };
 }
 
-/** The same number in seconds, where milliseconds were meant. */
+/** The factor by which a TTL grows if milliseconds are passed as seconds. */
 const MISTAKEN_UNIT = 1_000;
 
 /** Compares the TTLs of a hold with the one that was asked for, and with each other. A lock that chooses its TTL is blamed only for a mistaken unit. */
@@ -333,7 +336,7 @@ function longLease(round: LockRound, hold: Hold): [Case] | undefined {
 /** A command that was on its way when release returned arrives within this time, ns. */
 const UNDER_WAY_NS = 50e6;
 
-/** Commands of the last holder for a key that it has released and deleted, while it does not ask for it again. */
+/** Detects commands that a former holder sent for a key after releasing it, without a new acquire. */
 function commandsAfterRelease(round: LockRound, hold: Hold): [Case] | undefined {
   const { key, execution } = hold;
   const returned = execution.releases.find(({ end }) => end?.phase === "ok")?.end;

@@ -124,7 +124,7 @@ const caseOf = (hold: Hold, found: Pick<Case, "tag" | "atNs" | "message"> & Part
 /** A renewal is due at the latest after this part of the TTL. */
 const DUE_PART = 0.75;
 
-/** The key of a lock that renews itself expired during the job, or the lock gave it up. */
+/** Detects a self-renewing lock whose key expired during the job, or that gave up renewing. */
 function lostKey(round: LockRound, hold: Hold): Case | undefined {
   const key = round.decidingKeyOf(hold);
   if (round.renewal !== "auto" || round.capabilities.lease !== "ttl" || !key) return undefined;
@@ -173,13 +173,13 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   }
   if (key.end?.how !== "expired" || key.endNs < hold.startNs || afterNs <= NOTICES_WITHIN_NS + 2 * round.errorNs)
     return undefined;
-  // A real server may be slow without a fault.
+  // The renewal must be clearly late, because a real server may be slow even without a fault.
   const lateNs = (next ? round.timeOf(next) : hold.endNs) - key.endNs;
   // After a fault of the network, the lock may still wait for the reply to its last renewal.
   const mayWait = round
     .faultsDuring({ startNs: last.atNs - ttlNs, endNs: last.atNs })
     .some(({ effects }) => effects.link);
-  // If the lock sends the time of the call, its lease begins before Redis runs the command.
+  // If the lock computes the expiry from the time of the call, its lease begins before Redis runs the command.
   const begunNs = Math.min(last.atNs, key.endNs - ttlNs);
   if (
     isFaultFree(next || mayWait ? undefined : begunNs + 5e6) &&
@@ -212,11 +212,11 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
       "The lock notices its expiry too late.",
       "Use a timer to abort the job before the lease expires. Measure the lease with a monotonic clock, from when the last successful renewal was sent.",
     );
-  // With several servers, a majority that is counted wrongly leaves the same events. So does a renewal that sets no TTL.
+  // Omit the diagnosis if a miscounted majority, or a renewal that sets no TTL, would leave the same history.
   return caseOf(hold, { ...found, message, ...(round.capabilities.nodes === 1 && !idle && { diagnosis }) }, ...notes);
 }
 
-/** One error cost the holder its key. `lostKey` judges locks that can abort their job. */
+/** Detects a key that expired after a single failed renewal. `lostKey` judges locks that can abort their job. */
 function afterError(round: LockRound, hold: Hold): Case | undefined {
   const failed = tellsHolder(round, hold) ? undefined : findFailedRenewal(round, hold);
   if (!failed) return undefined;
@@ -263,7 +263,7 @@ function notResumed(round: LockRound, hold: Hold): Case | undefined {
   );
 }
 
-/** The server lost the key. A whole lease after its last renewal, the lock has still not told the job. */
+/** Detects a lock that has still not notified its job a whole lease after Redis lost the key. */
 function ignoredLoss(round: LockRound, hold: Hold): Case | undefined {
   const key = round.decidingKeyOf(hold);
   if (round.renewal !== "auto" || key?.end?.how !== "lost" || !tellsHolder(round, hold)) return undefined;
@@ -311,12 +311,12 @@ function isDisturbed(round: LockRound, hold: Hold, startNs: number, endNs: numbe
   );
 }
 
-/** Smaller differences are rounding, ms. */
+/** TTL differences below this are treated as rounding. */
 const CLOSE_MS = 50;
 
 function shortened(round: LockRound, hold: Hold): Case | undefined {
   const { extends: extensions, worker: number } = hold.execution;
-  // A worker that extends by hand asks for the whole TTL, unless the lock returns another end. A library may take off 5 %.
+  // A manual extend requests the full TTL, unless the lock returns another expiry. A library may subtract 5%.
   const isAsked = extensions.length > 0 && extensions.every(({ end }) => end?.validUntilMs === undefined);
   const askedMs = isAsked ? 0.95 * round.ttlMs : 0;
   for (const { written, changes, node } of round.keysOf(hold)) {
@@ -420,7 +420,7 @@ function takenAgain(round: LockRound, hold: Hold): Case | undefined {
   return rival ? { ...found, executions: [execution, rival.execution] } : found;
 }
 
-/** How many commands the worker of a hold sent for it, on the server that got most of them. */
+/** The most commands that a holder sent to any one server during one hold of the lock. */
 export function commandsOfHold(round: LockRound, hold: Hold): number {
   const { key, execution, endNs } = hold;
   const untilNs = (execution.releases.at(-1)?.end?.atNs ?? endNs) + round.errorNs;
@@ -438,7 +438,7 @@ export function commandsOfHold(round: LockRound, hold: Hold): number {
 }
 
 function flood(round: LockRound, hold: Hold): Case | undefined {
-  // A lease may be over before its grant.
+  // The duration can be negative, because a lease may expire before acquire returns.
   const heldNs = Math.max(0, hold.endNs - hold.startNs);
   // Where a worker calls extend itself, the lock may send two commands for each call.
   const allowed =

@@ -27,7 +27,7 @@ const FAILOVER_NOTICE_LAG_NS = 2e9;
 
 const known = oncePerObject((_: RoundIndex): { round?: LockRound } => ({}));
 
-/** The facts of one round of one lock. The checkers, the figures and the search share them. */
+/** Returns the cached analysis of one lock's round, which the checkers, the metrics and the search share. */
 export function lockRoundOf(armRound: ArmRound, plan: LockPlan): LockRound {
   const index = indexRound(armRound);
   const slot = known(index);
@@ -35,7 +35,7 @@ export function lockRoundOf(armRound: ArmRound, plan: LockPlan): LockRound {
   return slot.round;
 }
 
-/** Joins what the workers saw (holds) with what the servers had (entries). */
+/** One lock's round, analyzed: matches the periods in which workers held the lock (holds) with the keys that Redis stored (entries). */
 export class LockRound {
   readonly index: RoundIndex;
   readonly plan: LockPlan;
@@ -44,7 +44,7 @@ export class LockRound {
   readonly trace: readonly TraceEvent[];
   /** When the server ran a command, ns. */
   readonly timeOf: (event: TraceEvent) => number;
-  /** How far a time of the trace may be from the truth, ns. It always counts in favour of the lock. */
+  /** The maximum error of a trace timestamp. Checks always apply it in the lock's favor. */
   readonly errorNs: number;
   /** How many servers are a majority. */
   readonly quorum: number;
@@ -55,11 +55,11 @@ export class LockRound {
   /** The lease that a key gets, ms. */
   readonly ttlMs: number;
   readonly entries: readonly Entry[];
-  /** True: the trace shows the key of a hold. */
+  /** True if the command trace shows at least one holder's key. */
   readonly isFollowed: boolean;
-  /** True: the round is of a baseline without a lock. */
+  /** True if the round belongs to the baseline without a lock. */
   readonly isControl: boolean;
-  /** How long a job or a free lock may wait, ns. The time in which a fault interrupts the worker comes on top. */
+  /** How long a job or a free lock may go untaken, excluding the time in which a fault interrupts the worker. */
   readonly allowedWaitNs: number;
   private readonly unknown: Map<string, KeyStates["unknown"]>;
   private readonly holdsByName: Map<string, Hold[]>;
@@ -128,18 +128,18 @@ export class LockRound {
     return this.holders.get(entry);
   }
 
-  /** For each server that has entries of the hold, the one that lasted longest. */
+  /** The holder's longest-lived Redis entry on each server. */
   keysOf(hold: Hold): Entry[] {
     const longestFirst = this.entriesOf(hold).toSorted((a, b) => (a.endNs === b.endNs ? 0 : b.endNs - a.endNs));
     return longestFirst.filter(({ node }, at) => longestFirst.findIndex((other) => other.node === node) === at);
   }
 
-  /** The entry with whose end the hold lost its majority. Undefined: the trace does not show a majority. */
+  /** The Redis entry whose end cost the holder its majority. Undefined if the trace shows no majority. */
   decidingKeyOf(hold: Hold): Entry | undefined {
     return this.keysOf(hold)[this.quorum - 1];
   }
 
-  /** A key may get its TTL before the command that makes it the lock, as under another name. Then this earlier command of the acquire counts. */
+  /** The command that started a lease. An acquire may set the TTL earlier than it takes the lock key, for example before a rename. */
   leaseStartOf({ acquire, startNs, errorNs, execution }: Hold, change: Change): Change {
     const { ttlFrom } = change;
     const calledNs = (acquire.invoke?.atNs ?? startNs) - errorNs;
@@ -158,7 +158,7 @@ export class LockRound {
     );
   }
 
-  /** The commands that the holder sent while its job ran, and no call of its worker explains. */
+  /** The holder's presumed renewals: commands for its key during the job that no other lock call in the worker explains. */
   renewalsOf({ key, execution, startNs, endNs }: Hold, marginNs = SAME_CALL_NS): CommandEvent[] {
     const during = { startNs: startNs + marginNs + this.errorNs, endNs: endNs - marginNs };
     if (during.endNs <= during.startNs) return [];
@@ -187,7 +187,7 @@ export class LockRound {
     return this.commandsOn(hold.key, release).some(({ detail }) => detail.worker === hold.execution.worker);
   }
 
-  /** A command of the holder that was to change its key after the last TTL was set, and before the key expired. So it set none. */
+  /** Finds an ineffective renewal: a write that the holder sent before its key expired, but that did not reset the TTL. */
   idleRenewalOf(hold: Hold, key: Entry): CommandEvent | undefined {
     const startNs = Math.max(lastLeaseOf(key).atNs, hold.startNs) + SAME_CALL_NS + this.errorNs;
     const endNs = Math.min(key.endNs, hold.endNs) - SAME_CALL_NS - this.errorNs;
@@ -195,7 +195,8 @@ export class LockRound {
       if (detail.worker !== hold.execution.worker || detail.node !== key.node || detail.physicalKey !== key.physicalKey)
         return false;
       const change = keyChangeOf(detail);
-      // A write of an absent key is the acquire of another job, and a member of a set may have its lease in its score.
+      // A write with NX is another job's acquire, and a sorted-set member may store its lease in its score. Neither is an
+      // ineffective renewal.
       return (
         change.kind === "expire" || (change.kind === "write" && change.type !== "set" && change.onlyIf !== "absent")
       );
@@ -236,7 +237,7 @@ export class LockRound {
     );
   }
 
-  /** What the lock had promised to a holder at a moment, if it does not renew itself. */
+  /** The lease that a holder could rely on at `atNs`, for a lock that does not renew itself. */
   promiseOf(hold: Hold, atNs: number): LeasePromise {
     const key = this.decidingKeyOf(hold);
     const given = key && this.leaseStartOf(hold, lastChangeOf(key, Math.min(atNs, hold.endNs)));
@@ -248,18 +249,19 @@ export class LockRound {
         : Math.min(this.ttlMs, this.plan.ttlMs);
     const promise = promiseOf(hold, { ttlMs: keepsTtl ? this.plan.ttlMs : ttlMs, atNs });
     if (promise.from !== hold.acquire.invoke) return promise;
-    // A lock may wait for its turn. Its lease begins after the wait.
+    // If acquire waits for the lock, the lease begins after the wait.
     const asking = { startNs: promise.from.atNs, endNs: hold.startNs };
     const hadFault = faultWindows(this.index).some((fault) => intersects(fault, asking.startNs, asking.endNs));
     const isUndisturbed = this.capabilities.isSimulated && !hadFault;
     const first = Math.min(...this.keysOf(hold).map(({ written }) => this.leaseStartOf(hold, written).atNs));
     const begunNs = key ? first - 2 * this.errorNs : isUndisturbed ? asking.endNs - SAME_CALL_NS : asking.startNs;
-    // If a fault delayed the call, the lock may not have waited at all. Then the lease is only moved up to the expiry of its key.
+    // If a fault delayed the acquire, it may not have waited for the lock at all. The lease then ends no later than the key's
+    // expiry.
     const mostNs = hadFault && key?.end?.how === "expired" ? key.endNs - promise.endNs : Number.POSITIVE_INFINITY;
     return { ...promise, endNs: promise.endNs + Math.max(0, Math.min(begunNs - asking.startNs, mostNs)) };
   }
 
-  /** Until when the holder could rely on an entry at this moment, ns: the lease from its own last command, and never past its promise. */
+  /** Until when a holder could rely on a Redis entry, as of `atNs`: the TTL from its own last command, capped by the promised lease. */
   reliableUntilNs(hold: Hold, entry: Entry, atNs: number): number {
     const last =
       entry.changes.findLast((change) => change.atNs < atNs && change.worker === hold.execution.worker) ??
@@ -286,13 +288,13 @@ export class LockRound {
     return [...this.trace.filter((event) => event.atNs < fromNs), gap];
   }
 
-  /** Finds the entries that the worker of a hold wrote during its acquire, and did not take back. */
+  /** Assigns to a hold the Redis entries that its worker wrote during the acquire and did not roll back. */
   private claimEntries(hold: Hold): void {
     const { key, execution, acquire, startNs, errorNs } = hold;
     const calledNs = (acquire.invoke?.atNs ?? startNs) - errorNs;
     const hasToken = ({ value, member }: Entry) =>
       [value, member].some((text) => isSameToken(text, acquire.end.token ?? "\n"));
-    // Another worker ended it, and then this one asked again.
+    // An entry belongs to an earlier attempt if another worker removed it, and this worker then retried.
     const isOfEarlierTry = ({ end, endNs }: Entry) =>
       (end?.by?.worker ?? execution.worker) !== execution.worker &&
       endNs < startNs &&
@@ -311,7 +313,7 @@ export class LockRound {
       );
     const isTakenBack = ({ end, endNs }: Entry) => end?.by?.worker === execution.worker && endNs <= startNs;
     const own = [...groupBy(written, ({ node }) => String(node)).values()].flatMap((onNode) => {
-      // A key that the lock only notes something in is written without a check.
+      // Prefer conditional writes, because a lock writes its metadata keys unconditionally.
       const taken = preferring(
         preferring(onNode, (entry) => entry.written.isChecked),
         (entry) => entry.startNs <= startNs + errorNs,
@@ -329,7 +331,7 @@ export class LockRound {
     for (const entry of own) this.holders.set(entry, hold);
   }
 
-  /** A release may give the key another TTL, so that it stays as a marker. That is no lease. */
+  /** The longest lease that the lock gave a key. A TTL that a release sets, to keep the key as a marker, does not count. */
   longestTtlMs(): number | undefined {
     const isLease = (entry: Entry, { atNs, ttlMs }: Change) =>
       ttlMs !== null && atNs < (this.holderOf(entry)?.endNs ?? Number.POSITIVE_INFINITY);
@@ -342,19 +344,22 @@ export class LockRound {
   }
 }
 
-/** Commands that follow a call this closely still belong to it, ns. */
+/** Redis commands within this time after a lock call are attributed to that call. */
 const SAME_CALL_NS = 20e6;
-/** The commands of one script are this close, ns. */
+/** The longest gap between Redis commands that are attributed to the same Lua script. */
 const ONE_SCRIPT_NS = 20e3;
 
-/** After a pause, Redis runs all waiting requests at one instant. Only their arguments differ. */
+/**
+ * True if one request wrote both entries. Arguments are compared too, because Redis runs all waiting requests at the same instant
+ * after a pause.
+ */
 const isOfOneRequest = (first: Entry, last: Entry): boolean =>
   last.startNs - first.startNs <= ONE_SCRIPT_NS &&
   isDeepStrictEqual(first.written.event.detail.scriptArgs, last.written.event.detail.scriptArgs);
 
 export const nameOf = ({ written }: Entry): string => written.event.key ?? "";
 
-/** Those that fit, or all if none does. */
+/** Returns the items that match the predicate, or all items if none matches. */
 function preferring<Item>(items: Item[], fits: (item: Item) => boolean): Item[] {
   return items.some(fits) ? items.filter(fits) : items;
 }

@@ -57,7 +57,7 @@ function deadlock(round: LockRound, first: Entry, second: Entry): Case | undefin
   };
 }
 
-/** A key that the hold's acquire took before its last one, and that had expired by this time. */
+/** For a lock with several keys, finds an earlier key of the same acquire that had expired by `atNs`. */
 export function findExpiredPart(round: LockRound, hold: Hold, atNs: number): Entry | undefined {
   const last = round.decidingKeyOf(hold);
   return round

@@ -7,31 +7,34 @@ import type { SortedCase } from "./findings.ts";
 import type { LockRound } from "./round.ts";
 
 export interface SortOptions {
-  /** The rounds are a run of this scenario. They must be on time, and what it needs must happen. */
+  /** The scenario that the rounds ran. They must then run on time, and its required situations must occur. */
   scenario?: Pick<Scenario, "reach" | "premises"> | undefined;
-  /** A tag that counts as a violation, also if it is a warning or a late grant. An emitted test names it. */
+  /**
+   * The finding tag that an emitted regression test looks for. It counts as a violation, even if it is normally a warning or a late
+   * grant.
+   */
   defect?: string | undefined;
 }
 
-/** All that decides what a case counts as. */
+/** The inputs for classifying an anomaly as a violation, a warning or not guaranteed. */
 interface Facts {
-  /** What no lock can prevent here. */
+  /** The condition, such as lost writes, under which no lock could have prevented the anomaly. */
   limit: Limit | undefined;
-  /** The case has a limit, and the plan accepts limits. */
+  /** True if no lock could have prevented the anomaly, and the plan tolerates such anomalies. */
   isExcused: boolean;
-  /** It looks wrong, and did no harm. */
+  /** True if the behavior is suspicious, but did no harm. */
   isHarmless: boolean;
-  /** An emitted test looks for exactly this. */
+  /** True if an emitted regression test looks for this anomaly's tag. */
   isKnownDefect: boolean;
-  /** The scenario causes it on purpose. */
+  /** True if the scenario causes the anomaly on purpose. */
   isPremise: boolean;
   /** A fencing token refused the late write. */
   isFenced: boolean;
-  /** A lock that renews a short TTL of its own choice cannot outlast the faults that were sized for the TTL of the plan. */
+  /** True if faults, which are sized for the plan's TTL, may outlast the shorter TTL that a self-renewing lock chose. */
   outlastsOwnTtl(): boolean;
 }
 
-/** The first rule that applies decides. If none does, the case is a violation. */
+/** The rules that classify an anomaly. The first match wins, and the default is a violation. */
 const RULES: readonly [kind: SortedCase["kind"] | "ignored", applies: (facts: Facts) => boolean][] = [
   ["violation", ({ limit, isKnownDefect }) => limit === "late grant" && isKnownDefect],
   ["limit", ({ limit }) => limit === "late grant" || limit === "redelivery"],
@@ -42,7 +45,7 @@ const RULES: readonly [kind: SortedCase["kind"] | "ignored", applies: (facts: Fa
   ["limit", ({ limit, outlastsOwnTtl }) => limit === "outlived lease" && outlastsOwnTtl()],
 ];
 
-/** Decides whether a case is a violation, a warning or a limit. The list is empty if it is none of them. */
+/** Classifies an anomaly as a violation, a warning or not guaranteed (`limit`). Returns an empty list if it is ignored. */
 export function sortCase(found: Case, round: LockRound, checker: Checker, options: SortOptions): SortedCase[] {
   const facts = gatherFacts(found, round, checker, options);
   const [kind = "violation"] = RULES.find(([, applies]) => applies(facts)) ?? [];

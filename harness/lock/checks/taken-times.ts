@@ -6,13 +6,13 @@ import { isCommand } from "../../history/trace-events.ts";
 import { type Hold, isGranted } from "./holds.ts";
 import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
 
-/** A time in which a lock may rightly be refused. It is never shorter than the truth. */
+/** A period in which a lock may have been held, so that a refusal is correct. It errs on the long side. */
 export interface TakenTime extends Span {
-  /** Absent: the trace shows a key, and not whose it is. */
+  /** The job execution that held the lock. Absent if the trace shows a key, but not its owner. */
   execution?: Execution | undefined;
-  /** The worker that wrote a key which no grant followed. */
+  /** The worker that wrote the key without being granted the lock. */
   writer?: number | undefined;
-  /** An acquire without an answer, whose commands the trace does not show. It may have had the key for one lease of this time. */
+  /** True for an acquire with an unknown outcome and no traced commands. It may have held the key for one lease within the period. */
   isGuess?: boolean;
 }
 
@@ -54,7 +54,7 @@ export const takenTimesOf = oncePerObject((round: LockRound): ((name: string) =>
         (faults.length === 0 || round.capabilities.nodes > 1) &&
         (round.capabilities.isSimulated || call.endNs - call.startNs < leaseNs / 4);
       if (isClean) continue;
-      // A paused server runs a command when it resumes, also if the sender is gone.
+      // A paused server runs pending commands when it resumes, even if their sender is gone.
       const endNs =
         Math.max(call.endNs, ...faults.map((fault) => fault.endNs)) + leaseNs + clockErrorNs(round.index, execution);
       if (!round.isFollowed || round.isUnknown(key, { ...call, endNs }))
@@ -97,7 +97,7 @@ function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: Hold,
 export const processEndNs = ({ index }: LockRound, execution: Execution): number | undefined =>
   findIncarnation(index, execution)?.ended?.atNs;
 
-/** When the process of an execution ended, or else the round. */
+/** When a job execution's process exited, or the end of the round if it did not. */
 export const goneNs = (round: LockRound, execution: Execution): number =>
   processEndNs(round, execution) ?? endOfRoundNs(round.index);
 
@@ -111,6 +111,6 @@ function longestLeaseMs(round: LockRound): number {
   }, round.ttlMs);
 }
 
-/** A key that the worker wrote during a call, without a grant, does not excuse this call. */
+/** True if the attempt itself wrote the blocking key, which therefore does not excuse its failure. */
 export const isOwn = (time: TakenTime, { execution, invoke }: Omit<Attempt, "end">): boolean =>
   (time.writer === execution.worker || time.execution === execution) && time.startNs >= invoke.atNs;

@@ -11,9 +11,9 @@ import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
 import { type LockRound, nameOf } from "./round.ts";
 import { findExpiredPart, TAKE_KEYS_TOGETHER } from "./several-keys.ts";
 
-/** What is known of an overlap beside the holds themselves. */
+/** Why two workers held a lock at the same time, with the supporting events. */
 export interface Explanation extends Pick<Case, "tag" | "limit" | "diagnosis"> {
-  /** The end of a sentence. */
+  /** The cause, as a clause that completes the finding's message. */
   reason: string;
   notes: readonly Note[];
 }
@@ -26,7 +26,7 @@ export interface Holders {
   holders: readonly Hold[];
 }
 
-/** Says how a worker got the lock while the leases of the others still ran. What became of their keys decides. */
+/** Explains how a worker acquired the lock while other holders' leases were still valid, from what happened to their keys. */
 export function explainTakeover(round: LockRound, overlap: Holders): Explanation {
   const { later, holders } = overlap;
   const gone = holders.flatMap((hold) => {
@@ -82,7 +82,7 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
   return sameHolder(round, overlap) ?? { tag: "exclusion: released early", reason, notes, diagnosis };
 }
 
-/** The acquire of one holder found the key free, and then wrote over that of another. */
+/** Explains an overlap by a check-then-set race: one acquire found the key free, and then overwrote another holder's key. */
 function overwrittenKey(round: LockRound, { holders }: Holders): Omit<Explanation, "tag"> | undefined {
   for (const hold of holders) {
     for (const entry of round.entriesOf(hold)) {
@@ -124,7 +124,7 @@ function expiredPart(round: LockRound, { holders, later }: Holders): Omit<Explan
   return undefined;
 }
 
-/** No command of one worker met a key of the other, although both asked for the same lock. */
+/** Explains an overlap by two workers using different Redis keys for the same lock. */
 function separateKeys(round: LockRound, { earlier, later }: Holders): Omit<Explanation, "tag"> | undefined {
   const [first, second] = [earlier, later].map((hold) => round.keysOf(hold)[0]);
   if (!first || !second || round.capabilities.holders > 1) return undefined;
@@ -149,7 +149,7 @@ function separateKeys(round: LockRound, { earlier, later }: Holders): Omit<Expla
   };
 }
 
-/** An acquire wrote no entry of its own: it wrote again what another job of its process had written. */
+/** Explains an overlap by a shared owner token: an acquire reused the Redis entry of another job in its process. */
 function sameHolder(round: LockRound, { holders }: Holders): Explanation | undefined {
   for (const { key, execution, acquire, startNs } of holders.filter((hold) => round.entriesOf(hold).length === 0)) {
     const asking = { startNs: acquire.invoke?.atNs ?? startNs, endNs: startNs + round.errorNs };
@@ -189,7 +189,10 @@ function sameHolder(round: LockRound, { holders }: Holders): Explanation | undef
   return undefined;
 }
 
-/** A clock step alone proves nothing, because most locks never read the wall clock. The events must show that this one did. */
+/**
+ * Explains an overlap by the lock's reliance on a worker's wall clock. Most locks never read that clock, so the history must show
+ * that this one did.
+ */
 function trustedClock(
   round: LockRound,
   overlap: Holders,
@@ -241,15 +244,18 @@ function trustedClock(
   };
 }
 
-/** The fault of a clock, if an entry has a time of day, and the worker that wrote it or the one that took it away had a wrong clock. */
+/**
+ * Finds the clock fault that explains a takeover: the entry stores a timestamp, and the worker that wrote or removed it had a wrong
+ * clock.
+ */
 export function clockBehind(round: LockRound, entry: Entry, taking = entry.end?.event): FaultWindow | undefined {
   const { written, value } = entry;
   if (!taking || !isCommand(taking)) return undefined;
   const hasTime = (words: readonly string[]) => words.some((word) => /(?<!\d)(\d{13}|\d{10})(?!\d)/.test(word));
-  // A script that gets no time of day has asked Redis for it.
+  // A script that receives no timestamp must have taken the time from Redis.
   const sent = [written.event, taking].map(({ detail }) => detail.scriptArgs ?? detail.args);
   if (!hasTime([value]) || !sent.some(hasTime) || isBlind(round, entry, taking)) return undefined;
-  // A worker that names its own value uses it as a token.
+  // A worker that sends back its own timestamp is using it as an owner token.
   if (taking.detail.worker === written.worker && wordsOf(taking.detail).includes(value)) return undefined;
   const faults = [written.worker, taking.detail.worker].flatMap((number) => clockFaults(round, number));
   return faults.find(
@@ -257,7 +263,7 @@ export function clockBehind(round: LockRound, entry: Entry, taking = entry.end?.
   );
 }
 
-/** True if the command would have done the same whatever time the entry had, so that no clock can have decided. */
+/** True if the command's effect did not depend on the entry's timestamp, so that no clock can be the cause. */
 function isBlind(round: LockRound, entry: Entry, taking: CommandEvent): boolean {
   const { detail } = taking;
   const change = [entry.end?.by, ...entry.changes].find((one) => one?.event === taking);
@@ -267,7 +273,7 @@ function isBlind(round: LockRound, entry: Entry, taking: CommandEvent): boolean 
       ? !does.isByName
       : does.kind === "expire" && readExpiry(detail.command, detail.args)?.isAbsolute;
   if (!change || change.isChecked || namesTime) return false;
-  // A worker that wants the lock may read the time first. A release must ask whose key it is, whatever the time.
+  // An acquire may have read the timestamp in an earlier command. A release must check the owner regardless of any timestamp.
   const hasRead = round
     .commandsOn(nameOf(entry), { startNs: entry.startNs, endNs: change.atNs })
     .some(

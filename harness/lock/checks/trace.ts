@@ -17,7 +17,7 @@ export const traceOf = oncePerObject((index: RoundIndex): readonly TraceEvent[] 
   withNames(index, withFieldsAsKeys(index, withSenders(index, index.trace as readonly TraceEvent[]))),
 );
 
-/** A call of acquire, until it returned. */
+/** The time span of one acquire call. */
 export interface Asking extends Span {
   execution: Execution;
   name: string;
@@ -36,7 +36,7 @@ export const askingDuring = oncePerObject((index: RoundIndex): ((span: Span) => 
   return spansDuring(calls);
 });
 
-/** The calls of acquire that may have sent a command. Its time may be later than the truth by `errorNs`, but never earlier. */
+/** The acquire calls that may have sent a traced command. Its timestamp may be up to `errorNs` late, but is never early. */
 function mayHaveSent(index: RoundIndex, event: CommandEvent, errorNs = timeErrorNs(index)): Asking[] {
   const atNs = carriedOutNs(index)(event);
   const { worker } = event.detail;
@@ -127,10 +127,13 @@ function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly 
   });
 }
 
-/** A command can follow its connection so closely that the rounding of the server's time puts it first. */
+/** The tolerance for Redis's rounded timestamps, which can put a command before the opening of its own connection. */
 const ROUNDING_NS = 1e6;
 
-/** A connection belongs to the worker of its other commands, to the one whose token it sent, or to the only one in an acquire at each try. */
+/**
+ * Infers each connection's worker from its other commands, from the tokens that it sent, or from which worker alone was acquiring at
+ * each attempt.
+ */
 function inferSenders(index: RoundIndex, trace: readonly TraceEvent[]): ReadonlyMap<string, number | undefined> {
   const grants = index.armRound.events.filter(({ op, phase }) => op === "acquire" && phase === "ok");
   const byToken = groupBy(grants, ({ token = "" }) => token);

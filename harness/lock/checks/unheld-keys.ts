@@ -5,12 +5,18 @@ import { type Note, worker } from "./checker.ts";
 import { type LockRound, nameOf } from "./round.ts";
 import { type Asking, askingDuring } from "./trace.ts";
 
-/** A lock that runs its job may retry it after an error, and keeps its key meanwhile. Undefined: the job did not fail, or the call never returned. */
+/**
+ * When a wrapper such as `withLock` returned after a failed job, which it may retry while keeping the key. Undefined if the job did
+ * not fail, or the call never returned.
+ */
 export function findRetryEndNs({ capabilities }: LockRound, { skips, releases }: Execution): number | undefined {
   return !capabilities.tellsLoss && skips.length > 0 ? releases[0]?.end?.atNs : undefined;
 }
 
-/** The time at the end of an entry in which nobody held its lock. After a step of the server's clock, nobody can say when a TTL is over. */
+/**
+ * The final period in which a Redis entry existed without a holder. It stops at a server clock jump, after which the expiry time is
+ * unknown.
+ */
 export function unheldSpan(round: LockRound, entry: Entry): Span {
   const step = lastChangeOf(entry).ttlMs === null ? undefined : serverClockStep(round.index, entry.node, entry);
   const endNs = Math.min(entry.endNs, endOfRoundNs(round.index), step?.startNs ?? Number.POSITIVE_INFINITY);
@@ -35,7 +41,7 @@ export function blockedDuring(round: LockRound, name: string, span: Span): Askin
     const { execution, startNs, endNs } = call;
     const [acquire] = execution.acquires;
     const isKeptOut = acquire?.end && isUnsuccessful(acquire) ? startNs >= span.startNs && endNs <= span.endNs : false;
-    // A lock that waits refuses nobody.
+    // A blocking lock never refuses, so a long wait also counts as being blocked.
     const isWaiting = Math.min(endNs, span.endNs) - Math.max(startNs, span.startNs) > (round.ttlMs * 1e6) / 2;
     if (call.name !== name || !(isKeptOut || isWaiting)) return false;
     const during = { startNs: Math.max(startNs, span.startNs), endNs: Math.min(endNs, span.endNs) };
@@ -82,7 +88,7 @@ export function findWriter(round: LockRound, entry: Entry): Asking | undefined {
   return calls.length === 1 ? calls[0] : undefined;
 }
 
-/** No client times out this soon. After a longer call on a real machine, a stall may have acted as a fault. */
+/** Lock calls shorter than this cannot have hit a client timeout. In a longer call, a machine stall may have acted as a fault. */
 const PROMPT_CALL_NS = 50e6;
 
 /** True if neither an injected fault nor a busy machine can have made this call leave its key behind. */
@@ -90,5 +96,8 @@ export const isUndisturbed = (round: LockRound, call: Span, entry: Entry): boole
   round.faultsDuring({ startNs: 0, endNs: Math.min(call.endNs, entry.endNs) }).length === 0 &&
   (round.capabilities.isSimulated || call.endNs - call.startNs < PROMPT_CALL_NS);
 
-/** A real server expires keys a little late, and a renewal may be under way at the release, ns. */
+/**
+ * The grace period before a key counts as left behind. A real server expires keys slightly late, and a renewal may be in flight
+ * during the release.
+ */
 export const marginNs = ({ capabilities }: LockRound): number => (capabilities.isSimulated ? 100e6 : 1e9);

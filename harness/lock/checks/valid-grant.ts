@@ -81,7 +81,7 @@ const caseOf = (hold: Hold, found: Pick<Case, "tag" | "message"> & Partial<Case>
   ...found,
 });
 
-/** Only servers count on which the acquire surely got no key. */
+/** Detects a grant without a key on a majority of the servers. A server counts against the lock only if it certainly lacked the key. */
 function missingKey(round: LockRound, hold: Hold): Case | undefined {
   const { key, acquire, execution, startNs, errorNs } = hold;
   const own = round.keysOf(hold);
@@ -90,7 +90,8 @@ function missingKey(round: LockRound, hold: Hold): Case | undefined {
   const asking = { startNs: acquire.invoke.atNs - errorNs, endNs: startNs + errorNs + 2 * round.errorNs };
   const { nodes } = round.capabilities;
   const standing = round.entriesNamed(key).filter((entry) => intersects(entry, asking.startNs, asking.endNs));
-  // A lock may keep its key for the next job, hand it on, or let a job enter again.
+  // Only a rival's key is evidence against the grant, because a lock may keep its key for the next job, hand it over, or be
+  // reentrant.
   const isOfRival = (entry: Entry) => {
     const holder = round.holderOf(entry);
     if (entry.written.worker === undefined || entry.written.worker === execution.worker || entry.type !== "string")
@@ -133,13 +134,16 @@ function missingKey(round: LockRound, hold: Hold): Case | undefined {
   );
 }
 
-/** If the key of a lock does not contain its name, only the commands for this name show which key it is. */
+/**
+ * True if the trace identifies this lock's Redis key. If keys do not contain lock names, that requires commands attributed to this
+ * name.
+ */
 function isKeyKnown({ trace, entries }: LockRound, name: string): boolean {
   const hasName = ({ written: { event } }: Entry) => containsWord(event.detail.physicalKey, event.key ?? "\n");
   if (entries.some(hasName) || trace.some(({ detail }) => detail.kind === "watching")) return true;
   const commands = trace.filter(isCommand);
   const keys = new Set(commands.filter(({ key }) => key === name).map(({ detail }) => detail.physicalKey));
-  // If several names share a key, a command without a name may have been the one that took it.
+  // If several lock names share a Redis key, an unattributed command may have taken it.
   return keys.size > 0 && !commands.some(({ key, detail }) => key === undefined && keys.has(detail.physicalKey));
 }
 
@@ -185,8 +189,8 @@ function lateGrant(round: LockRound, hold: Hold): Case | undefined {
 }
 
 /**
- * The acquire waited for longer than the TTL, and its last try named an end of the lease that was already over. A delay or a step of a clock
- * would look the same, and only virtual time can rule out both.
+ * Detects an acquire that waited longer than the TTL, and then used an expiry time in the past. A delay or a clock jump would look
+ * the same, and only virtual time can rule out both.
  */
 function usedUpLease(round: LockRound, hold: Hold): Case | undefined {
   const { key, acquire, execution, startNs } = hold;
@@ -214,9 +218,9 @@ function usedUpLease(round: LockRound, hold: Hold): Case | undefined {
   );
 }
 
-/** A lease may be shorter than asked by this part and by this many ms: rounding, or a margin of the library. */
+/** A lease may be shorter than requested by this fraction plus this many ms, to allow for rounding or a library's safety margin. */
 const MARGIN = { part: 0.05, ms: 50 };
-/** Clocks count whole milliseconds, and a reply takes some time also without a fault, ns. */
+/** The tolerance for a lock's reported expiry time. Clocks count whole milliseconds, and replies take time even without a fault. */
 const DEADLINE_ERROR_NS = 10e6;
 
 /** Compares two recorded facts: what the caller was promised, and the TTL that Redis got. */

@@ -2,34 +2,36 @@ import { at, type Fault, nthCommand, WAITS_MS } from "./faults.ts";
 import { SAME_CALL_MS } from "./faults-at-commands.ts";
 import { inOrder, jobAt, LONGEST_WAIT_MS, MAX_WORKERS, ROUND_MS, type Schedule } from "./schedule.ts";
 
-// A warning is a command that met no rival. These schedules are built from the times of the schedule that showed it, so that it meets one.
+// A warning marks an unsafe command that happened not to race with another worker. These schedules use the command's timing to force
+// that race.
 
-/** The request behind a warning. Its times count from the start of the load. */
+/** The Redis request that caused a warning. Times are relative to the start of the load. */
 export interface Target {
   name: string;
   worker: number;
   /** The number of a job that wants the same lock. The first job has 1. */
   job: number;
   atMs: number;
-  /** When its worker had sent other requests of this name. */
+  /** When the same worker sent earlier requests with this command name. */
   earlierMs: readonly number[];
   /** From when the key would be free if the request did not arrive. Infinite for a key without a TTL. */
   freeAtMs: number;
-  /** The highest number of a job that had been granted by then. */
+  /** The highest job number that had acquired the lock before the request. */
   lastGrantedJob: number;
-  /** The lease that the lock gives its key. It may be its own choice. */
+  /** The TTL that the lock gives its key, which may differ from the requested one. */
   leaseMs: number;
 }
 
 const RIVAL_MS = 300;
-/** A rival is inside for this long before the command arrives. */
+/** How long a rival holds the lock before the delayed command arrives. */
 const HEAD_START_MS = 100;
 
 /** The schedules in which the command of a warning would do harm. They depend on no seed. */
 export function aimAtWarning(schedule: Schedule, target: Target): Schedule[] {
   const { key } = schedule.jobs[target.job - 1]!;
   const arrived = schedule.jobs.filter(({ atMs }) => atMs <= target.atMs);
-  // All jobs so far lead to the command for sure. Without the refused ones, the rival is the next holder, at its first try.
+  // Try two job lists. Keeping all earlier jobs certainly reproduces the command. Dropping the refused ones makes the rival the next
+  // holder on its first attempt.
   const pasts = [arrived.slice(0, Math.max(1, target.lastGrantedJob)), arrived];
   return pasts
     .slice(0, pasts[0]!.length < arrived.length ? 2 : 1)
@@ -41,7 +43,7 @@ function overtaken(past: Schedule, { name, worker, atMs, earlierMs, freeAtMs }: 
   const rivalMs = Math.max(freeAtMs + SAME_CALL_MS, atMs - HEAD_START_MS);
   const forMs = Math.ceil((rivalMs + HEAD_START_MS - atMs) / 100) * 100;
   if (forMs > LONGEST_WAIT_MS) return [];
-  // One of the two goes to another worker than the sender.
+  // Add two rival jobs, so that at least one goes to a worker other than the sender.
   const rivals = [rivalMs, rivalMs + SAME_CALL_MS].map((startMs) => jobAt(startMs, RIVAL_MS, key));
   if (forMs <= 0) return [withMore(past, rivals)];
   const fromMs = Math.max(0, atMs - SAME_CALL_MS);
@@ -52,7 +54,10 @@ function overtaken(past: Schedule, { name, worker, atMs, earlierMs, freeAtMs }: 
   ];
 }
 
-/** Others ask for the key at once, and when its lease should be over. Its sender goes on, or dies right after the command. */
+/**
+ * Schedules in which rivals request the key right after the command, and again after its lease. The sender either continues or is
+ * killed.
+ */
 function abandoned(past: Schedule, { worker, atMs, leaseMs }: Target, key: string): Schedule[] {
   if (leaseMs > LONGEST_WAIT_MS) return [];
   const rivals = [SAME_CALL_MS, leaseMs + RIVAL_MS].map((afterMs) => jobAt(atMs + afterMs, RIVAL_MS, key));

@@ -33,7 +33,7 @@ export function contention({ capabilities: { renewal } }: Lock): Schedule {
   };
 }
 
-/** Variants of a `contention`. */
+/** Generates the targeted schedules for a lock, as variants of the fault-free `contention` schedule. */
 export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Generator<Schedule> {
   const { nodes, renewal, fencing, holders = 1 } = lock.capabilities;
   const { worker } = holder;
@@ -48,9 +48,9 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
   if (nodes > 1) yield* withFewerServers(holder, schedule, nodes);
   if (schedule.jobs.some(outlivesLease)) yield* withRenewals(holder, schedule, nodes);
   yield* atEndOfLease(holder, schedule);
-  // One worker gets all the errors, and no other one does its jobs if it gives up.
+  // A single worker gets all the Redis errors, so that no other worker can finish its jobs if it gives up.
   yield { ...schedule, workers: 1, jobs: [jobAt(0, 300), jobAt(100, 300)], faults: [refusals] };
-  // A lock that rounds down to whole seconds loses half of this lease.
+  // A lock that rounds its TTL down to whole seconds loses nearly half of a 1.9 s lease.
   yield { ...schedule, ttlMs: 1_900 };
   // A command times out, but Redis runs it.
   yield { ...schedule, commandTimeoutMs: 300, faults: [{ name: "redis-pause", forMs: 700, when: at(0) }] };
@@ -63,11 +63,11 @@ export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Genera
   };
   yield* withMixedCommands(holder, schedule);
   yield withLongWait(schedule);
-  // A host name must be no part of a key. It must be no token either, which the other schedules show on one host.
+  // Separate hosts expose a lock that puts the host name in its key. The single-host schedules expose one that uses it as a token.
   yield { ...schedule, hasOwnHosts: true };
   if (holders > 1) yield* withAllHolders(holders, schedule);
   if (renewal !== "auto") yield withOverdueJob(schedule, TTL_MS);
-  // A lock may round the lease up to whole seconds, or choose it by itself. Then none of the above outlasts it.
+  // If the lock rounds its TTL up or chooses its own, a longer job is needed to outlast the lease.
   const { longestTtlMs: leaseMs } = holder;
   if (renewal !== "auto" && leaseMs > PAST_LEASE_MS && leaseMs <= LONGEST_WAIT_MS)
     yield { ...withOverdueJob(schedule, leaseMs), roundMs: leaseMs + ROUND_MS };
@@ -96,9 +96,9 @@ function withOverdueJob(schedule: Schedule, leaseMs: number): Schedule {
   return { ...schedule, workers: 1, concurrency: 3, renewEveryMs: undefined, jobs };
 }
 
-/** Node has no timer of more than 24 days. */
+/** The longest idle period in a schedule, because Node's timers are limited to about 24 days. */
 const LONGEST_IDLE_MS = 21 * 24 * 3_600_000;
-/** Right after the grant. */
+/** A fault trigger shortly after the first worker acquires the lock. */
 const SOON = at(50);
 
 const clockStep = (worker: number, stepMs: number, when: Moment): Fault => ({
@@ -122,7 +122,7 @@ function* serverLosses(worker: number, nodes: number): Generator<Fault> {
   yield { name: "reset", worker, forMs: 20, when: SOON };
   yield { name: "redis-script-flush", when: SOON };
   yield { name: "redis-restart", keepsKeys: false, when: SOON, ...(nodes > 1 && { servers: majorityOf(nodes) }) };
-  // The replica has the key.
+  // The key reaches the replica before this failover begins.
   if (nodes === 1) yield { name: "redis-failover", lagMs: 30, when: SOON };
 }
 
@@ -136,8 +136,8 @@ function* atEndOfLease({ worker }: Holder, schedule: Schedule): Generator<Schedu
 }
 
 /**
- * Two jobs of one worker have different keys, and may share a connection or a variable. If a call of the lock has several commands, a short
- * pause of Redis makes both jobs send them in turns. Then the second job gets a reply late, and another worker takes its key.
+ * Interleaves two jobs in one worker, which have different keys but may share a connection or a variable. A short Redis pause makes
+ * their multi-command lock calls overlap. The second job then gets a late reply, and another worker takes its key.
  */
 function* withMixedCommands({ worker, commands }: Holder, schedule: Schedule): Generator<Schedule> {
   const holdMs = schedule.jobs[0]!.forMs;
@@ -146,7 +146,7 @@ function* withMixedCommands({ worker, commands }: Holder, schedule: Schedule): G
     return next !== undefined && next.name !== name && next.atMs - atMs < SAME_CALL_MS;
   });
   for (const { name, atMs } of followed.slice(-MAX_MIXED_COMMANDS)) {
-    // The two workers get the jobs in turns. So one of them gets the first job and the third.
+    // Jobs alternate between the two workers, so one worker gets the first and the third.
     const first = [jobAt(30, holdMs, "k2"), jobAt(40, 20, "k3"), jobAt(50, holdMs)];
     const faults: Fault[] = [
       { name: "redis-pause", forMs: 100, when: at(atMs) },
@@ -156,7 +156,10 @@ function* withMixedCommands({ worker, commands }: Holder, schedule: Schedule): G
   }
 }
 
-/** A semaphore gets more jobs than it has places, in one worker and in several. The first job leaves early, and the last ones ask then. */
+/**
+ * Gives a semaphore more jobs than permits, in one worker and in several. The first job finishes early, and the last ones then
+ * compete for its permit.
+ */
 function* withAllHolders(holders: number, schedule: Schedule): Generator<Schedule> {
   const inside = Array.from({ length: holders + 1 }, (_, index) =>
     jobAt(10 * index, index === 0 ? 100 + 10 * holders : 600),
@@ -167,7 +170,7 @@ function* withAllHolders(holders: number, schedule: Schedule): Generator<Schedul
 
 const MAX_MIXED_COMMANDS = 6;
 
-/** About twice as long as a call of a lock may take. */
+/** The length of a server outage: about twice a lock call's time limit. */
 const SILENCE_MS = 12_000;
 
 /** A lock has several servers so that it works while some of them do not answer. Without a majority, it must give up in time. */
@@ -177,7 +180,7 @@ function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number
   const last = { from: nodes - size + 1, to: nodes };
   yield { ...schedule, faults: [slowReplies(worker, PAST_LEASE_MS, at(0))] };
   for (const majority of [first, last]) yield { ...schedule, faults: [cutOff(worker, majority, SOON)] };
-  // A renewal may take the TTL away. This shows only if the holder dies after it.
+  // A renewal may remove the key's TTL, which shows only if the holder then dies.
   yield { ...schedule, faults: [{ name: "worker-kill", worker, when: at(PAST_LEASE_MS) }] };
   if (nodes < 3) return;
   // The network splits. One worker reaches only a majority of the servers, and the other only the rest.
@@ -196,13 +199,13 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   // The job ends while the reply to its first renewal is on its way.
   const ending = { ...schedule, jobs: [jobAt(0, renewalMs + 30), jobAt(renewalMs + 400, 300)] };
   yield { ...ending, faults: [slow(100)] };
-  // The same, but one server lacks the key. A renewal may write it there, and must not do so after the release.
+  // The job ends during a renewal while one server lacks the key. The renewal may write the key there, but not after the release.
   const lacksKey = errorAt(worker, nthCommand(1, commands[0]!.name));
   if (nodes > 1) yield { ...ending, faults: [lacksKey, slow(100)] };
   // The release gets an error. The renewals must stop anyway, so that the key expires.
   const failedRelease = (of: number) => errorAt(of, nthCommand(1, commands.at(-1)!.name, 70));
   yield { ...schedule, jobs: [jobAt(0, 100), jobAt(400, 300)], faults: [failedRelease(worker)] };
-  // The same, while the worker goes on to renew the key of another job. The two may share a timer.
+  // A release fails while the worker keeps renewing another job's key. The two keys may share a renewal timer.
   const sharing = [jobAt(0, 100), jobAt(20, 6 * TTL_MS, "k2"), jobAt(3 * TTL_MS, 100)];
   yield { ...schedule, workers: 1, concurrency: 3, jobs: sharing, faults: [failedRelease(1)] };
   // Another job of the same worker ends right after a renewal. This must not stop the renewals.
@@ -211,7 +214,8 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   // The holder pauses for longer than its lease, and a rival comes and goes. The next renewal finds no key, and must tell the job.
   const pause: Fault = { name: "worker-stop", worker, forMs: TTL_MS + 300, when: SOON };
   yield { ...schedule, workers: 2, jobs: [jobAt(0, 2.1 * TTL_MS), jobAt(PAST_LEASE_MS, 100)], faults: [pause] };
-  // No further renewal arrives. The holder must learn of its loss in time: also after a late reply, after a step of its clock, and beside other jobs.
+  // A partition blocks further renewals. The holder must notice its loss in time, even after a late reply, after a clock jump, or
+  // while running other jobs.
   const cut = (afterMs: number) => cutOff(worker, { from: 1, to: nodes }, at(renewalMs + afterMs));
   const rivals = [4, 40, 50].map((afterMs) => jobAt(renewalMs + TTL_MS + afterMs, 300));
   const jobs = [jobAt(0, 2.1 * TTL_MS), ...rivals];

@@ -1,4 +1,4 @@
-// What a lock costs on any machine. Virtual time passes only in round trips and timers, so it can count both.
+// Counts a lock's machine-independent costs. Virtual time advances only in round trips and timers, so both can be counted.
 import { groupBy } from "../../core/collections.ts";
 import type { LockCosts } from "../../results/lock-schema.ts";
 import { MEAN_ROUND_TRIP_MS } from "../../simulation/net/network.ts";
@@ -8,7 +8,7 @@ import { countCommands } from "../result/redis-usage.ts";
 import type { Player } from "./play.ts";
 import { jobAt, type Schedule } from "./schedule.ts";
 
-/** The first calls also connect and load scripts. */
+/** The first lock calls are not measured, because they also connect and load scripts. */
 const WARM_UP_CALLS = 2;
 const MEASURED_CALLS = 50;
 /** With every reply delayed by this much, a call takes that much longer for each round trip that it awaits. */
@@ -27,7 +27,7 @@ const SLOW_NETWORK: Schedule = {
   faults: [{ name: "written", plan: `latency(base=${DELAY_MS}ms, target=client:1)`, told: "Every reply was delayed." }],
 };
 
-/** The holds have many lengths, so that no retry interval happens to fit them all. */
+/** Hold times vary, so that no retry interval happens to line up with all of them. */
 const BUSY_KEYS: Schedule = {
   ...COMMON,
   workers: 2,
@@ -38,7 +38,7 @@ const BUSY_KEYS: Schedule = {
   ]).flat(),
 };
 
-/** Undefined: the lock does not complete plain calls in virtual time. */
+/** Counts the commands, round trips and sleeps per lock call. Undefined if plain calls do not complete in virtual time. */
 export async function measureCosts(play: Player): Promise<Omit<LockCosts, "arm"> | undefined> {
   const [free, slow, busy] = [await play(FREE_KEYS), await play(SLOW_NETWORK), await play(BUSY_KEYS)];
   if (!free || !slow || !busy) return undefined;
@@ -58,7 +58,7 @@ function costOf(calls: Calls, free: LockRound, slow: LockRound): LockCosts["acqu
   return {
     commands: roundedMean(plain.map(({ commands }) => commands)),
     roundTrips,
-    // Timers count whole milliseconds, so rounding removes the variation of the packets.
+    // Timers count whole milliseconds, so rounding removes the packet jitter.
     sleepMs: roundedMean(plain.map(({ ms }) => Math.max(0, Math.round(ms - roundTrips * MEAN_ROUND_TRIP_MS)))),
   };
 }
@@ -72,7 +72,7 @@ function timeCalls(calls: Calls, { holds, index }: LockRound): { ms: number; com
   });
 }
 
-/** From the end of a hold to the grant of a call that was already waiting for the key. */
+/** The mean delay between one holder's release and the grant to a waiting acquire. */
 function meanExtraWaitMs({ holds }: LockRound): number | undefined {
   const waitsMs = [...groupBy(holds, ({ key }) => key).values()].flatMap(([holder, waiter]) => {
     const calledNs = waiter?.acquire.invoke?.atNs ?? Number.POSITIVE_INFINITY;

@@ -15,7 +15,10 @@ import { findLatestUse, type Leftover, type LockUse, listUses, outlastsLease } f
 import type { PlayedSchedule, Player } from "./play.ts";
 import type { Schedule } from "./schedule.ts";
 
-/** The properties that a leftover can violate. Any change may upset the timing that two holders need, so it would prove nothing there. */
+/**
+ * The properties that leftover state can violate. Mutual exclusion is excluded: any change may disturb a race's timing, so a passing
+ * rerun would prove nothing.
+ */
 const CURABLE = ["progress", "release", "renewal"];
 const MAX_REMOVALS = 6;
 
@@ -25,7 +28,7 @@ interface Experiment {
   play: Player;
 }
 
-/** The same result, with each cause that an experiment has shown. */
+/** Adds a diagnosis to each finding whose cause a rerun of the schedule confirms. */
 export async function withTestedCauses(
   schedule: Schedule,
   played: PlayedSchedule,
@@ -47,7 +50,7 @@ export async function withTestedCauses(
   return { ...played, findings: played.findings.map(explain), warnings: played.warnings.map(explain) };
 }
 
-/** True: nothing is violated any more, and the finding is not even a warning. */
+/** True if the rerun has no violation, and does not report the finding even as a warning. */
 const isCured = (finding: Finding, { findings, warnings }: PlayedSchedule): boolean =>
   findings.every(({ inherent }) => inherent) &&
   ![...findings, ...warnings].some((other) => tagOf(other) === tagOf(finding));
@@ -63,7 +66,7 @@ async function removeLeftovers(finding: Finding, { schedule, played, play }: Exp
   );
   for (const removed of [...groupBy(suspects, ({ shape }) => shape).values()].slice(0, MAX_REMOVALS)) {
     const first = removed[0]!;
-    // The history says more about the lock's own key: it lacks a TTL, for example, or is still renewed.
+    // For the lock's own key, keep the more specific diagnosis from the history, such as a missing TTL.
     const isLockKey = round.entries.some(
       (entry) => entry.written.event.detail === first.written.detail && round.holderOf(entry),
     );
@@ -108,7 +111,10 @@ function blameLeftover(
   };
 }
 
-/** Restarts the worker as its failing call begins. The new process must then use the lock. */
+/**
+ * Tests whether in-memory state causes a finding, by restarting the worker as its failing call begins. The new process must then
+ * acquire the lock.
+ */
 async function restartWorker(finding: Finding, { schedule, played, play }: Experiment): Promise<Finding | undefined> {
   const { round, faultCalls = [] } = played;
   const isShown = ({ execution }: LockUse): boolean =>
@@ -143,7 +149,7 @@ async function restartWorker(finding: Finding, { schedule, played, play }: Exper
     : { ...finding, diagnosis: proven(cause, fix) };
 }
 
-/** A restart also ends a call that a fault or a rival has held up, which would prove nothing. */
+/** True if neither a fault nor a rival delayed the lock call. Otherwise a restart would end the call without proving its cause. */
 function isUndisturbed(round: LockRound, use: LockUse): boolean {
   const isHit = faultWindows(round.index).some((fault) =>
     fault.params.error === undefined

@@ -4,7 +4,7 @@ import { type Holder, numbered, SAME_CALL_MS } from "./faults-at-commands.ts";
 import { type OwnTimes, RIVAL_AT_MS, withWaiter } from "./own-times.ts";
 import { jobAt, type Schedule, TTL_MS } from "./schedule.ts";
 
-/** The next worker asks this long after the deadline. */
+/** How long after an acquire's deadline the next worker requests the lock. */
 const AFTERWARDS_MS = 300;
 
 export function* atDeadlines(

@@ -11,13 +11,13 @@ import { hasSameFix, isSameMistake, mayHaveReason, outlivedLease, type Seen } fr
 import { type Schedule, stepsOf } from "./schedule.ts";
 import { type FindAgain, hasFewSteps, isFaultFree, isReliable, shrinkForReplay, shrinkSchedule } from "./shrink.ts";
 
-/** A violation or a limit, in the smallest schedule that shows it. */
+/** A violation or a non-guaranteed property that the search found, with the smallest schedule that reproduces it. */
 export interface Defect extends Example {
-  /** True: it is a limit. */
+  /** True if no lock could prevent it, so that it is reported as not guaranteed. */
   inherent: boolean;
-  /** When the faults of `schedule` lasted. */
+  /** The start and end of each fault in `schedule`. */
   faults: CellFault[];
-  /** The call that each of them met. */
+  /** The lock call that each fault hit. */
   faultCalls?: readonly (FaultCall | undefined)[] | undefined;
   /** How many faults `schedule` had before it was shrunk. */
   faultsBefore: number;
@@ -27,7 +27,7 @@ export interface Defect extends Example {
   shrunkInMs: number;
   /** True: with slightly other timing, the schedule did not always show the defect. So a real run may miss it. */
   needsExactTiming: boolean;
-  /** What else the same mistake did in other schedules, one finding of each kind. No fresh process has confirmed these. */
+  /** The same bug's symptoms in other schedules, one finding per class. They are not confirmed in a fresh process. */
   consequences: readonly Finding[];
 }
 
@@ -39,11 +39,11 @@ export interface DefectsOptions {
   /** Runs a schedule in a fresh process. */
   confirm(schedule: Schedule): Promise<Outcome | undefined>;
   cpuMs(): number;
-  /** Called with all defects so far, when there is a new one, which is the last, or one gets a better schedule or a consequence. */
+  /** Called with all defects so far whenever one is appended, or gets a better schedule or a new consequence. */
   onDefects?(defects: readonly Defect[]): void;
-  /** True: no examples of limits are wanted, and those of warnings are not shrunk. */
+  /** True to skip examples of non-guaranteed properties, and to leave the schedules of warnings unshrunk. */
   isBrief?: boolean | undefined;
-  /** True: nothing is shrunk. */
+  /** True to report schedules without shrinking them. */
   keepsSchedules?: boolean | undefined;
   /** If set, only violations with such a tag are reported. */
   accepts?: ((tag: string) => boolean) | undefined;
@@ -51,7 +51,7 @@ export interface DefectsOptions {
 
 /** At most this many schedules test whether one warning leads to harm. */
 const MAX_PROVOCATIONS = 60;
-/** Of the schedules that show one command as a warning, so many are continued to its harm. */
+/** The most schedules per warning and command from which the search tries to force a violation. */
 const MAX_AIMS = 3;
 /** For a defect that needs exact timing or many steps, at most this many later schedules are tested as a replacement. A long schedule is tested only in the first quarter of these tries. */
 const MAX_CANDIDATES = 20;
@@ -59,7 +59,7 @@ const MAX_CANDIDATES = 20;
 /** The processor time for shrinking one example. An example that is not fully shrunk proves the same defect. */
 const SHRINK_LIMIT_MS = 8_000;
 
-/** One cause in one schedule. */
+/** The findings with one root cause in one schedule, with their severity. */
 interface Cause extends Seen, Pick<Defect, "faults" | "faultCalls"> {
   kind: "violation" | "limit" | "warning";
 }
@@ -79,20 +79,29 @@ function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls }
   );
 }
 
-/** The same finding is a limit under some faults, and a violation under others. The limit must not hide the violation. */
+/**
+ * The key includes the kind, because a finding may be tolerated under some faults and a violation under others. The tolerated one
+ * must not hide the violation.
+ */
 const nameOf = ({ kind, tag }: Pick<Cause, "kind" | "tag">): string => `${kind} ${tag}`;
 
 /** What a search has found so far: one small example of each mistake. */
 export class Defects {
-  /** Schedules that are still to show whether a warning or a limit leads to a violation, or whether a defect has a better schedule. */
+  /**
+   * Queued follow-up schedules. They test whether a warning or a tolerated failure leads to a violation, or whether a defect has a
+   * better schedule.
+   */
   readonly provocations = { aimed: [] as Schedule[], warnings: [] as Schedule[], limits: [] as Schedule[] };
   private readonly options: DefectsOptions;
   private readonly reported = new Map<string, Defect>();
-  /** Harm without a known reason waits for the end of the aimed schedules, since one of them may show the reason. Undefined after the last one. */
+  /**
+   * Violations without a known cause, held back until the targeted schedules have run, since one may reveal it. Undefined
+   * afterwards.
+   */
   private waiting: Found[] | undefined = [];
   private readonly warnings = new Map<string, Cause>();
   private readonly unconfirmed = new Set<string>();
-  /** How many provocations each cause has had, and how many schedules were tested as its replacement. */
+  /** How many follow-up schedules have been queued for each cause. */
   private readonly provoked = new Map<string, number>();
   private readonly aims = new Map<string, number>();
   private readonly candidates = new Map<string, number>();
@@ -157,7 +166,7 @@ export class Defects {
       return again && showsAsMuch(again, seen) ? again : undefined;
     };
     const startedMs = cpuMs();
-    // Nobody replays a limit on real processes, so its timing does not matter.
+    // A tolerated failure is never replayed on real processes, so its schedule need not be robust to timing.
     const { kind: _, ...small } =
       keepsSchedules || inherent
         ? { ...(keepsSchedules ? seen : await this.shrinkInTime(seen, findSmaller)), needsExactTiming: false }
@@ -174,7 +183,7 @@ export class Defects {
       this.unconfirmed.add(seen.tag);
       return;
     }
-    // Only the fresh process knows the lines of code, and tests the causes.
+    // Use the confirming process's findings, because only it records source lines and tests the causes.
     if (confirmed.faultCalls) Object.assign(defect, { findings: confirmed.findings, faultCalls: confirmed.faultCalls });
     const isShown = (one: Finding) => defect.findings.some((other) => tagOf(other) === tagOf(one));
     const shrunk = { ...defect, consequences: defect.consequences.filter((one) => !isShown(one)) };
@@ -182,7 +191,7 @@ export class Defects {
     onDefects?.(this.all);
   }
 
-  /** Adds findings to the defect whose mistake they show. False: there is no such defect. */
+  /** Merges findings into a known defect with the same underlying bug. Returns false if there is none. */
   private joinOtherDefect(seen: Seen, inherent: boolean, ownName: string): boolean {
     const others = this.all.filter((other) => other !== this.reported.get(ownName) && other.inherent === inherent);
     if (inherent) return outlivedLease(seen) && others.some(outlivedLease);
@@ -198,7 +207,10 @@ export class Defects {
     this.options.onDefects?.(this.all);
   }
 
-  /** Plans the schedules in which the command of each warning would do harm. A provocation repeats the warnings that it came from. */
+  /**
+   * Queues schedules in which each warning's command would do harm. Follow-up schedules get a lower cap, because they repeat the
+   * warnings that they came from.
+   */
   aimAtWarnings(schedule: Schedule, { targets }: Outcome, isProvocation: boolean): void {
     for (const [tag, target] of Object.entries(targets)) {
       const name = `${tag} ${target?.name}`;
@@ -224,7 +236,7 @@ export class Defects {
     }
   }
 
-  /** One small example of each warning. A defect says more than a warning of the same check, or with the same fix. */
+  /** Returns a small example of each warning, except those superseded by a defect with the same check or fix. */
   async suspicions(): Promise<Example[]> {
     const checks = this.all.flatMap(({ inherent, findings }) => (inherent ? [] : findings.map(({ check }) => check)));
     const examples: Example[] = [];
@@ -273,13 +285,16 @@ function withConsequences(defect: Defect, { findings, schedule }: Seen): Defect 
     ...finding,
     message: [finding.message, ...stepsOf(schedule)].join(" "),
     causedBy: defect.tag,
-    // Its own schedule may not have shown the reason.
+    // Drop the diagnosis, because the consequence's own schedule may not have revealed the root cause.
     diagnosis: undefined,
   });
   return news.length === 0 ? defect : { ...defect, consequences: [...defect.consequences, ...news.map(asConsequence)] };
 }
 
-/** Two holders of one key show a late grant better than a late write does. So such a schedule is kept, unless the smaller one has fewer steps. */
+/**
+ * True if a shrunk schedule is as convincing as the original. Two concurrent holders show a late grant better than a late write
+ * does, so that trade must save a step.
+ */
 function showsAsMuch(smaller: Seen, first: Seen): boolean {
   const has = ({ findings }: Seen, name: string) => findings.some(({ check }) => check === name);
   const hasOnlyLateWrite = has(first, "exclusion") && !has(smaller, "exclusion") && has(smaller, "late effects");

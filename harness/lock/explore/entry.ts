@@ -6,7 +6,7 @@ await serve({ watches: "call" }, async () => {
   return new (await import("./runner.ts")).ScheduleRunner();
 });
 
-/** What ioredis prints, and then goes on, if its client has no listener. Here these are the errors that the search causes on purpose. */
+/** The warning that ioredis prints if a client has no error listener. The search causes such errors on purpose. */
 const OF_BROKEN_CONNECTION = "[ioredis] Unhandled error event:";
 
 /** A lock that logs its errors would repeat them in hundreds of schedules. Only the first messages are shown, without their stacks. */

@@ -27,24 +27,24 @@ export interface ExploreOptions
     > {
   /** How many processes run schedules. Default: one for each core, if the search is long enough to pay for their start. */
   cores?: number | undefined;
-  /** What an emitted test gives: a defect, and the schedule that once showed it. */
+  /** The defect that an emitted regression test looks for, and the schedule that once reproduced it. */
   known?: { schedule: Schedule; defect: KnownDefect } | undefined;
   /** The control run for a lock that fails a plain acquire and release in virtual time. True: it fails on real processes, too. It throws if the lock cannot work at all. */
   failsOnRealProcesses?: (() => Promise<boolean>) | undefined;
 }
 
 export interface Explored extends Searched {
-  /** Empty for a known defect, and in a brief search. */
+  /** How much of each fault the lock tolerates. Not measured for a known defect, or in a brief search. */
   margins: Margin[];
   /** What the search could not test, as sentences. */
   warnings: string[];
-  /** Set if the search ended at something that cannot be simulated. It says what. */
+  /** Describes the operation that could not be simulated, if one ended the search. */
   gap?: string;
   /** The TTL that the lock gave its key, if it chooses the TTL itself. */
   ownTtlMs?: number | undefined;
 }
 
-/** After a search that is given a time, the margins get this part of it. */
+/** The extra time for measuring fault tolerance margins, as a fraction of the search's time budget. */
 const MARGINS_SHARE = 0.5;
 const MARGINS_MISSING =
   "There was not enough time to measure how much delay and clock skew the lock tolerates. Increase --time.";
@@ -92,7 +92,7 @@ async function searchAndMeasure(
       await call("load", subject, known?.defect.tag);
       return (schedule: Schedule) => call("run", schedule);
     });
-    // An error of the start is reported once, by the first process.
+    // A startup error is reported only once, through the first process.
     for (const runner of runners) runner.catch(() => {});
     await requirePlainUse(processes[0]!, runners[0]!, options);
     const observed = await processes[0]!.call("observe");
@@ -106,7 +106,7 @@ async function searchAndMeasure(
       async confirm(schedule) {
         confirmer ??= start(options);
         await confirmer.call("load", subject, known?.defect.tag);
-        // The code of a shipped lock is bundled, and nobody is to change it.
+        // Explain only the user's locks. A built-in lock is bundled, and the user would not edit its source.
         return (await confirmer.call("run", schedule, subject.lock.family === "own")).outcome;
       },
     };
@@ -159,7 +159,7 @@ async function requirePlainUse(
   });
 }
 
-/** A new process needs about a second, and some hundred schedules, until it is as fast as the others. */
+/** Chooses the number of search processes. Each needs about a second and a few hundred schedules to warm up. */
 function coresFor(budget: Budget): number {
   const worthIt = "timeMs" in budget ? budget.timeMs / 4_000 : budget.schedules / 400;
   return Math.max(1, Math.min(availableParallelism(), Math.floor(worthIt)));

@@ -1,7 +1,7 @@
 import { at, type Fault, majorityOf, nthCommand, type PROXY_FAULTS, WAITS_MS } from "./faults.ts";
 import { PAST_LEASE_MS, type Schedule } from "./schedule.ts";
 
-/** The worker that gets the key first in a `contention`, and the commands that it sends for this job. */
+/** The first worker to acquire the lock in the `contention` schedule, and the Redis commands that it sends for that job. */
 export interface Holder {
   worker: number;
   commands: readonly { name: string; atMs: number }[];
@@ -13,15 +13,15 @@ export interface Holder {
 
 /** Commands that are closer than this belong to one call of the lock. */
 export const SAME_CALL_MS = 20;
-/** Of commands with the same name, only the first ones and those of the release get a fault of their own. */
+/** How many repeats of a Redis command get a targeted fault. The release's commands always get one. */
 const MAX_SAME_COMMANDS = 3;
 
 interface Place {
   command: string;
   atMs: number;
-  /** Its number among the commands of its name. */
+  /** The 1-based index among the holder's commands with the same name. */
   nth: number;
-  /** The name of the command after it. */
+  /** The name of the holder's next Redis command. */
   next: string | undefined;
 }
 
@@ -35,9 +35,9 @@ export const numbered = ({ commands }: Pick<Holder, "commands">): Place[] =>
     }))
     .filter(({ nth, atMs }) => nth <= MAX_SAME_COMMANDS || commands.at(-1)!.atMs - atMs < SAME_CALL_MS);
 
-/** Each fault of a simulation's search strikes at each command of the holder. */
+/** Generates a schedule for each kind of fault at each of the holder's Redis commands. */
 export function withFaultsAtCommands(holder: Holder, schedule: Schedule, nodes: number): Schedule[] {
-  // The release comes first. A late acquire shows a limit of most locks, and that says less about this lock.
+  // Target the release first. Most locks cannot handle a delayed acquire, so that says less about this one.
   const places = numbered(holder).reverse();
   const faults = [
     ...places.flatMap((place) => Object.values(faultsAtCommand(place, holder)).flat()),
@@ -50,12 +50,13 @@ export function withFaultsAtCommands(holder: Holder, schedule: Schedule, nodes: 
   });
 }
 
-// The faults are in the plan language, in which a schedule also runs on real processes and stands in an emitted test.
+// Faults last just beyond the lease. They use the plan language, so that a schedule also runs on real processes and in an emitted
+// test.
 
 const forMs = PAST_LEASE_MS;
 
 function faultsAtCommand({ command, nth, next, atMs }: Place, { worker, commands }: Holder): Record<string, Fault[]> {
-  // A delay ends with its fault. So the fault of a late command begins shortly before it.
+  // A delay ends when its fault does, so a fault for a command late in the round must start shortly before that command.
   const fromMs = atMs + forMs < WAITS_MS ? 0 : atMs - SAME_CALL_MS;
   const missed = commands.filter((one) => one.name === command && one.atMs < fromMs).length;
   const inProxy = (...names: (typeof PROXY_FAULTS)[number][]): Fault[] =>
@@ -68,14 +69,18 @@ function faultsAtCommand({ command, nth, next, atMs }: Place, { worker, commands
     "worker-kill": beforeNext({ name: "worker-kill", worker, when }),
     "delay-reply": inProxy("delay-reply"),
     "delay-request": inProxy("delay-request"),
-    // Both keep the command from Redis. A client sends it again after a reset, but must handle an error.
+    // A reset and an error reply both keep the command from Redis. Use the error, which the lock must handle: after a reset, its
+    // client just resends.
     reset: inProxy("error-reply"),
     "lose-reply": inProxy("lose-reply", "reset-after-apply"),
     "worker-clock": beforeNext(clockStep(forMs), clockStep(-forMs)),
   };
 }
 
-/** These come just before or after a call of the lock. If they waited for a command, those of the rivals would count, too. */
+/**
+ * Faults that are timed just before or after a lock call. They cannot trigger on a command, because rivals' commands would count
+ * too.
+ */
 function faultsAtCall({ atMs, next }: Place, { worker, commands }: Holder, nodes: number): Record<string, Fault[]> {
   const callMs = commands.find((one) => atMs - one.atMs < SAME_CALL_MS)!.atMs;
   const [before, after] = [at(Math.max(0, callMs - SAME_CALL_MS)), at(callMs + SAME_CALL_MS)];

@@ -12,7 +12,7 @@ export interface AimedCommand {
   fromMs: number;
 }
 
-/** The numbers of the first and the last of some servers. */
+/** An inclusive range of Redis server numbers. */
 export interface Servers {
   from: number;
   to: number;
@@ -20,7 +20,7 @@ export interface Servers {
 
 export const majorityOf = (nodes: number): Servers => ({ from: 1, to: Math.floor(nodes / 2) + 1 });
 
-/** The faults with which the proxy meets one command. */
+/** The faults that the proxy applies to a single Redis command. */
 export const PROXY_FAULTS = ["delay-reply", "delay-request", "error-reply", "lose-reply", "reset-after-apply"] as const;
 
 /** A fault as text: in the plan language, and as a sentence. Emitted tests have their faults in this form. */
@@ -52,9 +52,9 @@ export const secondsOfMs = (ms: number): string => `${ms / 1_000} s`;
 /** How long a fault waits for its command. A connection whose reply was lost is reset at the end of this time. */
 export const WAITS_MS = 3_000;
 
-/** How long the plan lets a fault last. */
+/** A fault's duration in the plan. */
 function measureLengthMs(fault: Exclude<Fault, { name: "written" }>): number {
-  // A delay ends with its fault.
+  // The fault must outlast its delay, because healing it ends the delay.
   if ("command" in fault) return fault.forMs < WAITS_MS ? WAITS_MS : WAITS_MS + fault.forMs;
   if (fault.name === "redis-failover") return fault.lagMs + 100;
   return "forMs" in fault ? fault.forMs : 0;

@@ -11,13 +11,13 @@ import { SimulatedServer } from "../../simulation/servers/servers.ts";
 import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import { ORCHESTRATOR } from "../../simulation/time/virtual-time.ts";
 
-/** A string, or one member of a collection. */
+/** A string, or one member of a collection, stored in the simulated Redis. */
 export interface StoredItem {
   kind: keyof typeof REMOVALS;
   /** The value of a string, or the name of a member. Empty for a counter. */
   member: string;
   written: CommandEvent;
-  /** When it was removed, or when its key expires. Infinite: never. */
+  /** When the item was removed, or when its key expires. Infinity if it stays forever. */
   endNs: number;
 }
 
@@ -62,7 +62,7 @@ export class KeyspaceMonitor {
     const { detail } = event as CommandEvent;
     const { kind } = keyChangeOf(detail);
     if (kind === "read" || kind === "none" || kind === "flush") return;
-    // A command is traced just before it runs.
+    // Read the key in a microtask, because a command is traced just before it runs.
     if (this.unread.size === 0) void Promise.resolve().then(this.readAll);
     remembered(this.unread, `${detail.node} ${detail.db} ${detail.physicalKey}`, () => []).push(event as CommandEvent);
   };
@@ -81,7 +81,7 @@ export class KeyspaceMonitor {
     const { node, db = 0, physicalKey, serverMs } = writes[0]!.detail;
     const stored = findServer(this.world, node).model.read(db, physicalKey);
     const [kind, values] = listMembers(stored?.value ?? []);
-    // A counter stays one item while it is not zero.
+    // A counter is tracked as one item for as long as it is nonzero, even though its value changes.
     const isCounter =
       kind === "key" && (present.has("") || writes.some(({ detail }) => keyChangeOf(detail).kind === "count"));
     const members = isCounter ? values.filter((value) => value !== "0").map(() => "") : values;

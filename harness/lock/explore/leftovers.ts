@@ -15,19 +15,19 @@ export interface LockUse extends Span {
   ending: "returned" | "threw" | "crashed";
 }
 
-/** An item that outlived the use which wrote it. */
+/** A Redis item that outlived the acquire-release cycle that wrote it. */
 export interface Leftover extends StoredItem {
   sinceNs: number;
   ending: LockUse["ending"];
-  /** The same for items that the same code writes: `RPUSH line:*`. */
+  /** The command and key pattern, such as `RPUSH line:*`, which groups items written by the same code. */
   shape: string;
 }
 
-/** Something that a schedule left behind, in terms that compare between schedules. Times count from the start of the load. */
+/** State that a schedule left behind, named so that it is comparable across schedules. Times are relative to the start of the load. */
 export interface Aftereffect {
   name: string;
   atMs: number;
-  /** When it had begun, and all faults had ended. */
+  /** The earliest time at which the aftereffect existed and all faults had ended. */
   quietAtMs: number;
   outlastsLease: boolean;
 }
@@ -44,7 +44,7 @@ export const listUses = oncePerObject((round: LockRound): LockUse[] =>
   }),
 );
 
-/** Of a worker's uses that had begun by this time, the one that ends last. */
+/** Finds the worker's last-ending lock use among those that had started by `atNs`. */
 export function findLatestUse(round: LockRound, worker: unknown, atNs: number): LockUse | undefined {
   let latest: LockUse | undefined;
   for (const use of listUses(round))
@@ -52,7 +52,7 @@ export function findLatestUse(round: LockRound, worker: unknown, atNs: number): 
   return latest;
 }
 
-/** What the workers leave when the round ends them says nothing about the lock. */
+/** When the round stopped waiting for jobs. State left by the workers' later shutdown is not the lock's fault. */
 const findEndOfJobsNs = ({ index: { milestones } }: LockRound): number =>
   (milestones.get("drained") ?? milestones.get("gave-up"))?.atNs ?? 0;
 
@@ -70,7 +70,7 @@ export function listLeftovers(round: LockRound, items: readonly StoredItem[]): L
 export const outlastsLease = ({ ttlMs }: LockRound, { sinceNs, endNs }: Leftover): boolean =>
   endNs - sinceNs > ttlMs * 1e6 + SAME_CALL_NS;
 
-/** The first aftereffect of each name. */
+/** Lists the leftover keys, errors and recurring commands of a round, keeping the first of each kind. */
 export function listAftereffects(round: LockRound, leftovers: readonly Leftover[]): Aftereffect[] {
   const faults = faultWindows(round.index);
   const healedNs = Math.max(

@@ -13,7 +13,7 @@ import type { SentRequest } from "../../traffic/places/match-requests.ts";
 import type { Call } from "../../traffic/places/quote-source.ts";
 import { shownReply } from "../../traffic/timeline.ts";
 
-/** The command of a fault, and the line of the lock that sends it. */
+/** The Redis command that a fault hit, and the source line that sent it. */
 export interface FaultCall extends Call {
   command: string;
 }
@@ -24,7 +24,7 @@ interface SentCommand {
   name: string;
   args: readonly string[];
   request: SentRequest;
-  /** What the client received. Absent: nothing. */
+  /** The reply that the client received, if any. */
   reply?: string;
   repliedAtNs?: number;
 }
@@ -77,7 +77,10 @@ export class LockCalls {
     this.calls?.finish();
   }
 
-  /** Gives each command of the trace the place and the reply of the last such command that its worker had sent. A script passes its place on. */
+  /**
+   * Annotates each traced command with its source location and reply, from the worker's latest matching request. Commands inside a
+   * script get the script call's location.
+   */
   addPlaces(events: readonly HistoryEvent[]): void {
     const ofScripts = new Map<number, string | undefined>();
     for (const event of events) {
@@ -107,7 +110,7 @@ export class LockCalls {
     }
   }
 
-  /** Undefined: the fault is not aimed at a command, or its command never came. */
+  /** Finds the command and source line that a fault hit. Undefined if the fault targets no command, or that command was never sent. */
   findCall(
     { name, targets, parameters, trigger }: PlannedFault,
     events: readonly HistoryEvent[],
@@ -137,7 +140,7 @@ export class LockCalls {
   }
 }
 
-/** The trace cuts long arguments, and gives a script a short name. */
+/** Matches a sent command with a traced one. The trace truncates long arguments, and abbreviates scripts. */
 const isTraced = ({ worker, name, args }: SentCommand, traced: CommandDetail): boolean =>
   worker === traced.worker &&
   name === traced.command &&

@@ -13,7 +13,7 @@ const LONGEST_MS = 3_000;
 const STEP_MS = 50;
 /** A waiting worker asks for the key this often. So the end of a lease is noticed up to this much later. */
 const ASK_EVERY_MS = 100;
-/** The job during which the fault comes. If the lock is renewed, this job outlives the lease. */
+/** The length of the job that the fault hits. A lock that is renewed gets the longer job, which outlives the lease. */
 const SHORT_JOB_MS = 100;
 const RENEWED_JOB_MS = 2_500;
 /** A fault comes this long before a renewal, when the least of the lease is left. */
@@ -21,12 +21,12 @@ const BEFORE_RENEWAL_MS = 5;
 /** Of a lock with many commands, only the first ones get a fault. */
 const MAX_COMMANDS = 4;
 
-/** One thing that is varied, at several moments. */
+/** A fault whose size is varied to find how much of it a lock tolerates. */
 interface Varied {
   fault: string;
-  /** One schedule for each moment. */
+  /** Builds one schedule for each injection time, with a fault of this size. */
   schedules(ms: number): Schedule[];
-  /** The sizes that are tried before the margin is narrowed down. */
+  /** The fault sizes to try before bisecting. */
   lengthsMs?: readonly number[];
   say(howMuch: string): string;
 }
@@ -37,9 +37,9 @@ export interface MeasuredLock {
   holder: Holder;
   /** How many may hold the lock at the same time. */
   holders?: number | undefined;
-  /** The schedules of the defects and limits that the search has found. No margin may allow what one of them shows to break the lock. */
+  /** The failing schedules that the search found. A reported margin must not contradict any of them. */
   broken?: readonly Schedule[] | undefined;
-  /** True: a defect needs no fault. */
+  /** True if the lock fails even without a fault. */
   failsWithoutFault?: boolean | undefined;
 }
 
@@ -106,7 +106,7 @@ function variedOf({ renewal, holder }: MeasuredLock): Varied[] {
   ];
 }
 
-/** A job of this length, and others that ask for its key all the time. */
+/** A schedule with one job of this length, and short jobs that keep requesting the same lock. */
 const askedFor = (forMs: number, renewal: MeasuredLock["renewal"]): Schedule => ({
   workers: 2,
   renewEveryMs: renewal === "manual" ? RENEW_EVERY_MS : undefined,
@@ -121,10 +121,10 @@ const askedFor = (forMs: number, renewal: MeasuredLock["renewal"]): Schedule => 
 });
 
 /**
- * For each thing that is varied, finds the smallest size with which something breaks at any of the moments, also what no
- * lock can prevent. A lock that fails without any fault has no margins.
+ * Finds the smallest size of each fault that breaks the lock at any injection time, even if no lock could prevent it. A lock that
+ * fails without faults has no margins.
  * @param breaks runs a schedule, and says whether anything went wrong in it
- * @param isTimeOver margins that are not begun by then are left out
+ * @param isTimeOver once it returns true, the remaining margins are skipped
  */
 export async function findMargins(
   lock: MeasuredLock,
@@ -153,7 +153,10 @@ export async function findMargins(
   return margins;
 }
 
-/** Varies the size of the only fault of a finding, if this is the fault of the margin. The search may have found a worse moment for it. */
+/**
+ * Varies the fault size in a failing schedule whose only fault is the one being measured. The search may have found a worse
+ * injection time for it.
+ */
 function variedFinding(schedule: Schedule, name: string): Pick<Varied, "schedules" | "lengthsMs"> | undefined {
   const [fault, ...others] = schedule.faults;
   if (!fault || others.length > 0) return undefined;
@@ -170,7 +173,7 @@ async function smallestBreaking(
   { schedules, lengthsMs = LENGTHS_MS }: Pick<Varied, "schedules" | "lengthsMs">,
   breaks: (schedule: Schedule) => Promise<boolean>,
 ): Promise<number | null> {
-  // Only the moments that broke with a size are tried with a smaller one.
+  // Only injection times that broke the lock are retried with a smaller fault.
   let moments = [...schedules(STEP_MS).keys()];
   const breaksAt = async (ms: number) => {
     const all = schedules(ms);

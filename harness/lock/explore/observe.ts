@@ -25,15 +25,15 @@ import { LONG_JOB } from "./schedule.ts";
 
 export interface Outcome extends Omit<PlayedSchedule, "round" | "leftovers"> {
   aftereffects?: Aftereffect[];
-  /** Who got the key after whom, and how each call ended. Undefined: nobody got it. */
+  /** The sequence of lock calls and their outcomes, as a coverage key. Undefined if no worker acquired the lock. */
   order: string | undefined;
   /** The names of the commands that the lock sent. */
   commands: string[];
-  /** For the tag of each finding and warning: when another worker should ask for the key. */
+  /** By finding or warning tag: the times at which a follow-up schedule should add a competing acquire. */
   moments: Record<string, SuspiciousMoment[]>;
-  /** For the tag of each warning: its command, if it has one. */
+  /** By warning tag: the Redis command that caused the warning, if any. */
   targets: Record<string, Target | undefined>;
-  /** When the faults lasted, for the picture of a finding. */
+  /** The start and end of each fault, for a finding's timeline. */
   faults: CellFault[];
 }
 
@@ -51,11 +51,11 @@ export function outcomeOf({ round, leftovers, ...judged }: PlayedSchedule): Outc
   };
 }
 
-/** What a lock shows without any fault. The schedules of the search are made from this. */
+/** A lock's behavior in the initial probe runs, from which the search derives its schedules. */
 export interface Observed {
   /** Who renews the lock while a job runs. */
   renewal: LockCapabilities["renewal"];
-  /** Undefined: nobody got the lock. */
+  /** The first worker to acquire the lock, and its commands. Undefined if none did. */
   holder: Holder | undefined;
   /** The TTL that the lock gave its key, if it chooses the TTL itself. Otherwise 0. */
   ownLeaseMs: number;
@@ -84,7 +84,7 @@ export const withRenewal = (lock: ScenarioLock, renewal: Observed["renewal"]): S
   capabilities: { ...lock.capabilities, renewal },
 });
 
-/** A search finds little in a lock that never frees its key. */
+/** Explains that the search is inconclusive if every release failed, since a lock that never frees its key is barely tested. */
 export function whyInconclusive({ index }: LockRound): string | undefined {
   const releases = index.armRound.events.filter(({ op, phase }) => op === "release" && phase !== "invoke");
   if (releases.length === 0 || releases.some(({ error }) => error === undefined)) return undefined;
@@ -138,7 +138,7 @@ function acquiresInSteps(round: LockRound): boolean {
   );
 }
 
-/** The end of the lease, or else the last two events of the evidence. */
+/** The times at which to provoke a finding: the end of its lease, or else its last two evidence events. */
 function momentsOf({ evidence }: Finding, round: ArmRound): SuspiciousMoment[] {
   const startNs = loadStartNs(indexRound(round));
   const lease = evidence.find(({ promiseEndsAtNs }) => promiseEndsAtNs !== undefined);
@@ -156,7 +156,7 @@ function momentsOf({ evidence }: Finding, round: ArmRound): SuspiciousMoment[] {
   });
 }
 
-/** The last command that the evidence points at, or else its last command, as the request that brought it to Redis. */
+/** Finds the client request behind a warning's last annotated Redis command, or else behind its last command. */
 function targetOf({ evidence }: Finding, round: LockRound): Target | undefined {
   const commands = evidence.filter(({ detail }) => detail?.kind === "command" && detail.worker !== undefined);
   const shown = commands.findLast(({ note }) => note !== undefined) ?? commands.at(-1);

@@ -1,4 +1,4 @@
-// A timer of a lock may outlast every fault and every round: a time limit of 30 s, or a second try after a minute.
+// A long timer that a lock set, such as a 30 s timeout or a retry after a minute. It may outlast every fault and round.
 import { fileURLToPath } from "node:url";
 import { builtFile } from "../../core/folders.ts";
 import { duration } from "../../core/words.ts";
@@ -12,25 +12,28 @@ import { SAME_CALL_MS } from "./faults-at-commands.ts";
 import { jobAt, LONGEST_WAIT_MS, type Schedule } from "./schedule.ts";
 
 export interface OwnTimer {
-  /** The file and the line that set it. */
+  /** The source file and line that set the timer. */
   place: string;
   worker: number;
-  /** From the start of the load. Negative for a timer that a module sets while it loads. */
+  /** When the timer was set, relative to the start of the load. Negative if the module set it while loading. */
   atMs: number;
   forMs: number;
 }
 
-/** The usual faults and rounds outlast a shorter timer. */
+/** Shorter timers need no schedule of their own, because the usual faults and rounds outlast them. */
 const SHORTEST_MS = 2_000;
-/** Of each schedule, so many long timers are traced to their code. */
+/** The most long timers per schedule whose source location is looked up. */
 const MAX_TRACED = 200;
-/** A search follows so many different timers. */
+/** The most distinct timers for which a search adds schedules. */
 const MAX_FOLLOWED = 12;
 
-/** A time limit of a Redis client ends in an error, and the faults at commands give each command one. */
+/**
+ * Ignore timers in Node, Holdfast and Redis clients. A client timeout ends in an error, and the search already injects one at every
+ * command.
+ */
 const NOT_THE_LOCK = /^node:|node_modules[/\\](holdfast|@redis|ioredis|iovalkey|redis\d*)[/\\]/;
 
-/** A program that bundles the search has all of it in this file. */
+/** The paths of Holdfast's own code. If a program bundles the search, all of it is in the current file. */
 const OF_HOLDFAST = [builtFile(""), fileURLToPath(import.meta.url)];
 
 /** Notes the long timers that the lock sets in one schedule. */
@@ -65,7 +68,7 @@ export class TimerFollower {
   }
 
   follow(schedule: Schedule, timers: readonly OwnTimer[]): Schedule[] {
-    // With another lease, the timers that count from the lease would all look new.
+    // Skip schedules with a custom TTL, in which every timer derived from the TTL would look new.
     if (schedule.ttlMs !== undefined) return [];
     return timers.flatMap((timer) => {
       // One line may set timers of many lengths: with jitter, with a backoff, or in a helper such as `sleep`.
@@ -86,13 +89,16 @@ export class TimerFollower {
   }
 }
 
-/** Rivals have the key when the timer fires. Until then Redis answers, or it does not, so that a time limit runs out. */
+/**
+ * Extends a schedule so that rivals hold the key when a timer fires. In one variant Redis is unreachable until then, so that a
+ * timeout expires.
+ */
 function untilItFires(schedule: Schedule, { worker, atMs, forMs }: OwnTimer, servers: Servers): Schedule[] {
   const jobs = schedule.jobs.filter((job, index) => index === 0 || job.atMs <= atMs);
   const past = { ...schedule, jobs, ownTimerMs: Math.max(forMs, schedule.ownTimerMs ?? 0) };
   const { key } = jobs[0]!;
   const firesMs = atMs + forMs;
-  // One of the first two goes to another worker. The last one asks when a late command may have freed the key.
+  // One of the first two rival jobs goes to another worker. The third arrives when a late command may have freed the key.
   const rivals = [jobAt(firesMs - 100, 700, key), jobAt(firesMs - 80, 700, key), jobAt(firesMs + 400, 100, key)];
   const fromMs = Math.max(0, atMs - SAME_CALL_MS);
   const cut: Fault = { name: "partition", worker, servers, when: at(fromMs), forMs: firesMs + 300 - fromMs };

@@ -10,7 +10,7 @@ import type { Player } from "./play.ts";
 import { jobAt, LONGEST_WAIT_MS, PAST_LEASE_MS, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
 export interface OwnTimes {
-  /** The lease that its key gets in the usual schedules. */
+  /** The TTL that the lock gives its key in the usual schedules. */
   leaseMs: number;
   /** How long a schedule can let a worker wait without becoming slow to play. */
   longestWaitMs: number;
@@ -20,19 +20,19 @@ export interface OwnTimes {
   tryIntervalMs?: number | undefined;
   /** After this time without a reply, an acquire gives up. Absent: it keeps waiting. */
   replyTimeoutMs?: number | undefined;
-  /** How long the lock takes to retry a job that has thrown. Absent: it returns at once. */
+  /** How long the lock takes to retry a job that has thrown. Absent if it returns immediately. */
   jobRetryMs?: number | undefined;
 }
 
-/** A call that lasts longer than this has waited. */
+/** A lock call that takes longer than this counts as having waited. */
 const AT_ONCE_MS = 50;
-/** A waiter may ask so often in one schedule. */
+/** The most acquire retries that one schedule should simulate for a waiting worker. */
 const MOST_TRIES = 3_000;
-/** Renewals of a longer lease are not awaited. */
+/** The longest lease whose renewals the search tests. */
 const LONGEST_RENEWED_MS = 3_600_000;
-/** Most waiters give up within this time, which spares them the longer holds. */
+/** The first hold time used to measure an acquire timeout. Most locks give up sooner, so longer probes are rarely needed. */
 const FIRST_HOLD_MS = 7_000;
-/** The rival asks this long after the holder. */
+/** The delay between the holder's acquire and its rival's. */
 export const RIVAL_AT_MS = 100;
 
 /** @param contended a round in which workers have asked for a taken key */
@@ -53,7 +53,7 @@ const ALONE: Schedule = {
   seed: 0,
 };
 
-/** How long the first job's call took, if it waited and then ended. */
+/** The duration of the first job's acquire or release. Undefined if it returned immediately or never. */
 function measureCallMs({ index }: LockRound, calls: "acquires" | "releases"): number | undefined {
   const { invoke, end } = index.executions.values().next().value?.[calls][0] ?? {};
   const tookMs = invoke && end ? Math.ceil((end.atNs - invoke.atNs) / 1e6) : 0;
@@ -109,7 +109,10 @@ function measureTryIntervalMs(round: LockRound): number | undefined {
   return waitedMs / Math.max(1, tries.length);
 }
 
-/** One worker holds the key within its lease, and another one asks once. Its job comes again only after everything else. */
+/**
+ * A schedule in which one worker holds the lock within its lease, and another requests it once. The refused job is redelivered only
+ * at the end.
+ */
 export function withWaiter(holdMs: number, lateAtMs?: number): Schedule {
   const roundMs = (lateAtMs === undefined ? holdMs : lateAtMs + holdMs) + TTL_MS;
   const late = lateAtMs === undefined ? [] : [jobAt(lateAtMs, 100)];
@@ -141,7 +144,7 @@ export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule):
     yield { ...usual, jobs: [jobAt(0, 300), jobAt(RIVAL_AT_MS, 100)], faults: [death] };
   }
   if (wait?.hasGivenUp) {
-    // The key is freed after the waiter has given up. A third job asks when a forgotten try has had the time to take it.
+    // The key is freed after the waiter has given up. A third job arrives once a stray retry has had time to take the key.
     const holdMs = RIVAL_AT_MS + Math.ceil(1.1 * wait.forMs) + TTL_MS;
     for (const afterMs of [300, holdMs]) yield withWaiter(holdMs, holdMs + afterMs);
   }
@@ -168,7 +171,7 @@ export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule):
   }
 }
 
-/** What the schedules did not wait for, as entries of `leftOut`. */
+/** Describes the leases and waits that were too long to test, for the result's `leftOut` list. */
 export function listUnawaited({ leaseMs, longestWaitMs, wait }: OwnTimes): string[] {
   return [
     ...(leaseMs > longestWaitMs

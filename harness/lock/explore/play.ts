@@ -25,10 +25,10 @@ import type { FaultCall, LockCalls } from "./lock-calls.ts";
 import { type OwnTimer, TimerMonitor } from "./own-timers.ts";
 import { MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
 
-/** What a search must know of the lock and of what surrounds it. */
+/** The lock under test, with the queue, jobs and checks that a search needs to run it. */
 export interface Subject {
   lock: MatrixLock;
-  /** Where the queue and the jobs are that plans name. */
+  /** The queue's module. `jobs` has the job modules, by name. */
   queue: ModuleRef;
   jobs: Readonly<Record<string, ModuleRef & { needsFencing: boolean }>>;
   /** The modules with the user's own checks. */
@@ -36,8 +36,8 @@ export interface Subject {
 }
 
 /**
- * The plan of a schedule, for virtual time as for real processes.
- * @throws UsageError when its faults get in each other's way
+ * Converts a schedule to a plan, for either virtual time or real processes.
+ * @throws UsageError if its faults conflict
  */
 export function planOf(schedule: Schedule, subject: Subject): LockPlan {
   // Without the proxy a schedule is played in half the time.
@@ -80,13 +80,13 @@ const workloadsOf = ({ queue, jobs }: Subject): MatrixWorkloads => ({
   scenarios: "",
 });
 
-/** What came of a schedule, and whether anything went wrong at all: also what no lock can prevent. */
+/** The result of running one schedule. `broke` is true after any failure, even one that no lock can prevent. */
 export interface PlayedSchedule {
   round: LockRound;
   leftovers: readonly Leftover[];
-  /** Violations with the warnings that explain them, and limits. */
+  /** The violations, the warnings that explain them, and the failures that no lock can prevent. */
   findings: readonly Finding[];
-  /** What looks wrong, and did no harm. */
+  /** Suspicious behavior that did no harm. */
   warnings: readonly Finding[];
   broke: boolean;
   /** Most schedules do not test all properties. `mergeProperties` joins the tables of a search. */
@@ -96,27 +96,27 @@ export interface PlayedSchedule {
   checkError: string | undefined;
   /** The long timers that the lock set. Absent: they were not watched. */
   timers?: OwnTimer[] | undefined;
-  /** For each fault of the schedule. Absent: nobody took stacks. */
+  /** The lock call that each fault hit. Absent if no stack traces were captured. */
   faultCalls?: (FaultCall | undefined)[] | undefined;
 }
 
 interface PlayOptions {
-  /** Gives the commands their lines of code. */
+  /** If set, records the source line of each Redis command. */
   calls?: LockCalls;
   /** Leftovers of an earlier play of this schedule. Each is removed as soon as it is left behind. */
   removed?: readonly Leftover[];
 }
 
-/** Plays a schedule in virtual time. Undefined: its faults get in each other's way. */
+/** Runs a schedule in virtual time. Resolves with undefined if its faults conflict. */
 export type Player = (schedule: Schedule, options?: PlayOptions) => Promise<PlayedSchedule | undefined>;
 
-/** @param defect a tag that counts as a violation, also if it is a warning or a limit */
+/** @param defect a finding tag that counts as a violation, even if it is normally a warning or not guaranteed */
 export function createPlayer(subject: Subject, defect?: string): Player {
   let checks: ReturnType<typeof loadChecks> | undefined;
-  // A package may read the name of its host while it loads, so workers on hosts of their own have other copies.
+  // A package may read the host name while loading, so workers with separate host names need separate module copies.
   const copiesByHosts = new Map<boolean, Promise<LoadWorkloads[]>>();
   const starters = new Map<string, Promise<StartProcess>>();
-  // The jobs that ship have no state of their own, so all workers may share one.
+  // The built-in jobs are stateless, so all workers can share one job module.
   async function starterFor({ job: { path }, hasOwnHosts = false }: LockPlan): Promise<StartProcess> {
     const { module } = subject.lock;
     const hosts = Array.from({ length: MAX_WORKERS }, (_, index) => hostNameOf({ hasOwnHosts }, index + 1));

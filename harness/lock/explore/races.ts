@@ -6,7 +6,7 @@ const HOLD_MS = 20;
 /** Less than a round trip, so that a release falls into each gap between two commands of an acquire. */
 const STEP_MS = 0.1;
 const STEPS = 20;
-/** A seed decides the delay of each packet, and the lock's own random choices. */
+/** How many seeds to try for simultaneous acquires. A seed determines packet delays and the lock's own random choices. */
 const SEEDS = 12;
 
 /** Short schedules in which workers ask for the lock at the same moment, or just as it is released. */

@@ -45,7 +45,7 @@ export function drawSchedule(random: RandomStream, lock: KnownLock): Schedule {
   };
 }
 
-/** The same schedule with one thing changed. */
+/** Mutates a schedule: reseeds it, and adds a fault or replaces one fault or job. */
 export function varySchedule(schedule: Schedule, random: RandomStream, lock: KnownLock): Schedule {
   const seed = random.whole(0, 0x7fff_ffff);
   const { faults, jobs, workers } = schedule;
@@ -58,10 +58,10 @@ export function varySchedule(schedule: Schedule, random: RandomStream, lock: Kno
   return { ...schedule, seed, jobs: inOrder(jobs.with(random.whole(0, jobs.length - 1), draw(random))) };
 }
 
-/** When something looked wrong. */
+/** A time at which a check saw suspicious lock behavior. */
 export interface SuspiciousMoment {
   atMs: number;
-  /** The jobs that had the lock then. `j1` is the first of the schedule. */
+  /** The jobs that held the lock at that time. `j1` is the schedule's first job. */
   holders: readonly string[];
   /** The command that looked wrong, if its sender is known. */
   sent: { command: string; worker: number } | undefined;
@@ -94,7 +94,7 @@ export function provoke(schedule: Schedule, moment: SuspiciousMoment, random: Ra
   return [...next, withRivals(300, { name: "delay-request", worker: sent.worker, forMs: PAST_LEASE_MS, command })];
 }
 
-/** The job ends well within its lease, so that a lock without renewal can hold. */
+/** Draws a job that ends within its lease, so that a lock without renewal can pass. */
 const drawJob = (random: RandomStream): ScenarioJob =>
   jobAt(
     random.whole(0, 15) * 100,
@@ -105,7 +105,10 @@ const drawJob = (random: RandomStream): ScenarioJob =>
 const drawRenewedJob = (random: RandomStream): ScenarioJob =>
   random.float() < 0.25 ? { ...drawJob(random), forMs: random.pick([1_500, 3_000]) } : drawJob(random);
 
-/** One late reply does not delay a lock that needs only a majority of its servers. Only a single server has a replica. */
+/**
+ * The faults that apply to a lock. A quorum lock also gets partitions and latency, since one late reply does not delay it. Only a
+ * single server has a replica to fail over to.
+ */
 export const faultNamesOf = ({ capabilities: { nodes } }: KnownLock): readonly LockSearchFaultName[] => [
   ...(["worker-stop", "worker-kill", "worker-terminate", "worker-clock", "reset", ...PROXY_FAULTS] as const),
   ...(["redis-pause", "redis-oom", "redis-kill", "redis-script-flush", "redis-restart"] as const),
@@ -115,7 +118,7 @@ export const faultNamesOf = ({ capabilities: { nodes } }: KnownLock): readonly L
 /** Commands by which most locks acquire, read, release and renew. `EVAL` stands for scripts sent by their hash, too. */
 const USUAL_COMMANDS = ["SET|SETNX|EVAL", "GET|EVAL", "DEL|UNLINK|EVAL", "PEXPIRE|EXPIRE|SET|EVAL"];
 
-/** Leaves out the names that the lock never sent, which would confuse the reader of a step. All stay if it sent none of them. */
+/** Drops command names that the lock never sent, which would confuse the fault's description. Keeps all if it sent none of them. */
 const onlySent = (names: string, sent: readonly string[]): string =>
   names
     .split("|")
@@ -130,7 +133,7 @@ export function drawFault(random: RandomStream, name: LockSearchFaultName, worke
   const isKnown = commands.length > 0 && random.float() < 0.5;
   const names = isKnown ? random.pick(commands) : onlySent(random.pick(USUAL_COMMANDS), commands);
   const worker = random.whole(1, workers);
-  // Some lengths are shorter than the lease, and some are longer.
+  // Fault durations on both sides of the lease length.
   const forMs = random.pick([200, 700, 1_300, 1_700, 2_400]);
   const when = drawMoment();
   switch (name) {
@@ -172,7 +175,7 @@ export function drawFault(random: RandomStream, name: LockSearchFaultName, worke
   }
 }
 
-/** The first servers, or the last ones, but not all. */
+/** Draws a range of the first or last servers, never all of them. */
 function someOf(random: RandomStream, nodes: number): Servers {
   const count = random.whole(1, nodes - 1);
   return random.pick([

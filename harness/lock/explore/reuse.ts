@@ -1,10 +1,10 @@
-// A leftover is harmless only if the lock still works afterwards. These schedules try that, and the usual checks judge them.
+// Leftover state is harmless only if the lock still works afterwards, so these schedules use the lock again.
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { Aftereffect } from "./leftovers.ts";
 import type { OwnTimes } from "./own-times.ts";
 import { jobAt, LONG_JOB, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
-/** A search follows so many different aftereffects. */
+/** The most kinds of leftover state for which a search adds a schedule. */
 const MAX_FOLLOWED = 24;
 const GAP_MS = 100;
 
@@ -30,7 +30,7 @@ export class ReusePlanner {
     return news.length > 0 && ++this.differences <= MAX_FOLLOWED ? [this.withReuse(schedule, news)] : [];
   }
 
-  /** As an entry of `leftOut`. */
+  /** Describes the leftover state that was not tested, for the result's `leftOut` list. */
   listUnfollowed(): string[] {
     return this.differences > MAX_FOLLOWED
       ? [`using the lock again after more than ${MAX_FOLLOWED} kinds of leftover`]
@@ -46,7 +46,7 @@ export class ReusePlanner {
     const reuses = Array.from({ length: schedule.workers }, (_, index) =>
       jobAt(startMs + index * stepMs, this.holdMs, past[0]!.key),
     );
-    // A wait is too long only after the previous holder's lease, and then one more.
+    // Allow two leases, because a wait counts as too long only one lease after the previous holder's has ended.
     const { leaseMs = TTL_MS, longestWaitMs = 0 } = this.ownTimes ?? {};
     const waitMs = news.some(({ outlastsLease }) => outlastsLease) && leaseMs <= longestWaitMs ? 2 * leaseMs : 0;
     const roundMs = Math.ceil(Math.max(schedule.roundMs ?? ROUND_MS, startMs + reuses.length * stepMs + waitMs));

@@ -8,9 +8,9 @@ import { LONG_JOB, type Schedule } from "./schedule.ts";
 import { findPlainFailure, PLAIN_USE } from "./unsimulated.ts";
 
 export interface Ran {
-  /** Undefined: there can be no such schedule, since its faults get in each other's way. */
+  /** Undefined if the schedule could not run because its faults conflict. */
   outcome: Outcome | undefined;
-  /** The processor time that it took. */
+  /** The CPU time spent running the schedule. */
   cpuMs: number;
 }
 
@@ -24,7 +24,10 @@ export class ScheduleRunner {
     await this.loaded.play({ ...LONG_JOB, jobs: [] });
   }
 
-  /** Plays a plain use twice, because state that outlives a schedule breaks only the next one. Returns what went wrong. */
+  /**
+   * Runs an uncontended acquire and release twice, because state that outlives a schedule breaks only the next one. Returns the
+   * failure, if any.
+   */
   async tryPlainUse(): Promise<string | undefined> {
     const once = async () => findPlainFailure((await this.loaded!.play(PLAIN_USE))!.round);
     return (await once()) ?? (await once());

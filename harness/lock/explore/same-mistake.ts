@@ -3,49 +3,51 @@ import { HARM, tagOf, WITHOUT_KEY } from "../../results/causes.ts";
 import { classOf } from "../checks/registry.ts";
 import { outlivesLease, type Schedule } from "./schedule.ts";
 
-// One mistake of a lock can do several kinds of harm, and the checks do not always see the reason of a harm. A search tells the mistake once.
+// One bug in a lock can have several symptoms, and the checks do not always see their cause. These rules let the search report the
+// bug once.
 
-/** The findings of one cause, and where they were seen. */
+/** The findings that share a root cause, and the schedule that produced them. */
 export interface Seen {
-  /** The finding that the other findings follow from. */
+  /** The tag of the root-cause finding. */
   tag: string;
   findings: readonly Finding[];
   schedule: Schedule;
 }
 
-/** True if `seen` shows nothing but the mistake of a defect that is known. */
+/** True if `seen` is only another symptom of the `known` defect. */
 export const isSameMistake = (seen: Seen, known: Seen): boolean =>
   isConsequence(seen, known) ||
   hasSameFix(seen, known) ||
   (waitsForServers(known) && waitsForServers(seen)) ||
   MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen, known));
 
-/** True if a job went on after its lease. This is one limit of all locks, whatever ended the lease and whatever harm came of it. */
+/** True if a job outlived its lease. No lock can prevent that, so it is reported once, whatever the cause and the symptom. */
 export const outlivedLease = (seen: Seen): boolean =>
   classOf(rootOf(seen))?.outlivedLease === true || HARM.includes(seen.tag);
 
 /** True if the finding may be a consequence, so that another schedule may show its reason. */
 export const mayHaveReason = (seen: Seen): boolean => reasonsOf(seen).length > 0 || rootOf(seen).kind === "warning";
 
-/** True if the events prove a cause for both, and one change of the lock mends both. */
+/** True if both findings have a proven cause, and the same fix. */
 export function hasSameFix(seen: Seen, known: Seen): boolean {
   const [one, other] = [seen, known].map((each) => rootOf(each).diagnosis);
   return one?.certainty === "proven" && other?.certainty === "proven" && one.fix !== undefined && one.fix === other.fix;
 }
 
 function isConsequence(seen: Seen, known: Seen): boolean {
-  // A lock can have several reasons for two holders of one key.
+  // Mutual exclusion can fail for several independent reasons, so such a finding is not assumed to be a consequence.
   if (hasRoot(seen, "exclusion")) return false;
-  // What happens without any fault does not follow from a mistake that needs one. The same goes for a wrong clock.
+  // A failure without faults cannot follow from a bug that needs a fault. Likewise, a clock bug explains only schedules with a clock
+  // fault.
   if (seen.schedule.faults.length === 0 && known.schedule.faults.length > 0) return false;
   if (hasRoot(known, "exclusion: worker's clock") && !hasFault(seen, "worker-clock")) return false;
   if (hasFinding(known, seen.tag, ...reasonsOf(seen))) return true;
-  // Harm that a mistake does without any fault comes in other schedules too, beside whatever looks wrong there.
+  // A bug that needs no fault also causes its violations in other schedules, alongside unrelated warnings.
   const harm = seen.findings.filter(({ kind }) => kind !== "warning");
   return known.schedule.faults.length === 0 && harm.every((finding) => hasFinding(known, tagOf(finding)));
 }
 
-/** Mistakes that do harm in many ways. Such a mistake explains a harm only if the schedule has the trouble that the mistake needs. */
+/** Bugs with many symptoms. Each explains a finding only if the schedule has the condition that triggers the bug. */
 const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen, known: Seen): boolean }[] = [
   {
     tags: ["exclusion: worker's clock"],
@@ -60,7 +62,7 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen, known: 
   },
   {
     tags: ["exclusion: same holder"],
-    // With long jobs, the renewals may have a mistake of their own.
+    // With jobs longer than the lease, an overlap may instead come from a separate renewal bug.
     explains: (seen) =>
       seen.schedule.concurrency !== undefined &&
       hasRoot(seen, "ownership", seen.schedule.jobs.some(outlivesLease) ? "exclusion: released early" : "exclusion"),
@@ -75,7 +77,7 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen, known: 
   },
   {
     tags: ["renewal: ran out"],
-    // Near a fault, the checks do not say that the renewals stopped by themselves.
+    // Near a fault, the checks report only the overlap, and not that the renewals stopped.
     explains: (seen, known) =>
       hasRoot(seen, "exclusion: broken promise") &&
       rootOf(seen).evidence.some(({ detail }) => detail?.kind === "expired") &&

@@ -7,29 +7,29 @@ import { type Fault, measureRoomMs, secondsOfMs, written } from "./faults.ts";
 /** A schedule as an emitted test has it: its faults are text. */
 export type WrittenSchedule = Readonly<z.infer<typeof scheduleSchema>>;
 
-/** Some jobs that want the same key, and what goes wrong meanwhile. */
+/** One test case of the lock search: jobs that compete for a lock, and the faults injected meanwhile. */
 export type Schedule = Omit<WrittenSchedule, "faults"> & {
   readonly faults: readonly Fault[];
-  /** Only the test whether a schedule is reliable sets it. So no stored schedule has it. */
+  /** True to fire timers without jitter. Only the shrinker's reliability check sets it, so it is never stored. */
   readonly areTimersExact?: boolean;
-  /** True: its times are reported, so a lock that polls quickly is not slowed down. No stored schedule has it. */
+  /** True if the schedule's timings are reported, so that a fast-polling lock must not be throttled. Never stored. */
   readonly isMeasured?: boolean;
 };
 
-/** No whole number of seconds, so that a lock that rounds it is found. */
+/** A fractional TTL exposes locks that round it to whole seconds. */
 export const TTL_MS = 1_200;
-/** A job of this length ends before the lease does, also if the lock takes off a little for clocks that differ. */
+/** The longest job that ends within its lease, even if the lock subtracts a margin for clock drift. */
 export const LONGEST_WITHIN_LEASE_MS = 1_100;
-/** A refused job comes again after this time. The time is raised to the longest job, so that no running job is delivered again. */
+/** The minimum delay before a refused job is redelivered. It is raised above the longest job, so that no running job is redelivered. */
 const VISIBILITY_MS = 350;
-/** Long enough for the last job to come again after the last fault. */
+/** The default round length: enough for the last job to be redelivered after the last fault. */
 export const ROUND_MS = 5_000;
 /** How often a user renews a lock that does not renew itself, ms. */
 export const RENEW_EVERY_MS = 300;
 export const MAX_WORKERS = 3;
-/** A command that is this late comes after the lease of its sender, ms. */
+/** A command delayed by this long arrives after its sender's lease has expired. */
 export const PAST_LEASE_MS = TTL_MS + 100;
-/** Refused jobs come again and again, so a schedule that waits longer for a lease takes too long to play. */
+/** The longest wait for a lease in any schedule. Refused jobs keep being redelivered, so longer waits are too slow to simulate. */
 export const LONGEST_WAIT_MS = 10 * 60_000;
 /** A lock is left unused this long, so that keys with a TTL of up to a minute expire. */
 export const IDLE_MS = 65_000;
@@ -38,17 +38,17 @@ const scheduleSchema = z.strictObject({
   workers: z.int().min(1).max(MAX_WORKERS),
   /** How many jobs a worker does at the same time. Default: 1. */
   concurrency: z.int().min(2).optional(),
-  /** Default: `TTL_MS`. */
+  /** The TTL that workers request. Default: `TTL_MS`. */
   ttlMs: z.int().min(TTL_MS).optional(),
   renewEveryMs: z.number().positive().optional(),
   commandTimeoutMs: z.number().positive().optional(),
-  /** Default: `ROUND_MS`. The round is longer if a fault needs that. */
+  /** The round's length, which is extended if a fault needs more. Default: `ROUND_MS`. */
   roundMs: z.number().positive().optional(),
-  /** After this time a refused job comes again. Default: soon after the longest job could have ended. */
+  /** The delay before a refused job is redelivered. Default: slightly more than the longest job. */
   visibilityMs: z.number().positive().optional(),
   /** Each worker has a host name of its own. Default: all are on one host. */
   hasOwnHosts: z.literal(true).optional(),
-  /** The schedule waits for a timer of the lock that is this long. */
+  /** The length of the lock's own timer that this schedule waits for. */
   ownTimerMs: z.number().positive().optional(),
   /** Only the grants are judged. After a long outage, an application may choose to exit or to stop reconnecting. */
   judgesOnlyGrants: z.literal(true).optional(),
@@ -60,36 +60,39 @@ const scheduleSchema = z.strictObject({
   faults: z
     .array(
       z.strictObject({
-        /** In the plan language. */
+        /** The fault in the plan language. */
         plan: z.string(),
-        /** The same as a sentence, with a full stop. */
+        /** The fault described in a full sentence. */
         told: z.string(),
       }),
     )
     .readonly(),
-  /** Decides how long each packet takes. */
+  /** The random seed for packet delays. */
   seed: z.int().nonnegative(),
 });
 
 const knownDefectSchema = z.strictObject({
-  /** The finding from which its other findings follow: `ownership: deleted`. */
+  /** The tag of the defect's root-cause finding, such as `ownership: deleted`. */
   tag: z.string(),
-  /** The seed of the search that found it. */
+  /** The seed of the search that found the defect. */
   seed: z.int().nonnegative(),
-  /** The number of the first schedule that showed it. */
+  /** The number of the first schedule that reproduced the defect. */
   foundAfter: z.int().positive(),
 });
 
 /** A defect that an earlier search found. */
 export type KnownDefect = Readonly<z.infer<typeof knownDefectSchema>>;
 
-/** Reads a schedule that code gives. @throws UsageError if the value is not a schedule */
+/**
+ * Validates a schedule passed through the API.
+ * @throws UsageError if the value is not a schedule
+ */
 export function parseSchedule(given: unknown): Schedule {
   const schedule = parse(scheduleSchema, given, "schedule");
   return { ...schedule, faults: schedule.faults.map((fault) => ({ name: "written", ...fault })) };
 }
 
-/** A plan refuses a fault that outlasts its round, and the schedule would then not be played. */
+/** Extends the round to fit its faults, because planning rejects a fault that outlasts its round. */
 function makeRoomForFaults(schedule: Schedule): Schedule {
   const neededMs = Math.max(...schedule.faults.map(measureRoomMs));
   return neededMs > (schedule.roundMs ?? ROUND_MS) ? { ...schedule, roundMs: neededMs } : schedule;
@@ -100,7 +103,10 @@ export const writtenSchedule = (schedule: Schedule): WrittenSchedule => ({
   faults: schedule.faults.map(written),
 });
 
-/** Reads a defect that code gives. @throws UsageError if the value is not a defect */
+/**
+ * Validates a known defect passed through the API.
+ * @throws UsageError if the value is not a defect
+ */
 export function parseKnownDefect(given: unknown, hasOwnChecks = false): KnownDefect {
   const isKnown = ({ tag }: KnownDefect) => {
     const [check = "", kind = ""] = tag.split(": ");
@@ -142,7 +148,7 @@ export const inOrder = (jobs: readonly ScenarioJob[]): ScenarioJob[] => jobs.toS
 
 export const outlivesLease = ({ forMs }: ScenarioJob): boolean => forMs >= TTL_MS;
 
-/** What goes wrong in the schedule: each as a sentence. */
+/** Describes each of a schedule's faults and unusual conditions in a sentence. */
 export const stepsOf = ({
   hasOwnHosts,
   ttlMs,

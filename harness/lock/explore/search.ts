@@ -24,20 +24,20 @@ import { isBeyondSimulation } from "./unsimulated.ts";
 
 export interface Tried {
   schedules: number;
-  /** Orders in which the key went from one worker to the next, and how each call ended. */
+  /** The search's coverage: how many distinct sequences of lock calls and outcomes it has seen. */
   takeOverOrders: number;
-  /** Number of the schedule that showed the last new order. */
+  /** The number of the last schedule that produced a new sequence of lock calls. */
   lastNewOrder: number;
 }
 
 export interface SearchOptions extends Pick<DefectsOptions, "confirm" | "onDefects" | "isBrief"> {
   lock: ScenarioLock;
-  /** Undefined: nobody gets the lock, so that nothing can be aimed at. */
+  /** The first holder's commands, at which faults are aimed. Undefined if no worker can acquire the lock. */
   holder: Holder | undefined;
   ownTimes?: OwnTimes | undefined;
   seed: number;
   budget: Budget;
-  /** No schedule has these faults. */
+  /** The faults to exclude from all schedules. */
   skipFaults?: readonly LockSearchFaultName[] | undefined;
   /** True: a violation may be a known finding, so the search must be complete even after one. */
   hasKnownFindings?: boolean | undefined;
@@ -50,11 +50,11 @@ export interface Searched {
   defects: readonly Defect[];
   properties: Property[];
   leftOut: string[];
-  /** Violations of properties that no defect shows. */
+  /** Violations of properties that no reported defect covers. */
   further: Finding[];
-  /** One example of each limit. */
+  /** One example of each failure that no lock can prevent. */
   limits: Finding[];
-  /** What looked wrong, but does not fail the run. */
+  /** Examples of warnings, which do not fail the run. */
   suspicions: Example[];
   /** Why the lock cannot pass even if no defect was found, as a sentence. */
   doubt: string | undefined;
@@ -62,7 +62,7 @@ export interface Searched {
   hasEndedEarly?: boolean;
 }
 
-/** How many schedules that showed a new order are kept, to vary them later. */
+/** The corpus size: how many schedules with new coverage are kept for mutation. */
 const MAX_KEPT = 200;
 
 /** How much processor time a search spends on further defects once its verdict is certain, unless `--time` gives it more. */
@@ -102,7 +102,7 @@ export async function search(options: SearchOptions, accepts?: DefectsOptions["a
     return { schedule, role: "random" };
   };
   if (!isOver()) await run.all(next, isOver);
-  // No warning is called harmless before the schedules that aim at it have run, also if it came with the last schedule.
+  // A warning counts as harmless only after its follow-up schedules have run, even if it appeared in the last schedule.
   await run.all(() => run.provocation("aimed"));
   return await run.result();
 }
@@ -111,8 +111,8 @@ export async function search(options: SearchOptions, accepts?: DefectsOptions["a
 const MAX_SCHEDULES_AGAIN = 500;
 
 /**
- * Runs the schedule of a known defect. Its faults wait for the commands and times of the lock as it was then. So a changed lock can keep
- * the mistake, and pass the schedule. Then the search that found the defect runs again, and only this defect counts.
+ * Checks for a known defect. Its stored schedule targets the lock's old commands and timing, so a changed lock can pass it and still
+ * have the bug. If the schedule passes, the original search is repeated, and only this defect counts.
  */
 export async function searchAgain(
   { schedule, defect }: { schedule: Schedule; defect: KnownDefect },
@@ -123,7 +123,7 @@ export async function searchAgain(
   await once.all(() => given.pop());
   await once.defects.reportWaiting();
   if (once.defects.all.some(({ inherent }) => !inherent)) return await once.result();
-  // Other commands change the order of the schedules, so the defect may come later than before.
+  // A changed lock's commands reorder the schedules, so the defect may appear later than before.
   const budget = { schedules: Math.min(2 * defect.foundAfter, MAX_SCHEDULES_AGAIN) };
   const isAsked = (tag: string) => mistakeOf(tag) === mistakeOf(defect.tag);
   return await search({ ...options, seed: defect.seed, budget, isBrief: true }, isAsked);
@@ -135,7 +135,7 @@ const mistakeOf = (tag: string): string => (tag.startsWith("ownership: ") ? "own
 interface Planned {
   schedule: Schedule;
   role: "aimed" | "random" | "provocation" | "given";
-  /** True: this provocation decides whether a warning or a timer is harmless. */
+  /** True if this follow-up schedule decides whether a warning or a long timer is harmless. */
   testsWarning?: boolean;
 }
 
@@ -152,7 +152,7 @@ class Search {
   private readonly timers: TimerFollower;
   private readonly reuses: ReusePlanner;
   private readonly accepts: DefectsOptions["accepts"];
-  /** How many aimed schedules had no plan. Random ones are drawn again. */
+  /** How many targeted schedules could not run because their faults conflict. Random schedules are simply redrawn. */
   private unplayed = 0;
   private checkError: string | undefined;
   /** Why the search ended before all of its schedules had run. */
@@ -185,7 +185,10 @@ class Search {
     this.earlyEnd = "the simulation could not run one of them";
   };
 
-  /** A broken lock can make every schedule slow, for example by retrying without a pause. */
+  /**
+   * Ends the search some time after its first violation, because a broken lock can make every schedule slow, for example by retrying
+   * without a pause.
+   */
   private async endIfDecided(): Promise<void> {
     const {
       defects,
@@ -251,9 +254,9 @@ class Search {
     await defects.collect(schedule, outcome, tried.schedules);
     defects.aimAtWarnings(schedule, outcome, role === "provocation");
     defects.provocations.aimed.unshift(...this.timers.follow(schedule, outcome.timers ?? []).reverse());
-    // A provocation adds many jobs. If it were provoked or varied again, schedules would keep growing.
+    // A follow-up schedule adds many jobs. If it were followed up or mutated again, schedules would keep growing.
     if (role === "provocation") return;
-    // A schedule that waits for the lock's own times is too long to be played again with more jobs.
+    // A schedule that waits for the lock's own TTL or timeouts is too slow to rerun with more jobs.
     if (schedule.visibilityMs !== undefined) return;
     defects.provocations.aimed.unshift(...this.reuses.follow(schedule, outcome.aftereffects ?? []));
     defects.planProvocations(schedule, outcome, randomStream(schedule.seed, "provocation", tried.schedules));

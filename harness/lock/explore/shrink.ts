@@ -3,7 +3,7 @@ import { onceEach, shrink } from "../../search/shrink.ts";
 import { at, type Fault } from "./faults.ts";
 import { outlivesLease, type Schedule, stepsOf } from "./schedule.ts";
 
-/** A schedule, with what it showed. */
+/** Any result that carries the schedule which produced it. */
 interface Shown {
   schedule: Schedule;
 }
@@ -11,7 +11,7 @@ interface Shown {
 /** Runs a schedule, and looks for one known cause in it. Undefined: the schedule does not show this cause. */
 export type FindAgain<Found> = (schedule: Schedule) => Promise<Found | undefined>;
 
-/** A reader can follow three steps. For a schedule with more, the search looks longer for a smaller one. */
+/** True if a schedule is short enough for a reader to follow. Otherwise the search tries harder to find a smaller one. */
 export const hasFewSteps = ({ schedule }: Shown): boolean => stepsOf(schedule).length <= 3;
 
 export const isFaultFree = ({ schedule }: Shown): boolean => schedule.faults.length === 0;
@@ -22,13 +22,13 @@ const OTHER_TIMINGS = 6;
 /** To shrink one defect takes far fewer schedules. The bound is a count, so that the result is the same on any machine. */
 const MAX_SCHEDULES = 400;
 
-/** Leaves out whatever the findings do not need. */
+/** Removes the jobs, faults and workers that a schedule does not need to reproduce its findings. */
 export const shrinkSchedule = <Found extends Shown>(found: Found, findAgain: FindAgain<Found>): Promise<Found> =>
   shrink(found, smallerThan, findAgain);
 
 /**
- * The smallest schedule may show a defect only by luck. Then a larger one that shows it reliably is better for a real run. To test
- * each change with all timings takes long. So the schedule is first shrunk with none of them, and then with a few.
+ * Shrinks a schedule for replay on real processes, preferring a reliable one to a smaller one that fails only by luck. Testing every
+ * candidate under all timing variants is slow, so it tries with none first, then a few, then all.
  */
 export async function shrinkForReplay<Found extends Shown>(
   found: Found,
@@ -82,7 +82,10 @@ function withOtherTiming(schedule: Schedule, variant: number): Schedule {
   return { ...schedule, jobs, areTimersExact: variant % 2 === 1, seed: random.whole(0, 0x7fff_ffff) };
 }
 
-/** Schedules that are a little smaller. Steps go before jobs: with many jobs, there are more ways to do without a step. */
+/**
+ * Generates shrink candidates. Faults and settings are removed before jobs, because more jobs give more ways to reproduce the defect
+ * without them.
+ */
 function* smallerThan(schedule: Schedule): Generator<Schedule> {
   const { faults, jobs, workers } = schedule;
   const shorter = [...withFewerSteps(schedule)];
@@ -90,12 +93,12 @@ function* smallerThan(schedule: Schedule): Generator<Schedule> {
   if (jobs.length > 3) yield { ...schedule, jobs: jobs.slice(0, Math.ceil(jobs.length / 2)) };
   if (jobs.length > 1) for (const index of jobs.keys()) yield { ...schedule, jobs: jobs.toSpliced(-1 - index, 1) };
   if (workers > 1) for (let worker = workers; worker >= 1; worker--) yield* withoutWorker(schedule, worker);
-  // A fault at the start meets the same jobs in every run.
+  // Try moving a fault to the start, where it hits the same jobs in every run.
   for (const [index, fault] of faults.entries()) {
     if ("when" in fault && !("atMs" in fault.when))
       yield { ...schedule, faults: faults.with(index, { ...fault, when: at(0) }) };
   }
-  // A step may only give the right job to the right worker. Chance can do that, too.
+  // A fault may matter only because it steers a job to the right worker. Another seed can do that too.
   if (!hasFewSteps({ schedule }))
     for (const variant of [1, 2, 3]) yield* shorter.map((one) => ({ ...one, seed: one.seed + variant }));
 }
@@ -122,7 +125,7 @@ const SHORT_JOB_MS = 300;
 
 const workerOf = (fault: Fault): number | undefined => ("worker" in fault ? fault.worker : undefined);
 
-/** The schedule without one worker and its faults, unless no fault is left then. The workers after it move up. */
+/** Removes one worker and its faults from a schedule, unless no fault would remain. Later workers are renumbered. */
 function* withoutWorker(schedule: Schedule, worker: number): Generator<Schedule> {
   // Workers without faults are alike, so only the last of them is tried.
   const hasFault = (one: number) => schedule.faults.some((fault) => workerOf(fault) === one);

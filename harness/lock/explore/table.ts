@@ -10,19 +10,19 @@ import type { Outcome } from "./observe.ts";
 import { isSameMistake, type Seen } from "./same-mistake.ts";
 import { type Schedule, stepsOf } from "./schedule.ts";
 
-/** The judge's tables of all schedules of a search, merged. */
+/** Merges the property results of all schedules in a search. */
 export class SearchTable {
-  /** One example of each limit. */
+  /** One example of each failure that no lock can prevent. */
   readonly limits = new Map<string, Finding>();
-  /** The first reason for each property that some schedule left out. */
+  /** By property: the first reason why a schedule found it not applicable. */
   private readonly leftOut = new Map<string, string>();
   private unviolated: Property[] = [];
   /** The first violation of each property. */
   private readonly violations = new Map<string, Finding>();
-  /** By property. `seen` is absent if the schedule has no finding with the name of the cause. */
+  /** The incidents of each property. `seen` is undefined if the schedule has no finding tagged with the incident's cause. */
   private readonly incidents = new Map<string, (Incident & { seen: Seen | undefined })[]>();
 
-  /** Takes the shrinker's schedules too, because they show which faults an incident does not need. */
+  /** Records a schedule's incidents. The shrinker's schedules are included, because they show which faults an incident does not need. */
   addIncidents(schedule: Schedule, { properties, findings }: Outcome): void {
     for (const row of properties) {
       if (row.state !== "violated" || !row.incidents) continue;
@@ -68,8 +68,8 @@ export class SearchTable {
   }
 
   /**
-   * A violated property that no defect or consequence shows comes as a `further` finding. It counts only beside a defect, because no
-   * fresh process has confirmed it.
+   * Builds the final property table. A violation that no defect covers is returned in `further`. No fresh process has confirmed it,
+   * so it counts only if there is also a confirmed defect.
    */
   result(defects: readonly Defect[]): { properties: Property[]; leftOut: string[]; further: Finding[] } {
     const confirmed = defects
@@ -102,7 +102,7 @@ const isViolation = ({ inherent, kind }: Finding): boolean => !inherent && kind 
 
 const propertyOf = ({ property, check }: Finding): string => property ?? check;
 
-/** If a search cannot be trusted, it has not tested what seemed to hold. */
+/** Marks passed properties as not tested if the search was inconclusive. */
 export const markIfInconclusive = (properties: readonly Property[], doubt: string | undefined): Property[] =>
   properties.map((row) =>
     doubt === undefined || row.state !== "held"
@@ -110,7 +110,7 @@ export const markIfInconclusive = (properties: readonly Property[], doubt: strin
       : { arm: row.arm, name: row.name, state: "not tested", message: doubt },
   );
 
-/** The table of a search that could not go on. What it had found stands. */
+/** The property table of an aborted search: its violations still count, and all other properties are not tested. */
 export function unfinishedTable(arm: string, defects: readonly Defect[], message: string): Property[] {
   const untested = checkers.map(({ property: name }): Property => ({ arm, name, state: "not tested", message }));
   return mergeProperties([...untested, ...new SearchTable().result(defects).properties]);

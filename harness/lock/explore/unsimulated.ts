@@ -13,7 +13,7 @@ export const isBeyondSimulation = (error: unknown): error is HarnessError =>
 export const PLAIN_USE: Schedule = {
   workers: MAX_WORKERS,
   roundMs: 500,
-  // A job that is refused must not come again and again.
+  // A long visibility timeout keeps a refused job from being redelivered repeatedly.
   visibilityMs: 2_000,
   jobs: Array.from({ length: MAX_WORKERS }, (_, index) => jobAt(200 * index, 20, `k${index + 1}`)),
   faults: [],
@@ -35,7 +35,7 @@ export function findPlainFailure({ index, trace, holds, capabilities }: LockRoun
   return holds.length < PLAIN_USE.jobs.length ? "a job did not get its lock" : undefined;
 }
 
-/** @param reason the sentences of the error that ended the search. Their advice to use real processes has been followed */
+/** Strips the advice to use real processes from a simulation error, once the run has done so. */
 export const withoutAdvice = (reason: string): string =>
   reason.replace(/ (Use a real Redis|Run it on real processes|Virtual time cannot advance).*$/, "");
 

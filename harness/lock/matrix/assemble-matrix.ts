@@ -19,7 +19,7 @@ export type MatrixMeta = Pick<
 interface MatrixRun {
   locks: readonly MatrixLock[];
   scenarios: readonly Scenario[];
-  /** The cells of this run, or of this shard of it. */
+  /** The matrix cells of this run or shard. */
   cells: readonly Cell[];
   outcomes: ReadonlyMap<string, CellOutcome>;
   /** For a self-test: the expected outcomes of the cells. */

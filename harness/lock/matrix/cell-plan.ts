@@ -114,7 +114,7 @@ interface TrialsToPlan {
   scenarios: readonly Scenario[];
   locks: readonly MatrixLock[];
   seed: number;
-  /** The number of rounds of the comparison. The trials get the next round numbers. */
+  /** The number of main rounds. Trials are numbered after them. */
   rounds: number;
   /** No worker runs more jobs concurrently than this. */
   maxConcurrency?: number;

@@ -12,7 +12,7 @@ interface MatrixShape {
   scenarios: readonly Scenario[];
   repeat: number;
   seed: number;
-  /** One of `count` equal parts; `index` from 0. */
+  /** Selects one of `count` equal shards of the matrix. `index` starts at 0. */
   shard?: { index: number; count: number } | undefined;
 }
 
@@ -79,9 +79,9 @@ function sameName(locks: readonly MatrixLock[], index: number): string {
   return before === 0 ? "" : `-${before + 1}`;
 }
 
-/** A lock of the matrix, with what it can do. */
+/** A lock under test in the matrix, with its capabilities. */
 export interface MatrixLock extends ScenarioLock {
-  /** As on the command line: a name, or a path, with its options. */
+  /** The lock as written on the command line: a name or a path, with its options. */
   text: string;
   summary: string;
   module: ModuleRef & { options: Readonly<Record<string, string | number | boolean>> };
@@ -92,7 +92,7 @@ export interface MatrixLock extends ScenarioLock {
 
 /** The client that `redis` in `--call` stands for. */
 export interface SuppliedClient {
-  /** Its library and version: `ioredis 5.4.1`. */
+  /** The Redis client library and its version, such as `ioredis 5.4.1`. */
   name: string;
   /** Set if the project creates clients of another library. */
   warning?: string;
@@ -106,24 +106,24 @@ export interface MatrixWorkloads {
   scenarios: string;
 }
 
-/** One lock in one scenario, once. */
+/** A matrix cell: one run of one lock in one scenario. */
 export interface Cell {
   /** Unique within the matrix, and a name for its folder: `set-nx~slow-job~1`. */
   id: string;
   lock: MatrixLock;
   scenario: Scenario;
-  /** From 1. */
+  /** The repetition number, starting at 1. */
   repeat: number;
-  /** The same for every lock, so that all locks get the same jobs and faults. */
+  /** The seed is the same for every lock, so that all locks get the same jobs and faults. */
   seed: number;
 }
 
-/** What one cell showed. */
+/** The verdict and findings of one matrix cell. */
 export interface CellOutcome {
   verdict: "held" | "broke" | "hung" | "unknown" | "not-applicable";
-  /** One sentence. */
+  /** One sentence that explains the verdict. */
   reason: string;
-  /** Checks that found something, in the order of their weight. */
+  /** The names of the checks that reported a finding, most severe first. */
   checks: readonly string[];
   /** The findings that count against the lock. */
   findings: readonly Finding[];
@@ -132,7 +132,7 @@ export interface CellOutcome {
   durationMs: number;
 }
 
-/** The simplest lock. It stands in for a lock whose capabilities are not known. */
+/** The minimal capabilities, assumed for a lock whose own are unknown. */
 export const plainCapabilities: LockCapabilities = {
   renewal: "none",
   fencing: "none",

@@ -17,7 +17,7 @@ interface CellRecord {
   durationMs: number;
 }
 
-/** The judgement of one cell, in the words of the matrix. */
+/** Judges a matrix cell's history, and maps the result to a cell verdict. */
 export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord): CellOutcome {
   const { properties, findings: found, warnings, limits } = judgeLock({ plan, armRounds }, { scenario });
   const hung = onlyHung(found);
@@ -50,12 +50,12 @@ export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord)
 
 const isHang = (finding: Finding): boolean => classOf(finding)?.hang === true;
 
-/** If a call never returns, other workers wait for it, and jobs are not done. */
+/** True if a hanging call explains all findings: it also blocks other workers, and leaves jobs undone. */
 const onlyHung = (findings: readonly Finding[]): boolean =>
   findings.some(isHang) &&
   findings.every((finding) => isHang(finding) || ["liveness", "lost work"].includes(finding.check));
 
-/** The worst thing that happened, and the titles of the others. */
+/** Describes the most severe finding, followed by the titles of the others. */
 function describeFindings(findings: readonly Finding[]): string {
   const [worst, ...others] = groupByCause(findings, classOf);
   if (worst === undefined) return "";
@@ -65,7 +65,7 @@ function describeFindings(findings: readonly Finding[]): string {
 
 /** How many faults a report shows beside a finding. */
 const MAX_FAULTS = 40;
-/** A fault that lasts for a larger part of the round than this explains no single moment, and is not shown. */
+/** Timelines omit faults that last longer than this fraction of the round, because they explain no particular event. */
 const NEARLY_ALL = 0.8;
 
 /** The faults that a report draws beside the events of a finding. */

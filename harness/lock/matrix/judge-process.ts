@@ -29,7 +29,7 @@ const STDERR_TAIL = 2_000;
 export function createJudge(supervisor: Supervisor, start: typeof startJudge = startJudge): JudgeProcess {
   let running: { child: ChildProcess; channel: Channel<JudgeFunctions> } | undefined;
 
-  /** The channel to the process. The first call starts the process, and so does the first one after its end. */
+  /** Returns the channel to the judging process, starting or restarting the process if needed. */
   function channel(): Channel<JudgeFunctions> {
     if (running?.child.connected) return running.channel;
     const { child, port } = start(supervisor);
@@ -79,7 +79,7 @@ export interface JudgeOrder {
 
 export interface JudgedCell {
   outcome: CellOutcome;
-  /** What came too late, if the machine was too busy for it. */
+  /** Describes the delay, if the machine was too busy to run the cell on time. */
   late?: string | undefined;
   /** False: a fault was not healed, or something does not answer. The next cell cannot use the servers. */
   sound: boolean;

@@ -33,13 +33,13 @@ export interface RunCellsOptions extends ServerPoolOptions {
   workloads: MatrixWorkloads;
   /** The run folder. Cells that are stored in it already are not run again. */
   folder: string;
-  /** The weight of the cells that may run side by side. A cell that mostly waits weighs 1. */
+  /** The maximum total weight of concurrently running cells. A mostly idle cell weighs 1. */
   capacity: number;
   /** How many cells may start their workers at a time. */
   startsAtOnce: number;
   signal: AbortSignal;
   onCell(progress: MatrixProgress): void;
-  /** By cell id: filled as cells end, so that an error on the way loses none. */
+  /** Receives each cell's outcome by id as soon as the cell ends, so that a later error loses none. */
   outcomes: Map<string, CellOutcome>;
 }
 
@@ -53,8 +53,8 @@ export interface MatrixProgress {
 }
 
 /**
- * Runs cells side by side, and stores each one as soon as it is over. If the machine was too busy for a cell, it runs again with
- * fewer cells beside it, and the last time at the end. Cells that an abort ended are not among the outcomes.
+ * Runs matrix cells concurrently, and stores each as soon as it ends. A cell for which the machine was too busy is retried with less
+ * concurrency, the last time after all others. Aborted cells have no outcome.
  */
 export async function runCells(options: RunCellsOptions): Promise<void> {
   const { cells, workloads, folder, temporaryFolder, redis, supervisor, capacity, startsAtOnce, signal } = options;
@@ -167,7 +167,7 @@ interface RunCellOptions {
 
 interface CellRun {
   outcome: CellOutcome;
-  /** What came too late, if the machine was too busy for it. */
+  /** Describes the delay, if the machine was too busy to run the cell on time. */
   late?: string | undefined;
 }
 

@@ -1,6 +1,6 @@
 import type { Cell } from "./cells.ts";
 
-/** When an item runs once more. Undefined: not at all. */
+/** Whether a task is retried next, retried after all others, or not retried (undefined). */
 export type Rerun = "again" | "at the end" | undefined;
 
 interface SideBySideOptions<Item> {
@@ -11,7 +11,7 @@ interface SideBySideOptions<Item> {
   run(item: Item): Promise<Rerun>;
   /** Returns a promise if no item may begin now, although there is room. Called again when the promise resolves. */
   waitsFor?(): Promise<void> | undefined;
-  /** Aborted: nothing more is begun. */
+  /** Once aborted, no further item starts. */
   signal: AbortSignal;
 }
 
@@ -143,7 +143,7 @@ function longestFirst(cells: readonly Cell[]): Cell[] {
   return [...cells].sort((a, b) => length(b) - length(a));
 }
 
-/** Leaves the first cell in its place, and rotates the others by a part of their number. */
+/** Keeps the first cell in place, and rotates the rest by the fraction `part` of their length. */
 function rotated([first, ...rest]: readonly Cell[], part: number): Cell[] {
   if (first === undefined) return [];
   const from = Math.floor(rest.length * part);
@@ -173,17 +173,17 @@ export function weightOf({ scenario, lock }: Cell, tries: number, capacity: numb
     : Math.min(own * HEAVIER_AFTER_EACH_TRY ** tries, Math.max(own, capacity * MAX_SHARE_OF_CAPACITY));
 }
 
-/** How much may run side by side. It shrinks when the machine was too busy for a cell, and grows again step by step. */
+/** An adaptive concurrency limit. It shrinks when the machine was too busy for a matrix cell, and then grows gradually. */
 interface Capacity {
   capacity(): number;
-  /** A cell that began at this time has ended, and nothing in it was late. */
+  /** Reports that a matrix cell which started at this time ran without delays. */
   wasInTime(startedMs: number): void;
   wasLate(startedMs: number): void;
 }
 
 const SHRINKS_TO = 0.8;
 const GROWS_BY = 0.3;
-/** The capacity never falls below this part. */
+/** The adaptive concurrency limit never falls below this fraction of its maximum. */
 const MIN_PART = 0.4;
 
 export function createCapacity(most: number, nowMs: () => number = () => performance.now()): Capacity {
@@ -193,7 +193,7 @@ export function createCapacity(most: number, nowMs: () => number = () => perform
   return {
     capacity: () => capacity,
     wasInTime(startedMs) {
-      // A cell that began before the last change says nothing about the machine with fewer cells.
+      // A cell that started before the last reduction says nothing about the current concurrency limit.
       if (startedMs >= changedMs) capacity = Math.min(most, capacity + GROWS_BY);
     },
     wasLate(startedMs) {
@@ -212,14 +212,14 @@ interface TimerMonitor {
 }
 
 const TICK_EVERY_MS = 20;
-/** A cell has no verdict if a job or a fault is 150 ms late. So this limit is much lower. */
+/** The timer delay at which the machine counts as busy. It is well below the 150 ms at which a cell loses its verdict. */
 const LATE_MS = 60;
 /** The machine counts as too busy until this long after the last late timer, ms. */
 const LATE_FOR_MS = 400;
 
 interface TimerMonitorOptions {
   nowMs?: () => number;
-  /** Calls `tick` again and again. Returns the function that ends this. */
+  /** Calls `tick` periodically. Returns the function that stops the timer. */
   repeat?: (tick: () => void, everyMs: number) => () => void;
 }
 

@@ -27,7 +27,7 @@ const outcomeSchema = z.object({
 
 export const cellFolder = (folder: string, { id }: Pick<Cell, "id">): string => join(folder, CELLS_FOLDER, id);
 
-/** Does not wait for the disk, which would take longer than most simulated cells do. A cell with an incomplete outcome runs again. */
+/** Writes without fsync, which would take longer than most simulated cells. A cell with an incomplete outcome file runs again. */
 const write = (file: string, text: string): void => writing(file, () => writeFileSync(file, text));
 
 /** Makes the folder of a cell, with its plan. */

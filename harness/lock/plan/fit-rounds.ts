@@ -11,9 +11,9 @@ interface RoundOptions {
 }
 
 interface FittedRounds {
-  /** As a user would write them. */
+  /** The adjusted option defaults, in command-line syntax. */
   defaults: { duration?: string; rounds?: string };
-  /** What was changed and why, as sentences. */
+  /** Messages that tell the user which options were adjusted, and why. */
   adjustments: string[];
 }
 
@@ -36,7 +36,7 @@ export function fitRounds(
     fitted.defaults.rounds = String(fewer);
     fitted.adjustments.push(`Using ${count(fewer, "round")} instead of ${rounds}, ${why}.`);
   }
-  // Planning refuses a pause that cannot be shortened, so this sentence is then never shown.
+  // If a pause cannot be shortened, planning fails before this message is shown.
   if (duration / fewer < neededMs)
     fitted.adjustments.push(
       `The pauses are shortened to fit rounds of ${formatDurationMs(Math.floor(duration / fewer))}.`,

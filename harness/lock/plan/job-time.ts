@@ -2,7 +2,7 @@ import type { JobTime } from "../../contracts/lock-plan.ts";
 import { formatDurationMs, MAX_DURATION_MS, parseDurationMs, UnitError } from "../../core/config/units.ts";
 import { parseJson } from "../../core/text-file.ts";
 
-/** A job time as written: recorded values are still in their file. */
+/** A parsed `--job-time` value, before any file of recorded times has been read. */
 export type WrittenJobTime = Exclude<JobTime, { kind: "recorded" }> | { kind: "recorded"; file: string };
 
 const howTo = "write constant(3s), lognormal(p50=650ms, p99=4s, max=3s) or recorded(FILE).";

@@ -20,7 +20,7 @@ import { handlerOf, PLAIN_BASELINE } from "./plain-handler.ts";
 /** How often a worker looks for jobs that other workers have left, by default. */
 const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Math.round(visibilityMs / 10));
 
-/** What a lock experiment is planned from: the options, and what they name. */
+/** The input for planning a lock run: its option values, and the modules and faults that they name. */
 export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "usesDoneMarker" | "queue" | "job" | "checks"> {
   values: Omit<LockValues, "seed" | "ack" | "queue" | "job" | "lock" | "faults" | "topology" | "check">;
   locks: readonly LockChoice[];
@@ -28,15 +28,15 @@ export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "usesDon
   lockInQueue?: boolean;
   /** True: each lock also runs with the plain handler, unless that is the handler under test. */
   wantsPlainHandler?: boolean;
-  /** The module that both controls use in place of a lock. */
+  /** The no-op lock module that both baselines use. */
   control: ModuleRef;
-  /** The names of the arms that run. Absent: all do. */
+  /** The names of the locks and baselines to run. Default: all. */
   onlyArms?: readonly string[] | undefined;
   faults: FaultPlan;
   faultContext: PlanContext;
 }
 
-/** The fields of a plan that options decide by themselves. Scenarios start from these, too, with the defaults of the options. */
+/** The plan fields that come directly from options. Scenarios use them too, with the options' defaults. */
 export const settingsOf = (values: LockExperiment["values"]) => ({
   schema: "harness.plan/1" as const,
   kind: "lock" as const,
@@ -131,7 +131,7 @@ function isTraced({ values: { trace, rate } }: LockExperiment, faults: readonly 
   return trace === "auto" ? faults.length > 0 : trace === "on";
 }
 
-/** Faults after which a queue has all its jobs and connections. */
+/** Faults that only delay a queue, without losing its jobs or connections. */
 const ONLY_DELAYING = new Set(["latency", "redis-pause"]);
 
 /**
@@ -208,7 +208,10 @@ interface ArrivalShape {
   roundMs: number;
   perMinute: number;
   arrivals: "poisson" | "constant";
-  /** True: only the times of Poisson arrivals are drawn. A stored matrix has only its seed, so its cells must draw the count, too. */
+  /**
+   * True to fix the number of Poisson arrivals, and draw only their times. Matrix cells draw the count too, because a stored matrix
+   * is rebuilt from its seed.
+   */
   hasFixedCount?: boolean;
   keys: "per-job" | number;
   time: JobTime;
@@ -281,7 +284,7 @@ function williamsSquare(arms: number): number[][] {
   return arms % 2 === 0 || arms === 1 ? rows : [...rows, ...rows.map((row) => row.toReversed())];
 }
 
-/** Notes on a plan that its figures do not show. */
+/** Caveats about what a plan does not test, which the metrics would not reveal. */
 export function planNotes(plan: LockPlan): string[] {
   const notes: string[] = [];
   if (findHotKeys(plan)) return notes;

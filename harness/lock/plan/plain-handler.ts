@@ -9,7 +9,7 @@ export function handlerOf({ arms, usesDoneMarker }: LockPlan): Handler {
   return usesDoneMarker ? "done marker" : "redelivery check";
 }
 
-/** The baseline with the plain handler. */
+/** The name of the baseline that has neither a lock nor an "already done?" check. */
 export const PLAIN_BASELINE = "none-literal";
 
 /** Part of the plain handler's lock names and queue keys when it shares a server with the careful handler. */
@@ -19,13 +19,13 @@ export const PLAIN_KEY_PREFIX = "plain-handler:";
 export const plainNameOf = ({ name, role }: Pick<PlannedArm, "name" | "role">): string =>
   role === "lock" ? `${name}, plain handler` : PLAIN_BASELINE;
 
-/** One more arm for each lock. They are not in `plan.arms`, so nothing judges them. */
+/** An extra arm for each lock, whose handler has no "already done?" check. These arms are not in `plan.arms`, so they are not judged. */
 export function plainArmsOf({ arms, hasPlainHandler }: LockPlan): PlannedArm[] {
   const locks = hasPlainHandler ? arms.filter(({ role }) => role === "lock") : [];
   return locks.map((arm) => ({ ...arm, name: plainNameOf(arm), role: "control", look: false }));
 }
 
-/** How to make the plain handler of a plan careful, with the means of its queue. */
+/** Advice on adding an "already done?" check to the job handler, specific to the plan's queue. */
 export const adviseCarefulHandler = ({ queue }: Pick<LockPlan, "queue">): string =>
   queue.name === "bullmq"
     ? 'Inside a lock, skip a job that has a "done" marker, or else work and then set the marker. If the lock is busy, throw so that BullMQ retries. --queue bullmq tests this handler unless --ack is set.'

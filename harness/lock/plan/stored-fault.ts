@@ -56,7 +56,7 @@ const NUMBERS = {
   integer: "a whole number",
 } as const;
 
-/** What the value must be. Undefined: it is right. */
+/** Describes the valid values of a fault parameter. Undefined if the given value is valid. */
 function wantedInstead({ type, values = [], min, max }: FaultParameter, value: number | string): string | undefined {
   if (type === "string") return typeof value === "string" ? undefined : "a text";
   if (type === "enum") return values.some((one) => one === value) ? undefined : `one of ${values.join(", ")}`;

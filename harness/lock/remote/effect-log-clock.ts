@@ -43,7 +43,7 @@ export function trackEffectLogClock(
   let timer: NodeJS.Timeout | undefined;
   const again = () => {
     if (closed) return;
-    // After an error the next turn asks again.
+    // Errors are ignored, because the next poll retries.
     ask()
       .catch(() => {})
       .finally(() => {

@@ -40,7 +40,7 @@ interface HostsOptions {
 
 /** How long a new connection may take to prove that it knows the token, ms. */
 const OPENING_LIMIT_MS = 5_000;
-/** Round trips to the effect log that are needed before the first worker starts. */
+/** How many clock samples each host must take from the effect log's server before its first worker starts. */
 const FIRST_TRIPS = 3;
 const ALIGN_LIMIT_MS = 15_000;
 
@@ -144,7 +144,7 @@ export class RemoteHosts {
         }
         this.accept(opening.data, socket, rest);
       },
-      // The longest line that is read before the token is proved.
+      // The maximum line length before the peer has authenticated.
       4_096,
     );
     sendLine(socket, { type: "challenge", nonce });
@@ -273,7 +273,7 @@ export class RemoteHosts {
 
 interface RemoteWorkerOptions {
   id: string;
-  /** The host that it runs on: its name, and the connection to it. */
+  /** The remote worker's host, and the connection to it. */
   host: { name: string; socket: Socket };
   assignment: WorkerAssignment;
   modules: Record<string, SentModule>;

@@ -30,7 +30,7 @@ interface JoinOptions {
   name: string;
   slots: number;
   supervisor: Supervisor;
-  /** For journals, until they have been sent. */
+  /** The folder that holds workers' journals until they are sent to the orchestrator. */
   folder: string;
   /** Finds a module on this host. */
   find(kind: "lock" | "queue" | "job", ref: ModuleRef, sent: SentModule | undefined): ModuleRef;
@@ -178,7 +178,7 @@ class JoinedRun {
     started.port.send({ ...load, args: [{ ...local, journalFile, startedAtMonotonicNs }] });
   }
 
-  /** The assignment with the modules of this host, and with servers at the ports of this host's tunnels. */
+  /** Rewrites a worker's assignment to use this host's module paths and tunnel ports. */
   private async localAssignment(
     { mark: _, ...assignment }: WorkerAssignment,
     modules: Record<string, SentModule>,
@@ -235,7 +235,7 @@ const POLL_MS = 50;
 const CHUNK = 1 << 18;
 
 interface JournalTail {
-  /** Reports the rest of the file, also a last line that was cut off, and ends. */
+  /** Reports the rest of the journal, including a truncated last line, and stops following it. */
   end(): void;
 }
 

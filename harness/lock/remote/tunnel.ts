@@ -52,7 +52,7 @@ function join(one: Socket, other: Socket): void {
 }
 
 interface TunnelOptions {
-  /** The orchestrator. */
+  /** The orchestrator's address. */
   host: string;
   port: number;
   token: string;

@@ -35,7 +35,7 @@ const sentModule = z.object({ file: z.string(), sha256: z.string() });
 /** A user's own module: its path below the working folder, and the hash of its content. */
 export type SentModule = z.infer<typeof sentModule>;
 
-/** An assignment, with the paths and addresses of the orchestrator. */
+/** A worker's assignment as sent to a remote host, still with the orchestrator's paths and addresses. */
 const assignmentSchema = z.looseObject({
   plan: z.looseObject({ queue: moduleRef, job: moduleRef }),
   arm: z.looseObject({ lock: moduleRef }),
@@ -50,7 +50,10 @@ const assignmentSchema = z.looseObject({
 export const toHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("refused"), reason: z.string() }),
   z.object({ type: z.literal("welcome") }),
-  /** The servers run: the host starts to ask the effect log for its time. Times count from `baseSeconds` since the epoch. */
+  /**
+   * Tells a host that the servers are running, so that it starts sampling the effect log's clock. Times are relative to the Unix
+   * time `baseSeconds`.
+   */
   z.object({ type: z.literal("begin"), baseSeconds: z.int() }),
   /**
    * The host starts a worker process, and calls `load` in it. Times in the journal count from `zeroNs` on the host's
@@ -120,7 +123,7 @@ export function sendLine(socket: Socket, message: object): void {
   if (socket.writable) socket.write(`${JSON.stringify(message)}\n`);
 }
 
-/** No message is longer. A connection that sends more is ended. */
+/** The maximum message size in bytes. A connection that exceeds it is closed. */
 const LONGEST_LINE = 64 << 20;
 
 /**

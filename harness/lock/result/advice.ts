@@ -30,7 +30,10 @@ export function adviceOf(facts: readonly RoundFacts[], findings: readonly Findin
 
 type Note = Advice["notes"][number];
 
-/** Uses one arm, because all arms have the same jobs. Each round has other keys, so the busiest key of any round counts. */
+/**
+ * Estimates whether jobs overlap often enough to need a lock. One arm suffices, because all have the same jobs. Keys differ between
+ * rounds, so the busiest key of any round counts.
+ */
 function worthOf(facts: readonly RoundFacts[], jobTimesMs: readonly number[]): Advice["lockWorthIt"] {
   const ofOneArm = facts.filter(({ arm }) => arm === facts[0]?.arm);
   const overMs = sum(ofOneArm, ({ loadNs }) => loadNs) / 1e6;
@@ -133,9 +136,9 @@ function roundsNeeded(facts: readonly RoundFacts[]): number {
   return roundsForComparison(gatedMetrics(arms));
 }
 
-/** Below this product of seconds of critical code and jobs per second, two jobs hardly ever run at the same time. */
+/** If critical-section seconds times jobs per second is below this, two jobs hardly ever run concurrently. */
 const WORTH_IT_THRESHOLD = 0.01;
-/** The rule is only for critical code that is shorter than this, in ms. */
+/** The advice that a lock is unnecessary applies only to critical sections shorter than this. */
 const SHORT_JOB_MS = 100;
 
 /**

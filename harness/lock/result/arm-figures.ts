@@ -12,7 +12,7 @@ import { readMachineUsage } from "./machine-usage.ts";
 import { readRedisUsage, sendsTimeOfDay } from "./redis-usage.ts";
 import { plannedArrivalsNs, type RoundFacts } from "./round-facts.ts";
 
-/** The figures of an arm: those of each round, their sum, and the points of the charts. */
+/** Computes the metrics of one lock or baseline: per round, in total, and as chart series. */
 export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan: LockPlan): ArmResult {
   const stepMs = seriesStepMs(sum(facts, ({ loadNs }) => loadNs) / 1e6);
   const rounds = facts.map((each) => ({ ...figuresOf(each, plan), round: each.round, loadStartNs: each.loadStartNs }));
@@ -105,7 +105,7 @@ function seriesStepMs(loadMs: number): number {
 /** The greatest number of points in a chart. */
 const MAX_POINTS = 600;
 
-/** What happened in each step of a round, from the start of the load to the last thing that happened. */
+/** Builds a round's time series of job counts and acquire latency, from the start of the load to the last event. */
 function seriesOf(facts: RoundFacts, stepMs: number): SeriesPoint[] {
   const { round, loadStartNs, loadNs } = facts;
   const stepOf = (atNs: number) => Math.max(0, Math.floor((atNs - loadStartNs) / 1e6 / stepMs));

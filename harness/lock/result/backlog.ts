@@ -2,9 +2,9 @@ import type { Span } from "../../history/fault-windows.ts";
 import type { Backlog } from "../../results/lock-schema.ts";
 
 /**
- * How the number of jobs that had arrived and not begun changed during the load. It compares the lowest number of the last quarter with
- * that of the second quarter, so a pause after which the workers catch up does not count.
- * Example: 20 jobs arrive each second for 4 s, and 10 begin. The lowest numbers are 10 and 30: it grew by 20 while 40 arrived.
+ * Measures how much the backlog of unstarted jobs grew under load. It compares the minimum in the last quarter with that in the
+ * second quarter, so a pause after which the workers catch up does not count.
+ * Example: 20 jobs arrive each second for 4 s, and 10 start. The minima are 10 and 30: the backlog grew by 20 while 40 jobs arrived.
  */
 export function measureBacklog(arrivedNs: readonly number[], begunNs: readonly number[], load: Span): Backlog {
   const changes = [...arrivedNs.map((atNs) => ({ atNs, by: 1 })), ...begunNs.map((atNs) => ({ atNs, by: -1 }))].sort(

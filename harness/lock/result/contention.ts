@@ -16,10 +16,10 @@ export interface RoundContention {
   /** The time from the end of a hold to the next grant of its key, if another worker had been refused in the meantime. */
   nextGrantsNs: readonly number[];
   splitVotes: number;
-  /** For each hold, how many commands had its token, on the server that got most of them. Undefined: there is no trace. */
+  /** The number of Redis commands per lock hold, on the server that got the most. Undefined without a command trace. */
   commandsOfHolds: readonly number[] | undefined;
   unseenDeadGrants: number;
-  /** Undefined: there is no trace. */
+  /** The longest time that a key stayed in Redis without a holder. Undefined without a command trace. */
   longestOrphanNs: number | undefined;
 }
 
@@ -86,7 +86,7 @@ function waitsOf(tries: readonly Try[]): number[] {
   return waits;
 }
 
-/** The `nextGrantsNs` of one key. Its holds and tries are in the order in which they began. */
+/** Measures one key's delays from a release to the next grant under contention. Both lists must be sorted by start time. */
 function nextGrants(holds: readonly Hold[], tries: readonly Try[]): number[] {
   const failed = tries.filter(({ outcome }) => outcome !== "granted");
   const took: number[] = [];

@@ -24,7 +24,8 @@ function findFault({ index, effects }: Duplicate, visibilityNs: number): string 
     .sort((a, b) => (a.deliver.attempt ?? 0) - (b.deliver.attempt ?? 0));
   if (!first || !second) return undefined;
   const againNs = second.deliver.atNs;
-  // A paused worker records a delivery only when it goes on. The queue had sent it at least one timeout before the next.
+  // A paused worker records a delivery only after it resumes. The queue sent it at least one visibility timeout before the
+  // redelivery.
   const sinceNs = Math.min(first.deliver.atNs, againNs - visibilityNs);
   const faults = faultWindows(index).filter(
     (window) => reachesWorker(window, first.worker) && intersects(window, sinceNs, againNs),
@@ -34,7 +35,7 @@ function findFault({ index, effects }: Duplicate, visibilityNs: number): string 
 
   const ofWorker = hadSentAck ? undefined : faults.find(({ effects }) => effects.worker !== undefined);
   const ofRedis = faults.find(({ effects }) => effects.server !== undefined || effects.link !== undefined);
-  // The queue measures its timeout by the clock of Redis. That of a worker cannot make it deliver early.
+  // The visibility timeout uses Redis's clock, so a worker's clock cannot cause an early redelivery.
   const ofClock = cameEarly ? faults.find(({ effects }) => effects.clock?.of === "server") : undefined;
   return (ofWorker ?? ofRedis ?? ofClock)?.name;
 }

@@ -29,7 +29,7 @@ export function faultRecordsOf(armRounds: readonly ArmRound[], plan: PlannedFaul
     const named = new Set([...happened, ...failed].map(({ id }) => id));
     const isControl = plan.arms.some(({ name, role }) => name === armRound.arm && role === "control");
     const isExcused = (fault: PlannedFault) =>
-      // A control uses no lock. So a fault that waits for a command of the lock never happens there.
+      // The baseline uses no lock, so a fault that is triggered by a lock command never fires there.
       wasCutShort(index) || (isControl && awaitsCommand(fault));
     const missed = planned.filter(({ id }) => !named.has(id)).map((fault) => ofMissed(fault, isExcused(fault)));
     return [...happened, ...failed, ...missed].map((record) => ({
@@ -42,7 +42,7 @@ export function faultRecordsOf(armRounds: readonly ArmRound[], plan: PlannedFaul
   });
 }
 
-/** A record without the fields that are the same for the whole round. */
+/** A fault record without its arm, round and chart style. */
 type FaultFacts = Omit<FaultRecord, "arm" | "round" | "look">;
 
 function ofWindow(window: FaultWindow, startNs: number, planned: readonly PlannedFault[]): FaultFacts {
@@ -98,7 +98,7 @@ function wasCutShort({ milestones }: RoundIndex): boolean {
   return !milestones.has("drained") && !milestones.has("gave-up");
 }
 
-/** If an interruption begins within this time after the fault, in ns, it counts as its consequence. */
+/** A gap in lock grants that starts within this time after a fault is attributed to that fault. */
 const CONSEQUENCE_NS = 1e9;
 
 /** For a fault that ended a server: when workers got locks again. This is the end of the longest time without a grant after the fault. */

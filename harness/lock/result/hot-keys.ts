@@ -39,7 +39,7 @@ export const timeGrants = ({ holds }: LockRound): number[] =>
 
 const firstCallNs = ({ acquires, last }: Execution): number => (acquires[0]?.invoke ?? last).atNs;
 
-/** A wait that no grant ends lasts as long as its worker. */
+/** How long an execution waited for its lock. Without a grant, the wait lasts until the worker exits. */
 function findWait(round: LockRound, execution: Execution): Span {
   const endNs = execution.acquires.find(isGranted)?.end.atNs ?? goneNs(round, execution);
   return { startNs: firstCallNs(execution), endNs };

@@ -73,7 +73,7 @@ export function readPlan(folder: string): LockPlan {
   return readStoredPlan(join(folder, PLAN_FILE), "lock", parseLockPlan);
 }
 
-/** The reason of an interruption. The stored text goes on with the findings, which the checks find again. */
+/** Extracts why a run was interrupted from its stored status text, dropping the findings, which a recheck recomputes. */
 function reasonOfInterruption(text: string): string {
   return text.replace(/ Until then: .*$/s, "");
 }

@@ -13,7 +13,7 @@ export function readRedisUsage(index: RoundIndex): RedisUsage | undefined {
 export const countCommands = (index: Pick<RoundIndex, "trace">): number =>
   tracedCommands(index).filter((command, at, all) => !isFurtherKey(command, all[at - 1])).length;
 
-/** The trace has a command once for each of its keys. */
+/** True if this trace entry repeats the previous command. The trace lists a multi-key command once per key. */
 function isFurtherKey(command: CommandDetail, before: CommandDetail | undefined): boolean {
   if (before === undefined || before.physicalKey === command.physicalKey) return false;
   return before.command === command.command && before.args.join() === command.args.join();

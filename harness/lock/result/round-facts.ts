@@ -26,16 +26,16 @@ import { contentionOf, type RoundContention } from "./contention.ts";
 import { countDuplicatesByCause } from "./duplicate-causes.ts";
 import { measureHotKeys, timeGrants } from "./hot-keys.ts";
 
-/** The facts of one round of one arm, from which the figures are made. Times are ns since the start of the run. */
+/** The raw measurements of one round of a lock or baseline, from which metrics are computed. Times are ns since the start of the run. */
 export interface RoundFacts {
   arm: string;
   round: number;
   index: RoundIndex;
   loadStartNs: number;
-  /** How long jobs arrived. */
+  /** The length of the period in which jobs arrived. */
   loadNs: number;
   jobs: JobCounts;
-  /** How many deliveries the re-check found to be stale. Refusals of the lock are `jobs.skipped`. */
+  /** How many deliveries the "already done?" check found stale. Lock refusals are in `jobs.skipped`. */
   refusedDeliveries: number;
   crashes: number;
   /** How many jobs were completed while the load lasted. */
@@ -50,7 +50,7 @@ export interface RoundFacts {
   grantsNs: readonly number[];
   /** How long each call of release took that has returned. */
   releasesNs: readonly number[];
-  /** How long the plain round trips took, by the call that they stood beside. Undefined: the round has none. */
+  /** The latencies of reference PINGs, by the lock call that they followed. Undefined if the round sent none. */
   referencesNs: Record<ReferenceDetail["beside"], readonly number[]> | undefined;
   /** The times from the planned arrival of a job to its first acknowledgement. */
   responsesNs: readonly number[];
@@ -62,9 +62,9 @@ export interface RoundFacts {
   jobsPerKey: readonly number[];
   /** When each executed job was completed: the time of its first acknowledgement, or of its effect if it was never acknowledged. */
   completedNs: readonly number[];
-  /** When a job began to run again. */
+  /** The start time of each duplicate job execution. */
   repeatedNs: readonly number[];
-  /** Undefined: the arm is a control, or the load is `--rate max`. */
+  /** Lock contention metrics. Undefined for a baseline, and with `--rate max`. */
   contention: RoundContention | undefined;
   hotKeys: HotKeyFigures | undefined;
 }
@@ -213,7 +213,7 @@ function dropTimes(executions: readonly Execution[]): Map<string | undefined, nu
   return new Map(drops.map(({ job, atNs }) => [job, atNs]));
 }
 
-/** Gives a function that says whether a call met a pause of the servers or of its worker, or the burst after it. */
+/** Returns a predicate for whether a lock call overlapped a server or worker pause, or the burst of jobs after it. */
 function pauseDetector(index: RoundIndex, acquires: readonly TimedAcquire[]): (call: TimedCall) => boolean {
   const during = interruptionsDuring(index);
   const burstsNs = measureBursts(index, acquires);
@@ -226,7 +226,10 @@ function pauseDetector(index: RoundIndex, acquires: readonly TimedAcquire[]): (c
   };
 }
 
-/** The round trips beside acquire are chosen as the calls outside faults are. Those beside release all count, as its calls do. */
+/**
+ * Collects reference PING latencies, filtered like the calls that they are compared with: pauses are excluded for acquire, but not
+ * for release.
+ */
 function readReferences(
   { references }: RoundIndex,
   metPause: (call: TimedCall) => boolean,
@@ -241,7 +244,7 @@ function readReferences(
   return tookNs;
 }
 
-/** For each pause: how long after its end the jobs that had arrived in it still made their first calls. */
+/** Measures the burst after each pause: how long it took until all jobs that arrived during the pause had called acquire. */
 function measureBursts(index: RoundIndex, acquires: readonly TimedAcquire[]): Map<FaultWindow, number> {
   const during = interruptionsDuring(index);
   const burstsNs = new Map<FaultWindow, number>();

@@ -22,7 +22,7 @@ interface Concluding {
   arms: readonly ArmResult[];
   findings: readonly ShownFinding[];
   properties: readonly Property[];
-  /** What holds against properties that were tested, such as a server that did not answer after the faults. */
+  /** Reasons that make even tested properties inconclusive, such as a server that did not answer after the faults. */
   doubts: readonly InconclusiveReason[];
   power: Power | null;
   bounds: readonly Bounds[];
@@ -30,7 +30,7 @@ interface Concluding {
   interrupted: string | undefined;
 }
 
-/** The table of a run, with its doubts, and the status that follows from it. */
+/** Marks a run's inconclusive properties, and derives its status from the property table. */
 export function conclude(input: Concluding): { properties: Property[]; status: Status; statusReason: string } {
   const weak = whyWithoutPower(input);
   const doubts = [...input.doubts, ...(weak ? [{ property: "jobs", message: weak }] : [])];
@@ -65,7 +65,10 @@ function listed(failures: readonly ShownFinding[]): string {
 export const NO_CONTROL =
   "The baseline without a lock was skipped, so it is unknown whether these faults can make a job run twice. Only a run with a baseline can pass.";
 
-/** That no job ran twice says nothing, unless jobs did without a lock. Undefined: they did, or the run measures only cost. */
+/**
+ * Explains why the run lacks statistical power: zero duplicates prove nothing unless the baseline without a lock had some. Undefined
+ * if it had enough, or the run measures only performance.
+ */
 export function whyWithoutPower({
   plan,
   power,
@@ -82,7 +85,7 @@ export function whyWithoutPower({
   return powerReason(power, plan);
 }
 
-/** Why the run could not have failed, and what helps. */
+/** Explains that the baseline had too few duplicates for a verdict, and how to get more. */
 function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Power, plan: LockPlan): string {
   const ranMs = plan.roundMs * plan.rounds.length;
   const needs = `a verdict needs ${ENOUGH.concurrentDuplicates} duplicated jobs, spread over at least ${ENOUGH.faultWindows} faults`;
@@ -113,7 +116,7 @@ function adviseOnNoOverlap({ roundMs, visibilityMs, profile, queue, usesDoneMark
   return `More time may not help. Use ${faults}${jobs}.`;
 }
 
-/** The needed time is estimated from few jobs, so it is multiplied by this. */
+/** A safety factor for the suggested `--duration`, which is extrapolated from few duplicates. */
 const DURATION_FACTOR = 1.5;
 
 function passedReason({ plan, arms, bounds }: Concluding): string {
@@ -131,7 +134,7 @@ export function costOnly({ rounds, load }: LockPlan): boolean {
   return load.kind === "max" || rounds.every(({ faults }) => faults.length === 0);
 }
 
-/** What the control showed: how often jobs ran twice at the same time, and during how many faults. */
+/** Measures the test's power from the baseline: how many jobs ran twice concurrently, and during how many faults. */
 export function powerOf(control: readonly RoundIndex[]): Power {
   let concurrentDuplicatesInControl = 0;
   let faultWindowsHit = 0;

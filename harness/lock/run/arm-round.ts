@@ -17,16 +17,16 @@ import { produce, warmUpProducer } from "./load-generator.ts";
 import { type ServerCounters, usageBetween } from "./server-counters.ts";
 import type { RoundWorkers } from "./worker-process.ts";
 
-/** The orchestrator's side of one handler: its jobs, and where they are queued and recorded. */
+/** The orchestrator's resources for one job handler in a round: the planned jobs, queue, journal and effect log. */
 export interface RoundHandler {
   round: PlannedRound;
-  /** Closed at the end of the round. */
+  /** The orchestrator's event journal, which is closed at the end of the round. */
   journal: Journal;
   queue: QueueProducer | undefined;
   witness: EffectLogReader;
 }
 
-/** What one round of one arm needs. The servers run, and are empty. */
+/** The inputs for running one round of a lock or baseline. The servers must be running and empty. */
 interface ArmRoundOptions extends RoundHandler {
   arm: PlannedArm;
   /** A second handler that runs in the same workers, under the same faults. */
@@ -37,19 +37,19 @@ interface ArmRoundOptions extends RoundHandler {
   /** CLOCK_MONOTONIC at the start of the run, ns. */
   startNs: bigint;
   workers: RoundWorkers;
-  /** Present where the commands of the lock's nodes are traced. */
+  /** Records the Redis commands on the lock's servers, if tracing is on. */
   trace: ArmRoundTrace | undefined;
-  /** Present where the counters of the lock's servers tell what the lock costs them. */
+  /** Reads Redis's command and CPU counters. Present only if they can be attributed to the lock. */
   readCounters?: (() => Promise<ServerCounters>) | undefined;
-  /** Present where the run is to say whether the machine limited its figures. */
+  /** Starts measuring CPU usage, so that the report can say whether the machine was the bottleneck. */
   watchProcessors?: (() => () => number | undefined) | undefined;
   system: Omit<SystemUnderTest, "workers">;
-  /** Rejects when a server does not answer in the way in which workers reach it. */
+  /** Rejects if a Redis server is unreachable at the address that workers use. */
   answers(): Promise<void>;
-  /** Absent: the faults of the registry. */
+  /** Looks up a fault's implementation. Default: the fault registry. */
   definitionOf?: (name: string) => FaultDefinition;
   signal: AbortSignal;
-  /** How the load generator waits for a moment of the run, ns. Absent: it sleeps in short steps, which needs a warm-up. */
+  /** Lets the load generator wait until a time in the run. By default it uses short sleeps, which need a warm-up. */
   waitUntil?: (atNs: number) => Promise<void>;
   onPhase(phase: ArmRoundPhase): void;
 }
@@ -69,7 +69,7 @@ const DRAIN_GRACE_MS = 5_000;
 const ABORTED_FINISH_MS = 500;
 const ABORTED_READ_MS = 3_000;
 
-/** How long the locks of a simulation have to connect before the first fault. On real processes the warming up takes as long. */
+/** How long simulated locks get to connect before the first fault. It matches the warm-up of real processes. */
 const CONNECTING_NS = 50e6;
 
 export type ArmRoundPhase = "load" | "drain" | "end";
@@ -96,7 +96,7 @@ export async function runArmRound(options: ArmRoundOptions): Promise<void> {
 const handlersIn = (options: ArmRoundOptions): RoundHandler[] =>
   options.plainHandler ? [options, options.plainHandler] : [options];
 
-/** Returns the counters of the servers from before the load, if they are read. */
+/** Runs a round's jobs and faults, and drains the queue. Returns Redis's counters from before the load, if they are read. */
 async function runLoad(options: ArmRoundOptions, journal: Journal): Promise<ServerCounters | undefined> {
   const { plan, round, workers, queue, trace, system, definitionOf, signal, onPhase } = options;
   const { startNs, waitUntil, readCounters } = options;
@@ -156,7 +156,7 @@ async function runLoad(options: ArmRoundOptions, journal: Journal): Promise<Serv
       }),
     );
   } catch (error) {
-    // The run was ended early: what was recorded counts, and the rest of the round is left out.
+    // After an abort, keep what was recorded and skip the rest of the round.
     if (!signal.aborted) throw error;
   } finally {
     await driver.healAll();

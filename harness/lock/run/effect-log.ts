@@ -6,25 +6,25 @@ import type { LockNode } from "../../contracts/lock-adapter.ts";
 export interface EffectLogEntry extends EffectOwner {
   effect: string;
   outcome: "accepted" | "fenced" | "would-refuse";
-  /** For a write to a shared document. */
+  /** The name of the shared document, if the effect is a write. */
   document?: string;
   value?: number | undefined;
-  /** Writes of the document so far, this one included. Absent: it was refused. */
+  /** The document's version after this write. Absent if the write was rejected. */
   version?: number | undefined;
-  /** The version that the execution last read before. */
+  /** The document version that the execution last read before writing. */
   readVersion?: number | undefined;
 }
 
 /** The orchestrator's view of the effect log. */
 export interface EffectLogReader {
-  /** Forgets everything: before each round. */
+  /** Clears the effect log. Called before each round. */
   empty(): Promise<void>;
-  /** The whole log, in its order. */
+  /** Reads all recorded effects, oldest first. */
   entries(): Promise<EffectLogEntry[]>;
   close(): void;
 }
 
-/** How many entries one read asks for. */
+/** The page size for reading the effect log's stream. */
 const PAGE = 5_000;
 
 export function readEffectLog({ host, port, db }: LockNode): EffectLogReader {

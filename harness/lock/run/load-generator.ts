@@ -4,19 +4,22 @@ import { messageOf } from "../../core/errors.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
 import { type Journal, nullJournal } from "../../history/journal.ts";
 
-/** Timers are late by up to a millisecond. So the timer ends this early, and short naps fill the rest, µs. */
+/**
+ * Node's timers can be up to 1 ms late, so the load generator wakes this early, and covers the rest with short blocking sleeps
+ * (naps).
+ */
 const WAKE_EARLY_US = 1_200;
 /**
- * The longest nap, µs. The event loop runs between naps, so that replies are read at most this late. Without naps the loop
- * would take a whole core from the workers.
+ * The longest blocking sleep. The event loop runs between sleeps, so replies are read at most this late. Busy-waiting would take a
+ * whole core from the workers.
  */
 const NAP_US = 200;
-/** The longest nap while the queue has not yet confirmed a job, µs. */
+/** The longest blocking sleep while a job awaits the queue's confirmation. */
 const NAP_WHILE_UNCONFIRMED_US = 50;
 /** How much longer than requested a nap takes (the kernel's timer slack), µs. */
 const NAP_SLACK_US = 60;
 
-/** Naps cost processor time before every job. If jobs come closer than this on average, a timer sends them in batches instead, µs. */
+/** Precise sleeps cost CPU time before every job. If the mean gap between jobs is below this, a timer sends them in batches instead. */
 const MIN_GAP_FOR_NAPS_US = 4_000;
 /** A generator that is behind its schedule still lets the event loop read replies after this many jobs. */
 const MAX_BATCH = 200;
@@ -48,14 +51,14 @@ export function produce(
     journal: Journal;
     loadStartNs: number;
     signal: AbortSignal;
-    /** Waits for a moment of the run, ns, where there is a better way than short naps. */
+    /** Waits until a time in the run. If given, it replaces the short blocking sleeps. */
     waitUntil?: ((atNs: number) => Promise<void>) | undefined;
   },
 ): Production {
   const unsettled = new Set<Promise<void>>();
   let sentCount = 0;
 
-  /** `add` of a queue may throw at once. Here this becomes a rejection. */
+  /** Turns a synchronous throw from the queue's `add` into a rejection. */
   async function send(job: QueuedJob): Promise<void> {
     await queue.add(job);
   }
@@ -123,7 +126,6 @@ export async function warmUpProducer(): Promise<void> {
   await production.settled();
 }
 
-/** Waits until the given time, µs. */
 async function until(
   atUs: number,
   { nowUs, longestNapUs, signal }: { nowUs(): number; longestNapUs(): number; signal: AbortSignal },

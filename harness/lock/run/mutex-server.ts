@@ -3,12 +3,12 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import type { MutexReply, MutexRequest } from "../../contracts/mutex-server.ts";
 
 export interface MutexServer {
-  /** `127.0.0.1:41234`. */
+  /** The mutex server's host and port, such as `127.0.0.1:41234`. */
   readonly address: string;
   close(): Promise<void>;
 }
 
-/** Listens on a free port of loopback. */
+/** Starts an in-memory mutex server on a free loopback port. */
 export async function startMutexServer(): Promise<MutexServer> {
   const holders = createKeyHolders<Socket>();
   const sockets = new Set<Socket>();

@@ -22,16 +22,16 @@ import {
   startWorkerProcess,
 } from "./worker-process.ts";
 
-/** One round of one arm. */
+/** One planned round of one arm (a lock, or a baseline without a lock). */
 export interface PlannedArmRound {
-  /** The plan of the comparison, or of a trial. */
+  /** The run's main plan, or the trial's own plan. */
   plan: LockPlan;
   round: PlannedRound;
   arm: PlannedArm;
   armIndex: number;
-  /** Absent: the round belongs to the comparison. */
+  /** The extra failure test that this round runs. Absent for a main round. */
   trial?: PlannedTrial;
-  /** The same round with the plain handler, if it runs in the same workers at the same time. */
+  /** The same round without the "already done?" check, if it runs concurrently in the same workers. */
   plainHandler?: PlannedArmRound | undefined;
 }
 
@@ -50,8 +50,8 @@ export function orderArmRounds(plan: LockPlan, isConcurrent = false): PlannedArm
 }
 
 /**
- * Merges each round of the plain handler into that of the careful one. The user's modules are not shared, because they may have a
- * fixed key, a pool or other state, through which the second handler would change the verdict.
+ * Runs the handlers with and without the "already done?" check in the same workers. The user's modules are not shared, because they
+ * may have a fixed key, a pool or other state, through which the second handler would change the verdict.
  */
 function shareWorkers(plannedRounds: readonly PlannedArmRound[]): PlannedArmRound[] {
   const shared = plannedRounds.map((armRound): PlannedArmRound => {
@@ -65,7 +65,7 @@ function shareWorkers(plannedRounds: readonly PlannedArmRound[]): PlannedArmRoun
   return shared.filter((armRound) => !shared.some(({ plainHandler }) => plainHandler === armRound));
 }
 
-/** One handler of a round, with the keys and the effect log that are its own. */
+/** One job handler in a round, with its own key prefix and effect log. */
 export interface PlannedHandler extends PlannedArmRound {
   keyPrefix: string;
   witnessNode: LockNode;
@@ -127,7 +127,7 @@ export interface WorkerSetup {
   servers: RunServers;
   /** CLOCK_MONOTONIC at the start, ns, decimal. The times in the journals count from it. */
   startedAtMonotonicNs: string;
-  /** Starts the workers' processes. Absent: every worker is a new one. */
+  /** Starts or reuses a worker process. By default, each worker gets a new process. */
   startProcess?: StartWorkerProcess;
 }
 
@@ -175,7 +175,7 @@ export function workersFor(
       return startProcess(hosts?.runsWorker(worker.assignment.worker) ? hosts.withProcess(options) : options);
     },
   });
-  // Loading begins at once. The round waits for it, and gets its error there.
+  // Start loading immediately. The round awaits `load` again, and handles any error there.
   workers.load().catch(() => {});
   return workers;
 }

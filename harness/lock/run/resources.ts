@@ -46,7 +46,7 @@ export async function openResources(options: ResourceOptions): Promise<RunResour
     spareServers: opened.slice(1),
     startProcess: sharesResources ? pool.start : startWorkerProcess,
     async closeSpares() {
-      // The extra process becomes the latency benchmark's reference.
+      // Keep one extra process to send the latency benchmark's reference PINGs.
       pool.shrinkTo(plan.workers + 1);
       await Promise.all(opened.splice(1).map((one) => one.close()));
     },
@@ -58,8 +58,8 @@ export async function openResources(options: ResourceOptions): Promise<RunResour
 }
 
 /**
- * Three sets let both baselines and a lock run concurrently. A fourth makes room for the trials.
- * A lock in another language has many trials, which mostly wait.
+ * Chooses how many sets of servers to start. Three let both baselines and a lock run concurrently, and a fourth runs the trials. A
+ * lock in another language gets more, because it has many trials, which mostly wait.
  */
 function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOptions): number {
   if (externalServers.length > 0 || toxiproxyUrl !== undefined) return 1;
@@ -68,7 +68,7 @@ function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOption
   return plan.arms.some(({ lock }) => isBridged(lock)) ? 8 : 4;
 }
 
-/** Beyond these, concurrent rounds could overload two cores, and the lock would seem to fall behind its jobs. */
+/** The highest load at which rounds run concurrently. More could overload two cores, and the lock would seem to fall behind. */
 const LIGHT_LOAD = { workers: 8, perMinute: 3_000 };
 
 /** Whether the rounds of a plan that has benchmarks may all run concurrently. Rounds without faults are measurements themselves. */

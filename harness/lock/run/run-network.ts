@@ -21,7 +21,7 @@ export interface RunNetwork {
   nodes: NodeNetwork;
   /** How a worker must mark its connections, once the nodes are added. Absent: this proxy cannot tell clients apart. */
   markOf?(worker: number): ClientMark;
-  /** Whose connections the proxy has made, by the address that a server sees. Absent: this proxy does not tell. */
+  /** Maps each client address that Redis sees to the workers that used it. Absent if the proxy does not report this. */
   owners?: ReadonlyMap<string, readonly AddressOwner[]>;
   /** Listens to each request and its reply, if the plan takes its trace from the proxy. */
   onExchange?(listener: (exchange: Exchange) => void): void;
@@ -80,7 +80,7 @@ async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNet
   };
 }
 
-/** The client of a lock in another language gets a URL, and this cannot name a source address. */
+/** A lock in another language needs a proxy port per worker, because its Redis URL cannot specify a source address. */
 export const needsOwnPorts = ({ arms }: Pick<LockPlan, "arms">): boolean => arms.some(({ lock }) => isBridged(lock));
 
 type AddNode = FaultProxy["addNode"];

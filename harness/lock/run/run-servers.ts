@@ -32,15 +32,15 @@ export interface RunServers {
   topology: RunningTopology;
   /** The lock's nodes for workers: the addresses of the proxy, where there is one. */
   lockNodes: readonly LockNode[];
-  /** The same nodes without the proxy. Only a Unix socket still needs it. */
+  /** The lock's servers, bypassing the proxy. A server on a Unix socket is still proxied. */
   directNodes: readonly LockNode[];
-  /** The queue of the rounds, or of a trial, which may have it elsewhere. */
+  /** The queue's addresses for a plan. A trial may put the queue on a different server than the main rounds do. */
   queueNodes(plan: Pick<LockPlan, "queueOn">): QueueNodes;
   witnessNode: LockNode;
   network: FaultNetwork | undefined;
-  /** Who has used an address that a server sees, oldest first. */
+  /** The workers that have used a client address, as Redis sees it, oldest first. */
   ownersOf(address: string): readonly AddressOwner[];
-  /** For each node, if the trace comes from the proxy. */
+  /** Each node's command trace, if the proxy records it instead of MONITOR. */
   proxyTraces: readonly ProxyTrace[] | undefined;
   /** Address of the mutex server, for the lock `mutex-server`. */
   mutexAddress: string;
@@ -144,7 +144,7 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
   };
 }
 
-/** The model of Redis is loaded only here, because most runs do not need it. */
+/** Traces commands at the proxy. The Redis model is imported lazily, because most runs do not need it. */
 async function traceByProxy(nodes: readonly RedisNodeHandle[], network: RunNetwork | undefined): Promise<ProxyTrace[]> {
   const { ProxyTrace } = await import("../trace/proxy-trace.ts");
   const traces = new Map(nodes.map(({ name }, index) => [name, new ProxyTrace(index + 1)]));
@@ -222,7 +222,7 @@ async function agreedPrimary(nodes: readonly RedisNodeHandle[], group: SentinelG
   }
 }
 
-/** Uses a new connection, since an old one may still recover from a fault. */
+/** Pings a server on a new connection, since an existing one may still be recovering from a fault. */
 async function answersAt({ name, address }: RedisNodeHandle): Promise<void> {
   const client = new Redis({
     ...clientOptions(address),
@@ -240,7 +240,7 @@ async function answersAt({ name, address }: RedisNodeHandle): Promise<void> {
   }
 }
 
-/** What some faults need of the lock's servers. */
+/** The special setup that some faults require for the lock's Redis servers. */
 export interface ServerEnvironment {
   /** Environment variables of the servers. */
   env: Readonly<Record<string, string>>;
@@ -263,7 +263,7 @@ export async function prepareServerEnvironment(
   return { env, smallDisk: needs.has("small-disk") };
 }
 
-/** The faults of the trials are left out: they need nothing, so that every machine can run them. */
+/** The machine features that a plan's faults require. Trials are skipped, because their faults are chosen to run on any machine. */
 function needsOf({ rounds }: LockPlan): Set<MachineNeed> {
   const names = new Set(rounds.flatMap(({ faults }) => faults.map(({ name }) => name)));
   return new Set([...names].flatMap((name) => faultNamed(name)?.needs ?? []));

@@ -34,9 +34,9 @@ export interface RunRoundsOptions extends WorkerSetup {
   spareServers?: readonly RunServers[] | undefined;
   /** True: the rounds only count duplicates, so a lock's round need not have the machine to itself. */
   isConcurrent?: boolean | undefined;
-  /** Further trials, which are not known when the run begins. Asked for when the others have begun. */
+  /** Supplies trials that are not known at the start of the run. Called once all planned rounds have started. */
   moreTrials?: (() => Promise<readonly PlannedTrial[]>) | undefined;
-  /** Called whenever all trials are over. Returns further attempts at those that missed their situation. */
+  /** Called whenever all trials have ended. Returns retries for those whose planned failure case did not occur. */
   repeatTrials?: ((played: readonly PlannedTrial[]) => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockProgress): void;
   /** Resolves when the search in virtual time is over. A round that runs alone waits for that. */
@@ -53,7 +53,7 @@ const SETS_BESIDE_SEARCH = 3;
 /** A set of servers. It runs one round at a time. */
 interface ServerSet {
   servers: RunServers;
-  /** Resolves when its current round is over. Undefined: it is free. */
+  /** Resolves when the round on these servers ends. Undefined while they are free. */
   playing?: Promise<void> | undefined;
 }
 
@@ -98,7 +98,7 @@ interface EarlyEnd {
   breakOff(error: unknown): void;
 }
 
-/** An error ends the run in the same way as the signal of the caller does. So does the loss of a process that the run needs. */
+/** Creates the signal that aborts a run on the caller's request, on an error, or when a required process dies. */
 function earlyEnd(options: RunRoundsOptions): EarlyEnd {
   const { signal: ofCaller, supervisor, hosts, servers, spareServers = [] } = options;
   const breaking = new AbortController();
@@ -129,7 +129,7 @@ class RoundScheduler {
   private readonly plannedRounds: PlannedArmRound[] = [];
   /** The index of the first round that has not begun. */
   private next = 0;
-  /** The workers of that round, if they have been started. */
+  /** The next round's workers, if they have already been started. */
   private waiting: RoundWorkers | undefined;
 
   constructor(options: RunRoundsOptions & EarlyEnd) {
@@ -150,7 +150,7 @@ class RoundScheduler {
     this.waiting = workersFor(this.plannedRounds[0] as PlannedArmRound, this.options);
   }
 
-  /** Resolves when every round has begun, and a further one may begin. */
+  /** Starts all queued rounds. Resolves once another round could start. */
   async beginAll(): Promise<void> {
     const { options } = this;
     while (this.next < this.plannedRounds.length) {
@@ -192,7 +192,7 @@ class RoundScheduler {
     await Promise.all(this.serverSets.map(({ playing }) => playing));
   }
 
-  /** Whether a round's timing matters: that of a lock whose calls are timed, of a replayed defect, or of a repeated trial. */
+  /** True if a round needs the machine to itself: it times a lock's calls, replays a defect, or retries a trial. */
   private runsAlone({ arm, trial }: PlannedArmRound): boolean {
     if (trial) return trial.defect !== undefined || trial.isRepeat === true;
     return arm.role === "lock" && !this.options.isConcurrent;

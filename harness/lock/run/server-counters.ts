@@ -3,15 +3,18 @@ import type { QueueProducer } from "../../contracts/queue.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import { addCountsByName, sum } from "../../statistics/sums.ts";
 
-/** What the lock's servers have done since they started. */
+/** Cumulative command and CPU counters of the lock's Redis servers. */
 export interface ServerCounters {
-  /** By the name of the command, in lower case. Commands that a script calls count, too. */
+  /** Call counts by lowercase command name, including commands inside scripts. */
   calls: Readonly<Record<string, number>>;
-  /** Absent in virtual time. */
+  /** The servers' CPU time. Absent in virtual time. */
   cpuMs?: number;
 }
 
-/** Faults, the trace, replicas, sentinels and other users of a server send commands, too. Then its counters say nothing about the lock. */
+/**
+ * True if Redis's counters reflect only the workload. Faults, tracing, replicas, sentinels and other clients would add their own
+ * commands.
+ */
 export const hasOnlyOwnCommands = ({ topology, trace, rounds }: LockPlan): boolean =>
   (topology === "single" || topology === "redlock") && !trace && rounds.every(({ faults }) => faults.length === 0);
 

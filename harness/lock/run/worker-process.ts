@@ -45,7 +45,7 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   tryLock(): Promise<void>;
   /** Resolves when the worker waits for jobs. With `--rate max`, it resolves when the work is over. */
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
-  /** The worker's part of the two benchmarks. Absent in virtual time. */
+  /** The worker's methods for the latency and throughput benchmarks. Absent in virtual time. */
   timePings?(schedule: CallSchedule): Promise<TimedCycle[]>;
   countLeaks?(): Promise<Leaks>;
   timeCalls?(schedule: CallSchedule): Promise<TimedCycle[]>;
@@ -53,7 +53,7 @@ export interface WorkerProcess extends Omit<FaultWorker, "kill" | "terminate"> {
   countCalls?(): Promise<CallCounts>;
   /** Resolves when the worker has ended its jobs and is gone; rejects when it ended in another way. */
   finish(): Promise<void>;
-  /** SIGKILL, also when the process is stopped. */
+  /** Sends SIGKILL, which ends even a stopped process. */
   kill(): void;
   /** SIGTERM, and SIGKILL after the grace period. */
   terminate(graceMs: number): void;
@@ -94,8 +94,8 @@ export interface ConnectedProcess extends ProcessHandle {
 /** How long a worker may take to answer, ms. It is long, because the machine may be busy. */
 const ANSWER_LIMIT_MS = 20_000;
 /**
- * How long a worker may take for steps that have a time limit of their own, such as loading the lock, ms. These worked
- * before in another process, so only a busy machine needs this long.
+ * The outer timeout for worker steps that have their own time limit, such as loading the lock. They have already succeeded in
+ * another process, so only a busy machine needs this long.
  */
 const BUSY_LIMIT_MS = 180_000;
 /** How long a lock in another language may take to start, ms. It may import a whole application. */
@@ -116,7 +116,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
   let isRecycled = false;
   const exited = Promise.race([connected.exited, givenBack]);
 
-  // A worker that ends before it is ready was ended by the module that it loads, or from outside.
+  // If a worker exits before it is ready, either the module that it loads or an external signal is the cause.
   const asRefusal = (doing: string, late: (error: NoAnswer) => string) => (error: unknown) => {
     if (error instanceof WorkerEnded) {
       throw (
@@ -168,7 +168,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
       channel.notify("block", durationMs);
     },
     async finish() {
-      // A worker that connected after its end would stay connected, and its process may be used for another round.
+      // Wait for startup first. A connection that completed after shutdown would leak into the next round that reuses the process.
       await starting.catch(() => {});
       const stays = await channel.call("finish", recycle !== undefined).then(
         () => true,
@@ -212,7 +212,7 @@ export function startLocalProcess(supervisor: Supervisor, hostName?: string): Pr
 
   let stderr = "";
   child.stderr?.setEncoding("utf8").on("data", (chunk: string) => {
-    // The text is blanked before it is cut, because a part of a password would not be found.
+    // Redact secrets before truncating, because a partial password would not be recognized.
     stderr = blankSecrets(stderr + chunk).slice(-STDERR_TAIL);
   });
   const exited = new Promise<WorkerExit>((resolve) => {
@@ -226,7 +226,8 @@ export function startLocalProcess(supervisor: Supervisor, hostName?: string): Pr
     exited,
     port,
     onTrigger: () => {},
-    // The group has the process of a lock in another language. After SIGTERM, the worker needs it to finish its jobs.
+    // Signal the whole process group, which includes any bridge to another language. SIGTERM spares the bridge, because the worker
+    // needs it to finish its jobs.
     signal: (name) => (name === "SIGTERM" ? void child.kill(name) : killGroupOf(child, name)),
     async stop() {
       killGroupOf(child, "SIGSTOP");
@@ -254,8 +255,8 @@ export function connectProcess(host: ProcessHandle): ConnectedProcess {
 }
 
 /**
- * The result of a call, within a time.
- * @throws WorkerRefusal with what the worker threw: the adapter threw or broke its contract
+ * Awaits a call to a worker, with a timeout.
+ * @throws WorkerRefusal if the adapter threw or broke its contract
  */
 async function answered<Value>(call: Promise<Value>, limitMs = ANSWER_LIMIT_MS): Promise<Value> {
   try {
@@ -326,9 +327,8 @@ export function readTriggers(stream: NodeJS.ReadableStream, { untilStopped, onTr
 const MAX_CRASHES = 5;
 
 /**
- * The workers begin to wait for jobs one after the other, and each gets this much time for it, ms. The queue gives a
- * job to the worker that has waited longest. So worker 1 gets the first job, and a plan that is played again has its
- * faults at the same workers. A fault may have stopped a worker already.
+ * How long to wait for each worker to start consuming, since a fault may already have paused it. Workers start sequentially, and the
+ * queue serves the longest waiter, so worker 1 gets the first job and a replay's faults hit the same workers.
  */
 const IN_TURN_MS = 50;
 
@@ -350,7 +350,7 @@ export interface RoundWorkers {
   takeJobs(triggersFor: TriggersFor): Promise<void>;
   /** Times PINGs instead of the lock, on the first worker, which must not be connected. */
   timePings(schedule: CallSchedule): Promise<TimedCycle[]>;
-  /** Counts what the first worker's lock leaves behind. */
+  /** Counts the timers, listeners and connections that the first worker's lock leaks. */
   countLeaks(): Promise<Leaks>;
   /** Runs a phase of the latency benchmark on all workers. */
   timeCalls(schedule: CallSchedule): Promise<TimedCycle[]>;
@@ -361,7 +361,7 @@ export interface RoundWorkers {
   onTrigger(listener: (line: TriggerLine) => boolean): void;
   /** Lets running jobs end, and then the workers. Kills those that have not ended after `limitMs`, and gives their names. */
   finish(limitMs: number): Promise<string[]>;
-  /** Kills all workers, also those that are stopped. */
+  /** Kills all workers, including paused ones. */
   kill(): void;
   /** Rejects when a worker crashes again and again, or when a replacement refuses its work. */
   readonly broken: Promise<never>;
@@ -369,7 +369,7 @@ export interface RoundWorkers {
 
 interface RoundWorkersOptions {
   count: number;
-  /** The assignment of a process of a worker. Both numbers count from 1. */
+  /** Builds the startup configuration for one of a worker's processes. Both numbers start at 1. */
   assign(worker: number, incarnation: number): WorkerAssignment;
   startProcess(options: Pick<WorkerProcessOptions, "assignment" | "onTrigger" | "onBreach">): WorkerProcess;
 }
@@ -413,7 +413,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
 
   function ended(process: WorkerProcess, exit: WorkerExit): void {
     const { code, signal, stderr } = exit;
-    // A journal that could not be written ends the run, also at the end of a round: events are missing.
+    // A failed journal write aborts the run, even at the end of a round, because events are missing.
     const unrecorded = recordingFailure(exit);
     if (unrecorded) breakWith(unrecorded);
     const planned = ending || endedByFault.has(process);
@@ -446,7 +446,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
     try {
       await next.connect();
       if (ending) return;
-      // A fault may hold up the queue already. So nobody waits for the answer.
+      // Do not await the new worker's subscription, because a fault may be blocking the queue.
       void next.takeJobs(triggersOf(next.assignment.worker, true));
       record(next, "ready");
     } catch (error) {

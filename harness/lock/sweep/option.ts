@@ -6,7 +6,7 @@ import { SWEPT_OPTIONS, type SweptOption } from "../../results/lock-schema.ts";
 /** The value of `--sweep`. */
 export interface WrittenSweep {
   of: SweptOption;
-  /** In ascending order. Rates are in jobs a second. Undefined: the rate rises until the backlog grows. */
+  /** The values to sweep, in ascending order, with rates in jobs per second. If undefined, the rate rises until the backlog grows. */
   values: readonly number[] | undefined;
 }
 

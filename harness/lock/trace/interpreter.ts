@@ -5,7 +5,7 @@ import type { MonitorLine } from "../../redis/monitor-line.ts";
 import { PLAIN_KEY_PREFIX } from "../plan/plain-handler.ts";
 import type { ReadKey } from "./key-templates.ts";
 
-/** A command of a server, once for each of its keys. */
+/** One traced Redis command. A multi-key command produces one entry per key. */
 export interface TracedLine {
   /** The name of the lock, if `redisKeys` declares the key. */
   key?: string | undefined;
@@ -18,7 +18,7 @@ export type RecordTrace = (atNs: number, entry: { key?: string | undefined; deta
 interface InterpreterOptions {
   node: number;
   readKey: ReadKey;
-  /** Whose connection it is: of a worker, of a fault, or of the trace itself (`own`, left out). Undefined: not known. */
+  /** Identifies a connection's owner: a worker's number, a fault, or the tracer itself (`own`, not recorded). Undefined if unknown. */
   senderOf(client: string): number | "own" | "fault" | undefined;
   timeErrorNs?: number;
 }
@@ -34,15 +34,18 @@ export const ARGUMENT_LENGTH = 512;
 const ON_ALL_KEYS = new Set(["FLUSHALL", "FLUSHDB"]);
 const OF_TRANSACTIONS = new Set(["MULTI", "EXEC", "DISCARD", "UNWATCH"]);
 
-/** The keys of the queues that ship. A run without faults has its queue on the server of the lock. */
+/** Matches the built-in queues' keys, which the trace omits. The queue may share the lock's server. */
 const OF_QUEUE = /^holdfast:[^:]+:(queue$|bull:)/;
 
-/** Reads the lines of one node, which must come in their order. A command that a script called gets the sender and the arguments of the script. */
+/**
+ * Creates a parser for one node's MONITOR lines, which must arrive in order. A command inside a script inherits the script's sender
+ * and arguments.
+ */
 export function createInterpreter(options: InterpreterOptions): (line: MonitorLine) => TracedLine[] {
   const { node, readKey, senderOf, timeErrorNs } = options;
   let sender: ReturnType<typeof senderOf>;
   let scriptArgs: readonly string[] | undefined;
-  /** Clients that watch a key (WATCH). The transactions of all others are left out. */
+  /** The clients with an active WATCH. Only their MULTI and EXEC commands are traced. */
   const watching = new Set<string>();
 
   return ({ serverMs, db, client, words }) => {
@@ -78,7 +81,7 @@ export function createInterpreter(options: InterpreterOptions): (line: MonitorLi
     }
     const keys = findKeys(command, args);
     if (command === "WATCH") watching.add(client);
-    // A script may make the names of its keys itself.
+    // Trace a script even if it declares no keys, because it may build their names itself.
     if (runsScript && keys.length === 0) return [{ detail: detailOf("") }];
     return (keys.length > 1 ? [...new Set(keys)] : keys)
       .filter((physicalKey) => !OF_QUEUE.test(physicalKey))
@@ -98,5 +101,5 @@ function nameOf(script: string): string {
   return named.name;
 }
 
-/** The last script, which is most often the next one, too. */
+/** Caches the last script's short name, because the same script usually runs again. */
 let named = { script: "", name: "" };

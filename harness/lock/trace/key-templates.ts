@@ -11,7 +11,10 @@ export interface KeyTemplate {
 
 const PROBES = ["holdfast-key-1", "holdfast-other-key-23"] as const;
 
-/** Finds out how a lock makes its Redis keys, by two examples. Undefined: they do not contain the name, but a hash of it. */
+/**
+ * Infers how a lock builds its Redis keys, from two sample names. Undefined if the keys do not contain the name, as when it is
+ * hashed.
+ */
 export function templatesOf(lock: Pick<Lock, "redisKeys">): KeyTemplate[] | undefined {
   const [first, second] = PROBES.map((probe) =>
     lock
@@ -73,7 +76,7 @@ function keysFor(lock: Pick<Lock, "redisKeys">, name: string): PhysicalKey[] {
 /** Returns the name of the lock that a Redis key stands for. Undefined for other keys, such as a fencing counter. */
 export type ReadKey = (db: number, physicalKey: string) => string | undefined;
 
-/** Reads the Redis keys of one node. If several templates fit, the longest one counts. */
+/** Creates a function that maps one node's Redis keys to lock names. The longest matching template wins. */
 export function keyReader(templates: readonly KeyTemplate[], node: number): ReadKey {
   const own = templates
     .filter((template) => template.node === node)

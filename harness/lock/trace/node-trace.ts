@@ -22,7 +22,7 @@ interface NodeTrace {
 
 interface NodeTraceOptions {
   handle: RedisNodeHandle;
-  /** From 1. */
+  /** The Redis node's number, starting at 1. */
   node: number;
   isCluster: boolean;
   templates: readonly KeyTemplate[];
@@ -127,7 +127,7 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
       const caughtUp = await seenEverything({ monitor, client, markers, limitMs });
       const blindSinceNs = monitor.blindSinceNs();
       const nowNs = process.hrtime.bigint();
-      // If the end was not seen, the trace has a gap there.
+      // If MONITOR did not catch up before the end, record a gap in the trace.
       if (blindSinceNs !== undefined || !caughtUp) {
         const forNs = Number(nowNs - (blindSinceNs ?? lastLineNs));
         record(stamp(nowNs), { detail: { kind: "gap", node, forNs } });
@@ -173,7 +173,7 @@ function watchingClient({ direct }: RedisNodeHandle): Redis {
   return client;
 }
 
-/** Subscribes to keyspace events. On a server of the run they are switched on, also after each restart. */
+/** Subscribes to keyspace events. On servers that the run started, it enables them first, and again after each restart. */
 async function listen(
   {
     handle,
@@ -258,7 +258,7 @@ function connectionsOf(client: Redis): OwnConnections {
  */
 interface Poller {
   saw(command: CommandDetail, key: string | undefined): void;
-  /** Is this the marker of a reading that is not recorded yet? */
+  /** True if the ECHO marker belongs to a key poll that is not recorded yet. */
   awaits(marker: string): boolean;
   carriedOut(marker: string, place: Place): void;
   /** The trace had a gap. Readings whose markers were lost in it are dropped. */
@@ -266,7 +266,7 @@ interface Poller {
   stop(): void;
 }
 
-/** The place of a reading among the commands of the server. */
+/** When a key poll ran, relative to the server's other commands. */
 interface Place {
   atNs: number;
   serverMs: number;
@@ -283,18 +283,18 @@ interface PolledKey {
   key: string | undefined;
   db: number;
   physicalKey: string;
-  /** True: a reading since the last command has found the key. The next one that is recorded finds it gone. */
+  /** True if the key's value has been recorded since its last write. Only its disappearance is recorded after that. */
   isRecorded?: boolean;
 }
 
 const EVERY_MS = 200;
-/** This many keys are read at once. If there are more, the others come next. */
+/** The most keys per poll. The remaining keys are read in later polls. */
 const AT_ONCE = 500;
 
 function createPoller({ client, node, isCluster, record }: PollerOptions): Poller {
-  /** By `keyIdOf`. Keys that were read longest ago come first. */
+  /** The keys to poll, by `keyIdOf`, least recently read first. */
   const polled = new Map<string, PolledKey>();
-  /** Readings of which MONITOR has not shown the marker yet. */
+  /** The key polls whose ECHO marker has not appeared in MONITOR yet. */
   const unplaced = new Map<string, (place: Place | undefined) => void>();
   const name = `holdfast-poll-${randomBytes(6).toString("hex")}`;
   let readings = 0;
@@ -342,9 +342,9 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
     if (typeof pttlMs !== "number") return;
     const { key, db, physicalKey } = polledKey;
     const gone = pttlMs === -2;
-    // A key that was written meanwhile is read again.
+    // Stop polling a deleted key, unless it was rewritten meanwhile.
     if (gone && polled.get(keyIdOf(polledKey)) === polledKey) polled.delete(keyIdOf(polledKey));
-    // Another type than a string has no value to compare with an owner's token.
+    // Only string keys have a value that can be compared with an owner's token.
     if (!gone && (typeof value !== "string" || polledKey.isRecorded)) return;
     polledKey.isRecorded = true;
     const text = typeof value === "string" ? value.slice(0, ARGUMENT_LENGTH) : null;
@@ -354,7 +354,7 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
 
   function later(): void {
     if (ended) return;
-    // The server does not answer. The next turn asks again.
+    // A poll fails while the server is unreachable. The next poll retries.
     const turn = () =>
       void poll()
         .catch(() => {})
@@ -398,14 +398,14 @@ interface TraceOptions {
   nodes: readonly RedisNodeHandle[];
   /** True: the nodes are the primaries of a cluster. Each key is on one of them, so that all are recorded as node 1. */
   isCluster?: boolean;
-  /** The keys that the lock declares. The trace has the commands on all others, too. */
+  /** The key patterns that the lock declares. Commands on other keys are traced too. */
   templates: readonly KeyTemplate[];
   journal: Journal;
   /** CLOCK_MONOTONIC at the start of the run, ns. */
   startNs: bigint;
-  /** Who has used an address that the server sees, oldest first. */
+  /** The workers that have used a client address, as Redis sees it, oldest first. */
   ownersOf(address: string): readonly AddressOwner[];
-  /** If present, the proxy's record of each node is the trace, and the nodes are left alone. */
+  /** If set, the trace comes from the proxy, and MONITOR is not used. */
   byProxy?: readonly ProxyTrace[] | undefined;
 }
 

@@ -7,12 +7,16 @@ import { type CommandLine, type Connection, RedisModel } from "../../simulation/
 import { createInterpreter, type RecordTrace, workerOf } from "./interpreter.ts";
 import { type KeyTemplate, keyReader } from "./key-templates.ts";
 
-/** Commands without a key that change what later commands do. All others, such as AUTH, are never repeated or recorded. */
+/**
+ * The keyless commands that are replayed in the Redis model, because they affect later commands. Others, such as AUTH, are neither
+ * replayed nor recorded.
+ */
 const REPEATED = /^(EVAL|FCALL|SCRIPT$|FUNCTION$|SELECT$|UNWATCH$|EXEC$)/i;
 
 /**
- * The trace of a server on which MONITOR must not be used. The proxy sees each request and its reply, but not what a script did. So the model of
- * Redis repeats each request. While its replies agree with the server's, its commands are the trace. A key is unknown from the first one that does not.
+ * Traces a server without MONITOR. The proxy sees requests and replies, but not what a script did, so each request is replayed in
+ * the Redis model. The model's commands form the trace. Once its reply differs from the server's, the keys involved are marked as
+ * unknown.
  */
 export class ProxyTrace {
   private readonly node: number;
@@ -58,7 +62,7 @@ export class ProxyTrace {
     this.nowMs = Math.max(this.nowMs, this.wallMinusMonotonicMs + Number(answer.atNs) / 1e6);
     this.lines = [];
     if (answer.value === "error" || (isTransaction && answer.value === "null")) {
-      // The server did nothing. An EXEC ends every WATCH anyway.
+      // The request failed, so it is not replayed. Even a failed EXEC clears every WATCH.
       if (isTransaction) this.send(source, ["UNWATCH"]);
       return;
     }
@@ -73,7 +77,7 @@ export class ProxyTrace {
     this.record(answer.atNs, isSure ? [] : [...new Set(touched)]);
   }
 
-  /** Undefined: the command blocks. */
+  /** Runs a command in the Redis model, and returns its reply. Undefined if the command blocks. */
   private send(source: string, words: readonly string[]): Answer | undefined {
     const onReply = (bytes: Buffer) => {
       this.reply = bytes;
@@ -110,6 +114,6 @@ export class ProxyTrace {
   }
 }
 
-/** Replies have times and counters that differ between the two. So only their kind is compared. */
+/** Only the kind of reply is compared, because times and counters differ between the Redis model and the real server. */
 const kindOf = ({ value, texts }: Answer): string =>
   typeof value === "number" ? String(Math.sign(value)) : (value ?? (texts.length > 0 ? "text" : "status"));

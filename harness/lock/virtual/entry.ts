@@ -4,6 +4,6 @@ import { serve } from "../../simulation/process/serve.ts";
 const load = async () => new (await import("./simulation-server.ts")).SimulationServer();
 const { crashed } = await serve({ watches: "simulation" }, load);
 process.on("uncaughtException", (error) => {
-  // A simulation that runs has its own listener.
+  // A running simulation handles uncaught exceptions with its own listener.
   if (process.listenerCount("uncaughtException") === 1) crashed(error);
 });

@@ -1,12 +1,12 @@
 import { currentSimulation } from "../../simulation/time/current-simulation.ts";
 import { VirtualProcess, type VirtualTime } from "../../simulation/time/virtual-time.ts";
 
-/** A process with its own globals and environment, which may be on a host of its own. */
+/** A simulated process with its own globals and environment, and optionally its own host name. */
 export class HostedProcess extends VirtualProcess {
   override readonly hostname: string | undefined;
-  /** What its modules have added to `globalThis`. */
+  /** The properties that this simulated process has added to `globalThis`. */
   readonly globals = new Map<PropertyKey, unknown>();
-  /** Its `process.env`, from the first use on. */
+  /** This simulated process's `process.env`, created on first use. */
   env: NodeJS.ProcessEnv | undefined;
 
   constructor(name: string, time: VirtualTime, hostname: string | undefined, address?: string) {
@@ -38,7 +38,10 @@ export function separateEnvironments(): void {
   });
 }
 
-/** Applications listen for signals and errors on `process`. These listeners must not pile up, or hear the next schedule. */
+/**
+ * Removes the `process` listeners that a simulated process added when it exits, so that they neither pile up nor fire in the next
+ * schedule.
+ */
 export function endListenersWithProcess(): void {
   process.setMaxListeners(0).on("newListener", (event: string, listener: () => void) => {
     const { current } = currentSimulation().time;

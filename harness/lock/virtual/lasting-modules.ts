@@ -8,7 +8,7 @@ import { listImports, readSource } from "../call/imports.ts";
 
 /** With more JavaScript than this, evaluating a package for each process takes longer than playing a schedule. */
 const LARGE_BYTES = 100_000;
-/** A framework may have little code of its own, but evaluates its many small dependencies. */
+/** A package with more dependencies than this counts as slow to load, even if it has little code of its own. */
 const MANY_DEPENDENCIES = 20;
 const PACKAGE_FOLDER = /^.*\/node_modules\/(@[^/]+\/)?[^/]+/;
 const OF_LOCKS = /redis|valkey|redlock|mutex|semaphore|\block/i;
@@ -26,10 +26,13 @@ export const isLasting = (file: string): boolean =>
 
 const SETTINGS_FILE = /\b(env|environment|config|settings)\b[^/]*(\/[^/]+)?$/;
 const VALIDATOR = /^(zod|joi|yup|valibot|envalid|convict|class-validator|@t3-oss)\b/;
-/** Each process would get another value from these. */
+/** Matches code that gives each process a different value, such as a random id, the time or the PID. */
 const OF_ONE_PROCESS = /(random\w*|nanoid|(?<!\.)uuid\w*|v4|Date\.now)\(|process\.pid/;
 
-/** Building the schema of an application's settings can take three quarters of a search. */
+/**
+ * True if the file validates an application's settings, and can be shared between processes. Rebuilding its schema can take three
+ * quarters of a search's time.
+ */
 function validatesSettings(file: string): boolean {
   if (!SETTINGS_FILE.test(file) || OF_LOCKS.test(basename(file)) || OF_ONE_PROCESS.test(readSource(file))) return false;
   const imports = [...listImports(file).values()];

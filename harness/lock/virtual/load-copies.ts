@@ -36,24 +36,30 @@ import { isLasting } from "./lasting-modules.ts";
 /** The modules that a worker loads. Without `queue`, the worker uses `SimulatedQueue`. */
 interface Paths {
   lock: string;
-  /** How the lock is called, if it is no adapter. */
+  /** The `--call` expression, if the lock's module is not an adapter. */
   call?: string | undefined;
   job: string;
   queue?: string | undefined;
 }
 
-/** Loads the modules of a new process of a worker. Call it in this process, so that the timers that the modules start are its timers. */
+/**
+ * Loads the modules for a new simulated worker process. Call it inside that process, so that it owns the timers that the modules
+ * start.
+ */
 export type LoadWorkloads = () => Promise<Workloads>;
 
-/** Another installation of Holdfast, and the slow packages of built-in workloads: node-redis 3, and the encoding of BullMQ. */
+/**
+ * Further packages that all simulated workers share: another installation of Holdfast, and the slow-loading node-redis 3 and
+ * msgpackr (used by BullMQ).
+ */
 const ALSO_SHARED = /[/\\]node_modules[/\\](holdfast|redis3|msgpackr)[/\\]/;
 
 const host: LoaderHost = {
   isShared: (file) => isOfHoldfast(file) || SLOW_TO_LOAD.test(file) || ALSO_SHARED.test(file),
-  // Node reads ES modules past `node:fs`, so it cannot use a descriptor of the files in memory.
+  // Node's ES module loader bypasses `node:fs`, so it cannot use descriptors from the in-memory file system.
   outside: onDisk,
   provided: {
-    // It takes long to load, and few locks import it.
+    // The `holdfast` library is loaded lazily, because it is slow to load and few locks import it.
     get holdfast(): unknown {
       return onDisk(() => createRequire(import.meta.url)(builtFile("harness/api/library.js")));
     },
@@ -61,7 +67,7 @@ const host: LoaderHost = {
   global: globalThis,
 };
 
-/** The host for workloads of the user. */
+/** The module loader's environment for the user's own locks, jobs and queues. */
 let ownHost: LoaderHost;
 
 function createOwnHost(): LoaderHost {
@@ -77,7 +83,7 @@ function createOwnHost(): LoaderHost {
 }
 
 const builtIns = new Map<string, Exports>();
-/** A file that is named through a link is the same module as for those that import it. */
+/** Caches resolved symlinks, so that a linked file is the same module as its target. */
 const realPaths = new Map<string, string>();
 const libraryLoaders = new WeakMap<VirtualProcess, Loader>();
 let copies = 0;
@@ -114,16 +120,16 @@ async function copyLibrariesOfBuiltIns(): Promise<void> {
   exportedFunction<(other: typeof requireInProcess) => void>(module, "replaceRequire", path)(requireInProcess);
 }
 
-/** Gives the copy of a library that belongs to the process that runs now. */
+/** Requires the current simulated process's own copy of a library. */
 export function requireInProcess(file: string): unknown {
   return remembered(libraryLoaders, currentSimulation().time.current, () => new Loader(host)).require(file, file);
 }
 
 interface Copy {
   number: number;
-  /** The host name that its modules see while they load. */
+  /** The host name that the worker's modules see while they load. */
   host: string | undefined;
-  /** The addresses of Redis that its environment offers. */
+  /** The environment variables that point the worker at Redis. */
   variables: NodeJS.ProcessEnv;
 }
 
@@ -136,7 +142,7 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
 
   const hasEffects = whole.timers > 0 || whole.assigned.size > 0;
   const own = hasEffects ? await observeLoad(paths.lock, copy, loadOwnModules).catch(() => undefined) : whole;
-  // A module that is not evaluated again may have read a `.env` file.
+  // Carry over the variables set by cached packages, which may have read a `.env` file and will not be evaluated again.
   const setByPackages = Object.fromEntries([...whole.assigned].filter(([name]) => !own?.assigned.has(name)));
 
   // If fewer timers start without the packages, a package started the others. Each process needs these timers, so it must load the package, too.
@@ -148,7 +154,8 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
       try {
         return await loadOwnModules();
       } catch {
-        // A package has state, too. For example, it refuses a second metric of the same name.
+        // A cached package's state can break a reload, for example by rejecting a duplicate metric name. Reload the packages too
+        // from now on.
         keepsPackages = false;
       }
     }
@@ -166,13 +173,13 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
 const LONGEST_LOAD_NS = 60e9;
 
 interface LoadEffects {
-  /** How many timers still wait afterwards. */
+  /** How many timers are still pending after the modules have loaded. */
   timers: number;
   /** The environment variables that the modules have set. */
   assigned: Map<string, string | undefined>;
 }
 
-/** Loads in a simulation of its own, because a module may wait for a timer or for Redis. */
+/** Loads modules in a separate simulation, because they may wait for a timer or for Redis, and reports their side effects. */
 async function observeLoad(path: string, copy: Copy, loadAll: LoadWorkloads): Promise<LoadEffects> {
   const before = currentSimulation();
   const time = new VirtualTime();

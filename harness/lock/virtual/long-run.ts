@@ -18,12 +18,12 @@ import type { JudgedPart } from "./simulation-server.ts";
 
 export interface PlannedParts {
   count: number;
-  /** The plan of a part, from 2 on. The first part has the plan of the run, with the trials. */
+  /** Plans part 2 or later of a long simulation. Part 1 uses the run's own plan, which includes the trials. */
   planOf(part: number): LockPlan;
 }
 
 /**
- * Simulates and judges the parts after the first, on all cores. They come in their order, whatever the number of processes is.
+ * Simulates and judges a long run's remaining parts on all cores. Results arrive in order, whatever the number of processes.
  * @param onPart returns true to end the run
  */
 export function runLaterParts(
@@ -36,8 +36,8 @@ export function runLaterParts(
 }
 
 /**
- * Adds the result of a part. Histograms and findings are large. So the new part takes over those of the one before it, which keeps
- * only its counts. The first part stays whole, and so does one that failed, because the report shows it.
+ * Appends one part's result to a long run. To save memory, the previous part's histograms and findings are merged into the new one,
+ * leaving only its counts. The first part and any failed part stay whole, because the report shows them.
  */
 export function addPart(parts: LockResult[], part: LockResult): void {
   const [first, last] = [parts[0]!, parts.at(-1)!];
@@ -64,9 +64,9 @@ function withLatencies(arm: ArmResult, of: ArmFigures | undefined): ArmResult {
 }
 
 interface WholeRun {
-  /** The plan of the first part. */
+  /** The plan of the long run's first part. */
   plan: LockPlan;
-  /** How many parts were planned. */
+  /** How many parts the long run was split into. */
   planned: number;
   interrupted: string | undefined;
 }
@@ -91,7 +91,8 @@ export function uniteParts(parts: readonly LockResult[], { plan, planned, interr
       return { ...arm, ...addFigures(figures) };
     }),
   };
-  // One part alone may have too few duplicates in its control. All other doubts about a part are doubts about the whole run.
+  // One part's baseline may have too few duplicates, so test power is judged over all parts. Any other inconclusive part makes the
+  // whole run inconclusive.
   const doubts: InconclusiveReason[] = [];
   const rows = parts.flatMap(({ properties = [], power, arms }, index) =>
     properties.map((row): Property => {

@@ -13,14 +13,14 @@ export type SimulationProcess = WatchedProcess<SimulationServer>;
 export const startSimulationProcess = (owner: ProcessOwner): SimulationProcess =>
   startWatchedProcess("harness/lock/virtual/entry.js", "ignore", owner);
 
-/** What a process needs at most, with room to spare. */
+/** A generous memory budget for one simulation process. */
 const BYTES_A_PROCESS = 600e6;
 /** Modules that are loaded again and again can leave listeners and other state behind. So a process that has grown to this size is replaced. */
 const FULL_BYTES = 400e6;
 
 interface Tasks {
   count: number;
-  /** More processes than this would not pay for their start. */
+  /** The most processes that are worth their startup cost. */
   mostProcesses?: number;
   owner: ProcessOwner;
   fullBytes?: number;

@@ -26,12 +26,12 @@ interface Consumer {
   /** True: a read for new messages is pending. A stopped worker sends no further read until it is resumed. */
   reads: boolean;
   startedAtNs: number;
-  /** The time between two of its polls for overdue messages. */
+  /** The interval at which the consumer polls for overdue messages. */
   pollsEveryNs: number;
   take(message: Message, attempt: number): void;
 }
 
-/** True: `SimulatedQueue` takes the place of the plan's queue, since it is much faster. All others run their own code and scripts. */
+/** True if the much faster `SimulatedQueue` can replace the plan's queue. Other queues run their real code and scripts. */
 export const hasModel = ({ queue, faultsReachQueue }: LockPlan): boolean =>
   queue.name === "streams" && !faultsReachQueue;
 
@@ -41,7 +41,7 @@ export const hasModel = ({ queue, faultsReachQueue }: LockPlan): boolean =>
  */
 export class SimulatedQueue {
   private readonly waiting: Message[] = [];
-  /** Delivered and not acknowledged, in the order of their latest delivery. */
+  /** The unacknowledged messages, in the order of their latest delivery. */
   private readonly pending = new Map<string, Message>();
   private readonly consumers = new Set<Consumer>();
   private readonly process: VirtualProcess;

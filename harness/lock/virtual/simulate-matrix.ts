@@ -16,7 +16,7 @@ type SimulatedMatrixOptions = Pick<
 
 type RunCell = SimulationServer["runCell"];
 
-/** Each process needs memory of its own. */
+/** Caps the number of simulation processes, to limit memory use. */
 const MAX_PROCESSES = 4;
 
 /** Runs the cells of a matrix in virtual time, and stores each one as soon as it is judged. */
@@ -27,7 +27,7 @@ export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<v
     if (stored) outcomes.set(cell.id, stored);
   }
   const missing = cells.filter(({ id }) => !outcomes.has(id));
-  // A process takes all cells of a lock. So only one process has to load and to optimize its code.
+  // One process runs all matrix cells of a lock, so that the lock's code is loaded and optimized only once.
   const locks = [...new Set(missing.map(({ lock }) => lock))];
   const shares = locks.map((name) => missing.filter(({ lock }) => lock === name));
   const over = new AbortController();
@@ -51,7 +51,7 @@ function startSimulator(options: SimulatedMatrixOptions): { simulate: Runner<Cel
     onCell({ done: outcomes.size, of: cells.length, running, ended });
   const runCell: RunCell = (...order) =>
     simulation.call("runCell", ...order).catch((error: unknown) => {
-      // Otherwise the remaining code of this cell would keep running during the next cell.
+      // Restart the process, or the failed cell's code would keep running during the next cell.
       simulation.end();
       if (!signal.aborted) simulation = startSimulationProcess(options);
       return unknown(`It could not be simulated: ${messageOf(error)}`);

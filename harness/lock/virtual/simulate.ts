@@ -27,7 +27,7 @@ import { type StartProcess, startSimulatedWorker } from "./worker.ts";
 
 export interface ToSimulate extends Pick<RoundToSimulate, "areTimersExact" | "onWorld"> {
   plan: LockPlan;
-  /** Default: that of the plan. */
+  /** The simulation's random seed. Default: the plan's seed. */
   seed?: number;
   /** Gets each event as it is recorded. */
   onEvent?: OnEvent;
@@ -60,7 +60,7 @@ export interface RoundToSimulate {
   /** True: timers fire without their usual delay. */
   areTimersExact?: boolean | undefined;
   startProcess: StartProcess;
-  /** Called before anything happens in the world of the round. */
+  /** Called with the round's simulated clock and network, before anything runs. */
   onWorld?: ((world: VirtualWorld) => void) | undefined;
 }
 
@@ -70,14 +70,15 @@ export interface RoundToSimulate {
  */
 export async function streamRound(options: RoundToSimulate, onEvent: OnEvent): Promise<void> {
   const connectProducer = hasModel(options.plan) ? undefined : await loadProducer(options.plan);
-  // A client in a variable of the user's module keeps its world for ever. It must not keep the events, too.
+  // A client stored in the user's module keeps its simulation reachable forever. Clearing the listener lets the events be
+  // garbage-collected.
   let listener: OnEvent | undefined = onEvent;
   await runInVirtualTime({ connectProducer, ...options }, (event) => listener?.(event));
   listener = undefined;
 }
 
 interface RoundWithQueue extends RoundToSimulate {
-  /** Undefined: the model of a queue is used. */
+  /** Connects to the queue's real implementation. Undefined if `SimulatedQueue` is used. */
   connectProducer: ConnectProducer | undefined;
 }
 
@@ -188,7 +189,7 @@ function countCommands(servers: readonly SimulatedServer[]): () => Promise<Serve
   return async () => ({ calls: { ...calls } });
 }
 
-/** A server that no fault reaches. */
+/** Starts a simulated Redis for the queue, which no fault affects. */
 function startQueueServer(time: VirtualTime, network: VirtualNetwork): LockNode {
   const { port } = new SimulatedServer("queue", time, network);
   return { host: "127.0.0.1", port, db: 0 };
@@ -204,7 +205,7 @@ function packagesWithTimers({ timerOrigins }: VirtualProcess): string[] {
   return [...new Set(packages)].filter((name) => name !== "holdfast");
 }
 
-/** Events go into the history at once. A process that has ended records nothing. */
+/** An unbuffered journal for a simulated process. It records nothing once the process has ended. */
 function journalOn(
   process: VirtualProcess,
   onEvent: OnEvent,

@@ -25,17 +25,17 @@ import type { StartProcess } from "./worker.ts";
 
 export interface JudgedPart {
   result: LockResult;
-  /** The events, as lines of a history. Only a part that failed has them. */
+  /** The serialized history. Only a failed part of a long run includes it. */
   lines?: string;
 }
 
 type CellOrder = Omit<JudgeOrder, "judge"> &
   Omit<NonNullable<JudgeOrder["judge"]>, "durationMs"> & {
-    /** False: a cell that held gets no history. */
+    /** If false, no history is written for a matrix cell that passed. */
     writesAnyHistory: boolean;
   };
 
-/** The functions that the command calls in the process of simulations. A simulated Redis is a `SimulatedServer`. */
+/** The RPC interface of the child process that runs lock simulations. Not to be confused with `SimulatedServer`, a simulated Redis. */
 export class SimulationServer {
   /** Carries out one round of one arm of a plan, and writes its events into a file. @param index its place in `listArmRounds(plan)` */
   async recordRound(plan: LockPlan, index: number, file: string): Promise<void> {
@@ -52,7 +52,7 @@ export class SimulationServer {
 
   /** Carries out a plan without trials, and judges it. */
   async judge(plan: LockPlan, meta: LockRunMeta): Promise<JudgedPart> {
-    // The part before is garbage now, and cheap to collect. V8 would wait until the heap is several times as large.
+    // The previous part's history is garbage now, and cheap to collect. V8 would wait until the heap is several times as large.
     collectGarbage();
     const armRounds = await this.recordRounds(plan);
     const { resultOfRun } = await import("../judge-run.ts");
@@ -100,7 +100,7 @@ export class SimulationServer {
   private async simulateRound(plan: LockPlan, index: number, onEvent: (event: HistoryEvent) => void): Promise<void> {
     const plannedRounds = listArmRounds(plan);
     const armRound = plannedRounds[index]!;
-    // The start follows from the plan alone, so that any process can run any round.
+    // A round's start time depends only on the plan, so that any process can run any round.
     const startNs =
       sum(plannedRounds.slice(0, index), (before) => Math.ceil(before.plan.roundMs) + BETWEEN_ROUNDS_MS) * 1e6;
     const startProcess = await this.starterFor(armRound.plan, armRound.arm);
@@ -109,7 +109,7 @@ export class SimulationServer {
 
   private readonly copies = new Map<string, { loaded: LoadWorkloads[]; startProcess: StartProcess }>();
 
-  /** Loads only the copies that are missing. The code of the others is already optimized. */
+  /** Loads module copies only for workers that have none yet, because V8 has already optimized the existing ones. */
   private async starterFor(plan: LockPlan, { lock }: PlannedArm): Promise<StartProcess> {
     const { workers, job, queue } = plan;
     const paths = {

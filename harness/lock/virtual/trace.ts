@@ -46,7 +46,7 @@ interface TraceOptions {
   senderOf(client: string): number | "fault" | undefined;
 }
 
-/** Beside the commands, it records what no command shows: that a key has expired, and what is left after the server has lost keys. */
+/** Traces a simulated server's commands, its key expirations, and the keys that remain after a data loss. */
 function traceServer(
   server: SimulatedServer,
   node: number,

@@ -24,7 +24,7 @@ export interface WorkerWorld {
   time: VirtualTime;
   network: VirtualNetwork;
   redirected: RedirectedProcesses;
-  /** Undefined: workers use the queue that they have loaded. */
+  /** The simulated queue. If undefined, workers use the queue module that they loaded. */
   queue: SimulatedQueue | undefined;
   witness: SimulatedEffectLog;
   startProcess: StartProcess;
@@ -70,7 +70,7 @@ export function startSimulatedWorker(
     tellExit({ code: undefined, signal: undefined, stderr: "", ...exit });
   };
   process.onCrash = (error) => end({ code: 1, stderr: String(error) });
-  /** A process that is killed never answers. */
+  /** Rejects if the process exits first, since a killed process never answers. */
   const unlessEnded = <Value>(answer: Promise<Value>): Promise<Value> =>
     Promise.race([
       answer,
@@ -158,7 +158,7 @@ export function startSimulatedWorker(
   };
 }
 
-/** The facts of each lock. They take long to find, and thousands of plans may be played with one lock. */
+/** Caches each lock's capabilities and key collisions, which are slow to compute. One lock may run in thousands of plans. */
 const knownFacts = new WeakMap<StartProcess, ReturnType<typeof lockFactsOf> & { simulated: true }>();
 
 /** A worker that stops itself at a trigger goes no further in its code until it is resumed. */

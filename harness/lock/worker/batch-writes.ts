@@ -2,8 +2,8 @@ import { Socket } from "node:net";
 import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 
 /**
- * From now on, each new connection of this process sends what it is given in one turn of the event loop in one write. This happens
- * below the client library, so every lock gets it. Returns the function that ends it for later connections.
+ * Makes each new connection combine its writes from one event loop turn into a single write. This works below the client library, so
+ * it applies to every lock. Returns the function that turns it off for later connections.
  */
 export function batchWrites(): () => void {
   return interceptConnect(Socket.prototype, (socket) => ({ afterConnectCall: () => batchWritesOf(socket) }));
@@ -22,13 +22,13 @@ function batchWritesOf(socket: Socket): void {
     if (!isCorked) {
       isCorked = true;
       this.cork();
-      // The batch leaves after all callbacks of this turn's replies have sent their commands.
+      // Flush the batch once all reply callbacks in this turn have sent their commands.
       process.nextTick(uncork);
     }
     return Reflect.apply(write, this, args);
   };
 
-  // Node encodes and passes on each piece of a batch by itself. One text is cheaper.
+  // Node encodes and writes each chunk of a batch separately. One joined string is cheaper.
   socket._writev = function (this: Socket, pieces, done) {
     if (pieces.every(({ encoding }) => encoding === "utf8"))
       this._write(pieces.map(({ chunk }) => chunk).join(""), "utf8", done);

@@ -10,7 +10,7 @@ import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "./connected-worker.ts";
 import { acquireAnswer, ContractBreach, promised, readError, readOwnTime, releaseAnswer } from "./contract-answers.ts";
 
-/** The phase that the history gives each answer of acquire and release. */
+/** Maps each outcome of acquire and release to its history event's `phase`. */
 const PHASES = {
   granted: "ok",
   released: "ok",
@@ -35,7 +35,7 @@ export function runSaturation(
   worker: ConnectedWorker,
   { inFlight, cycles = Number.POSITIVE_INFINITY, holdMs, hotKeys }: Extract<LockPlan["load"], { kind: "max" }>,
 ): void {
-  // The benchmark has no hold time. There, an acquire is recorded as a single entry with its duration.
+  // Without a hold time, as in the benchmark, an acquire is recorded as a single entry with its duration.
   const holds = holdMs !== undefined && holdMs > 0;
   let ended = false;
   let begun = 0;
@@ -83,14 +83,14 @@ export function runSaturation(
   }
 }
 
-/** The key of a cycle, and the execution that has all its tries. */
+/** Identifies one acquire-release cycle: its key, and the execution id that all its attempts share. */
 type Cycle = OfDelivery & { key: string };
 
 /** Picks a key, waits for it, holds it, releases it, and begins again at once. */
 async function competeForKeys(worker: ConnectedWorker, lane: number, hotKeys: HotKeys): Promise<void> {
   const { assignment, ending } = worker;
   const name = `${assignment.worker}.${assignment.incarnation}-${lane}`;
-  // With a stream for each purpose, all locks are asked for the same keys, however often they refuse.
+  // Keys and retry delays use separate random streams, so that every lock gets the same keys, however often it refuses.
   const keys = randomStream(assignment.plan.seed, "hot keys", assignment.round, name);
   const pauses = randomStream(assignment.plan.seed, "retries", assignment.round, name);
   for (let number = 0; !ending.aborted; number += 1) {
@@ -126,7 +126,7 @@ async function tryAcquire(worker: ConnectedWorker, cycle: Cycle): Promise<string
 
 async function release({ lock, journal, assignment }: ConnectedWorker, cycle: Cycle, token: string): Promise<void> {
   journal.record({ op: "release", phase: "invoke", token }, cycle);
-  // If the process died with this entry unwritten, its hold would seem to go on.
+  // Flush first: if the process died before recording the release, it would appear to still hold the lock.
   journal.flush();
   const answer = await promised(() => lock.release(cycle.key, token)).catch(
     (error: unknown): ReleaseOutcome => ({ outcome: "unknown", error }),

@@ -1,7 +1,7 @@
 import type { Lock } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 
-/** A client of one node reaches a third of all keys. The chance that it reaches all of these is 1 in 59,049. */
+/** A non-cluster client reaches only a third of a cluster's keys, so its chance of passing with ten keys is 1 in 59,049. */
 const KEYS_TRIED = 10;
 
 /** @throws Error if the client of the lock does not follow the redirections of a cluster */

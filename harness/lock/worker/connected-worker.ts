@@ -26,7 +26,7 @@ export interface Workloads {
 /** A connected worker: its lock, its queue, its effect log, its journal. */
 export interface ConnectedWorker extends Pick<ExecutionTools, "lock" | "journal" | "assignment" | "ending" | "breach"> {
   reference: ReferenceProbe | undefined;
-  /** Only a benchmark counts its calls. */
+  /** The number of acquires and releases, which is counted only in a benchmark. */
   callCounts: CallCounts;
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
   /** Jobs that begin from now on are passed to this function instead of `execute`. */
@@ -42,7 +42,7 @@ export interface ConnectedWorker extends Pick<ExecutionTools, "lock" | "journal"
  * ioredis gives up a connection that does not end.
  */
 const LEFTOVERS_LIMIT_MS = 2_500;
-/** How long the lock may take to close, ms: everything was healed before. */
+/** The timeout for the lock's `close()`. All faults have been healed by then. */
 const CLOSE_LIMIT_MS = 5_000;
 
 /** The default reason of an aborted signal. It is made only once: that is slow, and a simulation ends thousands of workers. */
@@ -50,15 +50,15 @@ const ABORT_REASON = new DOMException("This operation was aborted", "AbortError"
 
 type HandlerSetup = Pick<ExecutionTools, "assignment" | "journal">;
 
-/** What is different for a worker in a process of its own and for one in the simulation. */
+/** The dependencies that differ between a real worker process and a simulated one. */
 interface WorkerEnvironment {
   clock: WallClock;
   journal: Journal;
   triggers: Triggers;
   connectEffectLog(node: LockNode): EffectLogClient;
-  /** Present if the assignment has a plain handler. */
+  /** The second job handler, without the "already done?" check, if the worker runs one. */
   plainHandler?: HandlerSetup | undefined;
-  /** Absent in virtual time, where no machine is faster than another. */
+  /** Opens the connection for reference PINGs. Absent in virtual time, where machine speed does not matter. */
   connectReference?(): ReferenceProbe;
   /** Records memory, event loop delay and open handles from now on; gives the function that ends it. */
   startSampling(journal: Journal): () => void;
@@ -222,13 +222,16 @@ export function watchLeftovers(
     for (let waitedMs = 0; ; waitedMs += LEFTOVER_POLL_MS) {
       const left = beyond(openNow(), before);
       if (left.length === 0 || waitedMs >= limitMs) return left;
-      // The timer of this wait has ended by the next poll.
+      // This sleep's own timer has ended by the next poll, so it is not counted as a leak.
       await sleep(LEFTOVER_POLL_MS, undefined, { ref: true });
     }
   };
 }
 
-/** A client that tries to connect again and again has a socket at one moment, and a timer at another. A module may have such a client from its start. */
+/**
+ * A reconnecting client alternates between a socket and a timer, so the leak check treats them as interchangeable. A module may
+ * create such a client while it loads.
+ */
 const WHILE_RECONNECTING: Readonly<Record<string, string>> = { Timeout: "TCPSocketWrap", TCPSocketWrap: "Timeout" };
 
 /** The resources that are open now, without those that were open before. */

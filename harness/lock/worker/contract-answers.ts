@@ -42,11 +42,11 @@ export function releaseAnswer(answer: ReleaseOutcome, path: string): ReleaseOutc
   return answer;
 }
 
-/** The detail of an event, if the lock has timed its call itself. */
+/** The call duration that the lock measured itself, if any, as an event's `detail`. */
 export const readOwnTime = ({ tookNs }: { tookNs?: number | undefined }): { tookNs: number } | undefined =>
   Number.isSafeInteger(tookNs) ? { tookNs: tookNs! } : undefined;
 
-/** The error of an answer. A lock may have the field in all its answers, and leave it empty when nothing went wrong. */
+/** The error message of an extend or release result. A lock may always include the field, and leave it empty on success. */
 export function readError(answer: ExtendOutcome | ReleaseOutcome): string | undefined {
   if (!("error" in answer)) return undefined;
   const hasFailed = ["failed", "unknown"].includes(answer.outcome);

@@ -1,4 +1,4 @@
-// The wall clock must be in place before any library can read the true one: everything else loads after it.
+// Install the adjustable wall clock before importing anything else, so that no library can read the real one.
 import { installWallClock } from "../../faults/wall-clock.ts";
 
 const clock = installWallClock();

@@ -36,7 +36,7 @@ export interface ExecutionTools {
   journal: Journal;
   clock: WallClock;
   triggers: Triggers;
-  /** The holds of this worker, by token. Aborted when the lock is lost. */
+  /** An abort controller for each lock that this worker holds, by token. It is aborted when the lock is lost. */
   holds: Map<string, AbortController>;
   /** Aborted when the worker ends. */
   ending: AbortSignal;
@@ -77,7 +77,7 @@ export async function execute(delivery: Delivery, tools: ExecutionTools): Promis
     return;
   }
   const performing = perform(hold, delivery, execution, tools, record);
-  // The job has begun, so the round trip holds up neither the re-check nor the job.
+  // Send the reference PING only after the job has started, so that it delays neither the "already done?" check nor the job.
   tools.reference?.sample("acquire");
   const failure = await performing;
   if (failure) {
@@ -152,7 +152,7 @@ async function acquire(delivery: Delivery, tools: ExecutionTools, record: Record
   return undefined;
 }
 
-/** What the lock answered, and when. The time is taken before anything else happens. */
+/** Calls acquire and validates its result. The timestamp is taken first, so that validation does not count as latency. */
 async function answerOf(
   call: () => Promise<AcquireOutcome>,
   { assignment, journal, breach }: ExecutionTools,
@@ -168,7 +168,7 @@ async function answerOf(
   }
 }
 
-/** Renews the hold, if the lock leaves this to its user and the run asks for it. */
+/** Starts renewing a held lock, if it needs manual renewal and `--renew-every` is set. */
 function renew(hold: HeldLock, { key }: Delivery, tools: ExecutionTools, record: RecordStep): void {
   const { assignment, lock, journal, clock, breach } = tools;
   const { renewEveryMs, ttlMs } = assignment.plan;
@@ -225,7 +225,7 @@ async function readState(delivery: Delivery, marker: DoneMarker | undefined): Pr
   return (await delivery.look()) ? "current" : "stale";
 }
 
-/** The careful handler's "already done?" check. */
+/** The "already done?" check, which the handler runs inside the lock. */
 async function checkDelivery(
   delivery: Delivery,
   marker: DoneMarker | undefined,
@@ -296,7 +296,7 @@ async function perform(
   }
 }
 
-/** The effect log, with each effect in the journal: before the call, so that a kill cannot hide the effect, and after it. */
+/** Wraps the effect log to journal each effect both before the call, so that a kill cannot hide it, and after it. */
 function journalled(
   witness: Witness,
   hold: HeldLock,
@@ -328,7 +328,7 @@ function journalled(
   };
 }
 
-/** Acknowledges again and again, until the queue has confirmed it or refused it for good, or the time is over. */
+/** Retries a job's acknowledgement until the queue confirms or permanently rejects it, or the deadline passes. */
 async function acknowledgeUntil(
   deadlineNs: number,
   delivery: Delivery,
@@ -427,10 +427,7 @@ interface RenewalOptions {
   onLost(reason: string): void;
 }
 
-/**
- * Renews a hold every `everyMs`, for a lock that leaves this to its user, until it is stopped or the lease ends. After an error
- * it tries again at the next turn.
- */
+/** Extends a lock every `everyMs`, until stopped or until the lease ends. A failed renewal is retried at the next interval. */
 export function renewByHand(options: RenewalOptions): { stop(): void } {
   const { lock, key, token, ttlMs, everyMs, nowNs, record } = options;
   let leaseEndsNs = options.leasedAtNs + ttlMs * 1e6;

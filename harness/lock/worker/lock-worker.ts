@@ -68,7 +68,7 @@ export class LockWorker {
   private readonly cpuLoad = createCpuLoad();
   private readonly isClean = watchOpenResources();
   private loaded: { assignment: WorkerAssignment; workloads: Workloads | undefined } | undefined;
-  /** True: the lock has a client for an address of its own. It would outlive this plan. */
+  /** True if the lock opened its own Redis client, which would outlive this plan and so prevents reusing the process. */
   private hasOwnClient = false;
   private connected: ConnectedWorker | undefined;
   private baselineLock: Lock | undefined;
@@ -81,7 +81,7 @@ export class LockWorker {
     this.reportBreach = reportBreach;
   }
 
-  /** Loads the modules that the plan names, and connects to nothing yet. A lock of the user may connect as it loads, so it waits. */
+  /** Loads the plan's modules without connecting. The user's lock may connect while it loads, so it is deferred to `connect`. */
   async load(assignment: WorkerAssignment): Promise<void> {
     for (const { password } of [...assignment.lockNodes, assignment.queueNode]) keepSecret(password);
     endRedirection();
@@ -90,7 +90,7 @@ export class LockWorker {
     this.loaded = { assignment, workloads };
   }
 
-  /** Loads a lock of the user. Whatever Redis it connects to is that of the run. */
+  /** Loads the user's lock, with all its Redis connections redirected to the run's server. */
   private async loadRedirected(assignment: WorkerAssignment): Promise<Workloads> {
     const { arm, plan, lockNodes, queueNode, witnessNode, discoverable = [] } = assignment;
     const { host, port, sentinel, cluster } = lockNodes[0]!;
@@ -127,7 +127,7 @@ export class LockWorker {
     this.stopReporting = reportUnhandled(journal);
     recordStderrIn(journal);
     if (assignment.mark) markConnections(assignment.mark);
-    // A lock of the user may connect as it loads.
+    // Enable batching before loading the user's lock, which may connect while it loads.
     if (measuresCycles(assignment.plan)) batchWrites();
     const workloads = this.loaded.workloads ?? (await this.loadRedirected(assignment));
     const { plainHandler: second } = assignment;
@@ -180,7 +180,7 @@ export class LockWorker {
     return timeCalls(this.connectedWorker(), schedule);
   }
 
-  /** Makes this process the latency benchmark's reference. It is never told to connect, so it runs none of the lock's code. */
+  /** Times the latency benchmark's reference PINGs. This process is never told to connect, so it runs none of the lock's code. */
   timePings(schedule: CallSchedule): Promise<TimedCycle[]> {
     this.reference ??= connectAsReference(this.loaded!.assignment);
     return timeCalls(this.reference, schedule);
@@ -221,8 +221,8 @@ export class LockWorker {
   }
 
   /**
-   * Closes the worker and ends the process. With `mayStay`, the process stays for another plan if nothing is left of this
-   * one: only then does the call return.
+   * Closes the worker and exits. With `mayStay`, a process that leaked nothing stays alive for reuse, and only then does the call
+   * return.
    */
   async finish(mayStay: boolean): Promise<void> {
     await this.cpuLoad.set(0);
@@ -249,14 +249,17 @@ function connectAsReference(assignment: WorkerAssignment): Caller {
   return { assignment, journal, lock, ending: new AbortController().signal };
 }
 
-/** A worker leads a process group, to which the process of a lock in another language belongs. */
+/** Pauses the worker's whole process group, which includes the process of a lock in another language. */
 const stopOwnGroup = (): void => void process.kill(-process.pid, "SIGSTOP");
 
-/** Batches are faster only if many cycles wait for nothing but Redis. No process is used again after such a plan. */
+/**
+ * True if many lock cycles wait only for Redis, which is the one case in which write batching helps. Processes are not reused after
+ * such a plan.
+ */
 const measuresCycles = ({ load }: WorkerAssignment["plan"]): boolean =>
   load.kind === "max" && load.holdMs === undefined && load.hotKeys === undefined;
 
-/** The checks judge a lock by what it says it can do. */
+/** Describes a lock for the checks, which judge it by its declared capabilities. */
 export const lockFactsOf = (lock: Lock) => ({
   capabilities: capabilitiesOfLock(lock),
   sameKey: namesOfOneKey(lock),
@@ -272,7 +275,7 @@ function journalOf({ journalFile: file, startedAtMonotonicNs, round, arm, worker
   }
 }
 
-/** How long a first acquire may take, and a first release, ms. The servers answer, so a client without an answer uses another address. */
+/** The timeout for the startup test's acquire and release. The servers are up, so a client that gets no reply has the wrong address. */
 const TRY_LIMIT_MS = 12_000;
 
 const AS_IOREDIS_DOES = "as `new Redis(ioredisOptions(node))` does (docs/reference/lock-adapters.md)";
@@ -316,7 +319,7 @@ export async function tryLock(lock: Lock, assignment: WorkerAssignment, pausesMs
   );
 }
 
-/** Returns which call threw what, as a clause. */
+/** Acquires and releases a key once. Returns a clause that describes the error, if a call threw. */
 async function tryOnce(
   lock: Lock,
   { arm, plan, lockNodes }: WorkerAssignment,
@@ -347,7 +350,7 @@ async function tryOnce(
       );
     }
     const { error } = Object(released);
-    // Running a job twice is a finding of the checks.
+    // A lock that runs its job twice is reported by the checks, and not as a startup error.
     if (error !== undefined && messageOf(error) !== CALLED_TWICE) return `release threw "${messageOf(error)}"`;
   }
   if (outcome.outcome !== "failed" && outcome.outcome !== "indeterminate") return undefined;
@@ -358,7 +361,7 @@ async function tryOnce(
   return `acquire threw "${said}"`;
 }
 
-/** The function that makes the lock. A lock that is for three servers gets three, also if the run has more. */
+/** Returns a module's lock factory. A lock that declares three servers gets only three, even if the run has more. */
 export function createLockOf(
   module: Record<string, unknown>,
   path: string,
@@ -371,7 +374,7 @@ export function createLockOf(
   return nodes === 1 ? create : (context) => create({ ...context, nodes: context.nodes.slice(0, nodes) });
 }
 
-/** A lock that grants every acquire at once. Beside a lock in another language it crosses the same bridge, whose cost is not the lock's. */
+/** Creates the baseline's no-op lock. For a lock in another language it uses the same bridge, so that the bridge's cost cancels out. */
 async function createBaselineLock(assignment: WorkerAssignment, clock: WallClock): Promise<Lock> {
   const { plan, arm, lockNodes, keyPrefix } = assignment;
   const baseline = plan.arms.find(({ role }) => role === "control");
@@ -385,7 +388,7 @@ async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<Cr
   if (!isBridged(lock))
     return createAsLock(createLockOf(await asLock(() => loadWorkload(lock.path)), lock.path, callIn(lock.options)));
   const { createBridgedLock } = await import("../bridge/bridged-lock.ts");
-  // Another process does not mark its connections. So it gets the ports of this worker.
+  // A bridge process cannot mark its connections for the proxy, so it connects to this worker's dedicated ports.
   const ownPorts = mark && "ownPorts" in mark ? mark.ownPorts : {};
   return (context) => {
     const nodes = context.nodes.map((node) => ({ ...node, port: ownPorts[node.port] ?? node.port }));
@@ -396,7 +399,7 @@ async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<Cr
 /** Loads the lock, the queue and the job of an assignment. */
 async function loadWorkloads(assignment: WorkerAssignment): Promise<Workloads> {
   const { queue, job } = assignment.plan;
-  // The lock comes first, because a job may import its client.
+  // Load the lock first, because the job may import the lock's Redis client.
   const createLock = await loadLockOf(assignment);
   const [queueModule, jobModule] = await Promise.all([queue, job].map(({ path }) => loadWorkload(path)));
   return {
@@ -460,7 +463,7 @@ function startSampling(journal: Journal): () => void {
   let used = readUsedTimes();
   process.on("uncaughtExceptionMonitor", sampleBeforeDeath);
 
-  /** The histogram has only the turns of the event loop that have ended. The present turn took the rest of the time. */
+  /** The delay histogram covers only completed event loop turns, so the remaining time belongs to the current turn. */
   function sampleBeforeDeath(): void {
     const endedMs = delay.count === 0 ? 0 : (delay.count * delay.mean) / 1e6;
     sample(performance.now() - sampledAtMs - endedMs);

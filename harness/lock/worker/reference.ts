@@ -6,19 +6,19 @@ import { REFERENCE_WORD } from "../../redis/commands.ts";
 
 /** Times plain round trips to the lock's server. They say how fast machine and network were when the lock was called. */
 export interface ReferenceProbe {
-  /** Sends a round trip and does not wait for it. Call it after the lock has answered, so that it never delays the call that it stands beside. */
+  /** Sends a PING without waiting for the reply. Call it after the lock call has returned, so that it never delays that call. */
   sample(beside: ReferenceDetail["beside"]): void;
   /** Times one round trip without recording it, in ns. Undefined: there was no reply. */
   ping(): Promise<number | undefined>;
   close(): void;
 }
 
-/** A worker waits this long between two round trips beside one kind of call. So their cost does not grow with the load. */
+/** The minimum gap between a worker's reference PINGs for one kind of lock call, so that their cost does not grow with the load. */
 const MIN_GAP_NS = 20e6;
 
 /**
- * The round trip is a PING on a connection of its own. It passes the proxy and the faults of the worker's network, as the lock's commands
- * do. It has no key, so it is in no trace and no count of commands. Faults that select commands leave it out.
+ * Opens a separate connection for reference PINGs. They pass through the proxy and the worker's network faults, as the lock's
+ * commands do. They have no key, so they appear in no trace or command count, and faults that select commands skip them.
  */
 export function connectReference(
   { sentinel: _, ...node }: LockNode,
@@ -26,11 +26,11 @@ export function connectReference(
 ): ReferenceProbe {
   const client = new Redis({
     ...ioredisOptions({ ...node, db: 0 }),
-    // The client sends no greeting but its login, because a fault could take a greeting for a command of the lock.
+    // Skip all handshake commands except the login, because a fault could mistake them for the lock's commands.
     protocol: 2,
     disableClientInfo: true,
     enableReadyCheck: false,
-    // A round trip that meets a broken connection is dropped, and not sent again.
+    // A PING that is hit by a broken connection is dropped, and not retried.
     enableOfflineQueue: false,
     maxRetriesPerRequest: 0,
     disconnectTimeout: 0,

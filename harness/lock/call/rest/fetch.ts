@@ -52,7 +52,7 @@ function takeIdle(idle: Redis[]): Redis | undefined {
 }
 
 function connect({ host }: URL): Redis {
-  // Two databases stay two addresses. Neither resolves, so a connection that is not redirected reaches nobody.
+  // Each REST host gets a distinct `.invalid` name. It cannot resolve, so a connection that is not redirected reaches no server.
   const address = { host: `${host.replace(/[^\w.]/g, "-")}.invalid`, port: REDIS_ADDRESS.port };
   const withoutHandshake = { protocol: 2, enableReadyCheck: false, disableClientInfo: true } as const;
   return new Redis({ ...address, ...withoutHandshake, retryStrategy: () => null }).on("error", () => {});

@@ -5,7 +5,7 @@ import { isRestServer } from "./address.ts";
 
 export interface RestCall {
   kind: "command" | "pipeline" | "multi-exec" | "subscription";
-  /** Each is a name with its arguments. */
+  /** The Redis commands, each as its name followed by its arguments. */
   commands: string[][];
 }
 
@@ -14,7 +14,7 @@ const isKnown = ([name]: readonly unknown[]): boolean => exists(String(name).toL
 const toWords = (command: unknown[]): string[] =>
   command.map((word) => (typeof word === "string" ? word : JSON.stringify(word)));
 
-/** Undefined: the request is for another service. */
+/** Parses an HTTP request as a Redis REST call. Undefined if the request is for another service. */
 export function readRestCall(url: URL, headers: Headers, body: string): RestCall | undefined {
   const path = url.pathname
     .split("/")

@@ -2,11 +2,11 @@
 import { type Parameter, plain, readUses } from "./parameters.ts";
 
 export interface Situation {
-  /** The file's text, which still has the types. */
+  /** The lock file's source text, including its type annotations. */
   source: string;
   /** The placeholders that the function may get. `name` and `work` go to one parameter each. */
   offers: readonly ("name" | "work" | "ttl")[];
-  /** What identifies the holder, the likeliest first. */
+  /** Candidate expressions for the owner token, the likeliest first. */
   tokens: readonly string[];
   /** Expressions that build a parameter's value from the project's own classes, by the parameter's name. */
   dependencies?: ReadonlyMap<string, string[]>;
@@ -73,7 +73,7 @@ function combine(lists: readonly string[][]): string[][] {
   return combinations.map(({ items }) => items);
 }
 
-/** The parameters, with the members of each options object in its place. */
+/** Replaces each options object in a parameter list with its members. */
 export const flatten = (parameters: readonly Parameter[]): Parameter[] =>
   parameters.flatMap((parameter) => (meaningOf(parameter) === "options" ? flatten(parameter.members) : [parameter]));
 
@@ -88,7 +88,7 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
     all.find((one) => meaningOf(one) === meaning && !grantFields.includes(one.name));
   const work =
     offers.includes("work") && (all.find((one) => one.isCalled && meaningOf(one) === "work") ?? find("work"));
-  // A `job` or a `task` that is not the work is the job's name.
+  // A parameter named `job` or `task` that is not the work callback is taken to be the lock name.
   const job = all.find((one) => meaningOf(one) === "work" && one !== work && !one.isCalled);
   const name = offers.includes("name") && (find("name") ?? find(undefined) ?? job ?? find("prefix") ?? find("token"));
   // A release may have any name for its token, such as `session` or `lease`.
@@ -157,7 +157,7 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
   }
 
   function guessObject(parameter: Parameter): string[] {
-    // Where the whole object may be missing, so may each member.
+    // If the options object is optional, so is each of its members.
     const members = parameter.members.map((member) =>
       Object.assign(member, { hasDefault: member.hasDefault || parameter.hasDefault }),
     );
@@ -176,7 +176,7 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
   );
 }
 
-/** A function may only pass its options on. Their type then tells what they are. */
+/** Adds the members from an options parameter's declared type, because a function may forward its options without reading them. */
 function withDeclaredMembers(parameter: Parameter, source: string): Parameter {
   if (meaningOf(parameter) !== "options" || parameter.name === "") return parameter;
   const type = findTypeName(parameter.name, source);
@@ -190,7 +190,7 @@ function withDeclaredMembers(parameter: Parameter, source: string): Parameter {
 export const findTypeName = (variable: string, source: string): string | undefined =>
   new RegExp(String.raw`\b${variable}[?!]?: *(?:Partial<|Readonly<)?([A-Z]\w*)`).exec(source)?.[1];
 
-/** A time may be the TTL in either unit, or the longest wait. */
+/** Guesses values for a duration parameter, which may be the TTL in seconds or milliseconds, or an acquire timeout. */
 function guessTime(name: string, mayBeTtl: boolean, isOptional: boolean): string[] {
   if (/min(ute)?s$/i.test(name)) return [isOptional ? NOTHING : "1"];
   const isInSeconds = /sec(ond)?s?$/i.test(name);
@@ -199,7 +199,11 @@ function guessTime(name: string, mayBeTtl: boolean, isOptional: boolean): string
   return [...(mayBeTtl && !/wait|acqui/i.test(name) ? ttls : []), ...(isOptional ? [NOTHING] : []), fixed];
 }
 
-/** A client, or a service that hands one out. @param isOwnClass true: a client would only seem to fit, since its `set` takes other options */
+/**
+ * Guesses values for a parameter that is a Redis client, or a service that provides one.
+ * @param isOwnClass true if its type is a class in the project. A raw client would only seem to fit, since its `set` takes other
+ * options
+ */
 function guessClient(parameter: Parameter, source: string, isOwnClass: boolean): string[] {
   const { name, isCalled } = parameter;
   const services = [

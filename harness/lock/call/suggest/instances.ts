@@ -4,17 +4,17 @@ import { findTypeName, guessArguments, meaningOf, type Situation } from "./argum
 import { isClass, readParameters, readUses } from "./parameters.ts";
 
 export interface Construction {
-  /** The statements that build what the constructor needs. */
+  /** The statements that build the constructor's dependencies. */
   before: string[];
-  /** `new Locks(redis)` */
+  /** The constructor call, such as `new Locks(redis)`. */
   code: string;
-  /** What to do with the instance before its first use: `redis = redis`, `onModuleInit()`. */
+  /** The assignments and calls that initialize the instance, such as `redis = redis` and `onModuleInit()`. */
   after: string[];
 }
 
-/** NestJS calls these on each provider. */
+/** The lifecycle hooks that NestJS calls on each provider. */
 const HOOKS = ["onModuleInit", "onApplicationBootstrap"];
-/** Without a framework, the application calls one of these on its Redis service. */
+/** The methods by which applications without a framework usually start their Redis service. */
 const STARTERS = ["connect", "init", "initialize"];
 const MAX_DEPTH = 2;
 const MAX_CONSTRUCTIONS = 4;

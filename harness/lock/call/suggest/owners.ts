@@ -5,13 +5,13 @@ import { guessConstructions, toStatements } from "./instances.ts";
 import { isClass, readParameters } from "./parameters.ts";
 
 export interface Owner {
-  /** The statements that make it. */
+  /** The statements that create the object. */
   setup: string[];
   /** What precedes the name of a method: `locks.`. Empty for the module. */
   prefix: string;
-  /** The object, or its prototype. */
+  /** The object whose methods are tried, or its prototype if it could not be created. */
   value: unknown;
-  /** True: it is made for one name, so its methods take none. */
+  /** True if the object is constructed with the lock name, so that its methods take no name. */
   hasName?: boolean;
 }
 
@@ -27,7 +27,7 @@ const FACTORY =
   /^(create|make|build|get|use|init|new|setup|redis)\w*(lock|mutex|lease)|factory$|lock(er|service|manager|provider)$|^(getInstance|create|default)$/i;
 const STARTER =
   /^(init|initiali[sz]e|connect|setup|configure)$|^(init|connect|set|configure|create|ensure|start)\w*(redis|client|lock(er|s|Manager|Service)|redlock)/i;
-/** A holder's id that is made once for a worker. */
+/** An expression for an owner id that is generated once per worker. */
 const WORKER_ID = "String(Math.random())";
 
 /** The members of an object and of its prototypes. Getters are not run. */
@@ -76,7 +76,7 @@ const listStarters = (members: readonly [string, unknown][], prefix: string, sit
 async function* expand(owner: Owner, situation: Situation, lock: LockFile, depth: number): AsyncGenerator<Owner> {
   yield owner;
   if (depth === 2) return;
-  // What the application builds itself comes before a class whose arguments must be guessed.
+  // Prefer instances that the application builds itself to classes whose constructor arguments must be guessed.
   const rank = ([name, value]: [string, unknown]) =>
     2 * Number(/lock|mutex|lease|promises/i.test(name)) - Number(isClass(value));
   // Within an export, a member such as `redlock` is a detail, and testing it would bypass the application's code.

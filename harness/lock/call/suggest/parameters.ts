@@ -4,11 +4,11 @@ import { tryOr } from "../../../core/try-or.ts";
 import { loadParser } from "../call-syntax.ts";
 
 export interface Parameter {
-  /** Empty for a pattern such as `{ ttl }`. */
+  /** The parameter's name. Empty for a destructuring pattern such as `{ ttl }`. */
   name: string;
   hasDefault: boolean;
   isCalled: boolean;
-  /** The members that the code takes from it. */
+  /** The parameter's properties that the function reads. */
   members: Parameter[];
 }
 
@@ -21,7 +21,10 @@ export const isClass = (value: unknown): boolean =>
   typeof value === "function" &&
   (/^class\b/.test(Function.prototype.toString.call(value)) || Object.keys(value.prototype ?? {}).length > 0);
 
-/** Undefined: the text does not show them, as with a function that is bound, promisified or decorated. */
+/**
+ * Parses a function's or constructor's parameters. Undefined if its source hides them, as when it is bound, promisified or
+ * decorated.
+ */
 export function readParameters(callable: unknown): Parameter[] | undefined {
   const source = Function.prototype.toString.call(callable);
   const method = parse(`({${source}})`) as Acorn.ObjectExpression | undefined;
@@ -49,7 +52,7 @@ function readPattern(pattern: Acorn.Pattern, source: string): Parameter[] {
   return [{ name: "", hasDefault: false, isCalled: false, members }];
 }
 
-/** What `source` does with a variable, or with a field of the same name. */
+/** Finds whether `source` calls a variable or field with this name, and which of its properties it reads. */
 export function readUses(name: string, source: string): Parameter {
   const variable = String.raw`(?<![\w$])${name.replaceAll("$", "\\$")}\b`;
   const findAll = (pattern: string) => [...source.matchAll(new RegExp(pattern, "g"))];

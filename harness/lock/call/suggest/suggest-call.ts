@@ -6,12 +6,12 @@ import { flatten, guessArguments, meaningOf, type Situation } from "./arguments.
 import { listMembers, listOwners, type Owner } from "./owners.ts";
 import { isClass, type Parameter, plain, readParameters } from "./parameters.ts";
 
-/** What happened when a call ran once, without a rival and without faults. */
+/** The result of running a candidate `--call` once, without contention or faults. */
 export interface CallTrial {
-  /** Why it held no key with the right name and TTL during the work. Undefined: it held one. */
+  /** Why the call held no key with the right name and TTL during the work. Undefined on success. */
   problem?: string | undefined;
   isReleased?: boolean;
-  /** What it passed to `$inspect`. */
+  /** The value that the call passed to `$inspect`. */
   inspected?: unknown;
 }
 
@@ -21,7 +21,7 @@ export interface Suggestion {
   call: string;
   /** Calls of the module's other lock functions that have worked, too. */
   others?: string[];
-  /** Present: no guess worked, and this is what the likeliest one did. */
+  /** Why the likeliest guess failed. Present only if no guess worked. */
   problem?: string;
 }
 
@@ -40,19 +40,19 @@ const NO_RELEASE =
 
 interface Method {
   name: string;
-  /** With its owner: `locks.acquire`. */
+  /** The method's qualified name, such as `locks.acquire`. */
   path: string;
-  /** The same for one function, through whichever owner it is reached. */
+  /** Identifies the function, even if several objects expose it. */
   id: string;
   parameters: Parameter[] | undefined;
 }
 
-/** After a call has worked, this many further guesses may fail. */
+/** Once one `--call` guess has worked, the search stops after this many further failures. */
 const MAX_LATER_FAILURES = 40;
 
 const takesName = (call: string): boolean => /\bname\b/.test(call);
 
-/** Undefined: nothing in the module looks like a lock. */
+/** Finds a working `--call` for a module. Undefined if no export looks like a lock. */
 export async function suggestCall(module: Exports, file: string, tryCall: TryCall): Promise<Suggestion | undefined> {
   const evaluate = async (statements: readonly string[], variable: string) =>
     (await tryCall([...statements, `$inspect(${variable}, work)`].join("; "))).inspected;
@@ -98,7 +98,7 @@ async function* guessStatements(
         parameters: readParameters(value),
       }),
     )
-    // The general function has a shorter name than those that apply it to one resource.
+    // Prefer short names: a general lock function usually has a shorter name than its wrappers for specific resources.
     .sort((a, b) => Number(takes(b, "time")) - Number(takes(a, "time")) || a.name.length - b.name.length);
   const callsOf = ({ path, parameters }: Method, usual: string[], { offers, ...more }: Omit<Situation, "source">) =>
     (parameters ? [parameters] : usual.map((names) => names.split(" ").map(plain)))
@@ -147,14 +147,14 @@ const takes = ({ parameters = [] }: Method, meaning: ReturnType<typeof meaningOf
 const callsWork = ({ parameters = [] }: Method): boolean =>
   flatten(parameters).some((parameter) => parameter.isCalled && meaningOf(parameter) === "work");
 
-/** True: the last parameter gets an error or a result, and is not the work. */
+/** True if the method's last parameter is a Node-style `(error, result)` callback, and not the work to run under the lock. */
 const hasNodeCallback = ({ parameters }: Method, source: string): boolean =>
   new RegExp(String.raw`\b${parameters?.at(-1)?.name || "callback"}\((err|null,)`).test(source) &&
   parameters !== undefined;
 
 const accessorOf = (field: string): string => (/^\d/.test(field) ? `[${field}]` : `.${field}`);
 
-/** What may identify the holder in the result of an acquire. */
+/** Lists expressions that may extract the owner token from an acquire's result. */
 function listTokens(result: unknown): string[] {
   const fields = typeof result === "object" ? Object.entries(result ?? {}) : [];
   return [
