@@ -1,16 +1,16 @@
 import { type Claim, NEEDS, type Needs } from "./needs.ts";
 import type { Property } from "./property.ts";
 
-/** For each thing that must be tried, whether it was: `{ "pay + cancel": true, "pay + pay": false }`. */
+/** Which of the required test cases have run, such as `{ "pay + cancel": true, "pay + pay": false }`. */
 export type Checklist = Readonly<Record<string, boolean>>;
 
 /**
- * What happened in a run, by unit in the plural. It may have more units than a property needs.
- * A unit whose number would tell a reader nothing is only true or false, and no report shows it.
+ * What a run exercised, keyed by a plural unit such as `grants`. It may have more units than a property needs. A unit whose count
+ * would be meaningless is a boolean, which reports do not show.
  */
 export type Evidence = Readonly<Record<string, number | boolean | Checklist>>;
 
-/** The evidence for one row of the table. */
+/** The evidence for one property, with the `claim` that says which evidence it needs. */
 export interface Support {
   claim: Claim;
   evidence: Evidence;
@@ -18,12 +18,12 @@ export interface Support {
 
 type Unviolated = Exclude<Property, { state: "violated" }>;
 
-/** Of a checklist, a message names so many open entries. */
+/** The most untested checklist entries that a message names. */
 const MOST_NAMED = 5;
 
 /**
- * Makes the row of a property that nothing violated. Only this function calls a property held.
- * @param explain a more exact sentence about a missing unit than that of `NEEDS`
+ * Decides whether an unviolated property passed (`held`) or was not tested. No other function lets a property pass.
+ * @param explain returns a more specific message for missing evidence than the one in `NEEDS`
  */
 export function weighEvidence(
   named: Pick<Property, "name" | "arm">,

@@ -1,13 +1,13 @@
 import { z } from "zod";
 
-/** What makes two violations the same finding, from run to run. */
+/** The key that identifies a violation across runs. */
 export const findingKeySchema = z.object({
   property: z.string(),
-  /** Tells apart the ways in which a property breaks: `duplicates` and `lost work`. Absent: any way. */
+  /** How the property was violated, such as `duplicates` or `lost work`. If absent, the key matches any kind. */
   kind: z.string().optional(),
-  /** The names of the faults that it needs. Empty: it needs none. Absent: the run cannot tell, as its faults overlap. */
+  /** The faults that the violation needs. Empty if it needs none. Absent if the run cannot tell, because its faults overlap. */
   faults: z.array(z.string()).optional(),
-  /** Tells apart mistakes that break a property in one way: by the server that failed, a replica's actions, or a lock's earlier findings. */
+  /** Distinguishes bugs with the same symptom: by the server that failed, a replica's actions, or a lock's earlier findings. */
   causes: z.array(z.string()).optional(),
   /** A lock's root cause, as `check: class`. A key that has one stands for all its symptoms, whichever property they violate. */
   cause: z.string().optional(),
@@ -15,19 +15,22 @@ export const findingKeySchema = z.object({
 
 export type FindingKey = z.infer<typeof findingKeySchema>;
 
-/** A finding that the user has accepted, and what a run has to say about it. */
+/** A finding that the user has accepted, and whether it recurred in this run. */
 export const knownFindingSchema = findingKeySchema.extend({
   subject: z.string(),
   reason: z.string().optional(),
-  /** How many jobs it affected when it was accepted. */
+  /** How many jobs the finding affected when the user accepted it. */
   size: z.object({ seen: z.int(), n: z.int() }).optional(),
-  /** `no harm`: its faults struck, and it did not occur. */
+  /** `no harm` means that the finding's faults were injected, but it did not recur. */
   outcome: z.enum(["occurred", "no harm", "not tested"]),
 });
 
 export type KnownFinding = z.infer<typeof knownFindingSchema>;
 
-/** A violation that needs the faults of `known` and further ones is a case of `known`: without these faults, it would not happen. */
+/**
+ * True if an accepted finding covers a new violation. The violation may need additional faults, since it still would not happen
+ * without the accepted ones.
+ */
 export const covers = (known: FindingKey, found: FindingKey): boolean =>
   (known.cause === undefined
     ? known.property === found.property
@@ -36,13 +39,13 @@ export const covers = (known: FindingKey, found: FindingKey): boolean =>
   (known.faults ?? []).every((name) => found.faults?.includes(name)) &&
   (known.causes ?? []).every((cause) => found.causes?.includes(cause));
 
-/** Each name once, in one order. */
+/** The distinct fault names, sorted. */
 export const nameFaults = (faults: readonly { name: string }[]): string[] =>
   [...new Set(faults.map(({ name }) => name))].sort();
 
 export const pickKey = ({ property, kind, faults }: FindingKey): FindingKey => ({ property, kind, faults });
 
-/** `"exactly once" (duplicates) with worker-kill` */
+/** Formats a finding's key, such as `"exactly once" (duplicates) with worker-kill`. */
 export function describeKey({ property, cause, kind = cause, faults, causes }: FindingKey): string {
   const needs = faults === undefined ? "" : faults.length === 0 ? " without a fault" : ` with ${faults.join(" + ")}`;
   const involves = cause === undefined && causes?.length ? ` in ${causes.join(" + ")}` : "";

@@ -2,11 +2,11 @@ import { z } from "zod";
 
 /** One way in which a lock violated a property. Known findings are matched against these. */
 export const incidentSchema = z.object({
-  /** The symptom, as `check: class`. */
+  /** The tag of the symptom, such as `duplicates: concurrent`. */
   kind: z.string(),
-  /** The findings that it follows from, with the root cause last. Empty if it was not traced. */
+  /** The findings that caused the violation, with the root cause last. Empty if it was not traced. */
   causes: z.array(z.string()),
-  /** The kinds of fault that preceded it, such as `redis-unavailable`. Absent if it was not traced. */
+  /** The kinds of fault that preceded the violation, such as `redis-unavailable`. Absent if it was not traced. */
   faults: z.array(z.string()).optional(),
   message: z.string(),
 });

@@ -1,4 +1,4 @@
-/** For each unit of evidence, in the plural: what a run says if it has none, and what to change. */
+/** Maps each required kind of evidence, such as `grants`, to the explanation and advice to show if a run has none. */
 export type Needs = Readonly<Record<string, string>>;
 
 export const NEVER_GRANTED = "The lock was never granted.";
@@ -6,11 +6,12 @@ const NOTHING_CHANGED =
   "No operation changed a value. Check that view() or value() reflects the operations. An adapter finds a custom operation's name in that operation's `field` property.";
 
 /**
- * What must have happened for each property to hold. A property needs all of its units.
- * A unit is something that the subject did or went through. A count of schedules or rounds is none: a subject that does nothing has that, too.
+ * The evidence that each property requires in order to pass. All listed kinds are required. Evidence must be something that the
+ * system under test did or experienced. Counts of schedules or rounds do not qualify, because a system that does nothing has those
+ * too.
  */
 export const NEEDS = {
-  // Locks.
+  // The evidence that lock tests need.
   "lock: mutual exclusion": {
     "contested acquires":
       "No two workers competed for the same lock. Use stronger faults, such as `--faults default`, or fewer keys (--keys).",
@@ -28,7 +29,7 @@ export const NEEDS = {
   "lock: no crash": { calls: "No worker called the lock." },
   "lock: own check": { grants: NEVER_GRANTED },
 
-  // Simulations.
+  // The evidence that simulations need.
   "simulation: end": {
     "processes or assertions":
       "The simulation started no process and asserted nothing. Start your code with sim.spawn, and say what must hold with sim.always or node:assert.",
@@ -39,7 +40,7 @@ export const NEEDS = {
       "No schedule made this sim.sometimes condition true. Give the search more --time, or change the simulation to trigger it.",
   },
 
-  // Services.
+  // The evidence that service tests need.
   "app: guarantee": { jobs: "No job had an effect." },
   "app: recovery": {
     probes: "No new job ran after a fault, so recovery was not tested. Give each job that you add a new id.",
@@ -52,14 +53,14 @@ export const NEEDS = {
     "signs of work": "No worker completed a job, answered a request successfully, or wrote to Redis.",
   },
 
-  // Scheduled jobs.
+  // The evidence that tests of scheduled jobs need.
   "app: ticks": {
     ticks: "No cron tick had an effect.",
     "later runs": "The cron job took effect only once, so the test cannot tell whether it keeps running.",
   },
   "app: recovery of ticks": { probes: "The run ended before it had tested a cron tick after a fault." },
 
-  // Scenarios.
+  // The evidence that scenario tests need.
   "scenario: serializable": { pairs: "Some pairs of actions never ran concurrently." },
   "scenario: atomic": { actions: "Some actions were never hit by a fault." },
   "scenario: idempotent": { jobs: "Some jobs were never delivered twice." },
@@ -67,7 +68,7 @@ export const NEEDS = {
     trials: "The counterexample's pause or fault was not injected, because its target command was never sent.",
   },
 
-  // Replicas.
+  // The evidence that replica tests need.
   "replicas: convergence": { "synced changes": NOTHING_CHANGED },
   "replicas: right values": { "changed values": NOTHING_CHANGED },
   "replicas: late joiner": { "late joiners": NOTHING_CHANGED },
@@ -97,5 +98,8 @@ export const NEEDS = {
   "replicas: earlier release": { events: "No step ran." },
 } as const satisfies Record<string, Needs>;
 
-/** A kind of property. Its row in a table may have another name, as the guarantee has `exactly once`. */
+/**
+ * A kind of property, which selects its required evidence. Reports may use another name, such as `exactly once` for `app:
+ * guarantee`.
+ */
 export type Claim = keyof typeof NEEDS;

@@ -9,15 +9,15 @@ type Row = Pick<Property, "state"> & { isKnown?: boolean | undefined };
 export const isNewViolation = ({ state, isKnown }: Row): boolean => state === "violated" && !isKnown;
 export const isKnownViolation = ({ state, isKnown }: Row): boolean => state === "violated" && isKnown === true;
 
-/** The verdict of every command. A run without properties has tested nothing. A known violation does not fail it. */
+/** Derives a verdict from a property table. An empty table is unknown, and an accepted violation does not fail the run. */
 export function verdictOf(properties: readonly Row[]): Verdict {
   if (properties.some(isNewViolation)) return "failed";
   return properties.length > 0 && properties.every(({ state }) => state !== "not tested") ? "passed" : "unknown";
 }
 
 /**
- * One table from several attempts to break the same properties, such as rounds, trials and schedules. One violation decides.
- * Otherwise a property held if any attempt tested it, and the counts add up.
+ * Merges property results from several rounds, trials or schedules. Any violation wins. Otherwise a property passes if any attempt
+ * tested it, and the counts are summed.
  */
 export function mergeProperties(properties: readonly Property[]): Property[] {
   const attempts = groupBy(properties, ({ arm = "", name }) => `${arm}\n${name}`);
