@@ -309,7 +309,9 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
     const changes = describeChanges(failure, index).map((line) => paint.quiet(indent + line));
     const lead = `    ${String(index + 1).padStart(3)} ${lanes.join("")} `;
     const content =
-      step.content === undefined ? [] : [paint.quiet(paragraph(visible(step.content, 220), width, indent, indent))];
+      step.content === undefined
+        ? []
+        : [paint.quiet(paragraph(visible(step.content, failure.needs ? 350 : 220), width, indent, indent))];
     return [paragraph(text, width, indent, lead), ...content, ...changes].join("\n");
   });
   if (

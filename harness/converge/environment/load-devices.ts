@@ -75,6 +75,9 @@ export async function loadDevices(
   return await createAdapterFromDefinition(forwardToDevices(sample, evaluate), ref, {
     createSandbox: (role, uplink, previous) =>
       new DeviceSandbox(project, role, uplink, previous as DeviceSandbox | undefined),
+    hideLogs() {
+      project.printsLogs = false;
+    },
     adviseOn: (error) => adviseOnMissingGlobal(error, project),
   });
 }

@@ -34,7 +34,7 @@ export class Project {
   /** Undefined for a definition without `environment`. Its copies only separate the user's own modules. */
   readonly declaration: Declaration | undefined;
   /** Whether the devices' `console` prints. A search would repeat the same lines thousands of times. */
-  readonly printsLogs: boolean;
+  printsLogs: boolean;
   readonly env: Readonly<Record<string, unknown>> = { ...process.env };
   /** True once a device has looked up an element, and got null. */
   hasQueriedDom = false;

@@ -12,7 +12,10 @@ export function wrapNativeSqlite(Database: DatabaseClass, { sqliteDatabases }: D
     if (typeof path !== "string" || path === ":memory:") return new Database(path, Object(options));
     return remembered(sqliteDatabases, path, () => Object.assign(new Database(":memory:"), { close() {} }));
   };
-  return new Proxy(Database, { construct: (_, args) => open(args), apply: (_, __, args) => open(args) });
+  return new Proxy(Database, {
+    construct: (_, args, { prototype }) => Object.setPrototypeOf(open(args), prototype),
+    apply: (_, __, args) => open(args),
+  });
 }
 
 /** Wraps `initSqlJs`, and ignores its options, which usually name a CDN for the WebAssembly file. */
@@ -20,9 +23,9 @@ export const wrapSqlJs =
   (init: InitSqlJs): InitSqlJs =>
   async () => {
     const library = await init();
-    function construct(Database: DatabaseClass, [bytes]: unknown[]): object {
+    function construct(Database: DatabaseClass, [bytes]: unknown[], subclass: DatabaseClass): object {
       // sql.js names a database's file by `Math.random()`, so seeded numbers would open another device's database.
-      const database = outsideReplicas(() => new Database(bytes));
+      const database = outsideReplicas(() => Reflect.construct(Database, [bytes], subclass));
       runningReplica()?.onEnd.add(() => database.close());
       return database;
     }

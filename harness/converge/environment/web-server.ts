@@ -1,5 +1,6 @@
 // Passes requests and new sockets to what the definition's `server()` returned, or to a Node server on which it called `listen`.
 import http from "node:http";
+import https from "node:https";
 import type { AddressInfo, Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { messageOf } from "../../core/errors.ts";
@@ -22,7 +23,7 @@ export class WebServer {
     // The result of `import("./server.js")` has the application as an export.
     const { __esModule: isModule, app: named, default: unnamed } = Object(app);
     this.app = isModule ? (named ?? unnamed ?? app) : app;
-    if (this.app instanceof http.Server) this.nodeServers.unshift(this.app);
+    if (this.app instanceof http.Server || this.app instanceof https.Server) this.nodeServers.unshift(this.app);
     else if (typeof this.app === "function" && this.app.length >= 2)
       this.nodeServers.push(http.createServer(this.app as http.RequestListener));
   }
@@ -124,7 +125,9 @@ function callNodeServer(server: http.Server, { url, method, headers, body }: Htt
   const [near, far] = [new MemorySocket(), new MemorySocket()];
   near.peer = far;
   far.peer = near;
-  server.emit("connection", far);
+  // An HTTPS server gets the connection as if its TLS handshake were over.
+  const event: string = server instanceof https.Server ? "secureConnection" : "connection";
+  server.emit(event, far);
   const { host, pathname, search } = new URL(url);
   const options: http.RequestOptions = {
     method,

@@ -315,7 +315,13 @@ export class DeviceCluster implements DeviceObserver {
   noteError(device: Device, error: unknown, call: ApplicationCall | undefined, hasLostRequest: boolean): void {
     if (this.isClosing && !device.isUp && call?.name !== "close") return;
     this.noteCaughtError(error);
-    if (this.isReactionToFault(device, error, call)) return;
+    if (this.isReactionToFault(device, error, call)) {
+      if (call && !isNetworkError(error))
+        this.stepLog?.addStep("send", device.index, `${device.id}: ${call.name}() throws`, {
+          refused: messageOf(error),
+        });
+      return;
+    }
     // Ignore an injected NetworkError that an application call rethrows to its caller. Outside a call, it is an unhandled rejection that would crash Node.
     if (call && error instanceof NetworkError) return;
     // After a lost request, the application may throw its own error type instead of the NetworkError.

@@ -48,16 +48,18 @@ function formatBody(body: unknown): string {
   return parsed === undefined ? show(body) : `JSON ${show(parsed)}`;
 }
 
-const MAX_BODY_LENGTH = 80;
+const MAX_BODY_LENGTH = 160;
 
-/** Formats an HTTP body or a frame. A long one is cut to the part around the last value that an action wrote. */
+/** Formats an HTTP body or a frame. A long one is cut to the row with the last value that an action wrote. */
 function formatBytes(data: string | Uint8Array): string {
   const text = Buffer.from(data).toString();
   if (/[^\P{Cc}\s]|\uFFFD/u.test(text)) return `${data.length} bytes`;
   if (text.length <= MAX_BODY_LENGTH) return text && show(tryParseJson(text) ?? text);
-  const compact = text.replaceAll(/\\*"/g, "").replaceAll(/\s+/g, " ");
+  const compact = text.replaceAll(/"(\w+)":/g, " $1: ").replaceAll(/\s+/g, " ");
   const written = [...compact.matchAll(/(?<![\w/])v\d+\b/g)].at(-1)?.index ?? 0;
-  const start = Math.max(0, Math.min(written - MAX_BODY_LENGTH / 2, compact.length - MAX_BODY_LENGTH));
+  const earliest = Math.max(0, written - 0.8 * MAX_BODY_LENGTH);
+  const rowStart = compact.indexOf("{", earliest);
+  const start = earliest > 0 && rowStart >= 0 && rowStart < written ? rowStart : earliest;
   const end = start + MAX_BODY_LENGTH;
   return `${start > 0 ? "..." : ""}${compact.slice(start, end)}${end < compact.length ? "..." : ""}`;
 }

@@ -165,7 +165,7 @@ function throwIfNothingSyncs({ world, devices: { web, application, caughtError, 
     ({ request, connection }) => !request?.http && !connection,
   );
   if (!application.definition.environment || web.hasAcceptedUpload || usesApi) return;
-  if (world.failure ? world.failure.oracle !== "DIVERGED" : !web.lastErrorResponse || world.hasChanged) return;
+  if (world.failure ? world.failure.oracle !== "DIVERGED" : !web.lastErrorResponse) return;
   const response = web.lastErrorResponse ? ` The last error response was ${web.lastErrorResponse}.` : "";
   const place = locateError(caughtError);
   const logged = caughtError ? ` The last exception was: ${messageOf(caughtError)}${place ? ` (${place})` : ""}.` : "";

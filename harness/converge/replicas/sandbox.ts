@@ -56,6 +56,8 @@ export interface Environment {
   createSandbox(role: "client" | "server", uplink: Uplink, previous: Sandbox | undefined): Sandbox;
   /** Returns the line to add to the definition, if an exception shows that a global or a module is missing. */
   adviseOn(error: unknown): string | undefined;
+  /** Silences the devices' `console` from now on. */
+  hideLogs(): void;
 }
 
 /** The error that a client's `api` call throws if its request or response is lost. A failed `fetch` has it as its `cause`. */

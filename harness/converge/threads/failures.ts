@@ -57,7 +57,7 @@ export async function reportFailures(
       const isSure = rank === 0 && !signal?.aborted;
       const mayShrink = isSure || (lateMs < 0 && !(wasAborted && rank > 0));
       const described = mayShrink
-        ? await shrunk(pool, thread, failure, endMs, isSure ? MIN_RUNS : 0)
+        ? await shrunk(pool, thread, failure, endMs, isSure ? MIN_RUNS : 0, signal)
         : await asFound(pool, thread, failure);
       const isChecked = rank === 0 && !signal?.aborted;
       const counterexample = isChecked ? await onNewThread(pool, failure, described) : described;
@@ -85,15 +85,19 @@ async function shrunk(
   failure: FoundFailure,
   untilMs: number | undefined,
   minRuns: number,
+  signal: AbortSignal | undefined,
 ): Promise<Counterexample> {
   if (failure.isBroken) return await asFound(pool, thread, failure);
+  // An application's attempts can be so slow that a signal ends its thread. Its steps must be known by then.
+  const unshrunk = failure.lacks && minRuns > 0 ? await asFound(pool, thread, failure) : undefined;
+  if (unshrunk && signal?.aborted) return unshrunk;
   try {
     const small = await thread.call("shrink", failure, untilMs, minRuns);
     return small.oracle === failure.oracle ? small : hadOtherResult(failure, small);
   } catch (error) {
     if (!(error instanceof BrokenThread)) throw error;
     // A smaller schedule hangs or crashes. So the report has the one that was found.
-    return await asFound(pool, thread, failure);
+    return unshrunk ?? (await asFound(pool, thread, failure));
   }
 }
 

@@ -152,6 +152,8 @@ export class ReplicaWorker {
   async runChunk(chunk: Chunk): Promise<ChunkReport> {
     const before = this.clockReads();
     const report = await this.opened.run(chunk, this.beat, this.journal);
+    // Shrinking would print the same logs hundreds of times.
+    this.adapter!.application?.environment?.hideLogs();
     return { ...report, readsClock: this.clockReads() > before };
   }
 

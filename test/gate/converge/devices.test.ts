@@ -70,11 +70,11 @@ test("a restart keeps the storage, and loses an outbox that is only in memory", 
   expect(causes).toMatchObject([{ oracle: "DIVERGED", needs: ["restart", "tag()"] }]);
 });
 
-test("a Node server with ws gets cookies, redirects, binary data and online events", async () => {
+test("an HTTPS server with ws gets cookies, redirects, binary data and online events", async () => {
   const run = await searchFiles(
     {
       "server.cjs": `const all = {};
-      const server = require("http").createServer((request, response) => {
+      const server = require("https").createServer((request, response) => {
         if (request.url === "/login") response.writeHead(303, { "set-cookie": "user=ann", location: "/me" });
         response.end(request.method + request.headers.cookie);
       }).listen(80);
@@ -127,7 +127,7 @@ test("SQLite libraries open no file, and no other device's database", async () =
       module.exports = async () => ({ Database: class { isNew = names.size < names.add(Math.random()).size; close() {} } });`,
       "replicas.mjs": defineTags(
         'environment: "node"',
-        'import Native from "better-sqlite3"; import init from "sql.js"; assert.equal(new Native("app.db").name, ":memory:"); assert(new (await init()).Database().isNew);',
+        'import Native from "better-sqlite3"; import init from "sql.js"; assert.equal(new (class extends Native { path() { return this.name; } })("app.db").path(), ":memory:"); assert(new (await init()).Database().isNew);',
       ),
     },
     { schedules: 12 },

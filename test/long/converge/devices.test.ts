@@ -13,7 +13,10 @@ test("an emitted test of devices fails until the application is fixed", async ()
   mkdirSync(join(cwd, "node_modules"));
   symlinkSync(resolve("."), join(cwd, "node_modules/holdfast"));
   await node(bin, "converge", "--crdt", "./replicas.js", "--seed", "1", "--index", "0", "--emit-test", "a.test.mjs");
-  expect(await node("a.test.mjs")).toMatchObject({ exitCode: 1, stdout: expect.stringContaining("different values") });
+  expect(await node("a.test.mjs")).toMatchObject({
+    exitCode: 1,
+    stdout: expect.stringContaining("iad differs from cai"),
+  });
   cpSync(join(cwd, "fixed.js"), join(cwd, "broken.js"));
   expect((await node("a.test.mjs")).exitCode).toBe(0);
 });

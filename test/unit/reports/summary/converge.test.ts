@@ -133,6 +133,7 @@ describe("who ran a campaign", () => {
 it("a counterexample that was not shrunk to its end says so", () => {
   const failure = lostUpdate();
   expect(shrunkText(failure)).toBe("58 events shrunk to 6");
+  expect(shrunkText({ ...failure, eventsBefore: 3, eventsAfter: 4 })).toBe("simplified to 4 events");
   expect(shrunkText({ ...failure, shrinkingCutShort: true })).toBe(
     "58 events shrunk to 6 before shrinking was cut short",
   );
