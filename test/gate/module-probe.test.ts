@@ -14,7 +14,7 @@ function moduleOf(code: string): string {
   return path;
 }
 
-test("a module is judged by the processor time that it uses, not by the time that passes", async () => {
+test("a module's load limit counts CPU time, not wall-clock time", async () => {
   const waits = moduleOf("await new Promise((resolve) => setTimeout(resolve, 2_500));");
   const loops = moduleOf("for (;;) {}");
   expect(await Promise.all([waits, loops].map((path) => probeModule(path, { limits })))).toEqual([
@@ -25,14 +25,14 @@ test("a module is judged by the processor time that it uses, not by the time tha
   ]);
 });
 
-test("so is createLock", async () => {
+test("an infinite loop in createLock hits the CPU time limit", async () => {
   const path = moduleOf("export function createLock() { for (;;) {} }");
   expect(await probeModule(path, { limits, lockOptions: {} })).toEqual({
     noLock: `createLock of ${path} does not return: it has used 2 s of CPU time and is still running. Look for an infinite loop`,
   });
 });
 
-test("a module that waits for ever is told as one", async () => {
+test("a module that waits forever while loading is reported as hanging", async () => {
   const path = moduleOf("setInterval(() => {}, 1_000); await new Promise(() => {});");
   expect(await probeModule(path, { limits: { ...limits, waitMs: 1_000 } })).toEqual({
     cannotLoad:
@@ -41,7 +41,7 @@ test("a module that waits for ever is told as one", async () => {
   });
 });
 
-test("of many modules few are tried at once", async () => {
+test("only a few modules are probed concurrently", async () => {
   const folder = folderForTest();
   // Each counts those that run beside it: a file is there from the begin of a trial to its end.
   const paths = Array.from({ length: 7 }, (_, index) => {

@@ -32,7 +32,7 @@ const SMALL = ["app", "--network", "private", "--workers", "1", "--jobs", "4", "
 const SHOP = [...SMALL, "--request", "POST /{id}", "--postgres", "node migrate.mjs"];
 
 describe.runIf(await findLauncher().catch(() => false))("in a private network", () => {
-  test("the configuration of a laptop reaches the private servers, and meets the faults", async () => {
+  test("a local development configuration reaches the test servers, and is hit by faults", async () => {
     const faults = [
       "--faults",
       "reset-after-apply(command=INSERT, target=postgres, at=0s, for=2s)",
@@ -45,7 +45,7 @@ describe.runIf(await findLauncher().catch(() => false))("in a private network", 
     expect(JSON.parse(stdout).jobs.twice).toBeGreaterThan(0);
   });
 
-  test("a counterexample of virtual time keeps the network of its setup", async () => {
+  test("a virtual-time counterexample keeps its private network for replays", async () => {
     const cwd = project(FILES, ["pg"]);
     const search = [
       ...SHOP,
@@ -65,7 +65,7 @@ describe.runIf(await findLauncher().catch(() => false))("in a private network", 
     expect((await startHarness(["replay", "--network", "host"], cwd)).stderr).toContain("not private");
   });
 
-  test("a program without the guard reaches neither a port nor a usual socket, and the library throws its own kind of error", async () => {
+  test("an unguarded program cannot reach the host's ports or sockets, and API errors keep their class", async () => {
     const own = await usersServer();
     const path = `/tmp/redis-of-test-${process.pid}.sock`;
     const socketServer = createServer(() => own.connections++);
@@ -98,7 +98,7 @@ describe.runIf(await findLauncher().catch(() => false))("in a private network", 
   });
 });
 
-test("where the system refuses namespaces, no command runs, and the error names the other network", async () => {
+test("if namespaces are forbidden, no command runs, and the error suggests --network host", async () => {
   const cwd = project({ "bin/unshare": "#!/bin/sh\necho 'unshare failed: Operation not permitted' >&2; exit 1" });
   chmodSync(join(cwd, "bin/unshare"), 0o755);
   const env = { PATH: `${cwd}/bin:${process.env.PATH}` };
@@ -111,7 +111,7 @@ test("where the system refuses namespaces, no command runs, and the error names 
   expect(existsSync(join(cwd, "ran"))).toBe(false);
 });
 
-describe("where the system has neither namespaces nor /proc, a search on warm processes", () => {
+describe("a search on reused processes without namespaces or /proc", () => {
   // The service calls its provider by a name that only its own lookup knows, so a call that passes reaches this test and nobody else.
   const makeServer = (port) => `import { createServer, get } from "node:http";
 import pg from "pg";
@@ -140,11 +140,11 @@ createServer((_, response) => {
     return { exitCode, said: stderr.replaceAll(/\s+/g, " "), calls: provider.connections };
   }
 
-  test("runs a Node service, and keeps it from outside hosts", async () => {
+  test("a Node service runs, with external hosts blocked", async () => {
     expect(await search("--", "node", "server.mjs")).toMatchObject({ exitCode: 0, calls: 0 });
   });
 
-  test("stops for another language, and names the providers", async () => {
+  test("a non-Node service is rejected, because it could reach real providers", async () => {
     const said = expect.stringMatching(/not for python3\..*--network host.*real payment and email providers/);
     expect(await search("--", "python3", "server.py")).toMatchObject({ exitCode: 69, said });
   });

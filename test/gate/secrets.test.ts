@@ -14,7 +14,7 @@ function everything(cwd, { stdout, stderr }) {
 
 const reporters = ["--reporter", "terminal,html,markdown,junit"];
 
-test("a run of `app` prints and stores no secret, also if the program prints them", async () => {
+test("`harness app` prints and stores no secret, even if the program prints it", async () => {
   const cwd = project({
     "server.mjs": `import { createServer } from "node:http";
 import { Redis } from "ioredis";

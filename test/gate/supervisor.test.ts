@@ -73,7 +73,7 @@ describe("the supervisor", () => {
     },
   );
 
-  it("does not mind signals: only the end of the pipe counts", async () => {
+  it("the supervisor ignores signals, and exits only when its pipe closes", async () => {
     const child = orchestrator("own");
     const { pids } = await whatItTells(child);
     for (const signal of ["SIGINT", "SIGHUP", "SIGTERM", "SIGQUIT"] as const) process.kill(pids.supervisor, signal);
@@ -83,7 +83,7 @@ describe("the supervisor", () => {
     await until(() => Object.values(pids).every(gone));
   });
 
-  it("cleans up at the orderly end, and says what was left to clean", async () => {
+  it("a clean shutdown removes and reports leftover resources", async () => {
     const child = orchestrator("close");
     const { pids, folder, report } = await whatItTells(child);
     expect(report?.killed).toEqual(expect.arrayContaining([pids.stopped, pids.deaf]));
@@ -94,7 +94,7 @@ describe("the supervisor", () => {
     expect(child.exitCode).toBe(0);
   });
 
-  it("has nothing to do when all was given back, and may be closed twice", async () => {
+  it("close() cleans nothing if all resources were unregistered, and is idempotent", async () => {
     const supervisor = await startSupervisor({ runId: newRunId() });
     const child = spawnOwned(supervisor, "true", [], { stdio: "ignore" });
     await until(() => child.exitCode !== null);
@@ -124,7 +124,7 @@ describe("the supervisor", () => {
     }
   });
 
-  it("is missed when it ends by itself", async () => {
+  it("an unexpected exit of the supervisor is reported", async () => {
     const supervisor = await startSupervisor({ runId: newRunId() });
     process.kill(supervisor.pid, "SIGKILL");
     expect((await supervisor.lost).message).toMatch(/was killed externally \(SIGKILL\)/);
@@ -136,7 +136,7 @@ describe("the supervisor", () => {
     expect(existsSync(folder)).toBe(false);
   });
 
-  it("says why it could not be started", async () => {
+  it("a supervisor that fails to start reports the reason", async () => {
     const entry = join(import.meta.dirname, "../fixtures/supervisor/exits-with-3.mjs");
     await expect(startSupervisor({ runId: "x", entry })).rejects.toThrow("did not start: exit code 3");
   });

@@ -56,21 +56,21 @@ describe.each([
   ["as UTF-16, big-endian", (text) => utf16(`\ufeff${text}`).swap16()],
   ["as Windows-1252", (text) => Buffer.from(text, "latin1")],
 ])("saved %s", (_how, save) => {
-  test("a text is the same", () => {
+  test("a re-encoded text file reads unchanged", () => {
     expect(readTextFile(saved("a.txt", save("250µs\nzwölf\n")).path)).toBe("250µs\nzwölf\n");
   });
 
-  test("a fault file has its faults", async () => {
+  test("a re-encoded fault file yields the same faults", async () => {
     const { path } = saved("plan (copy 2).yaml", save("# one fault\n- redis-pause(at=1s, for=2s)\n"));
     const [round] = (await planOf({ faults: [path] })).rounds;
     expect(round.faults).toMatchObject([{ name: "redis-pause", trigger: { atMs: 1_000 }, forMs: 2_000 }]);
   });
 
-  test("a simulation's counterexample has its schedule", () => {
+  test("a re-encoded counterexample yields the same schedule", () => {
     expect(readSavedCounterexample(save(JSON.stringify(counterexample, null, 2)))).toEqual(known);
   });
 
-  test("a configuration has its values", async () => {
+  test("a re-encoded configuration file yields the same values", async () => {
     const { folder } = saved("harness.config.yaml", save("lock:\n  workers: 6\n  rate: 1.200\n  ttl:\nconverge:\n"));
     expect((await readConfigFile({ cwd: folder })).given("lock").texts).toEqual({ workers: ["6"], rate: ["1.200"] });
   });
@@ -92,7 +92,7 @@ test.each([
 });
 
 describe("JSON", () => {
-  test("may have comments and trailing commas, in a configuration and in a fault file", async () => {
+  test("JSON configuration and fault files may have comments and trailing commas", async () => {
     const config = saved(
       "harness.config.json",
       '{\n // why\n "lock": { "redis": "redis://h", /* n */ "workers": 6, },\n}',
@@ -108,7 +108,7 @@ describe("JSON", () => {
     ["{\n “a”: 1 }", "write straight quotes"],
     ['{ "a": [1, ', "its end is missing"],
     [" \n", "the file is empty"],
-  ])("that is broken says where and why: %j", (text, message) => {
+  ])("invalid JSON is reported with its position and cause: %j", (text, message) => {
     expect(() => parseJson(text)).toThrow(message);
     expect(() => readResult(saved("result.json", text).folder)).toThrow(message);
   });
@@ -121,14 +121,14 @@ test.each(["", "# later\n", "---\n"])(
   },
 );
 
-test("a configuration with a name that is not read gets a warning", () => {
+test("a misnamed configuration file causes a warning", () => {
   expect(unreadConfigFiles(saved("harness.config.toml", "").folder)).toEqual([
     expect.stringContaining(".toml is ignored"),
   ]);
   expect(unreadConfigFiles(saved("harness.config.schema.json", "").folder)).toEqual([]);
 });
 
-test("a module in UTF-16 is told to be saved as UTF-8", async () => {
+test("a UTF-16 module is rejected with advice to save it as UTF-8", async () => {
   await expect(loadModule(saved("lock.ts", utf16("\ufeffexport default {};")).path)).rejects.toThrow(
     "Save it as UTF-8",
   );
@@ -141,7 +141,7 @@ test("a module with options may lie in a folder with parentheses", () => {
   });
 });
 
-test("a rate with a separator of thousands is refused with both readings, and so is one without jobs", async () => {
+test("a rate with an ambiguous thousands separator is rejected, as is one that yields no jobs", async () => {
   for (const text of ["1.200", "1,200", "1 200"]) expect(() => parseRate(text)).toThrow("write 1200 or 1.2.");
   expect(() => parseRate("1.234/min")).toThrow("write 1234/min or 1.2340/min.");
   expect(parseRate("1.2340/min")).toEqual({ perMinute: 1.234 });
@@ -149,14 +149,14 @@ test("a rate with a separator of thousands is refused with both readings, and so
   await expect(planOf({ rate: ["1.2"] })).rejects.toThrow("less than one job in 15s");
 });
 
-test("a name of 50 MB is refused with the limit", async () => {
+test("a 50 MB option value is rejected with the length limit", async () => {
   await expect(runLock({ lock: "x".repeat(50e6) })).rejects.toMatchObject({
     exitCode: 64,
     message: expect.stringMatching(/^.{0,80}50,000,000 characters, and the limit is 100,000\.$/),
   });
 });
 
-test("the URLs of hosting providers are read, and a path is told how to name a socket", () => {
+test("hosting providers' Redis URLs parse, and a bare socket path gets a unix:// hint", () => {
   expect(parseRedisUrl("redis://h:1/2?family=0")).toEqual({ host: "h", port: 1, db: 2 });
   const unverified = { host: "h", port: 1, db: 0, tls: true, tlsSkipsVerification: true };
   expect(parseRedisUrl("rediss://h:1?ssl_cert_reqs=none")).toEqual(unverified);

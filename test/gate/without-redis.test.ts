@@ -22,7 +22,7 @@ function inBareFolder() {
 
 const SAYS_SO = /PASSED No duplicates with set-nx [^:]* This run was in virtual time, because no Redis was found\./;
 
-test("the first command of the README runs in virtual time, and its verdict says so, also when it is checked again", async () => {
+test("without Redis, the README's first command runs in virtual time, and says so even on a recheck", async () => {
   const harness = inBareFolder();
   const { exitCode, stdout, stderr } = await harness(["lock", "--workers", "4", "--rate", "1200", "--seed", "1"]);
   expect(exitCode, stderr).toBe(0);
@@ -43,7 +43,7 @@ test.each([
   [["--redis", "redis+unix:///no/such/redis.sock"], {}, 69, "No Redis was found"],
   [["--redis-bin", "/no/such/redis"], {}, 64, "is not an executable file"],
   [[], { HARNESS_REDIS_BIN: "/no/such/redis" }, 64, "is not an executable file"],
-])("%j with %j stays an error", async (args, env, code, message) => {
+])("%j with %j fails instead of falling back to virtual time", async (args, env, code, message) => {
   const { exitCode, stdout, stderr } = await inBareFolder()(["lock", ...args], env);
   expect([exitCode, stdout, stderr]).toEqual([code, "", expect.stringContaining(message)]);
 });

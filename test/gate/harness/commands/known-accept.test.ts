@@ -61,11 +61,11 @@ test("the findings go into the file that the run has read, unless another is nam
   await expect(accept({ path: join(cwd, "absent/c.yaml") })).rejects.toThrow("There is no folder");
 });
 
-test("a benchmark has nothing to accept", async () => {
+test("harness accept rejects a benchmark result", async () => {
   await expect(storedRun(benchResult()).accept()).rejects.toThrow("no findings that can be accepted");
 });
 
-describe("a search that found something goes on, for the findings behind the first", () => {
+describe("harness accept searches for findings that the first one hides", () => {
   const behind = { property: "other", faults: ["reset"], message: "m" };
   const searched = (more = {}) => ({ ...simulationResult(), search: { timeMs: 5, schedules: 7 }, ...more });
 
@@ -80,7 +80,7 @@ describe("a search that found something goes on, for the findings behind the fir
     return { told, asked: search.mock.calls.map(([, options]) => options), paths, faults: readFaults() };
   }
 
-  test("with its seed and its finding, for twice as long", async () => {
+  test("accept repeats the search with the same seed and twice the budget", async () => {
     const { asked, paths, faults } = await acceptSearch(searched());
     const known = [{ faults: ["worker-kill"] }];
     expect(asked).toMatchObject([{ seed: 7, timeMs: 10, schedules: 14, isTimeGiven: false, collects: true, known }]);
@@ -91,11 +91,11 @@ describe("a search that found something goes on, for the findings behind the fir
     [{}, { timeMs: 3 }, { timeMs: 3, isTimeGiven: true, schedules: undefined }],
     [{ search: { timeMs: 5, schedules: 1 } }, {}, { schedules: 1 }],
     [{ search: undefined }, {}, { timeMs: 20_000, schedules: undefined }],
-  ])("after %j and with %j, as %j", async (stored, request, options) => {
+  ])("the stored search %j and the request %j give the search options %j", async (stored, request, options) => {
     expect((await acceptSearch(searched(stored), request)).asked).toMatchObject([options]);
   });
 
-  test("in a suite, each by itself, and not a replay or a search that passed", async () => {
+  test("accept searches each failed simulation of a suite, and skips replays and passes", async () => {
     const members = { a: {}, b: {}, c: { mode: "replay" }, d: { counterexample: undefined } };
     const simulations = Object.entries(members).map(([name, more]) =>
       searched({ simulation: name, folder: `simulations/${name}`, ...more }),

@@ -46,7 +46,7 @@ test("built-in reporters write their files and print", async () => {
   expect(out.stderr).toBe("Wrote report.md\n");
 });
 
-test("the terminal's report names the page only if there is one", async () => {
+test("the terminal report mentions report.html only if it exists", async () => {
   expect((await run(await loadReporters(["terminal"], folder))).stdout).not.toContain("report.html");
   expect((await run(await loadReporters(["terminal", "html"], folder))).stdout).toContain("report.html");
   rmSync(join(folder, "report.html"));
@@ -61,7 +61,7 @@ test("with --json the result is the one document on stdout", async () => {
   expect(readdirSync(folder)).toEqual(["report.html"]);
 });
 
-test("a user's reporter is one like any other", async () => {
+test("a custom reporter runs like a built-in one", async () => {
   writeFileSync(
     join(folder, "mine.mjs"),
     "export default { onResult: (result) => ({ stdout: 'mine: ' + result.status, files: { 'mine.txt': 'x' } }) };",
@@ -71,7 +71,7 @@ test("a user's reporter is one like any other", async () => {
   expect(readFileSync(join(folder, "mine.txt"), "utf8")).toBe("x");
 });
 
-test("reporters that want to are told when a run begins, and none is waited for", async () => {
+test("reporters' onBegin hooks are called at the start of a run, and not awaited", async () => {
   writeFileSync(
     join(folder, "mine.mjs"),
     "export default { onBegin: async ({ kind, id, seed }) => ({ stdout: [kind, id, seed].join(' '), files: { begun: id } }) };",
@@ -87,7 +87,7 @@ test("reporters that want to are told when a run begins, and none is waited for"
   expect(out.stderr).toBe("The reporter broken failed at the start of the run: no line.\n");
 });
 
-test("a reporter that fails is said, and the others go on", async () => {
+test("a failing reporter prints an error, and the other reporters still run", async () => {
   const broken: NamedReporter = {
     name: "broken",
     reporter: {
@@ -115,7 +115,7 @@ test.each([
   await expect(loadReporters([name], folder)).rejects.toThrow(message);
 });
 
-test("interrupted while the reports are made: the run itself was complete", async () => {
+test("an interrupt during report generation says that the run itself finished", async () => {
   const onResult = () => {
     interruption.abort();
     return {};

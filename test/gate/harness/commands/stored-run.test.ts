@@ -11,7 +11,7 @@ import { lockResult } from "../../../fixtures/results/lock-result.ts";
 const cwd = realpathSync(mkdtempSync(join(tmpdir(), "holdfast-stored-")));
 afterAll(() => rmSync(cwd, { recursive: true }));
 
-test("a path by way of latest is that of the run itself, from the working directory", () => {
+test("a path through the latest link resolves to the run's relative path", () => {
   mkdirSync(join(cwd, "results/converge-1"), { recursive: true });
   writeFileSync(join(cwd, "results/converge-1/plan.json"), "{}");
   symlinkSync("converge-1", join(cwd, "results/latest"));
@@ -42,13 +42,13 @@ test("an HTML report is enough to compare its run", () => {
   expect(findInPage("alone.html", reported("html", result))).toMatchObject(JSON.parse(JSON.stringify(result)));
 });
 
-test("of a bundle with several runs, one must be named", () => {
+test("an HTML bundle with several runs requires selecting one", () => {
   const page = renderBundleHtml([lockResult(), convergeResult()]);
   expect(() => findInPage("all.html", page)).toThrow(/Name one of its runs: all.html#1 .*all.html#2/);
   expect(findInPage("all.html", page, "#2").kind).toBe("converge");
 });
 
-test("an older report needs the result of its own run beside it", () => {
+test("an older HTML report needs its run's result.json in the same folder", () => {
   const result = lockResult();
   const older = reported("html", result).replace(/<template data-result.*/, "");
   expect(() => findInPage("older.html", older)).toThrow("Pass the run's result.json instead");

@@ -21,14 +21,14 @@ const written = () => {
   return path;
 };
 
-test("a TypeScript module is translated once, into the cache of the product and not into the temporary folder", async () => {
+test("compiled TypeScript is cached in Holdfast's cache, not in the temporary folder", async () => {
   vi.stubEnv("HOLDFAST_CACHE", join(folder, "cache"));
   expect(await loadModule(written())).toMatchObject({ answer: 42 });
   expect(readdirSync(join(folder, "cache", "modules"))).toEqual([expect.stringMatching(/mine/)]);
   expect(readdirSync(join(folder, "tmp"))).toEqual([]);
 });
 
-test("where no cache can be written nothing is kept", async () => {
+test("compiled modules are not cached if the cache folder is unwritable", async () => {
   const path = written();
   // A file is in its place.
   vi.stubEnv("HOLDFAST_CACHE", join(path, "cache"));
@@ -55,27 +55,27 @@ test.each([
   ["throwing.ts", throwing, /^throwing\.ts could not be loaded: no key \(line 3\)$/],
   ["imports.mjs", "import './throwing.mjs';", /^imports\.mjs could not be loaded: no key$/],
   ["thrown.mjs", "throw 'a word';", /^thrown\.mjs could not be loaded: a word$/],
-])("%s: the message says where", async (file, text, message) => {
+])("%s: the load error includes the source location", async (file, text, message) => {
   expect(await messageFor(file, text)).toMatch(message);
 });
 
-test("an error in a file that the module requires is placed there", async () => {
+test("an error in a required file is located in that file", async () => {
   writeFileSync(join(placeFolder, "config.cjs"), "\nthrow new Error('no key');");
   const message = await messageFor("requires.cjs", "require('./config.cjs');");
   expect(message).toBe("requires.cjs could not be loaded: no key (config.cjs:2)");
 });
 
-test("of a syntax error in an ES module, which does not say where, the line is found", () => {
+test("a syntax error in an ES module is reported with its line number", () => {
   const path = join(placeFolder, "wrong.mjs");
   writeFileSync(path, wrong);
   expect(placeOfError(new SyntaxError("Unexpected token ')'"), path)).toBe("line 2");
 });
 
-test("an error of elsewhere has no place in the module", () => {
+test("an error thrown outside the module has no source location", () => {
   expect(placeOfError(new Error("here"), join(placeFolder, "wrong.mjs"))).toBeUndefined();
 });
 
-test("decorators of the present standard are refused, since they would be translated as the older ones", async () => {
+test("TC39 decorators are rejected, because they would be compiled as legacy decorators", async () => {
   const path = join(folder, "decorated.ts");
   writeFileSync(
     path,

@@ -33,7 +33,7 @@ test.each([
   [["--start", "curl -H 'X-Auth-Token: s3kret' x"], `--start "curl -H 'X-Auth-Token: $X_AUTH_TOKEN' x"`],
   [["--check", "check --password s3kret -v"], '--check "check --password $PASSWORD -v"'],
   [["--lock", "./a.ts(apiKey=s3kret, n=2)"], '--lock "./a.ts(apiKey=$API_KEY, n=2)"'],
-])("a command names a variable in place of its secret: %j", (words, again) => {
+])("a printed command replaces its secret with an environment variable: %j", (words, again) => {
   secrets.learnSecrets(words);
   expect(option.shellCommand(words)).toBe(again);
   expect(secrets.blankSecretsIn(words).join(" ")).toContain("***");
@@ -53,7 +53,7 @@ test.each([
   [["--lock", "./a@b.ts(token=host)"]],
   [["--request", "GET /get?key=user1"]],
   [["--start", "PGPASSWORD=$MINE psql"]],
-])("what is no secret stays: %j", (words) => {
+])("non-secret values are not redacted: %j", (words) => {
   secrets.learnSecrets(words);
   expect(secrets.blankSecretsIn(words)).toEqual(words);
 });
@@ -65,28 +65,28 @@ test.each([
   ['{"clientSecret":"abc","n":1}', '{"clientSecret":"***","n":1}'],
   ["SET lock token=abc, fencing token: 5; the first pass: done", undefined],
   ["http://host:3000/a@b", undefined],
-])("a secret that nobody named is known by its shape: %s", (text, blanked) => {
+])("an unregistered secret is redacted by pattern: %s", (text, blanked) => {
   expect(secrets.blankSecrets(text)).toBe(blanked ?? text);
 });
 
-test("a cookie is also known by itself", () => {
+test("a cookie's value is redacted outside its header too", () => {
   secrets.learnSecrets(["Cookie: sid=Zq81kkT11; theme=dark"], "header");
   expect(secrets.blankSecrets("session Zq81kkT11, dark")).toBe("session ***, dark");
 });
 
-test("two jobs whose names only look like secrets stay two jobs", () => {
+test("job names that only look like secrets stay distinct after redaction", () => {
   const jobs = ["/pay?token=a1", "/pay?token=b2"];
   expect(secrets.blankKnownSecretsIn(jobs)).toEqual(jobs);
 });
 
-test("a secret of the environment is known, and its variable is not used for another value", () => {
+test("an environment secret is redacted, and its variable name is not reused", () => {
   vi.stubEnv("STRIPE_KEY", "sk_live_1234");
   secrets.learnSecrets(["STRIPE_KEY=sk_test_1234"], "env");
   expect(secrets.blankSecrets("got sk_live_1234")).toBe("got ***");
   expect(option.shellCommand(["sk_live_1234", "sk_test_1234x"])).toBe(`"$STRIPE_KEY" "\${STRIPE_KEY_2}x"`);
 });
 
-test("the shell makes the same word of a command with a variable", () => {
+test("the shell expands a secret's variable back to the original argument", () => {
   const word = "a $b `c` \\ \"d\" 'e'! s3kret_f";
   secrets.keepSecret("s3kret", "MINE");
   const env = { MINE: "s3kret" };
@@ -111,11 +111,11 @@ test.each(["/Zq81+kkT11/x=", "(Zq81kk", "hunter2", "$Zq81kk", "Zq{ab}81", "[Zq81
   },
 );
 
-test.each(["(Zq81kk", "[Zq81kk", ".Zq81kk"])("a URL's password may be %s", (password) => {
+test.each(["(Zq81kk", "[Zq81kk", ".Zq81kk"])("the URL password %s is redacted", (password) => {
   expect(secrets.blankSecrets(`postgres://u:${password}@db/x`)).toBe("postgres://u:***@db/x");
 });
 
-test("a variable gives away neither the decoded password of its URL, nor a line of its key", () => {
+test("a variable's decoded URL password and each line of a private key are redacted", () => {
   secrets.learnVariables({ A: "postgres://u:Zq%2381kk@db/x", PRIVATE_KEY: "BEGIN\nMIIEvQIBADANBgkqhki\nEND" });
   expect(secrets.blankSecrets("Zq#81kk MIIEvQIBADANBgkqhki END")).toBe("*** *** END");
 });

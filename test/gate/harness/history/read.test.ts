@@ -34,7 +34,7 @@ const event = fc.record(
   { requiredKeys: ["atNs", "round", "arm", "op", "phase", "worker"] },
 );
 
-test("events of the contract pass both the schema and the hand-written validation", () => {
+test("valid events pass both the schema and the fast validator", () => {
   fc.assert(
     fc.property(event, (value) => {
       expect(problemOf(value)).toBeUndefined();
@@ -43,7 +43,7 @@ test("events of the contract pass both the schema and the hand-written validatio
   );
 });
 
-test("with any one field replaced by anything, both agree", () => {
+test("the schema and the fast validator agree if any field has an arbitrary value", () => {
   const fields = Object.keys(historyEventSchema.shape);
   fc.assert(
     fc.property(event, fc.constantFrom(...fields), anything, (value, field, replacement) => {
@@ -54,7 +54,7 @@ test("with any one field replaced by anything, both agree", () => {
   );
 });
 
-test("with any one field missing, and for what is no event at all, both agree", () => {
+test("the schema and the fast validator agree on missing fields and non-events", () => {
   for (const field of Object.keys(historyEventSchema.shape)) {
     const whole = { atNs: 1, round: 1, arm: "a", op: "lost", phase: "info", worker: 1 };
     const { [field as "atNs"]: _, ...rest } = whole;
@@ -66,7 +66,7 @@ test("with any one field missing, and for what is no event at all, both agree", 
   }
 });
 
-test("the problem names the field and the value", () => {
+test("a validation error names the field and its value", () => {
   const value = { atNs: 1.5, round: 1, arm: "a", op: "lost", phase: "info", worker: 1 };
   expect(problemOf(value)).toBe("atNs is 1.5, not an integer");
   expect(problemOf({ ...value, atNs: 1, op: "borrow" })).toBe('op is "borrow", not an operation');

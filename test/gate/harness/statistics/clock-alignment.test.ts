@@ -56,8 +56,8 @@ const steps = fc.oneof(
   fc.record({ atNs: fc.integer({ min: 3e9, max: 9e9 }), byNs: fc.integer({ min: -2e9, max: 2e9 }) }),
 );
 
-describe("two clocks that ask one server", () => {
-  test("are never further apart than the bound says, whatever way the time went and however they drift", () => {
+describe("aligning two clocks through one server", () => {
+  test("the clock offset's error stays within its bound under any latency and drift", () => {
     fc.assert(
       fc.property(clocks, clocks, delays, delays, steps, (own, other, ownDelays, otherDelays, step) => {
         const count = 50;
@@ -77,7 +77,7 @@ describe("two clocks that ask one server", () => {
     );
   });
 
-  test("have a bound of half the quickest round trips, as long as neither drifts", () => {
+  test("without drift, the error bound is half of the fastest round trips", () => {
     const [own, other] = [
       { zeroNs: 0, drift: 0 },
       { zeroNs: 5e12, drift: 0 },
@@ -96,13 +96,13 @@ describe("two clocks that ask one server", () => {
     expect(boundNs).toBeLessThan(230_000 + 500_000);
   });
 
-  test("are not aligned before both have asked", () => {
+  test("clocks cannot be aligned until both sides have a round trip", () => {
     const trip = { sentNs: 0, serverNs: 1, receivedNs: 2 };
     expect(align([], [trip])).toBeUndefined();
     expect(align([trip], [])).toBeUndefined();
   });
 
-  test("without a word for a while may have drifted apart all that time", () => {
+  test("the error bound allows for drift during a gap between round trips", () => {
     const trips = tripsOf({ zeroNs: 0, drift: 0 }, { count: 5, delays: [[1_000, 1_000]], step: NEVER });
     const alignment = align(trips, trips)!;
     const bound = (toNs: number) => boundOver(trips, trips, alignment, { fromNs: 0, toNs });
@@ -110,7 +110,7 @@ describe("two clocks that ask one server", () => {
   });
 });
 
-test("the quickest of a burst counts", () => {
+test("the fastest round trip of a burst is used", () => {
   const trip = (sentNs: number, receivedNs: number) => ({ sentNs, receivedNs, serverNs: 0 });
   expect(quickest([trip(0, 9), trip(10, 12), trip(20, 25)])).toEqual(trip(10, 12));
   expect(quickest([])).toBeUndefined();

@@ -8,12 +8,12 @@ import {
 } from "../../../../harness/statistics/intervals.ts";
 
 describe("upper bound", () => {
-  test("none seen in the article's 72 hours bounds the rate at 5.8e-7", () => {
+  test("zero failures in 72 hours of jobs bound the failure rate at 5.8e-7", () => {
     expect(upperBound95(0, 5_184_000)).toBeCloseTo(5.779e-7, 10);
     expect(upperBound95(0, 5_184_000)).toBeCloseTo(1 - 0.05 ** (1 / 5_184_000), 12);
   });
 
-  test("some seen: the exact one-sided bound, that is, so few have probability 0.05 under it", () => {
+  test("at the exact upper bound, at most the observed count has probability 0.05", () => {
     // Known: 5 of 100 is bounded by 10.225 %, 1 of 20 by 21.611 %.
     expect(upperBound95(5, 100)).toBeCloseTo(0.10225, 4);
     expect(upperBound95(1, 20)).toBeCloseTo(0.21611, 4);
@@ -26,7 +26,7 @@ describe("upper bound", () => {
     }
   });
 
-  test("nothing tried, or all seen: nothing is excluded", () => {
+  test("the upper bound is 1 with no samples, or if every sample failed", () => {
     expect(upperBound95(0, 0)).toBe(1);
     expect(upperBound95(3, 3)).toBe(1);
   });
@@ -54,7 +54,7 @@ test("Student's t at known points", () => {
   expect(studentT975(10)).toBeCloseTo(2.228, 3);
 });
 
-test("the rate with none seen, one round, and no rounds", () => {
+test("rateOverRounds handles zero cases, a single round and no rounds", () => {
   expect(rateOverRounds([{ seen: 0, n: 299 }]).interval).toEqual([0, upperBound95(0, 299)]);
   const [lower, upper] = rateOverRounds([{ seen: 10, n: 100 }]).interval;
   expect(lower).toBeCloseTo(0.049, 4);
@@ -72,7 +72,7 @@ describe("an interval of 95% covers at least 93%", () => {
     [3, 100],
     [3, 20],
     [12, 20],
-  ])("for the rate of %i rounds with a concentration of %i", (length, concentration) => {
+  ])("the rate's interval keeps its coverage with %i rounds and a concentration of %i", (length, concentration) => {
     const random = randomLcg(0.7);
     const drawRate = randomBeta.source(random)(0.08 * concentration, 0.92 * concentration);
     const drawRound = () => ({ seen: randomBinomial.source(random)(100, drawRate())(), n: 100 });

@@ -4,7 +4,7 @@ import { parseKnown } from "../../../../harness/commands/simulation/counterexamp
 
 const counterexample = { property: "atomic", seed: 7, faults: [], trial: ["pay", "é😀"], bookkeeping: ["tokens.uses"] };
 
-test("an emitted test has the counterexample that was found, also its lists of texts", () => {
+test("a generated test contains the whole counterexample, including string arrays", () => {
   const [constant] = callExplore({}, { counterexample }).body.split("assertHolds");
   expect(new Function(`${constant} return counterexample;`)()).toEqual(counterexample);
 });

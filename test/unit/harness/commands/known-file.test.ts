@@ -31,7 +31,7 @@ findings:
     reason: no
 `;
 
-test("what is written is read again, one entry for the faults of one property", () => {
+test("known findings round-trip, with one entry for all faults of a property", () => {
   const path = fileWith();
   const findings = [
     found(["reset"]),
@@ -70,7 +70,7 @@ test.each(["", "# nothing yet", "schema: harness.known/1\nfindings:\n", '{"schem
   },
 );
 
-test("secrets stay out", () => {
+test("secrets are not written to the known-findings file", () => {
   const path = fileWith();
   addToKnownFile(
     path,
@@ -86,7 +86,7 @@ test.each([
   ["an empty list of faults", edited.replace(/\[.*\]/, "[]"), /findings.0.faults/],
   ["a newer version", edited.replace("/1", "/2"), /harness.known\/2/],
   ["broken YAML", `${edited}  - [`, /line \d/],
-])("%s is refused, and the file stays", (_, content, message) => {
+])("%s is rejected, and the known-findings file is unchanged", (_, content, message) => {
   const path = fileWith(content);
   expect(() => addToKnownFile(path, "app", [found([])], "")).toThrow(message);
   expect(readFileSync(path, "utf8")).toBe(content);
@@ -100,7 +100,7 @@ test.each([
   ["[none]", []],
   ["[a+b]", ["a", "b"]],
   ["[none + a]", ["none", "a"]],
-])("the faults %s are %j", (written, faults) => {
+])("a known finding's faults %s parse as %j", (written, faults) => {
   expect(readKnownFile(fileWith(edited.replace(/\[.*\]/, written)))).toMatchObject([{ faults }]);
 });
 
@@ -120,7 +120,7 @@ test("findings share an entry only if subject, property and kind agree", () => {
   expect(text).not.toContain("\r");
 });
 
-test("--known names a file that must exist, and without it the one in the folder counts", async () => {
+test("the --known file must exist, and defaults to the one in the working directory", async () => {
   const cwd = dirname(fileWith(edited));
   const load = (known) =>
     loadAccepted({ values: { known }, origins: { known: { kind: "flag" } } } as never, { cwd, file: undefined });
@@ -132,7 +132,7 @@ test("--known names a file that must exist, and without it the one in the folder
   expect(await load("none")).toEqual([]);
 });
 
-test("entries stand apart, in the form of a block", () => {
+test("known findings are written as YAML blocks, separated by blank lines", () => {
   const path = fileWith("schema: harness.known/1\nfindings: []\n");
   addToKnownFile(path, "app", [found(["a", "b"]), found([], { property: "p" })], "why");
   const entry = (property, faults) =>

@@ -3,7 +3,7 @@ import { lockTable } from "../../../../harness/commands/lock/request.ts";
 import { fromEnvironment, fromFlags, resolveOptions, shellQuote } from "../../../../harness/core/config/option.ts";
 import { replayCommand } from "../../../../harness/core/config/rerun-command.ts";
 
-test("has what differs from the defaults, wherever it came from, and the seed", () => {
+test("the rerun command includes non-default options and the seed", () => {
   const flags = fromFlags({
     jobTime: ["constant(3s)"],
     lock: ["set-nx", "./my lock.ts"],
@@ -22,7 +22,7 @@ test("has what differs from the defaults, wherever it came from, and the seed", 
   );
 });
 
-test("quotes for the shell only what needs it", () => {
+test("the rerun command shell-quotes only the arguments that need it", () => {
   expect(shellQuote("20/s")).toBe("20/s");
   expect(shellQuote("it's")).toBe("'it'\\''s'");
   expect(shellQuote("")).toBe("''");

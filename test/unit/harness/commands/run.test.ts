@@ -98,7 +98,7 @@ test("if the work throws, the result has the error and what was recorded", async
   expect(stored()).toMatchObject({ status: "interrupted", statusReason: "A thread died.", warnings: ["one"] });
 });
 
-test("a signal that ends the work is no error", async () => {
+test("a run that a signal interrupts reports no error", async () => {
   const signal = AbortSignal.abort(refusal);
   expect(await record(() => signal.throwIfAborted(), { signal })).toMatchObject({
     error: undefined,

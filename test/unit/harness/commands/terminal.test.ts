@@ -10,8 +10,8 @@ const state = {
   faults: ["redis-pause node:1", "latency"],
 };
 
-describe("a line of progress", () => {
-  test("says phase, time, rate, violations and the faults in force", () => {
+describe("the progress line", () => {
+  test("the progress line shows phase, time, rate, violations and active faults", () => {
     expect(formatProgress(state)).toBe(
       "round 2 of 3, set-nx · 1:05 of 1:30 · 19.9 jobs/s · 0 violations · redis-pause node:1 + latency",
     );
@@ -23,11 +23,11 @@ describe("a line of progress", () => {
     );
   });
 
-  test.each([65_400, 10_000])("has no total once it has reached the total of %i ms", (totalMs) => {
+  test.each([65_400, 10_000])("the progress line hides its estimate of %i ms once that time has passed", (totalMs) => {
     expect(formatProgress({ phase: "notes", elapsedMs: 65_400, totalMs })).toBe("notes · 1:05");
   });
 
-  test("leaves out what does not fit", () => {
+  test("the progress line omits fields that do not fit the width", () => {
     expect(formatProgress(state, 40)).toBe("round 2 of 3, set-nx · 1:05 of 1:30");
     expect(formatProgress(state, 10)).toBe("round 2 of");
   });
@@ -48,8 +48,8 @@ function recorder(options: { inPlace: boolean; quiet?: boolean }) {
   return { progress, time, written: () => written };
 }
 
-describe("showing it", () => {
-  test("on a terminal the one line is drawn over again, and taken away at the end", () => {
+describe("progress output", () => {
+  test("on a terminal, the progress line is redrawn in place and cleared at the end", () => {
     const { progress, time, written } = recorder({ inPlace: true });
     progress.update({ phase: "a", elapsedMs: 0 });
     time.ms = 50;
@@ -61,7 +61,7 @@ describe("showing it", () => {
     expect(written()).toBe("\r\u001b[2Ka · 0:00\r\u001b[2Ka · 0:01\r\u001b[2Ka message\n");
   });
 
-  test("elsewhere there is a plain line for each phase and every few seconds", () => {
+  test("without a terminal, progress prints a line per phase and every few seconds", () => {
     const { progress, time, written } = recorder({ inPlace: false });
     for (time.ms = 0; time.ms <= 11_000; time.ms += 500) progress.update({ phase: "a", elapsedMs: time.ms });
     progress.update({ phase: "b", elapsedMs: 11_500 });
@@ -71,7 +71,7 @@ describe("showing it", () => {
     expect(written()).toBe("a · 0:00\na · 0:05\na · 0:10\nb · 0:11\n");
   });
 
-  test("quiet shows no progress, but messages", () => {
+  test("--quiet hides progress, but still prints messages", () => {
     const { progress, written } = recorder({ inPlace: true, quiet: true });
     progress.update({ phase: "a", elapsedMs: 0 });
     progress.note("interrupted");

@@ -38,13 +38,13 @@ test("a run is named by the branch and the commit of its folder, or of the modul
   expect(facts(["lock", "--lock", "../base/lock.ts(retries=3)"])).toEqual({ commit: base, branch: null, dirty: false });
 });
 
-test("CI says what a commit without a branch is called, and nothing of other commits", () => {
+test("a detached HEAD takes its branch name from CI variables only if the commit matches", () => {
   const ofPullRequest = { GITHUB_SHA: commits[0], GITHUB_REF_NAME: "42/merge" };
   expect(facts(["lock", "--lock=../base/lock.ts"], ofPullRequest)?.branch).toBe("#42");
   const ofAnother = { GITHUB_SHA: commits[1], GITHUB_REF_NAME: "42/merge" };
   expect(facts(["lock", "--lock=../base/lock.ts"], ofAnother)?.branch).toBeNull();
 });
 
-test("outside of a repository there is no such name", () => {
+test("no branch or commit is recorded outside a Git repository", () => {
   expect(codeFacts(["lock"], { cwd: folder, environment: {} })).toBeUndefined();
 });

@@ -13,7 +13,7 @@ test.each([
   expect(parseWorkloadText(text)).toEqual(parsed);
 });
 
-test("an option that counts in ms takes a unit", () => {
+test("a workload option whose name ends in Ms accepts a duration unit", () => {
   expect(parseWorkloadText("set-nx-renewing(renewEveryMs=2s)").options).toEqual({ renewEveryMs: 2_000 });
   expect(parseWorkloadText("set-nx-renewing(renewEveryMs=500)").options).toEqual({ renewEveryMs: 500 });
   expect(() => parseWorkloadText("x(renewEveryMs=soon)")).toThrow('"soon" is not a valid duration');
@@ -23,7 +23,7 @@ test("an option without a value is refused", () => {
   expect(() => parseWorkloadText("set-nx(retries)")).toThrow('"retries" is not a valid option; write name=value.');
 });
 
-test("versions of a library that ships are one data type, each with its package", () => {
+test("several versions of a built-in CRDT library form one data type, with a package each", () => {
   const { ref } = findWorkload("crdt", "automerge@2.0.2,automerge@3.5.0", "/");
   expect(ref).toMatchObject({
     name: "automerge@2.0.2,automerge@3.5.0",
@@ -32,7 +32,7 @@ test("versions of a library that ships are one data type, each with its package"
   expect(() => findWorkload("crdt", "document@1.0.0", "/")).toThrow("there is no such crdt");
 });
 
-test("a library is taken in an exact version", () => {
+test("a CRDT library's version must be exact", () => {
   expect(findWorkload("crdt", "yjs@13.5.0", ".").ref.packages).toEqual(["yjs@13.5.0"]);
   for (const text of ["yjs@latest", "yjs@^13", "yjs@13"]) {
     expect(() => findWorkload("crdt", text, ".")).toThrow(/name an exact version, such as yjs@\d+\.\d+\.\d+\./);

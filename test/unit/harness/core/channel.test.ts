@@ -83,14 +83,14 @@ test.each(["threads", "lines"] as const)("an error keeps its name, message and c
   expect(refused).toMatchObject({ name: "UsageError", message: "write a number", code: "NO_NUMBER", exitCode: 64 });
 });
 
-test("what cannot be sent rejects the call, in both directions", async () => {
+test("an unserializable argument or result rejects the call", async () => {
   const { calls } = open("threads");
   await expect(calls.call("makeFunction")).rejects.toThrow("could not be cloned");
   await expect(calls.call("divide", (() => 1) as never, 1)).rejects.toThrow("could not be cloned");
   expect(await calls.call("divide", 1, 1)).toBe(1);
 });
 
-test.each(["threads", "lines"] as const)("the end of the port rejects open and later calls over %s", async (kind) => {
+test.each(["threads", "lines"] as const)("closing the port rejects pending and later calls over %s", async (kind) => {
   const { calls } = open(kind);
   const waiting = calls.call("neverReturn");
   end?.();
@@ -98,7 +98,7 @@ test.each(["threads", "lines"] as const)("the end of the port rejects open and l
   await expect(calls.call("divide", 1, 1)).rejects.toThrow();
 });
 
-test("the first reason for closing counts", async () => {
+test("a channel that is closed twice keeps the first reason", async () => {
   const { calls } = open("threads");
   const waiting = calls.call("neverReturn");
   calls.close(new Error("it took too long"));

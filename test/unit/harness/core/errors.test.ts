@@ -20,7 +20,7 @@ test.each([
   [{}, "a is missing"],
   [{ a: "x" }, "a: expected number, received string"],
   [{ a: 1, b: 1 }, "b.0 is missing"],
-])("what a schema refuses is one sentence, and no JSON: %j", (value, message) => {
+])("a schema error is formatted as one sentence, not as JSON: %j", (value, message) => {
   const schema = z.object({ a: z.number(), b: z.preprocess(() => [undefined], z.tuple([z.string()])).optional() });
   const refused = schema.safeParse(value);
   expect(messageOf(refused.error)).toMatch(message);

@@ -14,7 +14,7 @@ import { join } from "node:path";
 import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
 import { builtFile, cacheFolder, packageRoot } from "../../../../harness/core/folders.ts";
 
-it("finds the package above its own code, past the manifests of others", () => {
+it("packageRoot skips the package.json files of other packages", () => {
   const folder = mkdtempSync(join(tmpdir(), "package-root-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   mkdirSync(join(folder, "dist/inner"), { recursive: true });
@@ -23,12 +23,12 @@ it("finds the package above its own code, past the manifests of others", () => {
   expect(packageRoot(join(folder, "dist/inner"))).toBe(folder);
 });
 
-it("is the folder that holds this package's manifest", () => {
+it("packageRoot is the folder of Holdfast's package.json", () => {
   expect(JSON.parse(readFileSync(join(packageRoot(), "package.json"), "utf8")).name).toBe("holdfast");
   expect(builtFile("harness/cli/bin.js")).toBe(join(packageRoot(), "dist/harness/cli/bin.js"));
 });
 
-it("says so when there is none", () => {
+it("packageRoot throws if Holdfast's package.json is missing", () => {
   expect(() => packageRoot("/")).toThrow("cannot find its own package.json");
 });
 
@@ -49,7 +49,7 @@ describe("cacheFolder", () => {
     expect(existsSync(join(base, "home/.cache/holdfast"))).toBe(true);
   });
 
-  it("goes to the temporary folder where it cannot write, with a folder that only this user can write", () => {
+  it("an unwritable cache falls back to a private temporary folder", () => {
     writeFileSync(join(base, "file"), "");
     const found = cacheFolder({ HOLDFAST_CACHE: join(base, "file/below") }, base);
     expect(found).toBe(join(base, `holdfast-cache-${process.getuid?.()}`));
@@ -57,7 +57,7 @@ describe("cacheFolder", () => {
     expect(cacheFolder({}, base)).toBe(found);
   });
 
-  it("does not trust a folder in the temporary folder that others could have filled", () => {
+  it("a temporary cache folder that other users can write to is not used", () => {
     const own = join(base, `holdfast-cache-${process.getuid?.()}`);
     mkdirSync(own);
     chmodSync(own, 0o777);

@@ -46,7 +46,7 @@ test.each([
   ["DB_HOST=db.invalid\nDB_PORT=3306", {}],
   ["DB_HOST=db.invalid\nDB_CONNECTION=mysql", {}],
   ["SMTP_HOST=mail.invalid\nPORT=3000\nREDIS_EXPORTER_PORT=9121\nREDIS_KEY=orders:2024\nA=mysql://db.invalid", {}],
-])("%j leads to the private servers", (text, expected) => {
+])("%j is redirected to the test servers", (text, expected) => {
   expect(redirect(projectWith({ ".env": text }))).toEqual(expected);
 });
 
@@ -56,11 +56,11 @@ test.each([
   `a stray line\nA=${OWN} # it's mine`,
   `\texport  A = "${OWN}"`,
   `A: ${OWN}`,
-])("a file is read as people save it: %#", (text) => {
+])(".env files are parsed in their common syntaxes and encodings: %#", (text) => {
   expect(findEnvFiles(projectWith({ ".env": text }).cwd, [], {})[0]!.variables).toEqual({ A: OWN });
 });
 
-test("files are found above, below and in scripts, and templates are left out", () => {
+test(".env files are found in parent folders, subfolders and scripts, but templates are skipped", () => {
   const files = {
     ".env": `ABOVE=${OWN}`,
     "api/package.json": JSON.stringify({
@@ -76,7 +76,7 @@ test("files are found above, below and in scripts, and templates are left out", 
   expect(Object.keys(redirect(project)).sort()).toEqual(["ABOVE", "BELOW", "NAMED", "SHELL_URL", "STAGE"]);
 });
 
-test("what the user gives by name stays, and its server may be used", () => {
+test("an explicitly passed address is not redirected, and its server is allowed", () => {
   const project = projectWith({ ".env": `A=${OWN}\nB=postgres://other.invalid` }, { given: { A: OWN } });
   expect(Object.keys(redirect(project))).toEqual(["B"]);
   expect(findOwnAddresses(project).flatMap(({ endpoints }) => endpoints)).toEqual(["other.invalid:5432"]);
@@ -100,7 +100,7 @@ test.each([
   ["dotenv -e .env -- prisma migrate deploy", false],
   ["node --env-file=.env migrate.js", false],
   [". ./venv/bin/activate; alembic upgrade head", false],
-])("the script %j loads the file over the variables: %s", (migrate, isRefused) => {
+])("whether the script %j lets a .env file override the environment: %s", (migrate, isRefused) => {
   const files = { ".env": `DIRECT_URL=${OWN}`, "package.json": JSON.stringify({ scripts: { migrate } }) };
   const checking = check(projectWith(files, { commands: ["npm run migrate"] }));
   if (isRefused) expect(checking).toThrow("DIRECT_URL in .env");
@@ -129,7 +129,7 @@ test.each([
   ["npx prisma migrate deploy", "prisma"],
   ["NODE_OPTIONS=--inspect node server.js", "a command that sets NODE_OPTIONS"],
   ['NODE_OPTIONS="$NODE_OPTIONS --inspect" node server.js', undefined],
-])("of `%s`, not guarded is: %s", (command, names) => {
+])("in `%s`, the programs that bypass the guard are: %s", (command, names) => {
   expect(describeUnguarded({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can connect/)[1]).toBe(names);
 });
 

@@ -8,6 +8,6 @@ test("the processor time of a process grows while it computes", async () => {
   expect(await processorTimeMs(process.pid)).toBeGreaterThan(before!);
 });
 
-test("a process that is gone has none", async () => {
+test("an exited process has no CPU time", async () => {
   expect(await processorTimeMs(2 ** 30)).toBeUndefined();
 });

@@ -18,14 +18,14 @@ test("a stream depends on its seed and its purpose alone", () => {
   expect(new Set(streams.map(String)).size).toBe(streams.length);
 });
 
-test("seeds side by side give unlike streams", () => {
+test("adjacent seeds give unrelated random streams", () => {
   const first = Array.from({ length: 1_000 }, (_, seed) => randomStream(seed, "x").float());
   expect(new Set(first).size).toBeGreaterThan(995);
   const mean = first.reduce((sum, value) => sum + value, 0) / first.length;
   expect(Math.abs(mean - 0.5)).toBeLessThan(0.03);
 });
 
-test("picks one of several, and refuses to pick from nothing", () => {
+test("pick() returns a list item, and throws for an empty list", () => {
   const stream = randomStream(1, "pick");
   expect(["a", "b"]).toContain(stream.pick(["a", "b"]));
   expect(() => stream.pick([])).toThrow("Nothing to pick from");

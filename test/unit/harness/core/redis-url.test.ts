@@ -25,7 +25,7 @@ describe("parseRedisUrl", () => {
     expect(parseRedisUrl(url)).toEqual(address);
   });
 
-  it("names the option in its messages", () => {
+  it("Redis URL errors name the option", () => {
     expect(() => parseRedisUrl("http://host")).toThrow(/^--redis http:\/\/host: /);
     expect(() => parseRedisUrl("http://host", "--agents")).toThrow(/^--agents http:\/\/host: /);
   });
@@ -71,7 +71,7 @@ describe("redactRedisUrl", () => {
   });
 });
 
-it("shows an address so that it reads the same, the password excepted", () => {
+it("a printed Redis address is equivalent to the original, except for its password", () => {
   const address = fc.record({
     host: fc.constantFrom("localhost", "10.0.0.1", "::1"),
     port: fc.integer({ min: 1, max: 65_535 }),

@@ -21,14 +21,14 @@ test.each([
   expect(message).toMatch(/^connecting to redis:\/\/ann:"?\*\*\*"?@127\.0\.0\.1:6379 failed$/);
 });
 
-test("no password is no secret", () => {
+test("an absent or empty password is not registered as a secret", () => {
   keepSecret("");
   keepSecret(undefined);
   parseRedisUrl("redis://127.0.0.1:6379");
   expect(blankSecrets("redis://127.0.0.1:6379")).toBe("redis://127.0.0.1:6379");
 });
 
-test("a password that is an ordinary word is blanked where credentials stand, and nowhere else", () => {
+test("a password that is an ordinary word is redacted only in credential positions", () => {
   keepSecret("redis");
   const ordinary = "AUTH failed in redis-pause: use --redis redis://host, or start redis";
   expect(blankSecrets(ordinary)).toBe(ordinary);

@@ -18,14 +18,14 @@ test("cookies and credentials are hidden, and other headers and attributes are n
   );
 });
 
-test("a text that was shortened before its secret was seen loses the start of it", () => {
+test("a secret's prefix is redacted in text that was truncated earlier", () => {
   const shown = cut("made-up-session", 12);
   learnHeaders([["set-cookie", "id=made-up-session"]]);
   expect(blankSecrets(`VALUES (${shown}, made-up-seat)`)).toBe("VALUES (***…, made-up-seat)");
   expect(blankSecrets('"id=made-up-" + name')).toBe('"id=***" + name');
 });
 
-test("a field is hidden in JSON and in a form, also after thousands of others, and stored files need no variable for it", () => {
+test("a secret JSON or form field is redacted even among thousands, and needs no replay variable", () => {
   learnFields({ users: [{ name: "ann-1234", password: 'made "up" 1' }] });
   for (let count = 0; count < 20_000; count++) learnFields(new URLSearchParams({ accessToken: `eyJhbGci${count}x` }));
   expect(blankSecrets('ann-1234 made \\"up\\" 1 made+%22up%22+1 eyJhbGci7x')).toBe("ann-1234 *** *** ***");

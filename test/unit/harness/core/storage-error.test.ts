@@ -27,7 +27,7 @@ test.each(["ENOSPC", "EACCES", "EROFS", "EMFILE", "ENOENT", "EDQUOT"])(
   },
 );
 
-test("where temporary files cannot be written, another --out would not help", () => {
+test("a write error in the temporary folder does not suggest --out", () => {
   const said = (path: string) => machineErrorOf(Object.assign(refusal("EROFS"), { path }))?.message;
   expect(said(join(tmpdir(), "holdfast-0123456789ab"))).toBe(
     `${join(tmpdir(), "holdfast-0123456789ab")} could not be written: the file system is read-only (EROFS). ` +
@@ -38,7 +38,7 @@ test("where temporary files cannot be written, another --out would not help", ()
   }
 });
 
-test("what is no fault of the file system stays what it is", () => {
+test("errors that do not come from the file system pass through unchanged", () => {
   const fault = () => {
     throw new TypeError("a fault");
   };
@@ -46,12 +46,12 @@ test("what is no fault of the file system stays what it is", () => {
   expect(machineErrorOf(refusal("ENOENT"))).toBeUndefined();
 });
 
-test("a full disk that nobody foresaw is the machine's, and no fault of harness", () => {
+test("an unhandled ENOSPC is reported as a full disk, not as an internal error", () => {
   const error = new Error("outer", { cause: refusal("ENOSPC") });
   expect(reportError(error, undefined)).toMatchObject({ exitCode: 69, text: expect.stringContaining("no space left") });
 });
 
-test("folders are made one by one, also where none can be made", () => {
+test("makeFolders creates nested folders, and throws instead of hanging if it cannot", () => {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-folders-"));
   makeFolders(join(folder, "a", "b"));
   makeFolders(join(folder, "a", "b"));

@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { LATE, sleepUnlessAborted, unlessAborted, withinTime, withinWait } from "../../../../harness/core/waiting.ts";
 
-describe("a module or a lock that does not come back", () => {
+describe("the idle timeout for user code", () => {
   const never = new Promise<string>(() => {});
   /** The number of looks until it is too late. Each look finds for how long the process only waited, ms. */
   async function looksUntilLate(idleMs: readonly number[]): Promise<number> {
@@ -11,16 +11,16 @@ describe("a module or a lock that does not come back", () => {
     return looks;
   }
 
-  test("is told after ten seconds in which its process waited", async () => {
+  test("a pending promise times out after ten seconds of idle time", async () => {
     expect(await looksUntilLate([100])).toBe(100);
   });
 
-  test("is not told sooner where it computes, or its process gets a core only now and then", async () => {
+  test("time spent computing or waiting for a CPU does not count toward the idle timeout", async () => {
     expect(await looksUntilLate([0, 0, 0, 100])).toBe(400);
     expect(await looksUntilLate([5_000])).toBe(100);
   });
 
-  test("one that comes back is taken, and what it throws is passed on", async () => {
+  test("a promise that settles before the idle timeout passes on its value or error", async () => {
     expect(await withinWait(10_000, Promise.resolve("lock"))).toBe("lock");
     await expect(withinWait(10_000, Promise.reject(new Error("no Redis")))).rejects.toThrow("no Redis");
   });
@@ -28,7 +28,7 @@ describe("a module or a lock that does not come back", () => {
 
 const never = new Promise<number>(() => {});
 
-test("a promise that waits for ever ends with the signal's reason", async () => {
+test("an abort rejects a pending promise with the signal's reason", async () => {
   const controller = new AbortController();
   const waiting = unlessAborted(controller.signal, never);
   controller.abort(new Error("the server died"));
@@ -36,7 +36,7 @@ test("a promise that waits for ever ends with the signal's reason", async () => 
   await expect(unlessAborted(controller.signal, Promise.resolve(1))).rejects.toThrow("the server died");
 });
 
-test("without an abort the promise has its way", async () => {
+test("without an abort, unlessAborted settles like its promise", async () => {
   const { signal } = new AbortController();
   expect(await unlessAborted(signal, Promise.resolve(7))).toBe(7);
   await expect(unlessAborted(signal, Promise.reject(new Error("no")))).rejects.toThrow("no");

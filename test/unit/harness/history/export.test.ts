@@ -32,18 +32,18 @@ const events: HistoryEvent[] = [
   { ...base, atNs: 7, op: "lost", phase: "info", error: "=1+1\nnext", detail: { a: [1, "ü"] } },
 ];
 
-test("CSV quotes what it must, and lets no text become a formula", () => {
+test("CSV export quotes special characters and prevents formula injection", () => {
   const rows = String(csv.write({ header, events })).split("\r\n");
   expect(rows[0]).toMatch(/^atNs,round,arm,worker,/);
   expect(rows[2]).toContain('"k ""1""",,"t,1"');
   expect(csv.write({ header, events })).toContain(`"'=1+1\nnext","{""a"":[1,""ü""]}"`);
 });
 
-test("JSON is one document", () => {
+test("JSON export writes the history as one document", () => {
   expect(JSON.parse(String(json.write({ header, events })))).toEqual({ header, events });
 });
 
-test("Jepsen's EDN has the operations on locks, each execution a process", () => {
+test("Jepsen export contains the lock operations, with one process per execution", () => {
   const other = { ...events[0]!, execution: "j2/1@2.1", worker: 2 };
   const lines = String(jepsen.write({ header, events: [...events, other] })).split("\n");
   expect(lines[1]).toBe(
@@ -75,7 +75,7 @@ const anyEvent = fc.record(
   { requiredKeys: ["atNs", "round", "arm", "op", "phase", "worker"] },
 );
 
-test("binary comes back as it went in", () => {
+test("a history round-trips through the binary format", () => {
   fc.assert(
     fc.property(fc.array(anyEvent), (some) => {
       const history = { header, events: some.map((event) => JSON.parse(JSON.stringify(event)) as HistoryEvent) };
@@ -84,13 +84,13 @@ test("binary comes back as it went in", () => {
   );
 });
 
-test("binary is small", () => {
+test("the binary history format is much smaller than JSON", () => {
   const many = [...syntheticHistory(20_000, syntheticPlan())].flat();
   const text = many.map((event) => `${JSON.stringify(event)}\n`).join("");
   expect(encodeHistory({ header, events: many }).length).toBeLessThan(text.length / 8);
 });
 
-test("what is no history is refused, cut or altered", () => {
+test("a truncated or corrupt binary history is rejected", () => {
   const bytes = encodeHistory({ header, events });
   expect(() => decodeHistory(bytes.subarray(0, bytes.length - 9), "cut.hfb")).toThrow(
     /cut.hfb cannot be read as a history/,
@@ -98,7 +98,7 @@ test("what is no history is refused, cut or altered", () => {
   expect(() => decodeHistory(Buffer.from("{}"), "x")).toThrow("does not begin with HFB1");
 });
 
-test("a run folder without its history is read from the binary", async () => {
+test("a run folder without history.ndjson is read from its binary export", async () => {
   const folder = mkdtempSync(join(tmpdir(), "export-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, "history.hfb"), encodeHistory({ header, events }));

@@ -45,7 +45,7 @@ test("equal times keep the order of the journals, and the order within each", as
   expect(merged.lines.map(({ from }) => from)).toEqual(["a1", "a2", "b1"]);
 });
 
-test("torn lines are left out, also where a later writer went on behind one", async () => {
+test("merging skips truncated lines, even if another line was appended to one", async () => {
   const merged = await merge([`${line(1, "a")}{"atNs":2,"fr`, `{"atNs":3,"fr${line(4, "b")}${line(5, "b")}`]);
   expect(merged.lines.map(({ atNs }) => atNs)).toEqual([1, 5]);
 });

@@ -27,7 +27,7 @@ const written = () =>
     .filter((line) => line !== "")
     .map((line) => JSON.parse(line));
 
-test("each event says who and when", () => {
+test("each journal event records its round, lock, worker and timestamp", () => {
   const journal = open();
   journal.record({ op: "acquire", phase: "invoke", key: "k" });
   journal.flush();
@@ -58,7 +58,7 @@ test("entries wait for the end of the tick, unless flushed", async () => {
   journal.close();
 });
 
-test("entries may wait longer, and are written by themselves anyway", async () => {
+test("with writeAfterMs, entries are buffered longer and still flushed automatically", async () => {
   const journal = open({ writeAfterMs: 5 });
   journal.record({ op: "arrive", phase: "invoke" });
   journal.record({ op: "arrive", phase: "ok" });
@@ -79,7 +79,7 @@ test("closing writes what is left, in order, and an event keeps the time it is g
   expect(written().map(({ atNs }) => atNs)).toEqual([5, 7]);
 });
 
-test("fields that come spelled make the same line, in their place", () => {
+test("recordJson writes the same line as record, in order", () => {
   const journal = open();
   journal.record({ op: "acquire", phase: "invoke", key: "k" });
   journal.recordJson('"op":"acquire","phase":"invoke","key":"k"');
@@ -89,7 +89,7 @@ test("fields that come spelled make the same line, in their place", () => {
   expect(spelled.atNs).toBeGreaterThanOrEqual(plain.atNs);
 });
 
-test("texts longer than the buffer, and letters of several bytes, are written whole", () => {
+test("strings longer than the buffer and multi-byte characters are written intact", () => {
   const journal = open();
   const keys = ["ä".repeat(10), "€".repeat(40_000), "x".repeat(70_000), "👍".repeat(21)];
   for (const key of keys) {
@@ -100,14 +100,14 @@ test("texts longer than the buffer, and letters of several bytes, are written wh
   expect(written().map(({ key }) => key)).toEqual(keys);
 });
 
-test("an entry may speak of another worker", () => {
+test("a journal entry can override the worker number", () => {
   const journal = open();
   journal.record({ op: "worker", phase: "info", outcome: "ready", worker: 4, incarnation: 1 });
   journal.close();
   expect(written()).toEqual([expect.objectContaining({ worker: 4, incarnation: 1, round: 2, outcome: "ready" })]);
 });
 
-test("what comes in after the end is left out", async () => {
+test("entries recorded after the journal is closed are dropped", async () => {
   const journal = open();
   journal.close();
   journal.record({ op: "arrive", phase: "ok" });
@@ -116,7 +116,7 @@ test("what comes in after the end is left out", async () => {
   expect(written()).toEqual([]);
 });
 
-test.runIf(existsSync("/dev/full"))("a full disk is told once, with the path, and throws nothing", () => {
+test.runIf(existsSync("/dev/full"))("a full disk is reported once, with the path, and does not throw", () => {
   const failures: unknown[] = [];
   const journal = openJournal({
     file: "/dev/full",

@@ -42,7 +42,7 @@ test("a merged history: header and events by round and arm, in the order of time
   ]);
 });
 
-test("a fault of an older history, which does not say what it did, is told from its name and parameters", async () => {
+test("a fault's effects are inferred from its name and parameters in older histories", async () => {
   const fault = (detail: Record<string, unknown>) =>
     event(5, { op: "fault", detail: { id: "f1", target: "node:1", action: "inject", ...detail } });
   const kept = { clock: { of: "worker" } };
@@ -77,7 +77,7 @@ test("a torn last line is left out and reported; a whole one without its newline
   expect(await readHistoryOfAnyVersion(folder)).toMatchObject({ events: 2, torn: [] });
 });
 
-test("broken JSON inside a history, or an event that is none, is refused with file, line and field", async () => {
+test("invalid JSON or an invalid event in a history is reported with file, line and field", async () => {
   store(`${lines(header, event(1))}{"atNs":\n${lines(event(3))}`);
   await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(/history\.ndjson cannot be read: line 3: /);
   store(lines(header, event(1), { ...event(2), phase: "maybe" }));
@@ -87,7 +87,7 @@ test("broken JSON inside a history, or an event that is none, is refused with fi
   await expect(readHistoryOfAnyVersion(folder)).rejects.toBeInstanceOf(UsageError);
 });
 
-test("a newer history is refused with what to do", async () => {
+test("a history with a newer schema is rejected with advice on which version to use", async () => {
   store(lines({ ...header, schema: "harness.history/2" }));
   await expect(readHistoryOfAnyVersion(folder)).rejects.toThrow(/Use the version of Holdfast that wrote it/);
 });

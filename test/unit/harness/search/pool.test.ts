@@ -27,7 +27,7 @@ async function campaignOn(turnsOfRunners) {
   return { consumed, used: used.size };
 }
 
-test("a campaign that learns gets the same schedules on one runner and on three of different speeds", async () => {
+test("an adaptive search runs the same schedules on one runner as on three of different speeds", async () => {
   const [one, three] = [await campaignOn([1]), await campaignOn([40, 1, 7])];
   expect(three).toEqual({ consumed: one.consumed, used: 3 });
 });
@@ -68,7 +68,7 @@ test("a second runner that does not start is an error too, although the first co
   await expect(runInOrder([async () => 1, failing], campaign)).rejects.toThrow("no start");
 });
 
-test("what was drawn ahead does not run after the end", async () => {
+test("queued schedules do not run after the search ends", async () => {
   let [drawn, ran] = [0, 0];
   await runInOrder([() => after(10).then(() => ++ran)], { next: () => ++drawn, consume: () => true });
   await after(1_000);
@@ -82,7 +82,7 @@ test("an outcome gets the processor time of its run, in ms", async () => {
   expect(await withCpuMs(async () => ({ shape: 1 }))).toEqual({ shape: 1, cpuMs: 4 });
 });
 
-test("shrinking goes round again, because one change can make another possible", async () => {
+test("shrinking makes another pass, because one simplification can enable another", async () => {
   const fails = (faults) => ["abc", "ac", "c"].includes(faults.join(""));
   const small = await shrink({ schedule: [..."abc"] }, smallerFaults, async (one) => fails(one) && { schedule: one });
   expect(small.schedule).toEqual(["c"]);

@@ -28,7 +28,7 @@ test.each([
   ["    at run (node:internal/timers:1:2)", "/app/outer.ts:9"],
   ["failed at /app/pay.ts:12:3", "/app/outer.ts:9"],
   ["    at /app/pay.ts:12:3 it failed", "/app/outer.ts:9"],
-])("the place of an error is its innermost line of the user: %s", (line, place) => {
+])("an error's location is its innermost stack frame in user code: %s", (line, place) => {
   expect(placeIn(`Error: no\n${line}\n    at main (/app/outer.ts:9:1)`)).toBe(place);
 });
 
@@ -51,7 +51,7 @@ test.each([
   expect(assertionAt(`${file}:12`)).toBe(name);
 });
 
-test("an assertion whose line is gone is named by its place", () => {
+test("an assertion whose source line is missing is named by its file and line", () => {
   writeFileSync(join(folder, "empty.ts"), "");
   expect(assertionAt(join(folder, "empty.ts:3"))).toBe(join(folder, "empty.ts:3"));
 });
@@ -76,7 +76,7 @@ test.each([
   expect(violationOf(error, "paid once", 5)).toMatchObject({ property: "paid once", message, atMs: 5 });
 });
 
-test("a watched assert tells where it is called, unless it is part of another property, and still throws", () => {
+test("the assert wrapper reports its call site, except inside another property, and still throws", () => {
   const places = [];
   let wantsPlace = true;
   const watched = watchedAssert(

@@ -29,7 +29,7 @@ test.each([2, 4, 5, 20])("each schedule of the first pass runs in exactly one of
   expect(Math.max(...parts.map((part) => part.length))).toBeLessThanOrEqual(Math.ceil(12 / count));
 });
 
-test("when no shard has a command left, each command has had each fault", () => {
+test("once all shards finish, every command has been tested with every fault", () => {
   const ran = shardsOf(4).flatMap((shard) => {
     const strategy = new Strategy(1, commands, variants, false, shard);
     return runUntil(strategy, () => strategy.left.commandsLeft.length === 0);
@@ -38,7 +38,7 @@ test("when no shard has a command left, each command has had each fault", () => 
     for (const variant of variants) expect(ran).toContain(JSON.stringify({ seed: 1, faults: [{ at, ...variant }] }));
 });
 
-test("the shares add up, and each has the run without faults", () => {
+test("the shards' schedule counts add up, and each shard runs the fault-free schedule", () => {
   expect(shardsOf(4).map((shard) => countShare(10, shard))).toEqual([3, 3, 2, 2]);
   expect(shardsOf(3).map((shard) => countShare(1, shard))).toEqual([1, 1, 1]);
 });

@@ -30,11 +30,11 @@ test.each([
   ["none for a time within the short length", { ttlsMs: [27, 500, 1_000] }, [550, 1_100, 60_000, 30]],
   ["none for a time past the window", { ttlsMs: [1_000], windowMs: 500 }, [500, 30]],
   ["none for an empty window", { windowMs: 0 }, [30]],
-])("lengths: %s", (_, over, lengths) => {
+])("fault durations: %s", (_, over, lengths) => {
   expect(lengthsOf(times(over))).toEqual(lengths);
 });
 
-test("every fault comes once before any comes again, and only those that last have lengths", () => {
+test("every fault appears once before any repeats, and only lasting faults have durations", () => {
   expect(variantsOf(["worker-kill", "worker-clock", "partition", "reset"], [30, 900])).toEqual([
     ...[{ name: "worker-kill" }, { name: "worker-clock", ms: 900 }, { name: "partition", ms: 30 }, { name: "reset" }],
     ...[
@@ -47,13 +47,13 @@ test("every fault comes once before any comes again, and only those that last ha
     expect(variantsOf([name], [30])).toEqual([{ name, ms: 30 }]);
 });
 
-test("each fault strikes first at each kind of command, and then in every second schedule at the others", () => {
+test("each fault is tried at each kind of command, then at other commands in every second schedule", () => {
   const schedules = drawn(new Strategy(7, commandsNamed("SET", "SET", "DEL"), variants), 8).map(told);
   expect(schedules.slice(0, 4)).toEqual(["reset SET1", "reset DEL1", "worker-stop SET1", "worker-stop DEL1"]);
   expect([schedules[5], schedules[7]]).toEqual(["reset SET2", "worker-stop SET2"]);
 });
 
-test("a command is covered when its last fault has run, and not when it is drawn", () => {
+test("a command counts as covered once its last fault has run, not once it is scheduled", () => {
   const strategy = new Strategy(7, commandsNamed("SET", "SET", "DEL"), [...variants, { name: "worker-stop", ms: 30 }]);
   const schedules = Array.from({ length: 12 }, () => strategy.next());
   const counts = schedules.map((schedule) => {
@@ -68,7 +68,7 @@ test("a command is covered when its last fault has run, and not when it is drawn
   });
 });
 
-test("a recovery gets a second fault, and so on, but no schedule has six", () => {
+test("recovery code gets further faults, up to five per schedule", () => {
   const reveals = ({ faults }) => (faults.length > 0 ? commandsNamed(`UNDO-${faults.length}-`) : []);
   const schedules = drawn(new Strategy(7, commandsNamed("SET"), variants), 100, reveals);
   const places = schedules.map(({ faults }) => faults.map(({ at }) => at.command).join(" "));
@@ -78,7 +78,7 @@ test("a recovery gets a second fault, and so on, but no schedule has six", () =>
   expect(count("SET UNDO-1-")).toBeGreaterThan(count("SET UNDO-1- UNDO-2-"));
 });
 
-test("a branch is attacked by way of the fewest faults, with the seed that reached it", () => {
+test("a code branch is targeted through the schedule and seed that reach it with the fewest faults", () => {
   const strategy = new Strategy(7, commandsNamed("SET"), variants);
   const [{ at }] = commandsNamed("SET");
   for (const [seed, depth] of [
@@ -92,7 +92,7 @@ test("a branch is attacked by way of the fewest faults, with the seed that reach
   expect(new Set(attacks.map(({ seed }) => seed))).toEqual(new Set([2, 4]));
 });
 
-test("a branch gets each fault as it is, and only then other lengths, from 10 ms to the longest", () => {
+test("a code branch gets each standard fault first, then random durations from 10 ms up", () => {
   const strategy = new Strategy(7, commandsNamed("SET"), variants);
   strategy.learn({ seed: 8, faults: [] }, commandsNamed("UNDO"));
   const faults = drawn(strategy, 400).flatMap(({ seed, faults }) => (seed === 8 ? faults : []));
@@ -149,12 +149,12 @@ test("the same seed gives the same schedules, and another seed others", () => {
   expect(of(1)).not.toEqual(of(2));
 });
 
-test("the branches that are remembered have a bound", () => {
+test("the number of tracked code branches is bounded", () => {
   const many = Array.from({ length: 2_001 }, (_, index) => commandsNamed(`C${index}`)[0]);
   expect(new Strategy(7, many, variants).covered.branches).toBe(2_000);
 });
 
-test("a fault is aimed only at commands that can get it, and at the first such command of each kind", () => {
+test("a fault targets only commands that it applies to, starting with the first of each kind", () => {
   const commands = commandsNamed("GET", "EVAL", "EVAL").map((command, index) => ({
     ...command,
     traits: index === 2 ? ["hash"] : [],

@@ -13,12 +13,12 @@ const held = (name, schedules) => ({ name, state: "held", tested: { schedules } 
 const violation = { property: "paid once", message: "Twice.\n \n+ 2\n- 1", atMs: 1 };
 const violated = { name: "paid once", state: "violated", message: "Twice.", evidence: ["+ 2", "- 1"] };
 
-test("a property held in each run that checked it, and those of every simulation come last", () => {
+test("a property counts each run that checked it, and built-in properties are listed last", () => {
   const tally = tallied({ checked: [NO_CRASH, ENDS, "paid once"] }, {}, { checked: [ENDS] });
   expect(tally.properties()).toEqual([held("paid once", 2), held(NO_CRASH, 1), held(ENDS, 3)]);
 });
 
-test("a run that stopped at a violation counts neither for this property nor for its end", () => {
+test("a run that stops at a violation counts neither as a pass nor as completed", () => {
   const tally = tallied(
     { checked: ["other", "paid once", ENDS] },
     { checked: ["other", "paid once", ENDS], violation },
@@ -26,32 +26,32 @@ test("a run that stopped at a violation counts neither for this property nor for
   expect(tally.properties()).toEqual([held("other", 2), held("paid once", 1), held(ENDS, 1)]);
 });
 
-test("beside a violation no property is held, and those of the user are named as left out", () => {
+test("after a violation no property passes, and the user's others are listed as not tested", () => {
   const tally = tallied({ checked: ["other", "paid once", ENDS], situations: { retry: true } }, { violation });
   expect(tally.properties(violation)).toEqual([violated]);
   expect(tally.nameUnfinished(violation)).toEqual([expect.stringContaining('the other properties ("other", "retry")')]);
 });
 
-test("a schedule counts by the faults that struck", () => {
+test("schedules are counted by the number of injected faults", () => {
   const withFaults = (count) => ({ struck: Array(count).fill({ name: "reset" }) });
   expect(tallied(...[0, 1, 3, 1].map(withFaults)).schedulesByFaults).toEqual([1, 2, 0, 1]);
 });
 
-test("a run that met something unsimulated counts for nothing, and the first reason stays", () => {
+test("a run that needs an unsimulated feature passes no property, and the first reason is kept", () => {
   expect(tallied({}, { gap: "No UDP." }, { gap: "No TLS." }, {}).properties()).toEqual([
     held("paid once", 2),
     { name: ENDS, state: "not tested", message: "No UDP." },
   ]);
 });
 
-test("a situation must be reached once, unless a violation has ended the search", () => {
+test("a sim.sometimes condition must be reached once, unless a violation ended the search", () => {
   const [missed, reached] = [false, true].map((retry) => ({ checked: [], situations: { retry } }));
   expect(tallied(missed, reached, reached, missed).properties()).toEqual([held("retry", 2)]);
   expect(tallied(missed).properties()).toMatchObject([{ name: "retry", state: "not tested" }]);
   expect(tallied(missed).properties(violation)).toEqual([violated]);
 });
 
-test("a violation stands in spite of a doubt", () => {
+test("a violated property stays violated even if it was marked as not tested", () => {
   const tally = tallied({ checked: [] });
   tally.markUntested("paid once", "Unsure.");
   expect(tally.properties(violation)).toEqual([violated]);
@@ -63,7 +63,7 @@ test("a simulation that ran to its end and asserted nothing gets a warning", () 
   expect(tallied({ gap: "No UDP." }).warnings()).toEqual([]);
 });
 
-test("three different crashes after faults are told", () => {
+test("up to three distinct crashes after faults are reported", () => {
   expect(tallied({ crashes: ["a", "a", "b"] }, { crashes: ["c", "d"] }).warnings()).toEqual(
     ["a", "b", "c"].map((crash) => `After a fault, ${crash}`),
   );

@@ -4,7 +4,7 @@ import { mean, quantile, sorted, tailQuantile } from "../../../../harness/statis
 import { gatedMetrics, roundsForComparison } from "../../../../harness/statistics/significance.ts";
 import { startFigures } from "../../../../harness/statistics/starts.ts";
 
-test("quantiles are values that occurred", () => {
+test("quantiles are sample values, without interpolation", () => {
   const values = sorted([5, 1, 3, 2, 4]);
   expect([0, 0.2, 0.5, 0.999, 1].map((share) => quantile(values, share))).toEqual([1, 1, 3, 5, 5]);
   expect(quantile([], 0.5)).toBeNull();
@@ -17,7 +17,7 @@ test("a p90 needs 100 values, and a p99 needs 1,000", () => {
   expect([2, 999, 1_000].map((count) => tailQuantile(upTo(count), 0.99))).toEqual([null, null, 990]);
 });
 
-test("starts: late beyond 1 ms, dropped beyond 1 s or never added, on the dot neither", () => {
+test("a job is late after more than 1 ms, and dropped after more than 1 s or if never enqueued", () => {
   const start = (byMs: number | undefined, inFault = false) => ({
     plannedNs: 1e9,
     ...(byMs === undefined ? {} : { addedNs: 1e9 + byMs * 1e6 }),
@@ -29,14 +29,14 @@ test("starts: late beyond 1 ms, dropped beyond 1 s or never added, on the dot ne
 });
 
 describe("is a lock worth it", () => {
-  test("seconds x jobs a second, in total and for the busiest key", () => {
+  test("lock advice multiplies job time by job rate, in total and for the busiest key", () => {
     const advice = lockWorthIt({ jobTimesMs: [40, 60], jobsPerKey: [1, 3], overMs: 40_000 });
     expect(advice.product).toBeCloseTo(0.05 * 0.1, 12);
     expect(advice.productPerKey).toBeCloseTo(0.05 * (2 / 40), 12);
     expect(advice).toMatchObject({ meanJobMs: 50, threshold: 0.01, worthIt: false });
   });
 
-  test("long jobs or many jobs want one; exactly at the limits too", () => {
+  test("a lock is recommended for long or frequent jobs, including at the thresholds", () => {
     const worthIt = (jobTimeMs: number, jobs: number) =>
       lockWorthIt({ jobTimesMs: [jobTimeMs], jobsPerKey: [jobs], overMs: 1_000_000 }).worthIt;
     expect(worthIt(99, 100)).toBe(false);
@@ -44,11 +44,11 @@ describe("is a lock worth it", () => {
     expect(worthIt(10, 1000)).toBe(true);
   });
 
-  test("keys of a single job meet nobody", () => {
+  test("keys with a single job have no contention", () => {
     expect(lockWorthIt({ jobTimesMs: [50], jobsPerKey: [1, 1, 1], overMs: 1000 }).productPerKey).toBe(0);
   });
 
-  test("of nothing measured nothing is said", () => {
+  test("there is no lock advice without measurements", () => {
     expect(lockWorthIt({ jobTimesMs: [], jobsPerKey: [], overMs: 1000 })).toMatchObject({
       product: null,
       worthIt: null,
@@ -56,7 +56,7 @@ describe("is a lock worth it", () => {
   });
 });
 
-test("TTL: 1.5 x the 99.9th percentile of the job time", () => {
+test("the suggested TTL is 1.5 times the p99.9 job time", () => {
   expect(ttlAdvice(Array.from({ length: 1000 }, (_, index) => index + 1))).toEqual({
     jobTimeP999Ms: 999,
     suggestedTtlMs: 1499,

@@ -19,14 +19,14 @@ test("percentiles of known values, within the three digits that the histogram ke
   }
 });
 
-test("no values: nulls, and a histogram that still merges", () => {
+test("an empty histogram has null percentiles, and can still be merged", () => {
   const empty = summariseLatencies([]);
   expect(empty).toMatchObject({ count: 0, p50Ms: null, p90Ms: null, p99Ms: null, p999Ms: null, maxMs: null });
   expect(mergeLatencies([empty, summariseLatencies(milliseconds(5))]).count).toBe(1);
   expect(latencyAtPercentiles(empty.hdr, [50])).toEqual([]);
 });
 
-test("merging parts gives exactly what the whole gives", () => {
+test("merged histograms equal the histogram of all values", () => {
   const values = Array.from({ length: 5000 }, (_, index) => ((index * 7919) % 2_000_003) * 1000);
   const parts = [values.slice(0, 10), values.slice(10, 3000), values.slice(3000)].map(summariseLatencies);
   expect(mergeLatencies(parts)).toEqual(summariseLatencies(values));
@@ -49,13 +49,13 @@ test("the encoding is the one that HdrHistogram's plain implementation writes, w
   expect(content(summariseLatencies(values).hdr)).toEqual(expected);
 });
 
-test("beyond the range and below zero, values stay in the range", () => {
+test("latencies outside the histogram's range are clamped", () => {
   const summary = summariseLatencies([-5, 1e18]);
   expect(summary.count).toBe(2);
   expect(summary.maxMs! / 86_400_000).toBeCloseTo(1, 2);
 });
 
-test("values at percentiles rise", () => {
+test("latencies rise with the percentile", () => {
   const { hdr } = summariseLatencies(milliseconds(1, 2, 3, 4, 100));
   const curve = latencyAtPercentiles(hdr, [0, 50, 90, 100]).map(({ valueMs }) => Math.round(valueMs));
   expect(curve).toEqual([1, 3, 100, 100]);

@@ -31,7 +31,7 @@ function byCounting(first: readonly number[], second: readonly number[]): number
 const values = fc.array(fc.integer({ min: 0, max: 12 }), { minLength: 1, maxLength: 5 });
 
 describe("the rank-sum test", () => {
-  it("gives the p of published examples", () => {
+  it("the rank-sum p-value matches published examples", () => {
     // Hollander and Wolfe, example 4.1 (permeability at term and before): W = 30, two-sided p = 0.254.
     const term = [0.8, 0.83, 1.89, 1.04, 1.45, 1.38, 1.91, 1.64, 0.73, 1.46];
     const before = [1.15, 0.88, 0.9, 0.74, 1.21];
@@ -40,7 +40,7 @@ describe("the rank-sum test", () => {
     expect([smallestRankSumP(3, 3), smallestRankSumP(6, 6)]).toEqual([0.1, 2 / 924]);
   });
 
-  it("is the share of all deals that are as extreme, ties included", () => {
+  it("the rank-sum p-value matches a full permutation count, including ties", () => {
     fc.assert(
       fc.property(values, values, (first, second) => {
         expect(rankSumTest(first, second)).toBeCloseTo(byCounting(first, second), 9);
@@ -48,7 +48,7 @@ describe("the rank-sum test", () => {
     );
   });
 
-  it("does not care which sample comes first", () => {
+  it("the rank-sum test is symmetric in its samples", () => {
     fc.assert(
       fc.property(values, values, (a, b) => {
         expect(rankSumTest(a, b)).toBeCloseTo(rankSumTest(b, a), 10);
@@ -56,13 +56,13 @@ describe("the rank-sum test", () => {
     );
   });
 
-  it("finds nothing in nothing", () => {
+  it("the rank-sum test finds no difference in empty samples", () => {
     expect([rankSumTest([], [1]), rankSumTest([1], [])]).toEqual([1, 1]);
   });
 });
 
 describe("the shift between two samples", () => {
-  it("holds exactly the shifts that the test does not refuse", () => {
+  it("the shift's interval contains exactly the shifts that the rank-sum test does not reject", () => {
     const sample = fc.array(fc.integer({ min: 0, max: 60 }), { minLength: 5, maxLength: 8 });
     fc.assert(
       fc.property(sample, sample, (first, second) => {
@@ -87,14 +87,14 @@ describe("the shift between two samples", () => {
 });
 
 describe("Holm's adjustment", () => {
-  it("gives the example of Holm 1979's step-down", () => {
+  it("Holm's step-down correction matches a worked example", () => {
     const adjusted = holm([0.01, 0.04, 0.03, 0.005]);
     [0.03, 0.06, 0.06, 0.02].forEach((p, index) => {
       expect(adjusted[index]).toBeCloseTo(p, 12);
     });
   });
 
-  it("never falls below the p itself, never above Bonferroni, and keeps the order", () => {
+  it("Holm-adjusted p-values lie between the raw and Bonferroni values, and keep their order", () => {
     fc.assert(
       fc.property(fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { maxLength: 20 }), (ps) => {
         const adjusted = holm(ps);
@@ -133,7 +133,7 @@ function byCountingSigns(differences: readonly number[]): number {
 }
 
 describe("the signed-rank test", () => {
-  it("gives the p of published examples", () => {
+  it("the signed-rank p-value matches published examples", () => {
     // Wilcoxon 1945, Darwin's maize: W- = 24 of 15 pairs, two-sided p = 0.0413 in exact tables.
     const darwin = [49, -67, 8, 16, 6, 23, 28, 41, 14, 29, 56, 24, 75, 60, -48];
     expect(signedRankTest(darwin)).toBeCloseTo(0.0413, 3);
@@ -142,7 +142,7 @@ describe("the signed-rank test", () => {
     expect(smallestSignedRankP(9)).toBe(2 ** -8);
   });
 
-  it("is the share of all signs that are as extreme, with zeros by Pratt and with ties", () => {
+  it("the signed-rank p-value matches a count of all sign flips, with ties and Pratt's zeros", () => {
     fc.assert(
       fc.property(sample, (differences) => {
         expect(signedRankTest(differences)).toBeCloseTo(byCountingSigns(differences), 10);
@@ -150,7 +150,7 @@ describe("the signed-rank test", () => {
     );
   });
 
-  it("does not care for the direction, the order or the scale", () => {
+  it("the signed-rank test is invariant to sign, order and scale", () => {
     fc.assert(
       fc.property(sample, (differences) => {
         const p = signedRankTest(differences);
@@ -161,13 +161,13 @@ describe("the signed-rank test", () => {
     );
   });
 
-  it("finds nothing in nothing", () => {
+  it("the signed-rank test finds no shift without nonzero differences", () => {
     expect([signedRankTest([]), signedRankTest([0, 0, 0])]).toEqual([1, 1]);
   });
 });
 
 describe("the Hodges-Lehmann estimate", () => {
-  it("has the interval of exact tables", () => {
+  it("the Hodges-Lehmann interval matches exact tables", () => {
     // n = 10, level 0.05: the 9th smallest and the 9th greatest Walsh average (Hollander and Wolfe, table A.4).
     const values = [1.1, 2.3, 2.9, 4.2, 5.6, 6.1, 7.7, 8.4, 9.9, 12.5];
     const walsh = values.flatMap((a, i) => values.slice(i).map((b) => (a + b) / 2)).sort((a, b) => a - b);
@@ -176,7 +176,7 @@ describe("the Hodges-Lehmann estimate", () => {
     expect([lo, hi]).toEqual([walsh[8], walsh[walsh.length - 9]]);
   });
 
-  it("holds exactly the shifts that the test does not refuse", () => {
+  it("the Hodges-Lehmann interval contains exactly the shifts that the test does not reject", () => {
     fc.assert(
       fc.property(fc.array(fc.integer({ min: -50, max: 50 }), { minLength: 6, maxLength: 12 }), (values) => {
         const { lo, hi } = hodgesLehmann(values);
@@ -192,7 +192,7 @@ describe("the Hodges-Lehmann estimate", () => {
     );
   });
 
-  it("has no interval with too few pairs, and a point where all agree", () => {
+  it("the shift's interval is unbounded with too few pairs, and a point if all differences are equal", () => {
     expect(hodgesLehmann([1, 2, 3, 4, 5])).toEqual({
       estimate: 3,
       lo: Number.NEGATIVE_INFINITY,

@@ -6,20 +6,20 @@ const linesOf = (...commands) =>
     commands.map(([text, place, caller]) => ({ atMs: 0, process: "api-1", kind: "command", text, place, caller })),
   ).map(({ place }) => place);
 
-test("the commands of a query helper get the lines of its callers", () => {
+test("commands sent through a query wrapper are attributed to the wrapper's callers", () => {
   expect(linesOf(["SELECT 1", "db.js:3", "api.js:7"], ["UPDATE a", "db.js:3", "api.js:9"])).toEqual([
     "api.js:7",
     "api.js:9",
   ]);
 });
 
-test("a function that always sends the same command keeps its line", () => {
+test("a function that always sends the same command is not treated as a query wrapper", () => {
   expect(linesOf(["GET a", "cache.js:3", "api.js:7"], ["GET b", "cache.js:3", "api.js:9"])).toEqual([
     "cache.js:3",
     "cache.js:3",
   ]);
 });
 
-test("a call of a library that sends several commands keeps its line", () => {
+test("a library call that sends several commands keeps its source line", () => {
   expect(linesOf(["MULTI", "a.js:3", "api.js:7"], ["EXEC", "a.js:3", "api.js:7"])).toEqual(["a.js:3", "a.js:3"]);
 });

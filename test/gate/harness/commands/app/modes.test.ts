@@ -104,7 +104,7 @@ function undoes(refusal, flag) {
   );
 }
 
-test("there is a sample for each option", () => {
+test("every option of harness app has a sample value in this test", () => {
   expect(Object.keys(SAMPLES).toSorted()).toEqual(Object.keys({ ...appOptions, ...virtualOptions }).toSorted());
 });
 
@@ -119,7 +119,7 @@ describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
     expect(await dryRun({ ...makeValid(mode), workers: "5" })).toMatchObject({ workers: 5 });
   });
 
-  test("refuses the options and faults of its row by name, and takes those that it ignores", async () => {
+  test("a mode rejects unsupported options and faults by name, and accepts ignored ones", async () => {
     // These options choose another mode.
     const choosers = ["tests", ...(mode.isVirtual ? [] : ["start", "bullmq"])];
     for (const key of mode.refuses.flatMap(({ options }) => options).filter((key) => !choosers.includes(key)))
@@ -134,7 +134,7 @@ describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
     expect(await findRefusal({ ...makeValid(mode), topology: "single", faults: "none", http: "false" })).toBe("");
   });
 
-  test("no refusal advises an option that the next one refuses", async () => {
+  test("no usage error suggests an option that would then be rejected", async () => {
     const changes = [
       {},
       ...Object.entries(SAMPLES).map(([key, text]) => ({ [key]: text })),
@@ -176,7 +176,7 @@ describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
   });
 });
 
-test("warm processes have four faults, and virtual time has small defaults", async () => {
+test("reused processes support four faults, and virtual time has smaller defaults", async () => {
   expect((await dryRun({ scenario })).possibleFaults.toSorted()).toEqual([
     "redeliver",
     "reset",
@@ -187,9 +187,7 @@ test("warm processes have four faults, and virtual time has small defaults", asy
   expect(await dryRun({ effect, bullmq: "q" })).toMatchObject({ workers: 3, work: { jobs: 100 } });
 });
 
-test("where the clocks cannot be moved to a nightly job, the advice leads to a run that is accepted", async ({
-  onTestFinished,
-}) => {
+test("if a nightly job's clock cannot be faked, the suggested command is valid", async ({ onTestFinished }) => {
   const nightly = { due: "0 3 * * *", effect: "sent" };
   const { platform } = process;
   const runOn = (value) => void Object.defineProperty(process, "platform", { value });
@@ -216,7 +214,7 @@ test.each([
   expect(await findRefusal(options)).toContain(text);
 });
 
-test("a variable may set the options of a search for a run that has none", async () => {
+test("search options in environment variables are accepted by a run without a search", async () => {
   const variable = { kind: "environment", nameOf: () => "HARNESS_TIME", texts: { time: ["5s"] } };
   expect((await checkApp(resolve({ effect }, variable), node, context)).mode.name).toBe("jobs on real processes");
 });
@@ -229,7 +227,7 @@ async function storePlan(options, command, change = (plan) => plan) {
   return join(folder, "plan.json");
 }
 
-test("an older plan with {effects} and no receiver replays with the empty text of its run", async () => {
+test("an older plan without --effect-http replays with {effects} as an empty string", async () => {
   const given = { options: toTexts({ effect, env: "MAIL={effects}/send" }), command: [...node, "--to={effects}"] };
   const path = await storePlan({ effect }, node, (plan) => ({ ...plan, given }));
   const { planText } = await appReplay(path, resolveOptions(commonOptions, []), context);
@@ -245,7 +243,7 @@ test.each([
   [{ scenario }, node, ["real", "real"]],
   [{ scenario, virtual: "false" }, node, ["real", "real"]],
   [{ scenario, virtual }, node, ["virtual", "virtual"]],
-])("init --ci after %j %j writes only runs that are accepted", async (options, command, expected, why) => {
+])("init --ci after %j %j generates only valid commands", async (options, command, expected, why) => {
   await storePlan(options, command);
   const [{ gate, nightly, note, needsPrivateNetwork }] = await findSubjects(cwd);
   const lines = [gate, ...nightly.map((step) => step.command)];

@@ -15,7 +15,7 @@ afterEach(() => rmSync(folder, { recursive: true, force: true }));
 const write = (name: string, text: string) => writeFileSync(join(folder, name), text);
 const read = (cwd = folder, named?: string) => readConfigFile({ named, cwd });
 
-describe("finding it", () => {
+describe("finding the configuration file", () => {
   test.each([
     ["harness.config.ts", "const workers: number = 6;\nexport default { out: 'o', lock: { workers, ttl: '15s' } };"],
     ["harness.config.mjs", "export default { out: 'o', lock: { workers: 6, ttl: '15s' } };"],
@@ -32,7 +32,7 @@ describe("finding it", () => {
     expect(given?.nameOf("out")).toBe(`${name}: out`);
   });
 
-  test("it is looked for upwards, as far as the package", async () => {
+  test("the configuration file is searched for in parent folders, up to the package root", async () => {
     write("harness.config.json", "{}");
     const inner = join(folder, "a", "b");
     mkdirSync(inner, { recursive: true });
@@ -41,15 +41,15 @@ describe("finding it", () => {
     expect(await read(inner)).toBeUndefined();
   });
 
-  test("none is fine; a named one must be there", async () => {
+  test("a configuration file is optional, but one named by --config must exist", async () => {
     write("package.json", '{ "name": "x" }');
     expect(await read()).toBeUndefined();
     await expect(read(folder, "nowhere.ts")).rejects.toThrow("--config nowhere.ts: there is no such file.");
   });
 });
 
-describe("what it holds", () => {
-  test("lists, and structured faults, are handed on as texts", async () => {
+describe("the configuration file's contents", () => {
+  test("lists and structured faults are converted to option strings", async () => {
     write(
       "harness.config.json",
       '{ "seed": 7, "lock": { "lock": ["a", "b"], "faults": [{ "name": "redis-pause", "for": "2s" }], "allowFaultsOnExternal": true } }',
@@ -79,14 +79,14 @@ describe("what it holds", () => {
     await expect(read()).rejects.toThrow(UsageError);
   });
 
-  test("a module whose default export is null says what it must be", async () => {
+  test("a null default export is rejected with the expected format", async () => {
     write("harness.config.mjs", "export default null;");
     await expect(read(folder, "harness.config.mjs")).rejects.toThrow(
       "it must be an object, such as { lock: { workers: 4 } }.",
     );
   });
 
-  test("a file that throws says so", async () => {
+  test("an exception in the configuration file is reported", async () => {
     write("harness.config.ts", "throw new Error('no database');");
     await expect(read()).rejects.toThrow("harness.config.ts does not load: no database");
   });

@@ -12,8 +12,8 @@ function request(flags: Given["texts"], inFile: Given["texts"] = {}) {
   return makeConvergeRequest(options, { cwd: tmpdir(), argv: [], file: undefined });
 }
 
-describe("what the configuration file says of another way to run", () => {
-  test("its time does not end a number of schedules that the command line asked for", async () => {
+describe("configuration file options that conflict with the command line", () => {
+  test("--schedules overrides the configuration file's time limit", async () => {
     const { plan, replay, config } = await request({ schedules: ["100000"] }, { time: ["10s"] });
     expect(plan).toMatchObject({ schedules: 100_000 });
     expect(plan.timeMs).toBeUndefined();
@@ -21,7 +21,7 @@ describe("what the configuration file says of another way to run", () => {
     expect(config).not.toHaveProperty("time");
   });
 
-  test("its time, threads and journal are nothing to agents", async () => {
+  test("--agents ignores the configured time, threads and journal", async () => {
     const agents = ["redis://127.0.0.1:1"];
     const made = await request({ agents, schedules: ["64"] }, { time: ["10s"], threads: ["2"], journal: ["j"] });
     expect(made.plan.timeMs).toBeUndefined();
@@ -29,7 +29,7 @@ describe("what the configuration file says of another way to run", () => {
     expect(made.agents).toMatchObject({ shards: 16 });
   });
 
-  test("its limits do not keep one schedule from being run again, nor an exhaustive search, nor the zoo", async () => {
+  test("configured limits do not conflict with --index, --exhaustive or --zoo", async () => {
     const limits = { time: ["10s"], schedules: ["100"], ops: ["20"], crdt: ["pn-counter"] };
     expect((await request({ index: ["7"] }, limits)).plan).toMatchObject({ index: 7 });
     const { plan } = await request({ exhaustive: ["true"], depth: ["3"] }, limits);
@@ -38,11 +38,11 @@ describe("what the configuration file says of another way to run", () => {
     expect((await request({ zoo: ["true"] }, limits)).plan.crdts.length).toBeGreaterThan(50);
   });
 
-  test("the depth of its exhaustive searches is nothing to a random one", async () => {
+  test("a random search ignores the configured exhaustive depth", async () => {
     expect((await request({}, { depth: ["6"], shards: ["4"] })).plan.exhaustive).toBeUndefined();
   });
 
-  test("what the command line itself says twice is refused as before", async () => {
+  test("conflicting options on the command line are still rejected", async () => {
     const agents = ["redis://127.0.0.1:1"];
     await expect(request({ agents, schedules: ["64"], time: ["10s"] })).rejects.toThrow("remove --time");
     await expect(request({ zoo: ["true"], crdt: ["document"] })).rejects.toThrow("document is not one of them");

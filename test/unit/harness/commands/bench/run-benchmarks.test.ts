@@ -11,7 +11,7 @@ const named = (name: string, more: Partial<MicroBenchmark> = {}): MicroBenchmark
   ...more,
 });
 
-test("benchmarks run in turns, and each is closed; a batch counts by its operations", async () => {
+test("benchmarks are interleaved and closed, and batches are timed per operation", async () => {
   const seen: string[] = [];
   const closed: string[] = [];
   const fixed = (name: string, tookMs: number, ratioTo?: string) =>
@@ -40,7 +40,7 @@ test("benchmarks run in turns, and each is closed; a batch counts by its operati
   expect(warnings).toEqual(["b was slow"]);
 });
 
-test("a ratio is that of rounds of one minute, however much the minutes differ", async () => {
+test("benchmark ratios are paired by round, so changes in machine speed cancel out", async () => {
   const minutes = [1, 1, 9, 2, 30, 4, 1, 12];
   const drifting = (name: string, factor: number, ratioTo?: string) =>
     named(name, {
@@ -60,7 +60,7 @@ test("a ratio is that of rounds of one minute, however much the minutes differ",
   expect([ratio, ...(range ?? [])]).toEqual([1.5, 1.5, 1.5].map((value) => expect.closeTo(value, 6)));
 });
 
-test("an abort keeps what was measured; an error is no figure", async () => {
+test("an abort keeps the completed measurements, and a failing benchmark yields no result", async () => {
   const controller = new AbortController();
   const options = { rounds: 3, timeMs: 5, signal: controller.signal };
   const { benchmarks } = await runBenchmarks([named("a"), named("b")], {
@@ -79,7 +79,7 @@ test("an abort keeps what was measured; an error is no figure", async () => {
   await expect(runBenchmarks([broken], fresh)).rejects.toThrow("no lock");
 });
 
-test("names choose by their parts, with what they are set against", () => {
+test("a name prefix selects benchmarks together with their baselines", () => {
   const all = [
     named("lock/bare"),
     named("lock/set-nx", { ratioTo: "lock/bare" }),

@@ -18,8 +18,8 @@ afterAll(() => rmSync(cwd, { recursive: true, force: true }));
 
 const side = (text: string, common?: string) => readSide(text, common, cwd);
 
-describe("a side of a comparison by runs", () => {
-  it("is options in quotes, of harness lock unless said", () => {
+describe("a BASE or HEAD argument of compare --run", () => {
+  it("a comparison side can be quoted options, for harness lock by default", () => {
     expect(side("--lock set-nx --ttl 2s")).toMatchObject({
       kind: "lock",
       args: ["--lock", "set-nx", "--ttl", "2s"],
@@ -29,21 +29,21 @@ describe("a side of a comparison by runs", () => {
     expect(side("converge --crdt document").kind).toBe("converge");
   });
 
-  it("is a configuration file, with or without options", () => {
+  it("a comparison side can be a configuration file, with or without options", () => {
     expect(side("fast.config.json --ttl 2s").args).toEqual(["--config", join(cwd, "fast.config.json"), "--ttl", "2s"]);
   });
 
-  it("is a build: a checkout, or its command", () => {
+  it("a comparison side can be a Holdfast checkout or its bin.js", () => {
     const bin = join(cwd, "base", "dist", "harness", "cli", "bin.js");
     expect(side("base")).toMatchObject({ bin, foreign: true, args: [] });
     expect(side(`${bin} converge --regions 4`)).toMatchObject({ bin, kind: "converge", args: ["--regions", "4"] });
   });
 
-  it("names benchmarks by words", () => {
+  it("positional arguments of a bench side are benchmark names", () => {
     expect(side("base bench clock measure")).toMatchObject({ kind: "bench", args: ["clock", "measure"] });
   });
 
-  it("begins with what both have in common", () => {
+  it("--common options precede each side's own options", () => {
     expect(side("base", "lock --rate 600").args).toEqual(["--rate", "600"]);
     expect(side("--ttl 2s", "base --rate 600")).toMatchObject({
       foreign: true,
@@ -75,7 +75,7 @@ it("two stored results may be compared if they have the same rate, in whatever u
   expect(refused("1201")).toContain("rate: 1200/min vs. 1201");
 });
 
-it("takes turns, ABBA", () => {
+it("base and head alternate in ABBA order", () => {
   expect([1, 2, 3].map((number) => orderOf(number)[0])).toEqual(["base", "head", "base"]);
 });
 

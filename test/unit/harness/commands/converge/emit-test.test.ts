@@ -36,7 +36,7 @@ const counterexample = {
 const steps = ["fra adds 1 to stock", "fra restarts from what it saved"].map((text) => ({ text }));
 
 describe("an emitted test", () => {
-  test("tells the steps and runs the counterexample again", () => {
+  test("a generated test lists the steps and replays the counterexample", () => {
     const text = formatTestFile({ name: "a.test.ts", runner: "vitest" }, [makeReplicaTest(counterexample, steps)]);
     expect(text).toContain("// 2. fra restarts from what it saved\n");
     expect(text).toContain('// expected: stock is "a b"\n');
@@ -56,7 +56,7 @@ describe("an emitted test", () => {
     ["jest", "a.test.js", 'const { resolve } = require("node:path");', PATH_OF_MODULE],
     ["jest", "a.test.ts", 'import { resolve } from "node:path";', PATH_OF_MODULE],
     ["jest", "a.test.mjs", 'import { fileURLToPath } from "node:url";', URL_OF_MODULE],
-  ])("for %s as %s names a module of the user's from where the test lies", ([runner, name, imported, place]) => {
+  ])("a %s test named %s locates the user's module relative to itself", ([runner, name, imported, place]) => {
     const testFile = { runner, name: `/project/test/${name}` };
     const text = formatTestFile(testFile, [
       makeReplicaTest(counterexample, steps, locateModule("/project/my type.ts", testFile)),
@@ -82,6 +82,6 @@ test("emitted tests never replace a file: somebody may have added to it", () => 
   }
 });
 
-test.runIf(existsSync("/proc/self"))("a place where nothing can be written is refused before the run", () => {
+test.runIf(existsSync("/proc/self"))("an unwritable --emit-test path is rejected before the run", () => {
   expect(() => checkTestFile("/proc/x.test.ts")).toThrow(/\/proc\/x\.test\.ts could not be written/);
 });

@@ -30,7 +30,7 @@ test("a defect that no check can find is refused, because its test would always 
   expect(() => parseKnownDefect({ tag: "ownership: delete", seed: 1, foundAfter: 1 })).toThrow("tag: no check");
 });
 
-test("what is no schedule is refused with the place of the mistake", () => {
+test("an invalid schedule is rejected with the path of the bad field", () => {
   expect(() => parseSchedule({ ...schedule, workers: 0 })).toThrow("workers");
   expect(() => parseSchedule({ ...schedule, jobs: [{ key: "k1" }] })).toThrow("jobs.0.atMs");
 });

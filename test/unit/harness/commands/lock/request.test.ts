@@ -23,7 +23,7 @@ test("the default run is planned to take no longer than 90 s", async () => {
   expect(plannedMs).toBeLessThanOrEqual(90_000);
 });
 
-test("the default faults need no permission on a server of somebody else", async () => {
+test("the default faults need no extra permission on an external Redis server", async () => {
   const { plan } = await request({ redis: ["redis://127.0.0.1:1"] });
   const names = plan.rounds.flatMap(({ faults }) => faults.map(({ name }) => name));
   expect(names).toEqual(expect.arrayContaining(["partition", "worker-stop"]));
@@ -32,7 +32,7 @@ test("the default faults need no permission on a server of somebody else", async
   );
 });
 
-test("a sweep of keys lets one cycle of each worker compete, and has no trials", async () => {
+test("a key sweep runs one acquire loop per worker, and no failure trials", async () => {
   const { sweep, searchedLocks, replay } = await request({ sweep: ["keys=8,1"] });
   const plan = sweep!.planOf({ ...sweep!.first, value: 8 });
   expect(sweep!.first.value).toBe(1);
@@ -53,7 +53,7 @@ test("a sweep of the rate has one baseline and no faults, and begins at the give
 const faultsOf = async (flags: Given["texts"]) =>
   (await request(flags)).plan.rounds.map(({ faults }) => faults.map(({ id: _, ...fault }) => fault));
 
-test("--jitter, --pause and --clock-offset change their sizes, and keep the rest of the plan", async () => {
+test("--jitter, --pause and --clock-offset resize their faults, and keep the rest of the plan", async () => {
   const { plan } = await request();
   const expected = structuredClone(plan);
   for (const { faults } of expected.rounds) {
@@ -89,7 +89,7 @@ test("a long pause makes the rounds longer, and the worker still stops after it"
   await expect(request({ pause: ["20s"], duration: ["15s"] })).rejects.toThrow("that fits one round is 22s");
 });
 
-test("a size changes a profile that stands among other faults", async () => {
+test("a fault size option applies to a profile that is combined with other faults", async () => {
   const [faults] = await faultsOf({ pause: ["1s"], faults: ["incident, worker-kill(at=1s)"] });
   expect(faults).toContainEqual(expect.objectContaining({ name: "redis-pause", forMs: 1_000 }));
 });
@@ -101,7 +101,7 @@ test.each([
   [{ clockOffset: ["1m"], preset: ["incident"] }, "write worker-clock(offset=+60s, target=worker:any) in --faults"],
   [{ jitter: ["5ms"], rate: ["max"] }, "--rate max measures only performance, without faults: remove either --jitter"],
   [{ pause: ["1s"], sweep: ["rate"] }, "--sweep measures only performance, without faults: remove either --pause"],
-])("a size beside faults that it cannot change is refused: %j", async (flags, way) => {
+])("a fault size option is rejected if it affects none of the chosen faults: %j", async (flags, way) => {
   await expect(request(flags)).rejects.toThrow(way);
 });
 

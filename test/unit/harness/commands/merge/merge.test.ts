@@ -30,7 +30,7 @@ afterAll(() => rmSync(cwd, { recursive: true }));
 
 const sources = (...named: string[]) => readMergeInputs(named, cwd).map(({ source }) => source);
 
-test("shards/* names the newest run by latest too, and it counts once", () => {
+test("a run that a glob matches both directly and as latest is merged once", () => {
   const both = ["shards/converge-1", "shards/converge-2"];
   expect(sources(...both, "shards/latest")).toEqual(both);
   expect(sources("shards/latest", ...both)).toEqual(["shards/converge-2", "shards/converge-1"]);
@@ -38,11 +38,11 @@ test("shards/* names the newest run by latest too, and it counts once", () => {
   expect(sources("shards", "shards/converge-1")).toEqual(both);
 });
 
-test("a run that is named by a link alone is read by it", () => {
+test("a run can be merged through a symbolic link", () => {
   expect(sources("shards/latest")).toEqual(["shards/latest"]);
 });
 
-test("a copy of a run counts once, and another run with the same id counts", () => {
+test("merge ignores a run's copy, but keeps a different run with the same id", () => {
   for (const name of ["latest", "converge-1"]) {
     cpSync(join(cwd, "shards/converge-1"), join(cwd, "parts/a", name), { recursive: true });
   }

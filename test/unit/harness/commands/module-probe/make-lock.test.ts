@@ -24,17 +24,17 @@ test.each([
     "my.ts locks the key mine:holdfast-key-1, which does not contain the `keyPrefix` passed to createLock. " +
       "A run may write only keys with that prefix. Include `keyPrefix` in the key",
   ],
-])("%s is no lock", async (_what, createLock, flaw) => {
+])("%s is rejected as a result of createLock", async (_what, createLock, flaw) => {
   expect(await make(createLock)).toEqual({ flaw });
 });
 
-test("a library's own prefix before the run's is no flaw", async () => {
+test("a lock library may put its own key prefix before the run's prefix", async () => {
   const redisKeys = (keyPrefix: string) => (key: string) => [{ node: 1, db: 0, key: `mutex:${keyPrefix}${key}` }];
   const made = await make(({ keyPrefix }: LockContext) => ({ ...lock, redisKeys: redisKeys(keyPrefix) }));
   expect(made.flaw).toBeUndefined();
 });
 
-test("a lock is one, says what it can do, and is closed", async () => {
+test("the probe accepts a valid lock, reads its capabilities and closes it", async () => {
   let isClosed = false;
   const close = async () => {
     isClosed = true;
@@ -62,14 +62,14 @@ test.each([
           .unref();
       }),
   ],
-])("one that %s is left to the run", async (_what, createLock) => {
+])("the probe does not reject a createLock that %s", async (_what, createLock) => {
   expect(await make(createLock)).toEqual({});
 });
 
-test("one that closes for ever is left to the run", async () => {
+test("the probe does not reject a lock whose close() hangs", async () => {
   expect((await make(() => ({ ...lock, close: () => new Promise(() => {}) }))).flaw).toBeUndefined();
 });
 
-test("a module without createLock is not for this to judge", async () => {
+test("tryMakingLock ignores a module without createLock", async () => {
   expect(await tryMakingLock({}, "my.ts", {})).toEqual({});
 });

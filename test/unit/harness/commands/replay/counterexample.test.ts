@@ -9,17 +9,17 @@ import { lockResult, overlapFinding } from "../../../../fixtures/results/lock-re
 const defect = { tag: "ownership: deleted", title: "A worker deleted the lock of another worker", inherent: false };
 const unknown: LockResult = { ...lockResult(), status: "unknown", statusReason: NO_CONTROL, findings: [] };
 
-test("the headline names the defect that was asked for", () => {
+test("a replay's headline names the replayed defect", () => {
   const findings = ["extended", "deleted"].map((kind) => ({ ...overlapFinding(), check: "ownership", class: kind }));
   expect(headline(aboutDefect({ ...unknown, status: "failed", findings }, defect))).toMatch(/^A worker deleted/);
 });
 
-test("the verdict asks for no control, and keeps other doubts", () => {
+test("a replay's verdict does not ask for a baseline, but keeps other reasons for UNKNOWN", () => {
   expect(aboutDefect(unknown, defect).statusReason).not.toContain("baseline");
   expect(aboutDefect({ ...unknown, statusReason: "Redis died." }, defect).statusReason).toBe("Redis died.");
 });
 
-test("another run is no advice if the lock did not send the command that a fault waits for", () => {
+test("a rerun is not suggested if the lock never sent the fault's trigger command", () => {
   const plan = { rounds: [{ faults: [{ id: "f1", trigger: { kind: "on", event: "command" } }] }] };
   const said = (injectedAtMs: number | null) =>
     outcomeOf(

@@ -9,15 +9,15 @@ test.each([
   ["Jitter", "jitter"],
   ["redis", "redis-pause"],
   ["worker-stopp", "worker-stop"],
-])("%s means %s", (written, meant) => {
+])("the typo %s suggests %s", (written, meant) => {
   expect(nearestName(written, names)).toBe(meant);
 });
 
-test("nothing is offered for what is like nothing", () => {
+test("no name is suggested if none is similar", () => {
   expect(nearestName("xyz", names)).toBeUndefined();
 });
 
-test("the hint is the nearest name, or all there are", () => {
+test("the hint suggests the nearest name, or else lists all names", () => {
   expect(didYouMean("jiter", names)).toBe(' Did you mean "jitter"?');
   expect(didYouMean("xyz", ["a1", "b2"])).toBe(" There is: a1, b2.");
   expect(didYouMean("xyz", [])).toBe("");

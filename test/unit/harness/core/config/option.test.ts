@@ -73,12 +73,12 @@ test.each([
   [fromEnvironment(table, { HARNESS_COMMAND_TIMEOUT: "15" }), 'HARNESS_COMMAND_TIMEOUT 15: "15" has no unit'],
   [{ ...file, texts: { commandTimeout: ["0s"] } }, "harness.config.ts: lock.commandTimeout 0s: 0s is too short"],
   [fromEnvironment(table, { HARNESS_QUIET: "perhaps" }), '"perhaps" is neither true nor false'],
-])("a bad value names where it was given", (source, message) => {
+])("the error for an invalid option value names its source", (source, message) => {
   expect(() => resolveOptions(table, [source as Given])).toThrow(message as string);
   expect(() => resolveOptions(table, [source as Given])).toThrow(UsageError);
 });
 
-test("names of flags and variables follow the key", () => {
+test("flag and environment variable names are derived from the option's key", () => {
   expect(flagText("commandTimeout", table.commandTimeout)).toBe("--command-timeout");
   expect(flagText("color", table.color)).toBe("--no-color");
   expect(variableName("commandTimeout")).toBe("HARNESS_COMMAND_TIMEOUT");

@@ -21,20 +21,20 @@ const overrides = { schedules: ["time"], time: ["schedules"] } as const;
 const file = (texts: Given["texts"]): Given => ({ kind: "file", nameOf: (key) => `harness.config.ts: ${key}`, texts });
 const resolve = (...sources: Given[]) => withoutOverridden(table, resolveOptions(table, sources), overrides);
 
-test("a limit of a stronger source counts without the one that a weaker source gave", () => {
+test("a search limit resets a conflicting limit from a source of lower precedence", () => {
   const { values, texts, origins } = resolve(fromFlags({ schedules: ["64"] }), file({ time: ["10s"], regions: ["4"] }));
   expect(values).toEqual({ schedules: 64, time: undefined, regions: 4 });
   expect(texts.time).toBeUndefined();
   expect(origins.time).toEqual({ kind: "default", detail: "10s" });
 });
 
-test("the environment is stronger than the file, and weaker than the command line", () => {
+test("environment variables override the configuration file, and flags override both", () => {
   const environment = fromEnvironment(table, { HARNESS_SCHEDULES: "64" });
   expect(resolve(environment, file({ time: ["10s"] })).values).toMatchObject({ schedules: 64, time: undefined });
   expect(resolve(fromFlags({ time: ["5s"] }), environment).values).toMatchObject({ schedules: undefined, time: 5_000 });
 });
 
-test("limits of one source count together", () => {
+test("search limits from the same source both apply", () => {
   const both = { schedules: ["64"], time: ["10s"] };
   for (const source of [fromFlags(both), file(both)]) {
     expect(resolve(source).values).toMatchObject({ schedules: 64, time: 10_000 });

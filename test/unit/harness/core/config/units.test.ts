@@ -31,7 +31,7 @@ describe("durations", () => {
     expect(parseDurationMs(text)).toBe(ms);
   });
 
-  test("a sign is taken only where one makes sense", () => {
+  test("only signed durations accept a sign", () => {
     expect(parseDurationMs("+60s", { signed: true })).toBe(60_000);
     expect(parseDurationMs("-5s", { signed: true })).toBe(-5_000);
     expect(() => parseDurationMs("-5s")).toThrow('"-5s": this duration cannot have a sign; write 5s.');
@@ -74,7 +74,7 @@ describe("durations", () => {
     expect(formatDurationMs(ms)).toBe(text);
   });
 
-  test("what is written reads back as the same number", () => {
+  test("formatted durations parse back to the same number", () => {
     fc.assert(
       fc.property(fc.double({ min: -1e9, max: 1e9, noNaN: true }), (ms) => {
         const value = ms === 0 ? 0 : ms;
@@ -96,7 +96,7 @@ describe("rates", () => {
     expect(parseRate(formatRate({ perMinute }))).toEqual({ perMinute });
   });
 
-  test("max has no number", () => {
+  test("the rate max parses without a numeric value", () => {
     expect(parseRate("max")).toBe("max");
     expect(formatRate("max")).toBe("max");
   });
@@ -107,7 +107,7 @@ describe("rates", () => {
 });
 
 describe("sizes, data rates, probabilities, whole numbers", () => {
-  test("sizes", () => {
+  test("sizes are parsed with their units", () => {
     expect(parseSizeBytes("512")).toBe(512);
     expect(parseSizeBytes("64KB")).toBe(64_000);
     expect(parseSizeBytes("1MiB")).toBe(1_048_576);
@@ -115,7 +115,7 @@ describe("sizes, data rates, probabilities, whole numbers", () => {
     expect(() => parseSizeBytes("64kbit")).toThrow("is not a valid size; use a value such as 512B, 64KB or 1MiB.");
   });
 
-  test("what is written reads back as the same number", () => {
+  test("formatted sizes parse back to the same number", () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 1e12 }), (size) => {
         expect(parseSizeBytes(formatSizeBytes(size))).toBe(size);
@@ -124,14 +124,14 @@ describe("sizes, data rates, probabilities, whole numbers", () => {
     );
   });
 
-  test("probabilities", () => {
+  test("probabilities are parsed as fractions or percentages", () => {
     expect(parseProbability("0.3")).toBe(0.3);
     expect(parseProbability("30%")).toBe(0.3);
     expect(() => parseProbability("3")).toThrow("a number from 0 to 1");
     expect(() => parseProbability("-0.1")).toThrow(UnitError);
   });
 
-  test("whole numbers", () => {
+  test("parseInteger accepts only whole numbers", () => {
     expect(parseInteger("42")).toBe(42);
     expect(() => parseInteger("4.2")).toThrow('"4.2" is not a whole number.');
     expect(() => parseInteger("9007199254740993")).toThrow("is not a whole number up to 9007199254740991.");

@@ -28,7 +28,7 @@ function fakeSystem(running: Map<number, string>, overrides: Partial<CleanupSyst
 }
 
 describe("cleanUp", () => {
-  it("continues, then kills, then runs the commands, then removes the folders", async () => {
+  it("cleanup sends SIGCONT and SIGKILL, then runs commands, then removes folders", async () => {
     const register = emptyRegister();
     register.processes.set(7, { pid: 7, startTime: "a" });
     register.commands.set("", ["umount", "/tmp/x"]);
@@ -38,7 +38,7 @@ describe("cleanUp", () => {
     expect(calls).toEqual(["SIGCONT 7", "SIGKILL 7", "umount /tmp/x", "remove /tmp/x"]);
   });
 
-  it("leaves alone a later process under the id of one in charge", async () => {
+  it("cleanup spares a new process that reuses a registered PID", async () => {
     const register = emptyRegister();
     register.processes.set(7, { pid: 7, startTime: "a" });
     const running = new Map([[7, "later"]]);
@@ -48,7 +48,7 @@ describe("cleanUp", () => {
     expect(running.has(7)).toBe(true);
   });
 
-  it("finds a marked process that appears only at a later look", async () => {
+  it("cleanup finds a process of the run that appears only in a later poll", async () => {
     let looks = 0;
     const running = new Map<number, string>();
     const { system, calls } = fakeSystem(running, {
@@ -63,7 +63,7 @@ describe("cleanUp", () => {
     expect(looks).toBe(5);
   });
 
-  it("says what it could not do, and does the rest", async () => {
+  it("cleanup reports failed steps and continues with the rest", async () => {
     const register = emptyRegister();
     register.processes.set(7, { pid: 7, startTime: "a" });
     register.commands.set("", ["false"]);
@@ -88,7 +88,7 @@ describe("cleanUp", () => {
   });
 });
 
-it("takes charge, and gives it up, of each kind", () => {
+it("processes, folders and commands can be registered and unregistered", () => {
   const register = emptyRegister();
   updateRegister(register, { type: "own", pid: 7, startTime: "first" });
   updateRegister(register, { type: "own", pid: 8, startTime: "x" });
@@ -106,7 +106,7 @@ it("takes charge, and gives it up, of each kind", () => {
   expect([...register.commands.values()]).toEqual([["umount", "y"]]);
 });
 
-it("knows the last life of a process id", () => {
+it("a reused PID is registered with its latest start time", () => {
   const register = emptyRegister();
   updateRegister(register, { type: "own", pid: 7, startTime: "first" });
   updateRegister(register, { type: "own", pid: 7, startTime: "second" });

@@ -20,24 +20,24 @@ describe("parseProcStat", () => {
     expect(parseProcStat(`42 (a) b (c) ${tail}`)).toEqual({ startTime: "987654", zombie: false });
   });
 
-  it("knows a zombie", () => {
+  it("parseProcStat detects a zombie process", () => {
     expect(parseProcStat(`42 (node) ${tail.replace("S", "Z")}`)?.zombie).toBe(true);
   });
 
-  it("gives nothing for half a line", () => {
+  it("parseProcStat returns undefined for a truncated line", () => {
     expect(parseProcStat("42 (node) S 1")).toBeUndefined();
   });
 });
 
 describe("parsePs", () => {
-  it("splits state and start time", () => {
+  it("parsePs extracts the process state and start time", () => {
     expect(parsePs("Ss+  Mon Jan  5 10:11:12 2026\n")).toEqual({
       startTime: "Mon Jan  5 10:11:12 2026",
       zombie: false,
     });
   });
 
-  it("knows a zombie, and no process at all", () => {
+  it("parsePs detects a zombie and a missing process", () => {
     expect(parsePs("Z+   Mon Jan  5 10:11:12 2026\n")?.zombie).toBe(true);
     expect(parsePs("")).toBeUndefined();
   });
@@ -45,18 +45,21 @@ describe("parsePs", () => {
 
 // The way through `ps` is that of macOS and the BSDs; procps answers to the same options.
 describe.each(["linux", "darwin"] as const)("identify, as on %s", (platform) => {
-  it.runIf(process.platform === "linux" || process.platform === platform)("tells a life from the next", async () => {
-    const child = spawn("sleep", ["60"]);
-    const identity = identify(child.pid!, platform);
-    expect(identity).toBeDefined();
-    expect(isAlive(identity!, platform)).toBe(true);
-    expect(isAlive({ pid: identity!.pid, startTime: "another time" }, platform)).toBe(false);
+  it.runIf(process.platform === "linux" || process.platform === platform)(
+    "the start time distinguishes processes with the same PID",
+    async () => {
+      const child = spawn("sleep", ["60"]);
+      const identity = identify(child.pid!, platform);
+      expect(identity).toBeDefined();
+      expect(isAlive(identity!, platform)).toBe(true);
+      expect(isAlive({ pid: identity!.pid, startTime: "another time" }, platform)).toBe(false);
 
-    child.kill("SIGKILL");
-    await once(child, "exit");
-    expect(isAlive(identity!, platform)).toBe(false);
-    expect(identify(child.pid!, platform)).toBeUndefined();
-  });
+      child.kill("SIGKILL");
+      await once(child, "exit");
+      expect(isAlive(identity!, platform)).toBe(false);
+      expect(identify(child.pid!, platform)).toBeUndefined();
+    },
+  );
 });
 
 it.runIf(process.platform === "linux")("finds the processes of exactly this run", async () => {
@@ -102,7 +105,7 @@ async function untilGone(...pids: number[]): Promise<void> {
   while (pids.some((pid) => identify(pid))) await new Promise((resolve) => setTimeout(resolve, 5));
 }
 
-test("a process that has the number of an ended one by now is not signalled, nor its group", async () => {
+test("a process that reuses an exited process's PID is not signalled, nor is its group", async () => {
   const { leader, member } = await startGroup();
   const identity = identify(leader.pid!)!;
 
@@ -117,7 +120,7 @@ test("a process that has the number of an ended one by now is not signalled, nor
   await untilGone(leader.pid!, member);
 });
 
-test("the group of a child that lives is killed whole", async () => {
+test("a running child's whole process group is killed", async () => {
   const { leader, member } = await startGroup();
   killGroupOf(leader);
   await untilGone(leader.pid!, member);
