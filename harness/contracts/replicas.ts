@@ -141,7 +141,7 @@ export interface ReplicasModule<App = Data, View = Data> {
  * @example
  * export default defineReplicas({
  *   environment: "browser",
- *   server: () => import("./server.js"),
+ *   server: () => ({ fetch: handleRequest }),
  *   sync: () => syncNow(),
  *   actions: { add: (_, pick) => addNote(pick.fresh()) },
  *   view: () => listNotes(),
