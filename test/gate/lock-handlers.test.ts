@@ -14,7 +14,7 @@ async function simulate(...options) {
 test.each([
   ["streams", "check that the job is still pending, and acknowledge it"],
   ["bullmq", 'skip a job with a "done" marker'],
-])("on %s, only the lock together with the check prevents all duplicates", async (queue, advice) => {
+])("on %s, only the lock together with the already-done check prevents all duplicates", async (queue, advice) => {
   const { stdout, result } = await simulate("--queue", queue);
   const duplicates = [...result.plainHandler, ...result.arms.slice(1).map(({ jobs }) => jobs)];
   expect(duplicates.map(({ executed, duplicated }) => [executed, duplicated > 0])).toEqual([

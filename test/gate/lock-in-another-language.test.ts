@@ -25,12 +25,12 @@ test.each([
   ],
   [["lock", "--lock", "lock.go"], { "lock.go": "" }, "(bridge=true)"],
   [["lock", "--lock", "lock.py"], { "lock.py": "" }, "does not mention REDIS_URL"],
-])("%j is refused, with the way", async (args, files, said) => {
+])("%j is refused, with advice on what to do", async (args, files, said) => {
   expect(await refusalOf(args, files)).toContain(said);
 });
 
 describe.skipIf(python === undefined)("with python3 and redis-py", () => {
-  test.runIf(hasRedis)("redis-py's lock does every job, and the result names what was left out", async () => {
+  test.runIf(hasRedis)("redis-py's lock runs every job, and the result lists what was not tested", async () => {
     const load = ["--faults", "none", "--duration", "1s", "--rounds", "1", "--workers", "1", "--no-control"];
     const lock = ["--lock", `${REDIS_PY}(interpreter=${python})`, "--job-time", "constant(20ms)"];
     const { result } = await runLock([...lock, ...load]);

@@ -23,7 +23,7 @@ const mendable = (mistake) => [
   ...["--call", `withLock(name, ttlMs, work, { mistake: "${mistake}" })`],
 ];
 
-test("a key with the name of the host fails on two hosts, and so does the replay, also on real processes", async () => {
+test("a key that contains the host name fails on two hosts, in the search and in simulated and real replays", async () => {
   const cwd = folderForTest();
   const { stdout } = await startHarness(["explore", ...mendable("host in the key"), "--time", "1ms", "--json"], cwd);
   const { defects, findings, margins } = exploreResultSchema.parse(JSON.parse(stdout));
@@ -37,7 +37,7 @@ test("a key with the name of the host fails on two hosts, and so does the replay
   expect(readFileSync(join(latestRun(cwd), "history.ndjson"), "utf8")).toMatch(/worker-host-\d\/\w+/);
 });
 
-test("a lock that looks and then sets is told to use NX, also if its value is always the same", async () => {
+test("a check-then-set lock is advised to use NX, even if its value is constant", async () => {
   const { stdout } = await startHarness(["explore", ...mendable("no NX, one value"), "--time", "1ms"], folderForTest());
   expect(stdout.replace(/\s+/g, " ")).toMatch(/FAILED .* The SET lacks NX\. .* Fix: Take the key in one step/);
 });

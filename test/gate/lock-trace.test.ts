@@ -102,7 +102,7 @@ describe("the command trace of a node", () => {
     expect(commands()).toEqual(["WATCH client", "MULTI client", "DEL client", "EXEC client"]);
   });
 
-  test("tells what expires, and asks for the keys that stand", async () => {
+  test("records key expirations, and polls the remaining keys", async () => {
     const { details, until } = await trace();
     await client.set("lock:a", "t1", "PX", 400);
     await client.set("lock:stays", "t2");
@@ -115,7 +115,7 @@ describe("the command trace of a node", () => {
     expect(details("state").find(({ physicalKey }) => physicalKey === "lock:a")).toMatchObject({ value: "t1" });
   });
 
-  test("a reading stands where the server read the key, however late its answer is received", async () => {
+  test("orders a key poll by when the server ran it, however late its reply arrives", async () => {
     const { recorder, entries, details, until } = await trace();
     for (let round = 1; round <= 3; round += 1) {
       await client.set("lock:a", `t${round}`, "PX", 60_000);
@@ -132,7 +132,7 @@ describe("the command trace of a node", () => {
     expect(details("watching")).toEqual([{ kind: "watching", node: 1, db: 0, before: "lock:", after: "" }]);
   });
 
-  test("a fault's commands are marked as its own", async () => {
+  test("attributes commands that a fault sends to that fault", async () => {
     const { recorder, commands } = await trace();
     await client.set("lock:a", "t1", "PX", 60_000);
     await serverFaults["redis-clock"].inject(

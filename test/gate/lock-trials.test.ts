@@ -5,7 +5,7 @@ import { holdWindowsOf, windowsOf } from "../../workloads/matrix-cases/reach.ts"
 import { knownScenarios } from "../../workloads/matrix-cases/registry.ts";
 import { folderForTest, runLock, startHarness } from "../support/run-harness.ts";
 
-test("a trial waits for the takeover, keeps to --concurrency, and counts only if one attempt reached its situation", async () => {
+test("a trial waits for the lock takeover, respects --concurrency, and counts only if its failure case occurred in some attempt", async () => {
   const { folder } = await runLock([
     "--virtual",
     "--seed",

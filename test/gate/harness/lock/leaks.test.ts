@@ -31,14 +31,14 @@ test.each([
   ["listens to a shared signal", () => signal.addEventListener("abort", () => {}), { listeners: 1 }],
   ["removes its listener", () => client.on("error", leaksOf).off("error", leaksOf), {}],
   ["listens to an emitter of its own", () => new EventEmitter().on("lost", () => {}), {}],
-])("a cycle that %s", async (_, cycle, expected) => {
+])("counts the leaks of a lock cycle that %s", async (_, cycle, expected) => {
   expect(await leaksOf(cycle)).toEqual({ ...NONE, ...expected });
 });
 
 test.each([
   [false, 1],
   [true, 0],
-])("a connection per cycle, closed: %s", async (closes, connections) => {
+])("a connection per lock cycle is a leak unless it is closed (closed: %s)", async (closes, connections) => {
   const server = createServer().listen(0, "127.0.0.1");
   onTestFinished(() => void server.close());
   await once(server, "listening");
@@ -51,6 +51,6 @@ test.each([
   expect(leaks).toEqual({ ...NONE, connections });
 });
 
-test("a lock whose calls fail has no count", async () => {
+test("leaks are not counted for a lock whose calls fail", async () => {
   expect(await countLeaks(async () => false)).toBeUndefined();
 });

@@ -133,7 +133,7 @@ test.each([
   expect(await projectOf(file).importName("redis")).toEqual(isKept ? { init: expect.any(Function) } : undefined);
 });
 
-test("each exported lock function gets a call", async () => {
+test("a --call is suggested for each exported lock function", async () => {
   const source = `export const withLock = (redis, key, fn) => hold(redis, key, 9000, fn);
     export const withUserLock = (redis, id, fn) => hold(redis, "user:" + id, 9000, fn);
     export default { withLock };`;
@@ -170,7 +170,7 @@ test.each([
   [10_000, {}, false],
   [1_000_000, {}, true],
   [1_000_000, { ioredis: "5" }, false],
-])("a package of %d bytes that needs %j outlasts its process: %s", (bytes, peerDependencies, lasts) => {
+])("a package of %d bytes that needs %j is cached across simulated processes: %s", (bytes, peerDependencies, lasts) => {
   const folder = writeProject({
     "node_modules/some/package.json": JSON.stringify({ peerDependencies }),
     "node_modules/some/lib/index.js": " ".repeat(bytes),
@@ -181,7 +181,7 @@ test.each([
 test.each([
   [2, false],
   [200, true],
-])("a small package with %d dependencies outlasts its process: %s", (length, lasts) => {
+])("a small package with %d dependencies is cached across simulated processes: %s", (length, lasts) => {
   const dependencies = Object.fromEntries(Array.from({ length }, (_, index) => [`part${index}`, "1"]));
   const folder = writeProject({ "node_modules/some/package.json": JSON.stringify({ dependencies }) });
   expect(isLasting(join(folder, "node_modules/some/index.js"))).toBe(lasts);
@@ -191,7 +191,7 @@ test.each([
   ["", true],
   ['import Redis from "ioredis";', false],
   ["export const instanceId = crypto.randomUUID();", false],
-])("a settings schema with %j outlasts its process: %s", (more, lasts) => {
+])("a settings schema with %j is cached across simulated processes: %s", (more, lasts) => {
   const folder = writeProject({ "env.ts": `import { z } from "zod"; ${more}` });
   expect(isLasting(join(folder, "env.ts"))).toBe(lasts);
 });

@@ -37,7 +37,7 @@ test.each([
   expect(await finish()).toBeUndefined();
 });
 
-test.each([1, 1_000])("%i grants without a write put locking in doubt", async (open) => {
+test.each([1, 1_000])("%i grants without a Redis write mark locking under load as not tested", async (open) => {
   const { cycles, finish } = await audited(SET_NX);
   cycles(10_000);
   cycles(open, { writes: 0, keys: 0 });
@@ -48,7 +48,7 @@ test.each([1, 1_000])("%i grants without a write put locking in doubt", async (o
   ]);
 });
 
-test("keys that remain after their release put release in doubt", async () => {
+test("keys that remain after their release mark release under load as not tested", async () => {
   const { cycles, finish } = await audited(SET_NX);
   cycles(30, { writes: 1, keys: 1 });
   expect(judgeAudits([], [{ arm: "mine", jobsPerSecond: 1, audit: await finish() }])).toMatchObject([

@@ -44,16 +44,19 @@ describe("throughput", () => {
     expect(needsMoreSlices({ withLock, withoutLock: Array(20).fill(100) }, measuredMs)).toBe(expected);
   });
 
-  test.each([1.5, 17, 170])("no slice counts jobs of the other kind if a locked job takes %d ms", (lockedMs) => {
-    const warmUp = { startNs: 0, sliceNs: 60e6, pairs: 16 };
-    const schedule = { startNs: 0, sliceNs: chooseSliceMs(runJobs(warmUp, lockedMs), warmUp) * 1e6, pairs: 8 };
-    expect(ratesBySlice(runJobs(schedule, lockedMs), schedule)).toEqual({
-      withLock: Array(8).fill(expect.closeTo(1_000 / lockedMs)),
-      withoutLock: Array(8).fill(expect.closeTo(1_000)),
-    });
-  });
+  test.each([1.5, 17, 170])(
+    "slices with and without the lock do not count each other's jobs if a locked job takes %d ms",
+    (lockedMs) => {
+      const warmUp = { startNs: 0, sliceNs: 60e6, pairs: 16 };
+      const schedule = { startNs: 0, sliceNs: chooseSliceMs(runJobs(warmUp, lockedMs), warmUp) * 1e6, pairs: 8 };
+      expect(ratesBySlice(runJobs(schedule, lockedMs), schedule)).toEqual({
+        withLock: Array(8).fill(expect.closeTo(1_000 / lockedMs)),
+        withoutLock: Array(8).fill(expect.closeTo(1_000)),
+      });
+    },
+  );
 
-  test("jobs that outlast the slices without the lock give no figure", () => {
+  test("the measurement fails if locked jobs outlast the slices without the lock", () => {
     const schedule = { startNs: 0, sliceNs: 1e9, pairs: 4 };
     expect(() => requireSeparateSlices(runJobs(schedule, 100), schedule)).not.toThrow();
     expect(() => requireSeparateSlices(runJobs(schedule, 10_000), schedule)).toThrow("took 10 s");

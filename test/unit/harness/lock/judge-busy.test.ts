@@ -13,7 +13,7 @@ function stateOf(name, events) {
   return judgeLock(run, { scenario: { reach: [] } }).properties.find((property) => property.name === name).state;
 }
 
-test("on a machine that was too busy, what depends on time alone is not tested", () => {
+test("timing-dependent violations become not tested if the machine was too busy", () => {
   expect(stateOf("progress", hangs)).toBe("violated");
   expect(stateOf("progress", [lateJob, ...hangs])).toBe("not tested");
 });

@@ -75,7 +75,7 @@ test("trials are rounds of their own, for each lock that the scenario applies to
 });
 
 describe("a trial", () => {
-  test("holds where nothing was found, and counts who came after whom", () => {
+  test("passes without findings, and counts lock takeovers", () => {
     const { findings, trials: judged } = judge([first, second].flatMap(execution));
     expect(findings).toEqual([]);
     expect(judged).toMatchObject([
@@ -99,7 +99,7 @@ describe("a trial", () => {
     expect(judged).toMatchObject([{ verdict: "broke" }]);
   });
 
-  test("a worker that deletes the lock of the next holder breaks a promise", () => {
+  test("fails if a worker deletes the next holder's key", () => {
     const { findings, trials: judged } = judge(deletesLate);
     expect(findings).toMatchObject([
       { check: "ownership", class: "deleted", message: expect.stringMatching(/^Worker 1 deleted worker 2's key /) },
@@ -107,7 +107,7 @@ describe("a trial", () => {
     expect(judged).toMatchObject([{ verdict: "broke" }]);
   });
 
-  test("a job that is longer than the lease says nothing against a function under a lock that nobody renews", () => {
+  test("a non-renewing withLock is not blamed for a job that is longer than its lease", () => {
     const played = (forMs: number, steps = overdue) => {
       const arrivals = [{ job: "j1", key: "k1", atUs: 0, durationUs: forMs * 1_000 }];
       const trial = { ...trials[0]!.plan, rounds: [{ ...trials[0]!.plan.rounds[0]!, arrivals }] };
@@ -123,30 +123,30 @@ describe("a trial", () => {
     expect(played(100, neverDone).findings[0]).toMatchObject({ check: "lost work", class: "never executed" });
   });
 
-  test("one that did not happen says so", () => {
+  test("is unknown if its required situation did not occur", () => {
     const { trials: judged } = judge(execution(second));
     expect(judged).toMatchObject([
       { verdict: "unknown", doubt: "A situation that this test requires did not occur: somebody worked." },
     ]);
   });
 
-  test("the same in the comparison, whose lease is the run's, is a finding", () => {
+  test("an outlived lease is a violation in the main rounds, which use the run's own TTL", () => {
     const { findings, trials: judged } = judge(overdue, { round: 1 });
     expect(findings).toMatchObject([{ check: "exclusion", class: "expired hold" }]);
     expect(judged).toEqual([]);
   });
 });
 
-describe("a command that looks wrong", () => {
+describe("an unchecked DEL", () => {
   const deletesItsOwn = [...execution(first), command(11.5, "SET k1 t1 NX PX 1000"), command(104.5, "DEL k1")];
 
-  test("is a warning where no harm came of it", () => {
+  test("is a warning if it did no harm", () => {
     const warned = { findings: [], doubts: [], warnings: [{ check: "ownership", class: "unguarded" }] };
     expect(judge(deletesItsOwn, { round: 1 })).toMatchObject(warned);
     expect(judge(deletesItsOwn)).toMatchObject({ ...warned, trials: [{ verdict: "held" }] });
   });
 
-  test("is a finding where it took the lock of another worker", () => {
+  test("is a violation if it deleted another worker's lock", () => {
     const { findings, doubts } = judge(deletesLate, { round: 1 });
     expect(findings).toContainEqual(expect.objectContaining({ check: "ownership", class: "deleted" }));
     expect(doubts).toEqual([]);
@@ -172,7 +172,7 @@ describe("a defect that was found in virtual time", () => {
     expect(judged).toMatchObject([{ verdict: "broke", defect: { title: "It broke" } }]);
   });
 
-  test("is none if no lock could prevent it", () => {
+  test("is not a violation if no lock could prevent it", () => {
     const outlived = played("exclusion: expired hold", [...stopped, ...overdue]);
     expect(outlived).toMatchObject({ findings: [], trials: [{ verdict: "held" }] });
   });
@@ -192,7 +192,7 @@ describe("a defect that was found in virtual time", () => {
   });
 });
 
-test("a lock with a short lease of its own, which it renews, is not blamed for a worker that stood still for longer", () => {
+test("a lock that renews its own short TTL is not blamed for a worker pause that exceeds it", () => {
   const stop = { name: "worker-stop", target: "worker:1", effects: { worker: "stopped" } };
   const renewing = [
     command(11, "SET k1 t1 NX PX 600"),

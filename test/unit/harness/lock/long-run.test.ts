@@ -3,7 +3,7 @@ import { addPart } from "../../../../harness/lock/virtual/long-run.ts";
 import { addFigures } from "../../../../harness/results/add-figures.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
-test("the parts of a long run keep no histograms but those of the first and the last, and no value is lost", () => {
+test("a long run keeps histograms only in its first and last parts, without losing samples", () => {
   const all = [1, 2, 3, 4].map((seed) => lockResult({ seed, rounds: 1 }));
   const kept = [all[0]];
   for (const part of structuredClone(all.slice(1))) addPart(kept, part);

@@ -10,7 +10,7 @@ function recorded() {
   return { log, triggers };
 }
 
-test("tells of the nth event, once", () => {
+test("a fault trigger reports the nth event once", () => {
   const { log, triggers } = recorded();
   triggers.arm([{ faultId: "f1", event: "grant", nth: 2, stopHere: false }]);
   for (const atNs of [1, 2, 3]) triggers.happened("grant", atNs);
@@ -18,21 +18,21 @@ test("tells of the nth event, once", () => {
   expect(log).toEqual(['{"faultId":"f1","event":"grant","atNs":2,"stopsHere":false}']);
 });
 
-test("nth 0 tells of every one", () => {
+test("a fault trigger with nth 0 reports every event", () => {
   const { log, triggers } = recorded();
   triggers.arm([{ faultId: "f1", event: "effect", nth: 0, stopHere: false }]);
   for (const atNs of [1, 2]) triggers.happened("effect", atNs);
   expect(log).toHaveLength(2);
 });
 
-test("a worker that is to stop at its event tells first and stops then", () => {
+test("a worker reports a trigger event before it pauses itself", () => {
   const { log, triggers } = recorded();
   triggers.arm([{ faultId: "f7", event: "grant", nth: 1, stopHere: true }]);
   triggers.happened("grant", 10);
   expect(log).toEqual(['{"faultId":"f7","event":"grant","atNs":10,"stopsHere":true}', "stopped"]);
 });
 
-test("counts from the arming on", () => {
+test("a fault trigger counts only events after it was armed", () => {
   const { log, triggers } = recorded();
   triggers.happened("grant", 1);
   triggers.arm([{ faultId: "f1", event: "grant", nth: 1, stopHere: false }]);

@@ -47,7 +47,7 @@ test.each([
   [{ queueOn: ["lock"], topology: ["redlock"] }, "remove --queue-on"],
   [{ toxiproxy: ["foo"] }, '"foo" is not a valid address'],
   [{ lock: ["set-nx", "set-nx"] }, "--lock set-nx is given twice"],
-])("%j", (flags, message) => {
+])("validates the option combination %j", (flags, message) => {
   if (message === "") check(flags);
   else {
     expect(() => check(flags)).toThrow(message);
@@ -55,7 +55,7 @@ test.each([
   }
 });
 
-test("what is possible passes", () => {
+test("compatible lock options are accepted", () => {
   check({});
   check({ rate: ["max"], faults: ["none"] });
   check({ rate: ["max"], lock: ["none"] });
@@ -64,7 +64,7 @@ test("what is possible passes", () => {
   check({ duration: ["20m"] });
 });
 
-test("a long run in virtual time has parts, unless its rounds were chosen", () => {
+test("a long simulation is split into parts, unless --rounds is set", () => {
   const partsOf = (duration: string) =>
     countParts(resolveOptions(lockOptions, [fromFlags({ virtual: ["true"], duration: [duration] })]).values, false);
   expect(["30m", "1h", "72h"].map(partsOf)).toEqual([1, 24, 1_728]);

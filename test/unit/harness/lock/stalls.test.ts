@@ -25,7 +25,7 @@ test.each([
   ["began 1 ms after a stall", cycleAt(1_000), [stallAt(995)], false],
   ["lay between two stalls of a burst", cycleAt(1_000), [stallAt(970), stallAt(1_030)], false],
   ["lay between two distant stalls", cycleAt(1_000), [stallAt(500), stallAt(1_500)], true],
-])("a call that %s", (_, cycle, stalls, isKept) => {
+])("the stall filter classifies a call that %s", (_, cycle, stalls, isKept) => {
   expect(selectUndisturbed([...usual, cycle], stalls).includes(cycle)).toBe(isKept);
 });
 
@@ -63,7 +63,7 @@ test.each([
   });
 });
 
-test("without processor times, a stall in which no call began is the machine's", () => {
+test("without CPU times, a stall during which no call started is attributed to the machine", () => {
   const slow = cycleAt(1_000, 6, null);
   const others = usual.filter(({ calledNs }) => calledNs !== 1_002e6);
   expect(selectUndisturbed([...others, slow], [stallAt(1_001)])).not.toContain(slow);
@@ -74,7 +74,7 @@ test.each([
   ["timed out in a stall", 50, stallAt(1_000, 50), 1],
   ["timed out just after a stall", 50, stallAt(940, 50), 0],
   ["waited a hundred times as long as a stall", 500, stallAt(1_010, 5), 0],
-])("a failed call that %s", (_, tookMs, stall, explained) => {
+])("decides whether a stall explains a failed call that %s", (_, tookMs, stall, explained) => {
   expect(countStalled([{ dueNs: 1e9, calledNs: 1e9, returnedNs: 1e9 + tookMs * 1e6 }], [stall])).toBe(explained);
 });
 

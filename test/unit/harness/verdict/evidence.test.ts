@@ -5,7 +5,7 @@ import { NEEDS } from "../../../../harness/verdict/needs.ts";
 
 const named = { name: "it" };
 
-test.each(Object.keys(NEEDS))("%s holds with all of its evidence, and with no less", (claim) => {
+test.each(Object.keys(NEEDS))("%s passes only with all of its required evidence", (claim) => {
   const units = Object.keys(NEEDS[claim]);
   const all = Object.fromEntries(units.map((unit) => [unit, 1]));
   expect(weighEvidence(named, { claim, evidence: all })).toEqual({ ...named, state: "held", tested: all });
@@ -18,7 +18,7 @@ test.each(Object.keys(NEEDS))("%s holds with all of its evidence, and with no le
   expect(weighEvidence(named, { claim, evidence: { schedules: 9999, rounds: 9 } }).state).toBe("not tested");
 });
 
-test("a checklist is evidence only when each entry is done, in whichever run", () => {
+test("a checklist counts as evidence only if each entry was done in some run", () => {
   const claim = "app: guarantee";
   const first = addEvidence({ jobs: { a: true }, schedules: 1 }, { jobs: { a: false, b: false }, schedules: 2 });
   expect(weighEvidence(named, { claim, evidence: first }).message).toContain("Missing: 1 of 2 jobs (b).");
@@ -27,7 +27,7 @@ test("a checklist is evidence only when each entry is done, in whichever run", (
   expect(weighEvidence(named, { claim, evidence: { jobs: {} } }).state).toBe("not tested");
 });
 
-test("nothing else makes a held property, except the reader of results that had no table", () => {
+test("only weighEvidence and the reader of old results can mark a property as passed", () => {
   const makers = readdirSync("harness", { recursive: true }).filter(
     (file) => file.endsWith(".ts") && readFileSync(`harness/${file}`, "utf8").includes('state: "held",'),
   );

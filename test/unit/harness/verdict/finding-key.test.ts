@@ -14,15 +14,15 @@ test.each([
   [{ faults: ["a", "b"] }, { faults: ["a"] }, false],
   [{ faults: ["a"] }, { faults: [] }, false],
   [{ faults: ["a"] }, {}, false],
-])("the entry %j covers the finding %j: %s", (known, found, expected) => {
+])("the known finding %j covers the finding %j: %s", (known, found, expected) => {
   expect(covers({ property: "p", ...known }, { property: "p", ...found })).toBe(expected);
 });
 
-test("the same faults have the same names, in any order and number", () => {
+test("fault names are sorted and deduplicated", () => {
   expect(nameFaults([{ name: "b" }, { name: "a" }, { name: "b" }])).toEqual(["a", "b"]);
 });
 
-test("a key has nothing that changes from run to run", () => {
+test("a finding's key omits fields that vary between runs", () => {
   const key = { property: "p", kind: "k", faults: ["a"] };
   expect(pickKey({ ...key, message: "job 7" } as never)).toEqual(key);
 });
@@ -31,6 +31,6 @@ test.each([
   [{}, '"p"'],
   [{ faults: [] }, '"p" without a fault'],
   [{ kind: "k", faults: ["a", "b"] }, '"p" (k) with a + b'],
-])("%j reads %s", (key, text) => {
+])("the finding key %j is described as %s", (key, text) => {
   expect(describeKey({ property: "p", ...key })).toBe(text);
 });

@@ -12,21 +12,21 @@ test.each([
   ["unknown", [held("a"), notTested("b")]],
   ["unknown", []],
   ["failed", [held("a"), notTested("b"), violated("c")]],
-])("%s: %j", (verdict, properties) => {
+])("the verdict is %s for the properties %j", (verdict, properties) => {
   expect(verdictOf(properties)).toBe(verdict);
 });
 
-test("one violation decides, wherever it stands, and all findings are kept", () => {
+test("merging keeps a violation at any position, with all its findings", () => {
   const attempts = [held("a"), violated("a", "x: 1"), notTested("a"), violated("a", "x: 1", "x: 2"), held("a")];
   expect(mergeProperties(attempts)).toEqual([violated("a", "x: 1", "x: 2")]);
 });
 
-test("a property held if any attempt tested it, and the counts add up", () => {
+test("a merged property passes if any attempt tested it, and its counts are summed", () => {
   const attempts = [notTested("a"), held("a", { rounds: 2 }), held("a", { rounds: 1, schedules: 9 }), notTested("a")];
   expect(mergeProperties(attempts)).toEqual([held("a", { rounds: 3, schedules: 9 })]);
 });
 
-test("the properties of two locks stay apart", () => {
+test("the properties of different locks are not merged", () => {
   const table = [
     { ...held("a"), arm: "one" },
     { ...notTested("a"), arm: "two" },
@@ -34,14 +34,14 @@ test("the properties of two locks stay apart", () => {
   expect(mergeProperties(table)).toEqual(table);
 });
 
-test("of equal attempts the first one speaks, and a violation without findings gets none", () => {
+test("merging equal states keeps the first message, and adds no empty list of findings", () => {
   const [own, untested] = [{ name: "a", state: "violated", message: "First." }, notTested("b")];
   const again = [own, untested].map((row) => ({ ...row, message: "Second." }));
   expect(mergeProperties([own, untested, ...again])).toEqual([own, untested]);
   expect(mergeProperties([own, violated("a", "x: 1")])).toEqual([{ ...own, findings: ["x: 1"] }]);
 });
 
-test("a stored table is read whole, and a property without its proof is refused", () => {
+test("the schema accepts a full property table, and rejects a property without its required fields", () => {
   const schema = z.object(verdictShape);
   const stored = {
     properties: [{ ...held("a"), arm: "one" }, { ...violated("b", "x: 1"), evidence: ["2 > 1"] }, notTested("c")],

@@ -10,7 +10,7 @@ const showsIf = (shows: (schedule: Schedule) => boolean) => async (schedule: Sch
 const shrunk = async (schedule: Schedule, shows: (schedule: Schedule) => boolean) =>
   (await shrinkSchedule({ schedule }, showsIf(shows))).schedule;
 
-test("a worker that only has to die is left out, and the workers after it move up", async () => {
+test("shrinking removes a worker that only gets killed, and renumbers the others", async () => {
   const stop = (worker: number) => ({ name: "worker-stop", worker, forMs: 700, when: at(100) });
   const faults = [{ name: "worker-kill", worker: 1, when: at(0) }, stop(2)];
   const onlyWorkerStops = ({ workers, faults }: Schedule) =>
@@ -21,14 +21,14 @@ test("a worker that only has to die is left out, and the workers after it move u
   });
 });
 
-test("a fault that need not wait for an event comes at the start", async () => {
+test("shrinking moves a fault to the start if its trigger event is not needed", async () => {
   const pause = (when) => [{ name: "redis-pause", forMs: 700, when }];
   const faults = pause({ event: "grant", nth: 2, afterMs: 10 });
   const small = await shrunk({ workers: 1, jobs: [job(0)], faults, seed: 0 }, (one) => one.faults.length > 0);
   expect(small.faults).toEqual(pause(at(0)));
 });
 
-test("a job that need not outlive its lease beside other jobs gets short", async () => {
+test("shrinking shortens a concurrent job that need not outlive its lease", async () => {
   const schedule = { workers: 1, concurrency: 3, jobs: [job(0, 3_000)], faults: [], seed: 0 };
   expect(await shrunk(schedule, ({ concurrency }) => concurrency === 3)).toEqual({ ...schedule, jobs: [job(0)] });
 });
@@ -42,7 +42,7 @@ test("a schedule that needs a distance of a few milliseconds between two jobs is
 
 const plain = { workers: 1, jobs: [job(0)], faults: [], seed: 0 };
 
-test("each setting that is not needed goes, but a job that outlives its lease stays renewed", async () => {
+test("shrinking removes unneeded settings, but keeps renewal for a job that outlives its lease", async () => {
   const settings = { commandTimeoutMs: 50, renewEveryMs: 300, jobsThrow: true, concurrency: 3, ttlMs: 1_900 };
   expect(await shrunk({ ...plain, ...settings, workers: 3 }, () => true)).toEqual(plain);
   const long = { ...plain, jobs: [job(0, 1_200), job(100)], renewEveryMs: 300 };
@@ -50,13 +50,13 @@ test("each setting that is not needed goes, but a job that outlives its lease st
   expect(await shrunk(withSettings, ({ jobs }) => jobs.length === 2)).toEqual(long);
 });
 
-test("any one of many jobs can be the one that stays", async () => {
+test("shrinking isolates the one needed job at any position", async () => {
   const jobs = [0, 100, 200, 300, 400].map((atMs) => job(atMs));
   for (const one of jobs)
     expect((await shrunk({ ...plain, jobs }, (schedule) => schedule.jobs.includes(one))).jobs).toEqual([one]);
 });
 
-test("a fault at a time keeps its time, and a worker keeps its number if a later one goes", async () => {
+test("shrinking keeps a timed fault's time, and a worker's number when it removes later workers", async () => {
   const faults = [
     { name: "worker-kill", worker: 1, when: at(100) },
     { name: "redis-script-flush", when: at(200) },
@@ -67,14 +67,14 @@ test("a fault at a time keeps its time, and a worker keeps its number if a later
   });
 });
 
-test("a fourth step goes if another seed can do without it, and a third one stays", async () => {
+test("shrinking tries other seeds to remove a fourth fault, but not a third", async () => {
   const flushes = (count) => Array(count).fill({ name: "redis-script-flush", when: at(0) });
   const shows = ({ faults, seed }) => faults.length + Math.min(seed, 2) >= 4;
   const small = await shrunk({ ...plain, faults: flushes(4) }, shows);
   expect(small).toMatchObject({ faults: { length: 3 }, seed: 1 });
 });
 
-test("a schedule is reliable only if six other timings show it, with timers on time and late, and with no longer job", async () => {
+test("a schedule is reliable only if it reproduces under six timing variants, none of which lengthens a job", async () => {
   const timings = [];
   const schedule = { ...plain, jobs: [job(0), job(1, 1), job(500)] };
   expect(await isReliable({ schedule }, async (one) => timings.push(one) < 6)).toBe(false);

@@ -114,15 +114,15 @@ const run = (controlTwice: number[], lockTwice: number[] = [], plan = planned(),
     ]),
   );
 
-describe("figures", () => {
+describe("a lock result's metrics", () => {
   const result = run(powerful);
   const [control, lock] = result.arms;
 
-  test("follow the schema, through JSON and back", () => {
+  test("match the schema after a JSON round trip", () => {
     expect(lockResultSchema.parse(JSON.parse(JSON.stringify(result)))).toEqual(JSON.parse(JSON.stringify(result)));
   });
 
-  test("jobs", () => {
+  test("count offered, executed, duplicated and lost jobs", () => {
     expect(control?.jobs).toMatchObject({ offered: 20, executed: 20, duplicated: 6, concurrentDuplicates: 6, lost: 0 });
     expect(control?.jobs).toMatchObject({ sequentialDuplicates: 0, maxExecutionsOfOneJob: 2, duplicateRate: 0.3 });
     expect(lock?.jobs).toMatchObject({ duplicated: 0, lost: 0 });
@@ -133,7 +133,7 @@ describe("figures", () => {
     ]);
   });
 
-  test("times: acquire, response from the planned arrival, service from the delivery", () => {
+  test("include acquire latency, response time from the planned arrival, and service time from the delivery", () => {
     expect(lock?.acquire).toMatchObject({ count: 20 });
     expect(lock?.acquire.p50Ms).toBeCloseTo(1, 2);
     expect(lock?.response.p50Ms).toBeCloseTo(505, 0);
@@ -143,7 +143,7 @@ describe("figures", () => {
     expect(lock?.cyclesPerSecond).toBeNull();
   });
 
-  test("a job that a worker has is in the queue, even if its confirmation comes later, or never", () => {
+  test("a delivered job counts as enqueued, even if the queue confirms it later or never", () => {
     const soonDelivered = ["set-nx", "none"].map((arm) => {
       const armRound = roundOf(arm, 1, { faults: false });
       const events = armRound.events
@@ -157,14 +157,14 @@ describe("figures", () => {
     }
   });
 
-  test("acquisitions of a stopped worker are left out of the second figure, those of others are not", () => {
+  test("acquire latency outside faults excludes only the paused worker's calls", () => {
     // Worker 1 is stopped from 2 s to 3 s: its acquisition at 2.1 s is out. Worker 2 acquires at 2.3 s in the control.
     expect(lock?.acquireOutsideFaults.count).toBe(18);
     expect(control?.acquire.count).toBe(26);
     expect(control?.acquireOutsideFaults.count).toBe(24);
   });
 
-  test("the series: a step for each 100 ms of the round and the drain, and every job in it", () => {
+  test("the time series has a point per 100 ms of load and drain, and includes every job", () => {
     expect(lock?.seriesStepMs).toBe(100);
     const first = lock?.series.filter(({ round }) => round === 1) ?? [];
     expect(first.map(({ atMs }) => atMs)).toEqual(Array.from({ length: 100 }, (_, step) => step * 100));
@@ -176,17 +176,17 @@ describe("figures", () => {
     expect(first[2]).toMatchObject({ offered: 0, acquireP50Ms: null });
   });
 
-  test("faults as they happened", () => {
+  test("record when each fault was injected and healed", () => {
     expect(result.faults).toHaveLength(4);
     expect(result.faults[0]).toMatchObject({ id: "f1", arm: "none", round: 1, injectedAtMs: 2000, healedAtMs: 3000 });
     expect(result.faults.every(({ error }) => error === undefined)).toBe(true);
   });
 
-  test("what the lock removed; the look cannot be told without a literal control", () => {
+  test("count the duplicates that the lock prevented, but need a second baseline for those that the redelivery check prevented", () => {
     expect(result.removed).toEqual({ byLook: null, byLock: [{ arm: "set-nx", jobs: 6 }] });
   });
 
-  test("bounds: jobs, jobs in flight during the stop, windows", () => {
+  test("bound the duplicate rate per job, per job in flight during a pause, and per fault window", () => {
     expect(result.bounds).toMatchObject([
       {
         arm: "set-nx",
@@ -198,7 +198,7 @@ describe("figures", () => {
     expect(result.bounds[0]?.faultWindows.upper95).toBeCloseTo(1 - 0.05 ** 0.5, 12);
   });
 
-  test("advice from the measured holds", () => {
+  test("suggest a TTL from the measured hold times", () => {
     expect(result.advice.jobTimeP999Ms).toBeCloseTo(499, 6);
     expect(result.advice.suggestedTtlMs).toBe(749);
     expect(result.advice.lockWorthIt.product).toBeCloseTo(0.499, 6);
@@ -206,8 +206,8 @@ describe("figures", () => {
   });
 });
 
-describe("status", () => {
-  test("passed: nothing found where the control failed often enough, with the bound of the windows", () => {
+describe("a lock run's status", () => {
+  test("passed: the lock has no violation, and the baseline has enough duplicates", () => {
     const rounds = [1, 2].flatMap((round) => [roundOf("none", round, { twice: powerful }), roundOf("set-nx", round)]);
     expect(resultOf(planned(), rounds).statusReason).toContain("No two workers competed for the same lock.");
     const result = resultOf(planned(), rounds.map(contested));
@@ -216,7 +216,7 @@ describe("status", () => {
     expect(result.statusReason).toContain("No violation was found in 2 fault windows (periods with an active fault).");
   });
 
-  test("failed: a finding counts whatever the control did", () => {
+  test("failed: a violation counts regardless of the baseline", () => {
     for (const control of [powerful, []]) {
       const result = run(control, [2]);
       expect(result.status).toBe("failed");
@@ -224,14 +224,14 @@ describe("status", () => {
     }
   });
 
-  test("unknown: the control showed nothing, so more time alone may not do", () => {
+  test("unknown: the baseline has no duplicates, so stronger faults are suggested", () => {
     const result = run([]);
     expect(result).toMatchObject({ status: "unknown", power: { enough: false } });
     expect(result.statusReason).toContain("no job ran twice at the same time in 20 s");
     expect(result.statusReason).toContain("--faults default");
   });
 
-  test("unknown: too few, with the duration that would do", () => {
+  test("unknown: the baseline has too few duplicates, so a longer duration is suggested", () => {
     const result = run([2]);
     expect(result.power).toMatchObject({ concurrentDuplicatesInControl: 2, faultWindows: 2, enough: false });
     expect(result.statusReason).toContain("`--duration 75s` should be enough");
@@ -241,7 +241,7 @@ describe("status", () => {
     expect(run([5, 6, 7])).toMatchObject({ status: "unknown", power: { faultWindows: 0, enough: false } });
   });
 
-  test("the windows of the control are counted as those of the locks are: jitter is none beside a stop", () => {
+  test("jitter does not count as a fault window of the baseline if the round also has a pause", () => {
     const oneStop = [1, 2].flatMap((round) =>
       ["none", "set-nx"].map((arm) => {
         const { events, ...rest } = roundOf(arm, round, { twice: arm === "none" ? powerful : [], faults: round === 1 });
@@ -258,7 +258,7 @@ describe("status", () => {
     expect(result.statusReason).toContain("during 1 fault: a verdict needs 5 duplicated jobs");
   });
 
-  test("passed: on a server of somebody else, too, the default faults show what a lock prevents", () => {
+  test("passed: the default faults give the baseline enough duplicates on an external server too", () => {
     const context: PlanContext = {
       faults: faultRegistry,
       topology: "external",
@@ -288,7 +288,7 @@ describe("status", () => {
     expect(result).toMatchObject({ status: "passed", power: { faultWindows: 4, enough: true } });
   });
 
-  test("unknown: a fault that was planned and never came, or never went", () => {
+  test("unknown: a planned fault was never injected, or never healed", () => {
     const missing = run(powerful, [], planned([stop, { ...stop, id: "f2", trigger: { kind: "at", atMs: 4000 } }]));
     expect(missing.status).toBe("unknown");
     expect(missing.statusReason).toContain("worker-stop (f2) on worker:1, in round 1 of none, was not injected");
@@ -308,7 +308,7 @@ describe("status", () => {
     expect(resultOf(planned(), unhealed)).toMatchObject({ status: "unknown" });
   });
 
-  test("unknown: a check that threw, what the runner doubts, no control, no lock", () => {
+  test("unknown: a check threw, the runner reported a problem, or the baseline or the lock is missing", () => {
     const rounds = [roundOf("none", 1, { twice: [2, 3, 4, 5, 6] }), roundOf("none", 2, { twice: [2] })];
     expect(resultOf(planned(), rounds, { unknown: ["the queue did not answer after healing"] })).toMatchObject({
       status: "unknown",
@@ -323,19 +323,19 @@ describe("status", () => {
     );
   });
 
-  test("without faults it measures cost only, and says so", () => {
+  test("a run without faults says that it measures only performance", () => {
     const result = run([], [], planned([]), false);
     expect(result).toMatchObject({ status: "passed", power: null });
     expect(result.statusReason).toContain("measures only performance and says nothing about safety");
   });
 
-  test("unknown: no cost was measured where no job arrived", () => {
+  test("unknown: no job arrived in a performance run", () => {
     const silent = resultOf(planned([]), [{ arm: "set-nx", round: 1, events: [] }]);
     expect(silent.status).toBe("unknown");
     expect(silent.statusReason).toMatch(/^No job arrived\. .*--rate.*--duration/);
   });
 
-  test.each([[[]], [[2]]])("interrupted: the planned duration is no evidence, with the duplicates %j", (twice) => {
+  test.each([[[]], [[2]]])("interrupted: no duration is suggested if the baseline has the duplicates %j", (twice) => {
     const rounds = [roundOf("none", 1, { twice }), roundOf("set-nx", 1)];
     const { properties } = resultOf(planned(), rounds, { interrupted: "Ctrl-C in round 2" });
     expect(properties.find(({ name }) => name === "jobs")).toMatchObject({
@@ -344,7 +344,7 @@ describe("status", () => {
     });
   });
 
-  test("interrupted: before anything ran, and with a finding until then", () => {
+  test("interrupted: the result is valid with no rounds, and keeps the findings so far", () => {
     const empty = resultOf(planned(), [], { interrupted: "interrupted before the first round" });
     expect(empty).toMatchObject({ status: "interrupted", statusReason: "Interrupted before the first round." });
     expect(() => lockResultSchema.parse(JSON.parse(JSON.stringify(empty)))).not.toThrow();
@@ -354,7 +354,7 @@ describe("status", () => {
   });
 });
 
-test("an acquire that tells how long its call took is believed, since it is written down before the call", () => {
+test("an acquire's recorded duration takes precedence over its event timestamps", () => {
   const round = roundOf("set-nx", 1);
   const events = round.events.map((event) =>
     event.op === "acquire" && event.phase === "ok" ? { ...event, detail: { tookNs: 400_000 } } : event,
@@ -367,12 +367,12 @@ test("an acquire that tells how long its call took is believed, since it is writ
 describe("advice notes", () => {
   const topics = (result: LockResult) => result.advice.notes.map(({ topic }) => topic);
 
-  test("an expired hold asks for renewal or fencing, a short TTL for a longer one", () => {
+  test("suggest renewal or fencing after an expired lease, and a longer TTL after a short one", () => {
     const result = run(powerful, [2], planned([stop], { ttlMs: 150 }));
     expect(topics(result)).toEqual(expect.arrayContaining(["ttl", "renewal"]));
   });
 
-  test("sequential duplicates under --ack after ask for the acknowledgement inside the lock", () => {
+  test("suggest --ack inside after sequential duplicates with --ack after", () => {
     const round = roundOf("set-nx", 1);
     const again = execution({
       worker: 2,
@@ -389,7 +389,7 @@ describe("advice notes", () => {
     expect(result.advice.notes.find(({ topic }) => topic === "ack")?.text).toContain("--ack inside");
   });
 
-  test("jobs that were skipped for good are said to need a retry where the holder does other work", () => {
+  test("suggest redelivery if jobs were dropped because their lock was held", () => {
     const round = roundOf("set-nx", 1);
     const skipped: HistoryEvent = {
       atNs: 9_850e6,
@@ -435,7 +435,7 @@ test("no number in a result is NaN or infinite, however little was recorded", ()
   }
 });
 
-test("gaps of lock arms are told, those of controls are not", () => {
+test("gaps in the command trace cause a warning for locks, but not for baselines", () => {
   const events = [blind(500, 200), blind(900, 50, 2)];
   const gapsOf = (arm: string) => traceWarnings(runOf(events, {}, arm));
   expect(gapsOf("set-nx")).toEqual([
@@ -453,7 +453,7 @@ test("a late trace causes a warning only if its timestamps are unknown", () => {
   expect(delaysOf(at(5, 5), at(8200, 10))).toEqual([expect.stringMatching(/^For 1 of 2 commands in the trace of /)]);
 });
 
-test("round trips beside acquire count only outside pauses, and a history without any has no reference", () => {
+test("reference PINGs for acquire count only outside pauses, and are optional in a history", () => {
   const trip = (atMs: number, beside: string, tookMs: number) => ({
     ...milestone(atMs, ""),
     op: "reference",

@@ -92,14 +92,14 @@ test("a slower lock never looks as fast", async () => {
   await fc.assert(law, settings);
 });
 
-test("a worker that cannot keep up has a growing backlog, and does nearly what it can", async () => {
+test("an overloaded worker has a growing backlog, and runs near its capacity", async () => {
   const behind = await measure({ jobMs: 100 });
   expect(behind.throughputPerMin).toBeGreaterThan(550);
   expect(hasGrowingBacklog(behind)).toBe(true);
   expect(hasGrowingBacklog(await measure({ jobMs: 40 }))).toBe(false);
 });
 
-test("the time to the grant has the wait after a refusal, which no single call shows", async () => {
+test("the time to acquire includes the wait after a refusal, unlike a single call's latency", async () => {
   const { acquire, grant } = await measure({ workers: 3, jobMs: 70, sharedKey: "k" });
   expect(acquire.maxMs).toBeLessThan(10);
   expect(grant?.maxMs).toBeGreaterThan(2_000);
@@ -109,7 +109,7 @@ test("set-nx costs four commands a job: SET, and a script with GET and DEL", asy
   expect(commandsPerJob(await measure({ jobMs: 10 }))).toBe(4);
 });
 
-test("a slow release has a figure, although no job waits for it", async () => {
+test("a slow release shows in release latency, but not in job response time", async () => {
   const { release, response } = await measure({ jobMs: 10, lockMs: 20, slow: "release" });
   expect(release?.count).toBe(80);
   expect(release?.p50Ms).toBeGreaterThanOrEqual(20);

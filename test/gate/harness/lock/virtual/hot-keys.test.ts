@@ -66,7 +66,7 @@ test("a lock whose last holder always wins is unfair, although each grant comes 
   );
 });
 
-test("a round in which nobody got the key is named", async () => {
+test("the report mentions a round in which no worker acquired the lock", async () => {
   const { result, arm, notes } = await compete(lastHolderWins);
   expect(notes).not.toContain("no worker acquired and released the lock");
   const rounds = [...arm.rounds.slice(0, 1), { ...arm.rounds[0], cyclesPerSecond: 0 }];
@@ -75,7 +75,7 @@ test("a round in which nobody got the key is named", async () => {
   );
 });
 
-test("a lock that cannot wait is retried by the stated rule, and each retry is one more command", async () => {
+test("a non-blocking lock is retried at the reported interval, at one command per retry", async () => {
   const { result, arm, hotKeys, notes } = await compete(setNx);
   // Three workers wait at any time, and each asks about every 10.5 ms.
   expect(hotKeys.retries).toBeGreaterThan(250);
@@ -86,7 +86,7 @@ test("a lock that cannot wait is retried by the stated rule, and each retry is o
   expect(result.properties).toContainEqual(expect.objectContaining({ name: "mutual exclusion", state: "held" }));
 });
 
-test("with more keys than workers, the workers set the ceiling", async () => {
+test("with more keys than workers, the worker count bounds the throughput", async () => {
   const { arm, hotKeys } = await compete(setNx, { workers: 2, keys: 1_000 });
   expect(hotKeys.shareOfCeiling).toBeGreaterThan(0.9);
   expect(Math.abs(arm.cyclesPerSecond! - 400 * hotKeys.shareOfCeiling)).toBeLessThan(3);

@@ -19,14 +19,14 @@ async function loaded(defect) {
   return runner;
 }
 
-test("a correct lock holds without faults, and shows its commands", async () => {
+test("a correct lock passes a schedule without faults, and its commands are recorded", async () => {
   const runner = await loaded();
   const { outcome } = await runner.run(scheduleOf());
   expect(outcome).toMatchObject({ findings: [], broke: false, checkError: undefined, commands: ["SET", "EVAL"] });
   expect(await runner.observe()).toMatchObject({ renewal: "none", holder: { commands: { 0: { name: "SET" } } } });
 });
 
-test("a late grant is a limit, unless a test names it as its defect", async () => {
+test("a grant after the lease has expired is tolerated, unless a regression test names it as its defect", async () => {
   const late = scheduleOf({
     name: "delay-reply",
     worker: 1,

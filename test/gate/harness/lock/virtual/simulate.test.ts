@@ -68,7 +68,7 @@ function planOf(name: string, faults: Faults): LockPlan {
 
 const setNx = await workloads("set-nx#set-nx");
 
-test("a lock that holds does every job once while nothing goes wrong", async () => {
+test("a correct lock runs every job once without faults", async () => {
   const { armRounds, findings, notJudged } = await simulate({ plan: planOf("set-nx", []), startProcess: () => setNx });
   const effects = armRounds[0]?.events.filter(({ op }) => op === "witness").map(({ job }) => job);
   expect([...(effects ?? [])].sort()).toEqual(["j0", "j1", "j2", "j3", "j4", "j5"]);
@@ -93,7 +93,7 @@ test("a timer that outlives the lock is traced to the package that started it", 
   expect(armRounds[0]!.events.find(({ detail }) => detail?.leftOpen)?.detail?.leftBy).toEqual(["@acme/lock"]);
 });
 
-test("a worker that stands still for longer than its lease does its work too late", async () => {
+test("a worker that is paused for longer than its lease makes a late write", async () => {
   const stop: Faults = [
     {
       id: "f1",
@@ -108,7 +108,7 @@ test("a worker that stands still for longer than its lease does its work too lat
   expect(findings.map(({ check, class: kind }) => `${check}: ${kind}`)).toContain("late effects: after the promise");
 });
 
-test("a worker may be killed at the moment at which it goes on after a stop", async () => {
+test("a worker can be killed at the instant at which it resumes from a pause", async () => {
   const at = (name: string, atMs: number, forMs: number | null) => ({
     id: name,
     name,
@@ -169,7 +169,7 @@ async function ownTtl(renews: boolean, renewedMs = 800): Promise<Workloads> {
 const EXTEND = 'if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("PEXPIRE", KEYS[1], ARGV[2]) end';
 const DELETE = 'if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end';
 
-test("of a lock that runs a function, Redis shows the TTL and the renewals", async () => {
+test("a withLock-style lock's TTL and renewals are inferred from its Redis commands", async () => {
   const plan = { ...planOf("mine", []), trace: true };
   const long = plan.rounds.map((round) => ({
     ...round,
@@ -184,7 +184,7 @@ test("of a lock that runs a function, Redis shows the TTL and the renewals", asy
   expect(await run(false)).toEqual(["late effects: after the promise"]);
 });
 
-test("the first round of a lock that runs a function is the same as all later ones", async () => {
+test("a withLock-style lock's first simulated round is identical to later ones", async () => {
   const plan = { ...planOf("mine", []), trace: true };
   const workloads = await ownTtl(true);
   const run = async () => JSON.stringify(await simulate({ plan, startProcess: () => workloads }));
@@ -245,7 +245,7 @@ test.each<[string, Faults[number]]>([
   expect(findings.map(({ check, class: kind }) => `${check}: ${kind}`)).toEqual(["exclusion: expired hold"]);
 });
 
-test("a lock that sends no renewal after one has failed is told so, though nobody else wants the lock", async () => {
+test("a lock that stops renewing after one failure is reported, even without contention", async () => {
   const { Redis } = await import("ioredis");
   const { createLock } = defineLock({
     using({ nodes: [node] }) {
@@ -301,7 +301,7 @@ const twoAtOnce = [
   { job: "third", key: "k", atUs: 200_000, durationUs: 400_000 },
 ];
 
-test("a lock that does not wait for its job is told that it releases too early, and by which command", async () => {
+test("a lock that does not await its job is reported as releasing early, with the command", async () => {
   const { Redis } = await import("ioredis");
   const findings = await foundAgainst(({ nodes: [node] }) => {
     const redis = new Redis(ioredisOptions(node!));
@@ -327,7 +327,7 @@ test("a lock that does not wait for its job is told that it releases too early, 
   );
 });
 
-test("a lock that knows its holder by the process is told so", async () => {
+test("a lock with one owner token per process is diagnosed as such", async () => {
   const { Redis } = await import("ioredis");
   const findings = await foundAgainst(({ nodes: [node] }) => {
     const redis = new Redis(ioredisOptions(node!));

@@ -15,7 +15,7 @@ async function start({ node = {}, interpreter = process.execPath, onFailure = un
   return { lock, acquire: (key) => lock.acquire(key, 1_000, { signal }) };
 }
 
-test("calls overlap, also on one name, and each answer has the time of the other process", async () => {
+test("bridged calls run concurrently, even for one lock name, and report the bridge's own timings", async () => {
   const { lock, acquire } = await start();
   const [first, refused, second] = await Promise.all(["free", "held", "free"].map(acquire));
   expect(refused).toEqual({ outcome: "refused", tookNs: 33 });
@@ -25,7 +25,7 @@ test("calls overlap, also on one name, and each answer has the time of the other
   }
 });
 
-test("a lock that throws the error of its job has been released", async () => {
+test("a bridged lock that rethrows its job's error counts as released", async () => {
   const { lock, acquire } = await start();
   const { token } = await acquire("free");
   expect(await lock.release("free", token, { error: new Error("no mail") })).toMatchObject({ outcome: "released" });

@@ -36,7 +36,7 @@ test.each([
   expect((await make(module, call)).capabilities.keepsTtl).toBe(keepsTtl);
 });
 
-test("a pair releases with what its first step returned, or took", async () => {
+test("the release in --call gets the token that the acquire returned or was given", async () => {
   const seen: unknown[] = [];
   const module = { take: async (token?: string) => seen.push(token) && "T", free: (token: string) => seen.push(token) };
   await cycle(module, "token = take(name); free(token)");
@@ -45,9 +45,12 @@ test("a pair releases with what its first step returned, or took", async () => {
   expect(seen).toEqual([expect.stringMatching(/^[\da-f-]{36}$/), seen[0]]);
 });
 
-test.each([[null], [false], [0], [{ acquired: false }]])("a pair that returns %j refuses", async (answer) => {
-  expect(await cycle({ take: async () => answer }, "lock = take(name); lock.release()")).toBe("refused");
-});
+test.each([[null], [false], [0], [{ acquired: false }]])(
+  "an acquire in --call that returns %j counts as refused",
+  async (answer) => {
+    expect(await cycle({ take: async () => answer }, "lock = take(name); lock.release()")).toBe("refused");
+  },
+);
 
 test.each([
   ["withLock", "it lacks the arguments"],
@@ -58,7 +61,7 @@ test.each([
   ["withLock(name); withLock(name, token)", "neither passes nor assigns `token`"],
   ["withLock(name, ttl, work)", "`ttl` is neither an export of my.js (withLock)"],
   ["withLock.run(name, work)", "`withLock.run` in my.js is not a function"],
-])("%s is refused", async (call, message) => {
+])("the --call expression %s is rejected", async (call, message) => {
   await expect(make({ withLock() {} }, call)).rejects.toThrow(message);
 });
 
@@ -89,12 +92,12 @@ test("a method of module.exports keeps its this", async () => {
   expect(await cycle(module, "withLock(name, work)")).toBe("released");
 });
 
-test("an export named redis keeps its meaning", async () => {
+test("a module's own `redis` export takes precedence over the supplied client", async () => {
   const withLock = (client: unknown, _: string, work: () => unknown) => client === "mine" && work();
   expect(await cycle({ withLock, redis: "mine" }, "withLock(redis, name, work)")).toBe("released");
 });
 
-test("the call goes to the files among the locks", () => {
+test("--call applies to lock files, but not to built-in locks", () => {
   const call = "f(name, work)";
   const own = "./b.js(call=g(name, work))";
   expect(addCall(["set-nx", "./a.js", own], call, {})).toEqual(["set-nx", `./a.js(call=${call})`, own]);

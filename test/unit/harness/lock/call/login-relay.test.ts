@@ -57,7 +57,7 @@ test.each([
   expect(replies).not.toMatch(/^-/m);
 });
 
-test("a socket that was not admitted gets no answer", async () => {
+test("the login relay does not answer a socket that it has not admitted", async () => {
   expect(await send([["PING"]], { isAdmitted: false })).toBe("");
 });
 

@@ -10,7 +10,7 @@ const found = (events: HistoryEvent[]) => duplicates.check(runOf(events));
 const classes = (events: HistoryEvent[]) => found(events).map((finding) => finding.class);
 const both = [witnessed(5000, "j1/1@1.1"), witnessed(5001, "j1/2@2.1")];
 
-test("two executions that worked at the same time: concurrent, proven by beginnings and effects", () => {
+test("overlapping executions are a concurrent duplicate, with their grants and effects as evidence", () => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10], effect: [700, 701], release: [710] }),
     ...execution({ worker: 2, attempt: 2, acquire: [600, 610], effect: [900, 901], release: [910] }),
@@ -35,7 +35,7 @@ test("a second grant exactly at the first release is sequential; a nanosecond be
   expect(classes([...first, ...second(709.999999), ...both])).toEqual(["concurrent"]);
 });
 
-test("an effect that a client sent twice counts once; so does a job with one effect and one delivery more", () => {
+test("neither a resent effect nor a redelivery without an effect is a duplicate", () => {
   const events = [
     ...execution({ worker: 1, acquire: [0, 10], effect: [100, 101] }),
     ...execution({ worker: 2, attempt: 2, acquire: [200, 210] }),
@@ -43,7 +43,7 @@ test("an effect that a client sent twice counts once; so does a job with one eff
   expect(classes([...events, witnessed(5000, "j1/1@1.1"), witnessed(5001, "j1/1@1.1")])).toEqual([]);
 });
 
-test("the witness's log is the truth: what it refused did not happen, what it let through did", () => {
+test("an effect counts as a duplicate only if the effect log accepted it", () => {
   const events = [
     ...execution({ worker: 1, acquire: [0, 10], effect: [100, 101] }),
     ...execution({ worker: 2, attempt: 2, acquire: [200, 210], effect: [300, 301] }),
@@ -57,7 +57,7 @@ test("an effect counts even if its worker's journal was lost", () => {
   expect(classes(both)).toEqual(["sequential"]);
 });
 
-test("before the witness was read, what workers were told counts", () => {
+test("without the effect log, the effects that were confirmed to workers count", () => {
   expect(
     classes([
       ...execution({ worker: 1, acquire: [0, 10], effect: [100, 101] }),
@@ -67,29 +67,29 @@ test("before the witness was read, what workers were told counts", () => {
   ).toEqual(["sequential"]);
 });
 
-describe("inherent", () => {
+describe("a duplicate that no lock can prevent", () => {
   const second = execution({ worker: 2, attempt: 2, acquire: [1600, 1610], effect: [1700, 1701], ack: [1702, 1703] });
 
-  test("after a planned kill before the acknowledgement: shown, but no failure", () => {
+  test("is reported but tolerated after a planned kill before the acknowledgement", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101] });
     const [finding] = found([...first, worker(102, "killed", { worker: 1 }), ...second, ...both]);
     expect(finding).toMatchObject({ class: "inherent", inherent: true });
     expect(finding?.evidence.some(({ outcome }) => outcome === "killed")).toBe(true);
   });
 
-  test("after an acknowledgement of which nobody knows", () => {
+  test("follows an acknowledgement with an unknown outcome", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101], ack: [102], ackUnknown: 1000 });
     expect(classes([...first, ...second, ...both])).toEqual(["inherent"]);
   });
 
-  test("not after an unplanned crash, nor when the acknowledgement was confirmed before the kill", () => {
+  test("does not follow an unplanned crash, or a kill after a confirmed acknowledgement", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101] });
     expect(classes([...first, worker(102, "crashed", { worker: 1 }), ...second, ...both])).toEqual(["sequential"]);
     const confirmed = execution({ worker: 1, acquire: [0, 10], effect: [100, 101], ack: [102, 103] });
     expect(classes([...confirmed, worker(104, "killed", { worker: 1 }), ...second, ...both])).toEqual(["sequential"]);
   });
 
-  test("an error on the way to a confirmed acknowledgement is not unknown", () => {
+  test("does not follow an acknowledgement that succeeded on retry", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101], ack: [102, 300] });
     const hiccup: HistoryEvent = {
       ...first.find(({ op }) => op === "ack")!,
@@ -100,7 +100,7 @@ describe("inherent", () => {
     expect(classes([...first, hiccup, ...second, ...both])).toEqual(["sequential"]);
   });
 
-  test("each execution more needs its own excuse", () => {
+  test("needs a separate cause for each extra execution", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [100, 101] });
     const third = execution({ worker: 3, attempt: 3, acquire: [2000, 2010], effect: [2100, 2101] });
     const all = [...both, witnessed(5002, "j1/3@3.1")];
@@ -109,13 +109,13 @@ describe("inherent", () => {
     expect(finding?.message).toContain("3 times");
   });
 
-  test("executions at the same time are never inherent", () => {
+  test("is never a concurrent one", () => {
     const first = execution({ worker: 1, acquire: [0, 10], effect: [1650, 1651] });
     expect(classes([...first, worker(1652, "killed", { worker: 1 }), ...second, ...both])).toEqual(["concurrent"]);
   });
 });
 
-test("a control's duplicates are counted as power, and are no finding", () => {
+test("the baseline's duplicates are counted, but are not findings", () => {
   const events = [
     ...execution({ worker: 1, acquire: [0, 10], effect: [700, 701] }),
     ...execution({ worker: 2, attempt: 2, acquire: [600, 610], effect: [900, 901] }),
@@ -127,7 +127,7 @@ test("a control's duplicates are counted as power, and are no finding", () => {
   expect(duplicatesOf(indexRound(run.armRounds[0]!)).map((duplicate) => duplicate.class)).toEqual(["concurrent"]);
 });
 
-test("after a refused acknowledgement any lock lets the job run again; the queue's own lock was lost", () => {
+test("a duplicate after a rejected acknowledgement is tolerated, unless the queue's own lock is under test", () => {
   const of = { worker: 1, incarnation: 1, job: "j1", key: "k1", execution: "j1/1@1.1" };
   const events = (decides: boolean) => [
     ready(0, 1, { decides }),

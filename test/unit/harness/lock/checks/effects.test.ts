@@ -14,7 +14,7 @@ test("rows that were written twice with the same value are unharmed", () => {
   ).toEqual([]);
 });
 
-test("another value harms a row; one that was refused does not", () => {
+test("a row is corrupted by a different value, unless that write was fenced off", () => {
   const first = row(1, "j1/1@1.1", "row j1", 7);
   expect(rows([first, row(2, "j1/2@2.1", "row j1", 9)])).toEqual(["row j1"]);
   expect(rows([first, row(2, "j1/2@2.1", "row j1", 9, "fenced")])).toEqual([]);

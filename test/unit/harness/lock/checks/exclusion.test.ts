@@ -9,8 +9,8 @@ const exclusion = checkNamed("exclusion", "mutual exclusion");
 const found = (events: HistoryEvent[], plan = {}) => exclusion.check(runOf(events, plan));
 const classes = (events: HistoryEvent[], plan = {}) => found(events, plan).map((finding) => finding.class);
 
-describe("overlap", () => {
-  test("two holds inside their promises: a broken promise, proven by the two grants and the first end", () => {
+describe("overlapping lock holders", () => {
+  test("two holders with valid leases are a violation, with both grants and the first release as evidence", () => {
     const [finding, ...more] = found([
       ...execution({ worker: 1, acquire: [0, 10], release: [500, 510] }),
       ...execution({ worker: 2, attempt: 2, acquire: [90, 100], release: [300, 310] }),
@@ -51,12 +51,12 @@ describe("overlap", () => {
     ]);
   });
 
-  test("a release is believed from its call on: its slow answer does not matter", () => {
+  test("a hold ends when release is called, however slow its reply is", () => {
     const slow = execution({ worker: 1, acquire: [0, 10], release: [100, 900] });
     expect(classes([...slow, ...execution({ worker: 2, acquire: [110, 120], release: [130] })])).toEqual([]);
   });
 
-  test("different keys, and refused or indeterminate acquires, hold nothing", () => {
+  test("different keys, and refused or indeterminate acquires, cause no overlap", () => {
     const holds = execution({ worker: 1, acquire: [0, 10], release: [500] });
     const other = execution({ worker: 2, key: "k2", acquire: [0, 10], release: [500] });
     const timedOut = execution({ worker: 3, attempt: 3, acquire: [20, 120, { outcome: "indeterminate" }] });
@@ -74,7 +74,7 @@ describe("overlap", () => {
     expect(finding?.message).toContain("2 jobs of worker 1 both held k1");
   });
 
-  test("a control is never a finding", () => {
+  test("an overlap in the baseline without a lock is not a finding", () => {
     const events = [
       ...execution({ worker: 1, acquire: [0, 10], release: [500] }),
       ...execution({ worker: 2, attempt: 2, acquire: [90, 100], release: [300] }),
@@ -82,7 +82,7 @@ describe("overlap", () => {
     expect(exclusion.check(runOf(events, {}, "none"))).toEqual([]);
   });
 
-  test("every grant too many counts", () => {
+  test("each additional concurrent holder counts as one violation", () => {
     const [finding] = found([
       ...execution({ worker: 1, attempt: 1, acquire: [0, 10], release: [900] }),
       ...execution({ worker: 2, attempt: 2, acquire: [90, 100], release: [200] }),
@@ -92,7 +92,7 @@ describe("overlap", () => {
   });
 });
 
-test("a renewal that a stop of the worker held up is not blamed on the machine", () => {
+test("a renewal delayed by an injected worker pause is not blamed on a busy machine", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const history = runOf([
     worker(0, "ready", { worker: 1, detail: { capabilities: { renewal: "auto", nodes: 1 } } }),
@@ -126,7 +126,7 @@ test("after a pause, a worker needs longer to learn that its lock is lost if the
   expect(exclusion.check(history(5))).toMatchObject([{ class: "broken promise" }]);
 });
 
-test("a renewal that the machine held up is a doubt, and no finding", () => {
+test("a renewal delayed by a busy machine is inconclusive, not a violation", () => {
   const sample = (atMs: number, loopDelayMaxMs: number) =>
     event([atMs, "sample", "info", { worker: 1, incarnation: 1, detail: { loopDelayMaxMs } }]);
   const history = (delayMs: number, renewedAtMs: number) =>
@@ -150,7 +150,7 @@ test("a renewal that the machine held up is a doubt, and no finding", () => {
   }
 });
 
-test("a worker that the machine held up while it died of a failed renewal is a doubt, and no finding", () => {
+test("a crash after a failed renewal is inconclusive if the machine was busy", () => {
   const history = (loopDelayMaxMs: number) =>
     runOf([
       ready(0, 1, { renewal: "auto", nodes: 1 }),
@@ -171,7 +171,7 @@ test("a worker that the machine held up while it died of a failed renewal is a d
   expect(exclusion.check(history(20))).toMatchObject([{ class: "broken promise" }]);
 });
 
-test("a lock that chooses its lease is judged by it, but not by the time that a key stays after the lease it was asked for", () => {
+test("a lock that chooses its own TTL is judged by that TTL, capped at the requested one", () => {
   const two = (leaseMs: number, grantedMs: number) => [
     ready(0, 1, { lease: "own", tellsLoss: false }),
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [1_500, 1_501] }),
@@ -199,7 +199,7 @@ test("a lock that renews only when the key has expired is blamed for what follow
   expect(classes(history([releaseAt(1_010)]))).toEqual(["expired hold"]);
 });
 
-test("a lock tells its job by a timer that the lease has ended: a few milliseconds are no overlap", () => {
+test("an overlap of a few milliseconds before the lost-lock signal is tolerated", () => {
   const history = (lostMs: number) => [
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], lost: lostMs }),
     ...execution({ worker: 2, acquire: [500, 510, { token: "t2" }], release: [700] }),
@@ -208,7 +208,7 @@ test("a lock tells its job by a timer that the lease has ended: a few millisecon
   expect(classes(history(560))).toEqual(["broken promise"]);
 });
 
-test("a simulated process that crashes holds its lock until then, as it writes no samples", () => {
+test("a simulated process holds its lock until the exact time of its crash", () => {
   const history = (simulated: boolean) => [
     worker(0, "ready", { worker: 1, detail: { simulated, capabilities: { renewal: "none", nodes: 1 } } }),
     ...execution({ worker: 1, acquire: [1, 10] }),
@@ -219,7 +219,7 @@ test("a simulated process that crashes holds its lock until then, as it writes n
   expect(classes(history(false))).toEqual([]);
 });
 
-test("a release that deletes the key of another job of its worker is named with its job", () => {
+test("deleting the key of another job in the same worker is reported as an early release", () => {
   const findings = found([
     ...execution({ worker: 1, job: "j1", acquire: [0, 10, { token: "t1" }], release: [1500, 1510] }),
     ...execution({ worker: 1, job: "j2", acquire: [1300, 1310, { token: "t2" }], release: [1900, 1910] }),
@@ -231,10 +231,10 @@ test("a release that deletes the key of another job of its worker is named with 
   expect(finding?.message).toContain("worker 1 had deleted its own key with DEL k1 in a script");
 });
 
-describe("expired hold", () => {
+describe("an overlap after an expired lease", () => {
   const overrun = execution({ worker: 1, acquire: [0, 10], release: [1500] });
 
-  test("without validUntil the promise is the call of acquire + TTL, less the millisecond by which Redis may round", () => {
+  test("without validUntil, a lease ends one TTL after the acquire call, less 1 ms for rounding", () => {
     expect(classes([...overrun, ...execution({ worker: 2, acquire: [990, 999], release: [1100] })])).toEqual([
       "expired hold",
     ]);
@@ -243,7 +243,7 @@ describe("expired hold", () => {
     ]);
   });
 
-  test("an extension that succeeded moves the promise, counted from its call", () => {
+  test("a successful extend moves the lease's end, counted from its call", () => {
     const extended = execution({ worker: 1, acquire: [0, 10], extend: [[800, 850]], release: [2500] });
     expect(classes([...extended, ...execution({ worker: 2, acquire: [1700, 1798], release: [1900] })])).toEqual([
       "broken promise",
@@ -253,7 +253,7 @@ describe("expired hold", () => {
     ]);
   });
 
-  test("an extension that failed, or that returns only after the overlap began, does not", () => {
+  test("an extend that failed, or returned after the overlap began, does not move the lease's end", () => {
     const failed = execution({ worker: 1, acquire: [0, 10], extend: [[800, 850]], release: [2500] }).map(
       (event): HistoryEvent => (event.op === "extend" && event.phase === "ok" ? { ...event, phase: "fail" } : event),
     );
@@ -263,7 +263,7 @@ describe("expired hold", () => {
     expect(classes([...late, ...other])).toEqual(["expired hold"]);
   });
 
-  test("validUntil is laid on the monotonic clock when the grant returns, whatever the worker's clock says later", () => {
+  test("validUntil is converted to the monotonic clock when acquire returns, regardless of later clock jumps", () => {
     // The clock of worker 1 is an hour off; its library claims 400 ms from the return of the grant. The clock tells whole milliseconds.
     const claims = { wallMs: 3_600_000, validUntilMs: 3_600_400 };
     const holder = execution({ worker: 1, acquire: [0, 10, claims], release: [900] });
@@ -275,7 +275,7 @@ describe("expired hold", () => {
     ]);
   });
 
-  test("a grant that returns past its own promise is the expired one", () => {
+  test("an acquire that returns after its own lease has ended is the expired holder", () => {
     const [finding] = found([
       ...execution({ worker: 1, acquire: [0, 1400], release: [1800] }),
       ...execution({ worker: 2, attempt: 2, acquire: [1100, 1150], release: [1700] }),
@@ -284,7 +284,7 @@ describe("expired hold", () => {
     expect(finding?.message).toContain("worker 1's lease had expired 400 ms earlier");
   });
 
-  test("a process that stands still can neither renew nor tell: not the library's fault", () => {
+  test("a self-renewing lock is not blamed while its process is paused", () => {
     const ready = worker(0, "ready", { worker: 1, detail: { capabilities: { renewal: "auto" } } });
     const first = execution({ worker: 1, acquire: [0, 10], release: [3000] });
     const second = (grantedMs: number) => execution({ worker: 2, acquire: [1200, grantedMs], release: [4000] });
@@ -304,7 +304,7 @@ describe("expired hold", () => {
     expect(classes([ready, ...first, ...second(2700), ...still("worker:1", 100)])).toEqual(["broken promise"]);
   });
 
-  test("a function that runs under a lock cannot tell that Redis stood still until the lease was over", () => {
+  test("a withLock-style lock is not blamed if Redis was paused until the lease expired", () => {
     const said = (tellsLoss: boolean) => worker(0, "ready", { worker: 1, detail: { capabilities: { tellsLoss } } });
     const held = [
       ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [3000] }),
@@ -325,7 +325,7 @@ describe("expired hold", () => {
     expect(found([said(false), ...held, ...paused(600)])).toMatchObject([{ class: "broken promise" }]);
   });
 
-  test("one failed renewal, or a network that failed a lock which watches its lease, explains nothing", () => {
+  test("one failed renewal is no excuse, nor is a network fault for a lock that watches its lease", () => {
     const overlap = (params: Record<string, number>, watchesLease = false) => [
       ready(0, 1, { tellsLoss: false }),
       ...execution({ worker: 1, acquire: [0, 10, { token: "t1", detail: { watchesLease } }], release: [3000] }),
@@ -346,7 +346,7 @@ describe("expired hold", () => {
     expect(classes(cutOff(true))).toEqual(["broken promise"]);
   });
 
-  test("under automatic renewal the promise lasts until the lost signal, which also ends the belief", () => {
+  test("a self-renewing lock counts as held and valid until its lost-lock signal", () => {
     const ready = worker(0, "ready", { worker: 1, detail: { capabilities: { renewal: "auto" } } });
     const other = execution({ worker: 2, acquire: [1900, 2000], release: [2100] });
     const told = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [2500] });
@@ -358,7 +358,7 @@ describe("expired hold", () => {
   });
 });
 
-describe("broken assumption", () => {
+describe("an overlap after Redis lost the key", () => {
   const pair = [
     ...execution({ worker: 1, acquire: [0, 10], release: [500] }),
     ...execution({ worker: 2, attempt: 2, acquire: [290, 300], release: [400] }),
@@ -379,24 +379,24 @@ describe("broken assumption", () => {
     expect(finding?.evidence.some(({ op }) => op === "fault")).toBe(true);
   });
 
-  test.each(["redis-kill", "redis-restart"])("%s that keeps the keys explains nothing", (name) => {
+  test.each(["redis-kill", "redis-restart"])("a %s that keeps the keys does not excuse an overlap", (name) => {
     const kept = fault(100, "inject", { name, target: "node:1", params: { emptied: "no" }, lasts: false });
     expect(classes([...pair, kept])).toEqual(["broken promise"]);
   });
 
-  test("a fault that no check has heard of is judged by what it does", () => {
+  test("an unknown fault is judged by its declared effects", () => {
     const unheard = { name: "disk-swap", target: "node:1", lasts: false, effects: { takesKeys: "amnesia" } };
     expect(classes([...pair, fault(100, "inject", unheard)])).toEqual(["broken assumption"]);
   });
 
-  test("before the first acquire or after the overlap began it explains nothing", () => {
+  test("a flush before the first acquire, or after the overlap began, does not excuse it", () => {
     for (const atMs of [-5, 301]) {
       const flush = fault(atMs, "inject", { name: "redis-flush", target: "node:1", lasts: false });
       expect(classes([...pair, flush])).toEqual(["broken promise"]);
     }
   });
 
-  test("a server that was busy loses its keys later than it was told to, after the first acquire", () => {
+  test("a flush that was sent before the first acquire, but completed after it, explains the overlap", () => {
     const flush = { name: "redis-flush", target: "node:1", lasts: false };
     expect(classes([...pair, fault(-5, "inject", { ...flush, doneAtNs: 50e6 })])).toEqual(["broken assumption"]);
     expect(classes([...pair, fault(-5, "inject", { ...flush, doneAtNs: -1e6 })])).toEqual(["broken promise"]);
@@ -417,14 +417,17 @@ describe("broken assumption", () => {
     const unplanned = (node: number) => command(100, "FLUSHALL", { node });
     const ALL = [1, 2, 3, 4, 5];
 
-    test.each([planned, unplanned])("a loss explains only a majority that needed this server (%#)", (flush) => {
-      const split = held([1, 2, 3], [3, 4, 5]);
-      expect(classes([...split, flush(3)])).toEqual(["broken assumption"]);
-      expect(classes([...split, flush(1)])).toEqual(["broken promise"]);
-      expect(classes([...split, flush(5)])).toEqual(["broken promise"]);
-      expect(classes([...held(ALL, ALL), flush(4), flush(5)])).toEqual(["broken promise"]);
-      expect(classes([...held(ALL, ALL), flush(1), flush(2), flush(3)])).toEqual(["broken assumption"]);
-    });
+    test.each([planned, unplanned])(
+      "a lost key explains an overlap only if the second majority needed that server (%#)",
+      (flush) => {
+        const split = held([1, 2, 3], [3, 4, 5]);
+        expect(classes([...split, flush(3)])).toEqual(["broken assumption"]);
+        expect(classes([...split, flush(1)])).toEqual(["broken promise"]);
+        expect(classes([...split, flush(5)])).toEqual(["broken promise"]);
+        expect(classes([...held(ALL, ALL), flush(4), flush(5)])).toEqual(["broken promise"]);
+        expect(classes([...held(ALL, ALL), flush(1), flush(2), flush(3)])).toEqual(["broken assumption"]);
+      },
+    );
 
     test("a key that the trace may have missed can be the lost one", () => {
       expect(classes([...held([], []), planned(3)])).toEqual(["broken assumption"]);
@@ -432,12 +435,12 @@ describe("broken assumption", () => {
     });
   });
 
-  test("pauses and stops take away nothing that a lock may rely on", () => {
+  test("a worker pause does not count as losing a key", () => {
     const stop = { name: "worker-stop", target: "worker:1" };
     expect(classes([...pair, fault(100, "inject", stop), fault(200, "heal", stop)])).toEqual(["broken promise"]);
   });
 
-  test("past its promise a hold is expired, whatever befell the server", () => {
+  test("an expired lease takes precedence over a server fault as the cause", () => {
     const flush = fault(100, "inject", { name: "redis-flush", target: "node:1", lasts: false });
     const overrun = execution({ worker: 1, acquire: [0, 10], release: [1500] });
     const other = execution({ worker: 2, attempt: 2, acquire: [1100, 1200], release: [1300] });
@@ -445,7 +448,7 @@ describe("broken assumption", () => {
   });
 });
 
-describe("worker's clock", () => {
+describe("an overlap caused by a worker's clock", () => {
   const clock = (target: string, params = {}) => ({ name: "worker-clock", target, params });
   const start = 1_767_225_600_000;
   const pair = (first: Partial<HistoryEvent> = {}, second: Partial<HistoryEvent> = {}) => [
@@ -453,7 +456,7 @@ describe("worker's clock", () => {
     ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "t2", ...second }], release: [400] }),
   ];
 
-  test("a step that the lock had nothing to do with explains nothing", () => {
+  test("a clock jump is not blamed if the lock does not use that clock", () => {
     const steps = [
       fault(100, "inject", clock("worker:1", { step: -5_000 })),
       fault(200, "heal", clock("worker:1")),
@@ -465,7 +468,7 @@ describe("worker's clock", () => {
     expect(classes([...pair(made, { wallMs: start + 60_290 }), ...steps])).toEqual(["broken promise"]);
   });
 
-  test("a promise reckoned by a clock that steps back while the lock is asked for is too long", () => {
+  test("a deadline computed from a clock that jumped back during acquire is blamed on the clock", () => {
     const other = execution({ worker: 2, attempt: 2, acquire: [1_100, 1_200], release: [1_300] });
     const reckoned = { wallMs: start - 5_000, validUntilMs: start + 1_000 };
     const first = execution({ worker: 1, acquire: [0, 10, reckoned], release: [1_500] });
@@ -474,14 +477,14 @@ describe("worker's clock", () => {
     expect(finding?.diagnosis?.fix).toContain("monotonic clock");
   });
 
-  test("a job that outlives its lease does so whatever its clock says", () => {
+  test("a job that outlives its lease is not blamed on a clock jump", () => {
     const other = execution({ worker: 2, attempt: 2, acquire: [1_100, 1_200], release: [1_300] });
     const first = execution({ worker: 1, acquire: [0, 10, { wallMs: 0, validUntilMs: 990 }], release: [1_500] });
     const back = fault(500, "inject", clock("worker:1", { step: -5_000 }));
     expect(classes([...first, ...other, back])).toEqual(["expired hold"]);
   });
 
-  test("a lock that renews by itself, and stops when the clock steps, decides by that clock", () => {
+  test("a lock that stops renewing when the clock jumps is diagnosed as using that clock", () => {
     const renewing = worker(0, "ready", { worker: 1, detail: { capabilities: { renewal: "auto" } } });
     const renewals = (untilMs: number) => {
       const at = [200, 400, 600].filter((ms) => ms <= untilMs);
@@ -504,12 +507,12 @@ describe("worker's clock", () => {
   });
 });
 
-describe("the end of a belief", () => {
+describe("when a worker stops holding its lock", () => {
   const next = execution({ worker: 2, attempt: 2, acquire: [390, 400], release: [500] });
 
   const kill = fault(300, "inject", { name: "worker-kill", target: "worker:1" });
 
-  test("a planned kill ends it before its signal, even if the worker still wrote something", () => {
+  test("a planned kill ends the hold at its injection, even if the worker recorded later events", () => {
     const died = worker(450, "killed", { worker: 1 });
     const holder = execution({ worker: 1, acquire: [0, 10], effect: [350] });
     expect(classes([...holder, kill, died, ...next])).toEqual([]);
@@ -518,7 +521,7 @@ describe("the end of a belief", () => {
     expect(classes([...late, died, ...next])).toEqual(["broken promise"]);
   });
 
-  test("a termination that ended in a kill ends it at the last recorded event", () => {
+  test("a forced termination ends the hold at the worker's last recorded event", () => {
     const died = worker(450, "killed", { worker: 1 });
     expect(classes([...execution({ worker: 1, acquire: [0, 10], effect: [399] }), died, ...next])).toEqual([]);
     expect(classes([...execution({ worker: 1, acquire: [0, 10], effect: [401] }), died, ...next])).toEqual([
@@ -526,7 +529,7 @@ describe("the end of a belief", () => {
     ]);
   });
 
-  test("an unplanned death ends it at the last recorded event", () => {
+  test("a crash ends the hold at the worker's last recorded event", () => {
     const crash = worker(600, "crashed", { worker: 1 });
     expect(classes([...execution({ worker: 1, acquire: [0, 10], effect: [350] }), crash, ...next])).toEqual([]);
     expect(classes([...execution({ worker: 1, acquire: [0, 10], effect: [401] }), crash, ...next])).toEqual([
@@ -539,7 +542,7 @@ describe("the end of a belief", () => {
     expect(classes([...gaveUp, ...execution({ worker: 2, acquire: [1090, 1100], release: [1200] })])).toEqual([]);
   });
 
-  test("a stopped worker believes all through its stop", () => {
+  test("a paused worker counts as a holder throughout its pause", () => {
     const stop = { name: "worker-stop", target: "worker:1" };
     const stopped = execution({ worker: 1, acquire: [0, 10], effect: [1600, 1601], release: [1610] });
     const other = execution({ worker: 2, attempt: 2, acquire: [1090, 1100], release: [1300] });
@@ -575,7 +578,7 @@ test("a script that gets the time from a worker trusts its clock, and one that a
   expect(classes(history(false))).toEqual(["broken promise"]);
 });
 
-test("a time in a token does not make an early release a matter of clocks", () => {
+test("a timestamp in the owner token does not turn an early release into a clock finding", () => {
   const token = "1767225600005:one";
   const history = [
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500] }),
@@ -588,7 +591,7 @@ test("a time in a token does not make an early release a matter of clocks", () =
   expect(classes(history)).toEqual(["released early"]);
 });
 
-test("the commands that take the key from one worker and give it to another stand in the message", () => {
+test("an overlap's message names the commands that moved the key between workers", () => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [500] }),
     ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "token-two" }], release: [400] }),
@@ -603,7 +606,7 @@ test.for([
   { name: "an eviction", loss: keyspace(280, "evicted") },
   { name: "an eviction", loss: keyspace(20, "evicted") },
   { name: "a flush", loss: command(280, "FLUSHALL") },
-])("$name that no fault caused is a broken assumption, too", ({ name, loss }) => {
+])("$name explains an overlap even if no injected fault caused it", ({ name, loss }) => {
   const [finding] = found([
     ...execution({ worker: 1, acquire: [0, 10, { token: "token-one" }], release: [500] }),
     ...execution({ worker: 2, attempt: 2, acquire: [290, 300, { token: "token-two" }], release: [400] }),
@@ -626,7 +629,7 @@ test("a takeover that names the token of the expired holder is not a renewal by 
   expect(classes(events, { ttlMs: 1000 })).toEqual(["expired hold"]);
 });
 
-test("a worker is not said to release early if the key may be that of another worker, who gave it back", () => {
+test("an early release is not reported if the deleted key may have been another worker's", () => {
   // The lock writes no tokens, and takes its key in a transaction. So the trace does not show whose key it is.
   const overlap = [
     ...execution({ worker: 1, acquire: [0, 20, { token: "t1" }], release: [500, 505] }),
@@ -645,7 +648,7 @@ test("a worker is not said to release early if the key may be that of another wo
   expect(classesOf([...overlap, ...refused])).toEqual(["broken promise"]);
 });
 
-test("a value that a waiting job wrote to another key is not the value of the first holder", () => {
+test("a waiting job's write to another key is not mistaken for a shared owner token", () => {
   const events = [
     ...execution({ worker: 1, job: "j1", acquire: [0, 30], release: [99] }),
     ...execution({ worker: 1, job: "j2", acquire: [10, 60], release: [99] }),
@@ -655,7 +658,7 @@ test("a value that a waiting job wrote to another key is not the value of the fi
   expect(classes(events)).toEqual(["broken promise"]);
 });
 
-test("a late grant is no broken promise, also if the lock renews itself", () => {
+test("a grant after the lease has expired is not an overlap of valid leases, even for a self-renewing lock", () => {
   const events = [
     ready(0, 1, { renewal: "auto", tellsLoss: false }),
     ...execution({ worker: 1, acquire: [0, 1_200, { token: "t1" }], release: [1_300, 1_301] }),
@@ -682,12 +685,12 @@ test("a member of a sorted set has expired when its score is older than the TTL 
   expect([endAt(1_100, 1_100), endAt(950, 60_000)]).toEqual(["expired", "deleted"]);
 });
 
-describe("a lock that dates its entry when it is called", () => {
+describe("a lock that timestamps its entry at the acquire call", () => {
   const paused = (untilMs: number) =>
     [0, untilMs].map((atMs) => fault(atMs, atMs ? "heal" : "inject", { name: "redis-pause", target: "node:1" }));
   const kinds = (events: HistoryEvent[]) => found(events, { excusesLimits: true }).map(({ kind }) => kind);
 
-  test("keeps its promise if a fault held the call up, and breaks it if the lock waited by itself", () => {
+  test("is excused if a fault delayed the call, but not if the lock itself waited", () => {
     const events = [
       ...execution({ worker: 1, acquire: [1, 910], release: [1_300, 1_301] }),
       ...execution({ worker: 2, job: "j2", acquire: [1_100, 1_110], release: [1_400, 1_401] }),

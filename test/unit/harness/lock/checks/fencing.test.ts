@@ -14,35 +14,35 @@ const grant = (worker: number, acquire: [number, number], fencingToken: number, 
     ...rest,
   });
 
-test("locks without tokens are not judged", () => {
+test("locks without fencing tokens get no fencing findings", () => {
   expect(classes(execution({ worker: 1, acquire: [0, 10], release: [20] }))).toEqual([]);
 });
 
-test("(a) the same token twice", () => {
+test("a fencing token that is issued twice is reported", () => {
   expect(classes([...grant(1, [0, 10], 7, { release: [20] }), ...grant(2, [30, 40], 7)])).toEqual(["token not unique"]);
 });
 
-describe("(b) tokens rise with the grants in real time", () => {
-  test("a later grant with a lower token", () => {
+describe("fencing tokens increase in real-time order", () => {
+  test("a later grant with a lower fencing token is reported", () => {
     const flush = fault(25, "inject", { name: "redis-flush", target: "node:1", lasts: false });
     const [finding] = found([...grant(1, [0, 10], 7, { release: [20] }), flush, ...grant(2, [30, 40], 1)]);
     expect(finding).toMatchObject({ class: "token went backwards", count: 1 });
     expect(finding?.message).toContain("token 1 after it had been granted with 7");
   });
 
-  test("acquires at the same time may get their tokens in any order; called exactly at the return too", () => {
+  test("concurrent acquires may get fencing tokens in any order, even if one starts exactly as the other returns", () => {
     expect(classes([...grant(1, [0, 50], 7), ...grant(2, [40, 60], 6)])).toEqual([]);
     expect(classes([...grant(1, [0, 40], 7), ...grant(2, [40, 60], 6)])).toEqual([]);
     expect(classes([...grant(1, [0, 40], 7), ...grant(2, [40.000001, 60], 6)])).toEqual(["token went backwards"]);
   });
 
-  test("it is the highest token before that counts, not the last", () => {
+  test("a fencing token is compared with the highest earlier token, not the latest", () => {
     const events = [...grant(1, [0, 10], 9), ...grant(2, [1, 12], 5), ...grant(3, [20, 30], 7)];
     expect(classes(events)).toEqual(["token went backwards"]);
   });
 });
 
-test("(c) tokens follow the order in which the key's owner changed at the server", () => {
+test("fencing tokens must follow the order in which the key changed owner in Redis", () => {
   const acquires = [...grant(1, [0, 50], 2, { release: [60] }), ...grant(2, [40, 90], 1)];
   const inOrder = (first: string, second: string) => [
     command(41, `SET k1 ${first} NX PX 1000`),
@@ -53,7 +53,7 @@ test("(c) tokens follow the order in which the key's owner changed at the server
   expect(classes([...acquires, ...inOrder("t2", "t1")])).toEqual([]);
 });
 
-describe("(d) the owner is not shut out", () => {
+describe("fencing must not reject the current holder", () => {
   const old = grant(1, [0, 10], 9, { effect: [20, 21], release: [30, 31] });
   const owner = grant(2, [40, 50], 3, { effect: [60, 61] }).map((each) =>
     each.outcome === "first" ? { ...each, outcome: "fenced" } : each,
@@ -63,11 +63,11 @@ describe("(d) the owner is not shut out", () => {
     witnessed(9001, "w2/1@2.1", { key, fencingToken: 3, outcome: "fenced" }),
   ];
 
-  test("its write inside its lease is refused by the token of a hold that is over", () => {
+  test("a write within its lease that is rejected because of a former holder's token is reported", () => {
     expect(classes([...old, ...owner, ...entries()]).sort()).toEqual(["owner refused", "token went backwards"]);
   });
 
-  test("one who is late is rightly refused", () => {
+  test("rejecting a write after its lease has expired is correct", () => {
     const newer = grant(2, [1100, 1110], 9, { effect: [1120, 1121], release: [1130] });
     const late = grant(1, [0, 10], 3, { effect: [1500, 1501] });
     const fenced = [
@@ -78,7 +78,7 @@ describe("(d) the owner is not shut out", () => {
   });
 });
 
-describe("(e) with enforcement off", () => {
+describe("with --fencing off", () => {
   const late = [...grant(1, [0, 10], 3, { effect: [1500, 1501] }), ...grant(2, [1100, 1110], 9)];
   const entry = witnessed(9000, "w1/1@1.1", { key: "k1", fencingToken: 3 });
 
@@ -93,7 +93,7 @@ describe("(e) with enforcement off", () => {
   });
 });
 
-test("tokens that are the times of the workers' clocks are told as that", () => {
+test("fencing tokens that come from workers' clocks are diagnosed as such", () => {
   const start = 1_767_225_600_000;
   const pair = (first: number, second: number, aheadMs: number) => [
     ...grant(1, [0, 10], first, {
@@ -109,7 +109,7 @@ test("tokens that are the times of the workers' clocks are told as that", () => 
   expect(classes(pair(start / 1_000, start / 1_000, 700))).toEqual(["token not unique"]);
 });
 
-test("a counter with a TTL during a hold expires, also if each release removes the TTL", () => {
+test("a fencing counter with a TTL is reported, even if each release removes the TTL", () => {
   const sent = (atMs: number, text: string) => command(atMs, text, { worker: 1 });
   const counted = [
     ...grant(1, [0, 10], 1, { release: [500, 510] }),

@@ -20,7 +20,7 @@ const hang = checkNamed("hang");
 const found = (events: HistoryEvent[]) => hang.check(runOf([...events, milestone(20_000, "gave-up")]));
 const classes = (events: HistoryEvent[]) => found(events).map((finding) => finding.class);
 
-test("an acquire that never comes back, or comes back beyond the budget", () => {
+test("an acquire that never returns, or exceeds its time limit, is a hang", () => {
   const [finding] = found(attempt(1, [1000]));
   expect(finding).toMatchObject({ class: "acquire", count: 1 });
   expect(finding?.message).toContain("had not returned after 19 s; its time limit is 6 s");
@@ -28,7 +28,7 @@ test("an acquire that never comes back, or comes back beyond the budget", () => 
   expect(classes(attempt(1, [1000, 7001], { outcome: "failed" }))).toEqual(["acquire"]);
 });
 
-test("the library's own statement is the budget", () => {
+test("a lock's declared budgetMs sets the time limit for its calls", () => {
   expect(classes([ready(0, 1, { budgetMs: 200 }), ...attempt(1, [1000, 1201])])).toEqual(["acquire"]);
   expect(classes([ready(0, 1, { budgetMs: 10_000 }), ...attempt(1, [1000, 9000])])).toEqual([]);
 });
@@ -47,13 +47,13 @@ test.each([
   }
 });
 
-test("a wait on a held key is no hang; the time in which the key is free counts", () => {
+test("only the time in which the key is free counts toward a hanging acquire", () => {
   const holder = execution({ worker: 2, job: "h", acquire: [0, 10], release: [9000, 9010] });
   expect(classes([...holder, ...attempt(1, [100, 9100])])).toEqual([]);
   expect(classes([...holder, ...attempt(1, [100])])).toEqual(["acquire"]);
 });
 
-test("of those that wait for each other each may have taken the key once, for a TTL, unless that one hung itself", () => {
+test("a rival acquire with an unknown outcome excuses one TTL of waiting, unless it hung too", () => {
   const within = attempt(2, [1000, 6500], { outcome: "indeterminate" });
   // 6.9 s, of which the other may have had the key for one.
   expect(classes([...attempt(1, [1000, 7900], { outcome: "failed" }), ...within])).toEqual([]);
@@ -65,12 +65,12 @@ test("of those that wait for each other each may have taken the key once, for a 
   expect(found([...both, ...late.flat()])[0]).toMatchObject({ class: "acquire", count: 2 });
 });
 
-test("of many that never come back, none excuses the others", () => {
+test("acquires that never return do not excuse each other", () => {
   const all = Array.from({ length: 20 }, (_, index) => attempt(index + 1, [1000 + index]));
   expect(found(all.flat())[0]).toMatchObject({ class: "acquire", count: 20 });
 });
 
-test("a stop of its own process does not count, a server that is gone does", () => {
+test("the caller's own pause does not count toward a hang, but a Redis pause does", () => {
   const during = (name: string, target: string) => [
     ...attempt(1, [1000, 8000]),
     fault(1500, "inject", { name, target }),
@@ -81,7 +81,7 @@ test("a stop of its own process does not count, a server that is gone does", () 
   expect(classes(during("redis-pause", "node:1"))).toEqual(["acquire"]);
 });
 
-test("pending at the death of its process, it waited only until then", () => {
+test("a pending call's wait ends when its process dies", () => {
   expect(classes([...attempt(1, [1000]), worker(5000, "crashed", { worker: 1 })])).toEqual([]);
 });
 
@@ -98,7 +98,7 @@ test.each([
   expect(JSON.stringify(finding.diagnosis ?? "has no known cause")).toContain(cause);
 });
 
-test("releases and extensions hang too", () => {
+test("release and extend calls are checked for hangs too", () => {
   const stuck = execution({ worker: 1, acquire: [0, 10], release: [100] });
   expect(classes(stuck)).toEqual(["release"]);
   const extending = event([50, "extend", "invoke", { worker: 1, incarnation: 1, key: "k1", execution: "j1/1@1.1" }]);

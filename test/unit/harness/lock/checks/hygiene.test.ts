@@ -22,7 +22,7 @@ test.each([
   expect(evidence.map(({ detail }) => detail.command)).toEqual(commands);
 });
 
-test("unhandled errors, unplanned exits, and what stays open", () => {
+test("unhandled errors, unplanned exits and leaked handles are reported", () => {
   expect(classes([sample(5, { unhandled: "boom" })])).toEqual(["unhandled error"]);
   expect(classes([sample(5, { leftOpen: ["Timeout", "TCPSocketWrap"] }), sample(6, { leftOpen: [] })])).toEqual([
     "leftovers",
@@ -45,7 +45,7 @@ test("unhandled errors, unplanned exits, and what stays open", () => {
   expect(classes([worker(5, "killed", { worker: 1 }), worker(6, "exited", { worker: 2 })])).toEqual([]);
 });
 
-test("memory that grows all through a round; a saw that comes down again does not", () => {
+test("steady memory growth is reported, but a sawtooth pattern is not", () => {
   const megabytes = 2 ** 20;
   const run = (heapOf: (second: number) => number) =>
     classes(
@@ -56,7 +56,7 @@ test("memory that grows all through a round; a saw that comes down again does no
   expect(run((second) => 30 + second)).toEqual([]);
 });
 
-test("commands for a key after its release, unless a fault may have held them up", () => {
+test("commands for a key after its release are reported, unless a fault may have delayed them", () => {
   const released = [
     ready(0, 1, { renewal: "auto" }),
     ...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500, 510] }),
@@ -81,7 +81,7 @@ test("a hold may take 10 commands, and 10 more for each TTL", () => {
   expect(classes(renewed(16))).toEqual(["too many commands"]);
 });
 
-test("a lock that tells of a loss after its release has returned; not one that is told while the release is called", () => {
+test("a lost-lock signal is reported if it comes after release has returned, but not during the call", () => {
   const hold = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500, 510] });
   const lost = (atMs: number) =>
     event([atMs, "lost", "info", { worker: 1, incarnation: 1, key: "k1", token: "t1", error: "Cannot extend" }]);
@@ -101,7 +101,7 @@ test("a lock that tells of a loss after its release has returned; not one that i
   expect(classes([...hold, fault(495, "inject", stall), fault(890, "heal", stall), lost(900)])).toEqual([]);
 });
 
-test("one token for two holds of a key", () => {
+test("an owner token that is reused for the same key is reported", () => {
   const hold = (worker: number, fromMs: number, token: string, key = "k1") =>
     execution({
       worker,
@@ -119,7 +119,7 @@ test("one token for two holds of a key", () => {
   });
 });
 
-test("two names that are one Redis key", () => {
+test("two lock names that map to one Redis key are reported", () => {
   const sameKey = { names: ["holdfast-Key", "holdfast-key"], key: "lock:holdfast-key" };
   const is = (worker: number, detail: Record<string, unknown>) =>
     event([
@@ -138,7 +138,7 @@ test("two names that are one Redis key", () => {
   });
 });
 
-test("commands with a token that many holds have belong to none of them", () => {
+test("commands on different keys with a shared token do not add up to too many commands", () => {
   const holds = Array.from({ length: 20 }, (_, index) => {
     const [key, atMs] = [`k${index}`, index * 20];
     const hold = execution({
@@ -157,7 +157,7 @@ test("commands with a token that many holds have belong to none of them", () => 
   expect(classes(holds.flat())).toEqual([]);
 });
 
-test("a script that Redis has forgotten, and that is not sent again", () => {
+test("a lock that does not resend its script after NOSCRIPT is reported", () => {
   const failing = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500] });
   const ended = event([510, "release", "info", { outcome: "unknown", error: "NOSCRIPT No matching script." }], {
     worker: 1,
@@ -182,7 +182,7 @@ test("a script that Redis has forgotten, and that is not sent again", () => {
   expect(classes([...failing, fault(300, "inject", { ...flush, doneAtNs: 505e6 }), ended])).toEqual([]);
 });
 
-test("a key that a renewal writes after the release has reached the server", () => {
+test("a renewal that recreates the key after its release is reported", () => {
   const hold = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500, 510] });
   const released = [...hold, command(5, "SET k1 t1 NX PX 1000"), command(505, "DELIFEQ k1 t1")];
   const again = command(506, "SET k1 t1 NX PX 1000");
@@ -191,7 +191,7 @@ test("a key that a renewal writes after the release has reached the server", () 
   expect(classes([...released, command(506, "SET k1 done PX 1000", { worker: 1 })])).toEqual([]);
 });
 
-test("a release that answers not-owner while its key stays", () => {
+test("a release that returns not-owner while its key still exists gets a warning", () => {
   const hold = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500, 510] }).map((each) =>
     each.outcome === "released" ? { ...each, phase: "fail", outcome: "not-owner" } : each,
   );
@@ -201,7 +201,7 @@ test("a release that answers not-owner while its key stays", () => {
   expect(answers(300)).toEqual([]);
 });
 
-test("the commands of a short hold count, too", () => {
+test("too many commands are reported even if the lock is held only briefly", () => {
   const hold = execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [90, 91] });
   const renewals = Array.from({ length: 20 }, (_, nth) => command(70 + nth, "EVALSHA renew 1 k1 t1"));
   const events = [ready(0, 1, { renewal: "auto" }), ...hold, command(5, "SET k1 t1 NX PX 1000"), ...renewals];

@@ -16,11 +16,11 @@ const found = (...events: HistoryEvent[]) =>
 const classes = (...events: HistoryEvent[]) => found(...events).map((finding) => finding.class);
 const set = (atMs: number, options = "NX PX 1000", over = {}) => command(atMs, `SET k1 ${token} ${options}`, over);
 
-test("a grant with its key at the server: nothing to find", () => {
+test("a grant whose key is in Redis has no finding", () => {
   expect(classes(set(510))).toEqual([]);
 });
 
-test("a grant without a key: the lock asked nobody, or Redis failed and it granted anyway", () => {
+test("a grant without a key in Redis is reported", () => {
   const [finding] = found();
   expect(finding).toMatchObject({ class: "no key", count: 1 });
   expect(finding?.message).toBe("worker 1 was granted k1, and its key was on no server.");
@@ -34,14 +34,14 @@ test.each([60, 600, 4_000])("a trace whose lines all arrived %i ms late is dated
   expect(validity.check(runOf(events, { ttlMs: 1000 }))).toEqual([]);
 });
 
-test("a grant though the server refused: the key stood with another's token", () => {
+test("a grant while Redis stores another holder's token is reported", () => {
   const rival = execution({ worker: 2, job: "j2", acquire: [290, 310, { token: "token-two" }], release: [950] });
   const [finding] = found(...rival, command(300, "SET k1 token-two NX PX 5000"), set(510));
   expect(finding).toMatchObject({ class: "another's key", count: 1 });
   expect(classes(command(300, "SET k1 token-two NX PX 100"), set(510))).toEqual([]);
 });
 
-test("two of five nodes are no majority, three are one", () => {
+test("a grant needs its key on three of five nodes", () => {
   const five = [ready(0, 1, { nodes: 5 }), ...[2, 3, 4, 5].map((node) => watching(0, node))];
   const others = [2, 3, 4, 5].map((node) => command(110, "SET k0 token-zero NX PX 1000", { node, key: "k0" }));
   const on = (...nodes: number[]) => nodes.map((node) => set(510, undefined, { node }));
@@ -56,7 +56,7 @@ test("two of five nodes are no majority, three are one", () => {
   expect(found(...five, ...others, ...on(1, 2), blind(550, 100, 3)), "node 3 was not watched").toEqual([]);
 });
 
-test("nothing is said where the trace does not tell", () => {
+test("a missing key is not reported if the command trace is inconclusive", () => {
   expect(classes(blind(510, 5)), "a gap").toEqual([]);
   expect(classes(command(505, "HINCRBY k1 token-one 1")), "a lock of another structure").toEqual([]);
   const failover = { name: "redis-failover", target: "node:1" };
@@ -67,7 +67,7 @@ test("nothing is said where the trace does not tell", () => {
   expect(classes(ready(0, 1, { decides: false }))).toEqual([]);
 });
 
-test("a trace that was received late counts by the server's time", () => {
+test("a command that was traced late is dated by the server's time", () => {
   expect(classes(set(2500, undefined, { serverMs: 510 }))).toEqual([]);
 });
 

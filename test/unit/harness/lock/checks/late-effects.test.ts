@@ -9,7 +9,7 @@ const classes = (events: HistoryEvent[]) => found(events).map((finding) => findi
 const effectAt = (atMs: number) =>
   execution({ worker: 1, acquire: [0, 10], effect: [atMs, atMs + 1], release: [atMs + 5] });
 
-test("an effect sent when the promised time is over: on the dot it is late, a nanosecond before it is not", () => {
+test("a write is late from the exact end of its lease, but not a nanosecond earlier", () => {
   expect(classes(effectAt(999.999999))).toEqual([]);
   const [finding] = found(effectAt(1000));
   expect(finding).toMatchObject({ class: "after the promise", count: 1 });
@@ -20,13 +20,13 @@ test("an effect sent when the promised time is over: on the dot it is late, a na
   ]);
 });
 
-test("a function that waits for the lock is not late by the time of its wait", () => {
+test("the time that withLock waits for the lock does not count against its lease", () => {
   const waited = execution({ worker: 1, acquire: [0, 1500], effect: [1600, 1601], release: [1605] });
   expect(classes(waited)).toEqual(["after the promise"]);
   expect(classes([ready(0, 1, { tellsLoss: false }), ...waited])).toEqual([]);
 });
 
-test("an extension that returned before the effect moves the promise", () => {
+test("a write is not late if an extend returned before it", () => {
   const extended = execution({
     worker: 1,
     acquire: [0, 10],
@@ -37,14 +37,14 @@ test("an extension that returned before the effect moves the promise", () => {
   expect(classes(extended)).toEqual([]);
 });
 
-test("after a lost signal, also inside the promise; before it, not", () => {
+test("a write after the lost-lock signal is late, even within the lease", () => {
   expect(classes(execution({ worker: 1, acquire: [0, 10], lost: 100, effect: [200, 201] }))).toEqual([
     "after a lost signal",
   ]);
   expect(classes(execution({ worker: 1, acquire: [0, 10], effect: [90, 91], lost: 100 }))).toEqual([]);
 });
 
-test("after a stop longer than the TTL, even under a lock that renews by itself and knows of nothing", () => {
+test("a write after a pause longer than the TTL is late, even with a self-renewing lock", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const stopped = (forMs: number) => [
     ready(0, 1, { renewal: "auto" }),
@@ -56,7 +56,7 @@ test("after a stop longer than the TTL, even under a lock that renews by itself 
   expect(classes(stopped(1000))).toEqual([]);
 });
 
-test("a stop of another worker, or one that began before the grant and left less than the TTL, does not count", () => {
+test("a write is not late after another worker's pause, or one that covers less than a TTL of the hold", () => {
   const events = (target: string, fromMs: number) => [
     ready(0, 1, { renewal: "auto" }),
     ...execution({ worker: 1, acquire: [0, 500], effect: [1700, 1701] }),
@@ -67,12 +67,12 @@ test("a stop of another worker, or one that began before the grant and left less
   expect(classes(events("worker:1", 100))).toEqual([]);
 });
 
-test("an effect that the witness fenced off did no harm", () => {
+test("a late write that was fenced off is not reported", () => {
   const late = execution({ worker: 1, acquire: [0, 10], effect: [2000, 2001] });
   expect(lateEffects.check(runOf([...late, witnessed(9000, "j1/1@1.1", { outcome: "fenced" })]))).toEqual([]);
 });
 
-test("a hold that lasts as long as its holder's connection outlasts any stop", () => {
+test("a connection-scoped lock stays valid through any worker pause", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const events = [
     ready(0, 1, { renewal: "auto", lease: "connection" }),
@@ -83,7 +83,7 @@ test("a hold that lasts as long as its holder's connection outlasts any stop", (
   expect(classes(events)).toEqual([]);
 });
 
-test("a server that was slow to take the command keeps the key for longer: while it stands, no effect is late", () => {
+test("a write is not late while the key still exists, because a slow server set its TTL later", () => {
   const hold = (atMs: number) =>
     execution({ worker: 1, acquire: [0, 800, { token: "t1" }], effect: [atMs, atMs + 1], release: [atMs + 5] });
   const set = command(790, "SET k1 t1 NX PX 1000");
@@ -100,7 +100,7 @@ test("a server that was slow to take the command keeps the key for longer: while
   expect(classes([...minority, ...hold(1700), set])).toEqual(["after the promise"]);
 });
 
-test("a promise that seems to end before the call of acquire shows a step of the clock, and no late effect", () => {
+test("a lease that appears to end before its acquire call indicates a clock jump, not a late write", () => {
   const promised = (validUntilMs: number) =>
     execution({ worker: 1, acquire: [0, 10, { wallMs: 60_010, validUntilMs }], effect: [50, 51], release: [55] });
   expect(classes(promised(1_000))).toEqual([]);

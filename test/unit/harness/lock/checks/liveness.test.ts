@@ -23,7 +23,7 @@ const found = (events: HistoryEvent[], plan = {}) =>
   liveness.check(runOf([milestone(0, "load-start"), ...events], plan));
 const classes = (events: HistoryEvent[], plan = {}) => found(events, plan).map((finding) => finding.class);
 
-describe("no grant", () => {
+describe("a free lock that is never granted", () => {
   const held = execution({ worker: 1, job: "a", acquire: [0, 10], release: [100, 110] });
   const refusedAt = (...times: number[]) =>
     times.flatMap((atMs, nth) => attempt(2, [atMs, atMs + 1], { attempt: nth + 1 }));
@@ -71,7 +71,7 @@ describe("no grant", () => {
     expect(classes(written(3))).toEqual([]);
   });
 
-  test("a released key is still refused after the claim interval and a second", () => {
+  test("is reported once refusals last longer than the claim interval plus one second", () => {
     const [finding] = found([...held, ...refusedAt(700, 1900)]);
     expect(finding).toMatchObject({ class: "no grant", count: 1 });
     expect(finding?.evidence.map(({ op, phase }) => `${op} ${phase}`)).toEqual([
@@ -83,7 +83,7 @@ describe("no grant", () => {
     ]);
   });
 
-  test("a function that is refused without a command for the key may have asked for another lock first", () => {
+  test("a withLock refusal without a command for the key is excused, because it may take another lock first", () => {
     const given = [...held, command(5, "SET k1 t1 NX PX 1000"), command(105, "DEL k1"), ...refusedAt(700, 1900)];
     expect(classes([ready(0, 1, { tellsLoss: false }), ...given])).toEqual([]);
     expect(classes(given)).toEqual(["no grant"]);
@@ -105,7 +105,7 @@ describe("no grant", () => {
     expect(classes([...held, ...early, ...refusedAt(700, 1300)])).toEqual(["left by a refusal"]);
   });
 
-  test("up to that time it is a wait", () => {
+  test("refusals within the allowed wait are not reported", () => {
     expect(classes([...held, ...refusedAt(700, 1208)])).toEqual([]);
   });
 
@@ -126,12 +126,12 @@ describe("no grant", () => {
     expect(classes([...silent(1), ...tries])).toEqual([]);
   });
 
-  test("of a key that nobody had held, the time before the first asked for it does not count", () => {
+  test("for a key that was never held, the wait starts at the first request", () => {
     expect(classes(refusedAt(5000, 6098))).toEqual([]);
     expect(classes(refusedAt(5000, 6200))).toEqual(["no grant"]);
   });
 
-  test("a grant in between starts the time anew", () => {
+  test("a grant between refusals restarts the wait", () => {
     const granted = execution({ worker: 3, job: "c", acquire: [800, 810], release: [900, 910] });
     expect(classes([...held, ...refusedAt(700, 1300), ...granted])).toEqual([]);
   });
@@ -144,25 +144,25 @@ describe("no grant", () => {
     expect(classes([...unreleased, ...refusedAt(1520, 2700)])).toEqual(["no grant"]);
   });
 
-  test("an acquire of which nobody knows may hold the key for a TTL", () => {
+  test("an indeterminate acquire may hold the key for one TTL", () => {
     const unknown = attempt(1, [200, 400], { outcome: "indeterminate", job: "a" });
     expect(classes([...held, ...unknown, ...refusedAt(1500, 2490)])).toEqual([]);
     expect(classes([...held, ...unknown, ...refusedAt(1500, 2700)])).toEqual(["no grant"]);
   });
 
-  test("an acquire that its worker's death cut off may have taken the key until then", () => {
+  test("an acquire interrupted by a crash may have taken the key up to the crash", () => {
     const cutOff = [...attempt(1, [200], { job: "a" }), worker(400, "crashed", { worker: 1 })];
     expect(classes([...held, ...cutOff, ...refusedAt(2490)])).toEqual([]);
     expect(classes([...held, ...cutOff, ...refusedAt(1500, 2700)])).toEqual(["no grant"]);
   });
 
-  test("whoever holds as long as its connection may hold without knowing it for longer than a TTL", () => {
+  test("a pending acquire of a connection-scoped lock may hold it for longer than a TTL", () => {
     const times = Array.from({ length: 30 }, (_, nth) => 400 + nth * 200);
     const pending = attempt(1, [300], { job: "a" });
     expect(classes([ready(0, 1, { lease: "connection" }), ...held, ...pending, ...refusedAt(...times)])).toEqual([]);
   });
 
-  test("the time of faults does not count", () => {
+  test("a Redis pause does not count toward the wait, but jitter does", () => {
     const pause = { name: "redis-pause", target: "node:1" };
     expect(classes([...held, ...refusedAt(150, 1500), fault(200, "inject", pause), fault(600, "heal", pause)])).toEqual(
       [],
@@ -173,19 +173,19 @@ describe("no grant", () => {
     ).toEqual(["no grant"]);
   });
 
-  test("a quorum may refuse everyone for a while: only tries that go on count, and a TTL more", () => {
+  test("a quorum lock is reported only after continued refusals, and gets one extra TTL", () => {
     const quorum = ready(0, 1, { nodes: 5 });
     expect(classes([quorum, ...held, ...refusedAt(5000)])).toEqual([]);
     expect(classes([quorum, ...held, ...refusedAt(500, 1500, 2500)])).toEqual([]);
     expect(classes([quorum, ...held, ...refusedAt(500, 1500, 2601)])).toEqual(["no grant"]);
   });
 
-  test("a refusal with a reason of its own, and one of a job that is done, wait for nobody", () => {
+  test("refusals of a job that is already done are not reported", () => {
     expect(classes([...held, ...attempt(2, [3000, 3001], { reason: "done" })])).toEqual([]);
     expect(classes([...held, ...refusedAt(3000), witnessed(2000, "j1/9@3.1")])).toEqual([]);
   });
 
-  test("failing with errors for ever is no grant either", () => {
+  test("acquires that keep failing with errors count like refusals", () => {
     const failing = [200, 800, 1400].flatMap((atMs, nth) =>
       attempt(2, [atMs, atMs + 1], { outcome: "failed", attempt: nth + 1 }),
     );
@@ -205,7 +205,7 @@ describe("wedged worker", () => {
       release: [doneMs - 1, doneMs],
     });
 
-  test("it has room, jobs wait, and it takes none", () => {
+  test("a worker with free capacity that takes no waiting job is reported", () => {
     const events = [
       ready(0, 1),
       ready(0, 2),
@@ -218,7 +218,7 @@ describe("wedged worker", () => {
     expect(finding?.message).toContain("Worker 2 took no job for 1.9 s");
   });
 
-  test("where every worker waited long for a core, the machine was slow and not the lock", () => {
+  test("if every worker waited long for a CPU, the machine is blamed and not the lock", () => {
     const sample = (number: number, loopDelayMaxMs: number) =>
       event([1500, "sample", "info", { worker: number, incarnation: 1, detail: { loopDelayMaxMs } }]);
     const late = [ready(0, 1), ready(0, 2), ...jobs(65, 208), ...taken(2, 0, 916, 3068), ...taken(1, 1, 1732, 1941)];
@@ -230,7 +230,7 @@ describe("wedged worker", () => {
     expect(classes([...late, sample(1, 554), sample(2, 3)])).toEqual(["wedged worker"]);
   });
 
-  test("a busy worker, one with nothing to take, one that is gone, one that a fault held up: none is wedged", () => {
+  test("a worker is not wedged if it is busy, has no jobs, has exited or is delayed by a fault", () => {
     const busy = [ready(0, 1), ...jobs(100, 101), ...taken(1, 0, 110, 3000), ...taken(1, 1, 3001, 3100)];
     expect(classes(busy)).toEqual([]);
     const nothing = [
@@ -261,12 +261,12 @@ describe("wedged worker", () => {
     expect(classes(stalled)).toEqual([]);
   });
 
-  test("a job that a worker had before the producer heard that the queue has it waits no longer", () => {
+  test("a job that was delivered before the queue confirmed it does not count as waiting", () => {
     const early = [ready(0, 1), ready(0, 2), ...jobs(100), ...taken(1, 0, 99.9, 200)];
     expect(classes([...early, milestone(9000, "drained")])).toEqual([]);
   });
 
-  test("a job that was handed to a worker that stood still was nobody else's to take", () => {
+  test("a job that was delivered to a paused worker was not available to others", () => {
     const stop = { name: "worker-stop", target: "worker:1" };
     const late = (windows: HistoryEvent[]) => [
       ...[ready(0, 1), ready(0, 2), ...jobs(100)],
@@ -277,7 +277,7 @@ describe("wedged worker", () => {
     expect(classes(late([]))).toEqual(["wedged worker"]);
   });
 
-  test("a job whose first worker ended before it could say so was nobody else's until it came again", () => {
+  test("a job whose first delivery went unrecorded was not available until its redelivery", () => {
     const again = [{ attempt: 2 }, { outcome: "redelivered" }].map((said) => [
       ...[ready(0, 1), ready(0, 2), ...jobs(100)],
       event([2200, "deliver", "ok", { worker: 2, job: "j0", key: "k-j0", execution: "j0/2@2.1", ...said }]),
@@ -287,13 +287,13 @@ describe("wedged worker", () => {
     for (const events of again) expect(classes(events)).toEqual([]);
   });
 
-  test("a job that never came may be somebody's until the visibility timeout is over", () => {
+  test("a job without a recorded delivery counts as available only after the visibility timeout", () => {
     const never = (endMs: number) => classes([ready(0, 1), ...jobs(100), milestone(endMs, "gave-up")]);
     expect(never(1650)).toEqual([]);
     expect(never(1750)).toContain("wedged worker");
   });
 
-  test("an operation that never comes back keeps its place occupied", () => {
+  test("a call that never returns keeps its concurrency slot occupied", () => {
     const stuck = [event([110, "deliver", "ok", { worker: 1, job: "j0", key: "k-j0", execution: "j0/1@1.1" }])];
     const pending = attempt(1, [111], { job: "j0", key: "k-j0" });
     expect(classes([ready(0, 1), ...jobs(100, 101), ...stuck, ...pending, milestone(9000, "gave-up")])).toEqual([]);

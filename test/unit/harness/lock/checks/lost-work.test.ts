@@ -22,7 +22,7 @@ const found = (events: HistoryEvent[], arm?: string) => lostWork.check(runOf(eve
 const skip = (worker: number, outcome: string, atMs: number) =>
   event([atMs, "skip", "info", { worker, job: "j1", key: "k1", execution: `j1/1@${worker}.1`, outcome }]);
 
-test("a confirmed job that was never executed when the round ended is lost, in a control too", () => {
+test("an enqueued job that never ran is lost, even in the baseline", () => {
   const events = [
     ...arrival("j1", 0, 1),
     ...execution({ worker: 1, deliver: 5, acquire: [6, 7] }),
@@ -35,7 +35,7 @@ test("a confirmed job that was never executed when the round ended is lost, in a
   }
 });
 
-test("the evidence tells first that the job was added, also where its producer heard of it after the delivery", () => {
+test("a lost job's timeline starts with its enqueue, even if that was confirmed after the delivery", () => {
   const events = [...arrival("j1", 0, 120), ...execution({ worker: 1, deliver: 5, acquire: [6, 7] })];
   const [finding] = found([...events, milestone(9000, "gave-up")]);
   expect(finding?.evidence.map(({ op, phase }) => `${op} ${phase}`)).toEqual([
@@ -46,12 +46,12 @@ test("the evidence tells first that the job was added, also where its producer h
   ]);
 });
 
-test("acknowledged without an effect is worse: it cannot come again", () => {
+test("a job that is acknowledged without an effect is reported as such", () => {
   const events = [...arrival("j1", 0, 1), ...execution({ worker: 1, deliver: 5, acquire: [6, 7], ack: [8, 9] })];
   expect(found([...events, milestone(9000, "drained")])).toMatchObject([{ class: "acknowledged unexecuted" }]);
 });
 
-test("executed by anyone, or dropped by policy, is not lost; a refusal alone is no drop", () => {
+test("a job is not lost if any worker ran it or --on-skip dropped it, but is if it was only refused", () => {
   const offered = arrival("j1", 0, 1);
   const end = milestone(9000, "drained");
   expect(found([...offered, witnessed(5000, "j1/2@2.1"), end])).toEqual([]);
@@ -66,7 +66,7 @@ test("a job that the queue never confirmed was not offered, unless it was execut
   expect(index([...unconfirmed, witnessed(5000, "j1/1@1.1")]).offered).toEqual(new Set(["j1"]));
 });
 
-describe("a job that was refused until the round gave up", () => {
+describe("a job that was refused its lock until the round timed out", () => {
   const holder = execution({ worker: 1, job: "a", acquire: [100, 101], effect: [5000, 5001], release: [5002, 5003] });
   const held = [...holder, witnessed(5001, "a/1@1.1")];
   const doubts = (events: HistoryEvent[]) => lostWork.doubts?.(runOf(events, { ttlMs: 10_000 })) ?? [];
@@ -79,26 +79,26 @@ describe("a job that was refused until the round gave up", () => {
     ],
   ];
 
-  test("is not lost where another job held its key at the last try: the run cannot know, and says so", () => {
+  test("is inconclusive, not lost, if another job held the lock at its last attempt", () => {
     expect(found(round(4000, 4500))).toEqual([]);
     expect(doubts(round(4000, 4500))).toEqual([
       expect.stringContaining("j1, were still waiting for locks held by other jobs"),
     ]);
   });
 
-  test("is not lost where another job asked a moment later, and got the key before the answer", () => {
+  test("is not lost if a slightly later acquire won the race for the key", () => {
     expect(
       found(round(99.5, 4500).filter(({ atNs, attempt: nth }) => nth !== 1 || atNs < 200e6 || atNs > 201e6)),
     ).toEqual([]);
   });
 
-  test("is not lost where a function that runs under a lock threw, as it may do when it is refused", () => {
+  test("is not lost if withLock threw, which may be how it refuses", () => {
     const threw = round(4000, 4500).map((each) => (each.outcome === "refused" ? { ...each, outcome: "failed" } : each));
     expect(found([ready(0, 2, { tellsLoss: false }), ...threw])).toEqual([]);
     expect(found(threw)).toMatchObject([{ class: "never executed" }]);
   });
 
-  test("is lost where such a function throws from the start, and never runs any job", () => {
+  test("is lost if withLock throws from the start, and never runs any job", () => {
     const tries = [100, 200].flatMap((atMs, index) => {
       const who = { worker: 2, job: "j1", key: "k1", execution: `j1/${index + 1}@2.1` };
       return [
@@ -112,7 +112,7 @@ describe("a job that was refused until the round gave up", () => {
     expect(found([...events, fault(50, "inject", { name: "redis-pause", target: "node:1" })])).toEqual([]);
   });
 
-  test("is not lost either where its queue forgot it: BullMQ delays a job by the clock of the worker that gave it back", () => {
+  test("is not lost if the queue did not redeliver it, as BullMQ may not after clock skew", () => {
     const clock = fault(1, "inject", { name: "worker-clock", target: "worker:2", params: { offset: 60_000 } });
     expect(found([...round(4000), clock])).toEqual([]);
     expect(doubts([...round(4000), clock])).toEqual([
@@ -122,7 +122,7 @@ describe("a job that was refused until the round gave up", () => {
     ]);
   });
 
-  test("is lost where nobody held the key any more", () => {
+  test("is lost if the lock was free at its last attempt", () => {
     const because = round(8000).map((each) =>
       each.outcome === "refused" ? { ...each, detail: { reason: "not first" } } : each,
     );
@@ -134,7 +134,7 @@ describe("a job that was refused until the round gave up", () => {
   });
 });
 
-describe("a job that nobody got until the round gave up", () => {
+describe("a job that was not delivered before the round timed out", () => {
   const doubts = (events: HistoryEvent[]) => lostWork.doubts?.(runOf(events)) ?? [];
   const round = (lastMs: number) => [
     ...[...arrival("a", 0, 1), ...arrival("j1", 0, 1), witnessed(101, "a/1@1.1")],
@@ -149,14 +149,14 @@ describe("a job that nobody got until the round gave up", () => {
     milestone(9000, "gave-up"),
   ];
 
-  test("is still in the queue where the workers were busy to the end: the run cannot know, and says so", () => {
+  test("is inconclusive, not lost, if the workers were busy until the end", () => {
     expect(found(round(8900))).toEqual([]);
     expect(doubts(round(8900))).toEqual([expect.stringContaining("j1, were still in the queue")]);
     // Its worker ended while it waited for the lock.
     expect(found([...round(8900), ...execution({ worker: 2, deliver: 50 })])).toEqual([]);
   });
 
-  test("is lost where the workers had nothing else to do", () => {
+  test("is lost if the workers were idle", () => {
     expect(found(round(200))).toMatchObject([{ class: "never executed", count: 1 }]);
     expect(doubts(round(200))).toEqual([]);
   });
@@ -166,13 +166,13 @@ test("a round that was cut short says nothing about lost work", () => {
   expect(found([...arrival("j1", 0, 1), milestone(5000, "load-end")])).toEqual([]);
 });
 
-test("an effect that the witness confirmed to its worker is an execution, also where the end of the log is missing", () => {
+test("a job with a confirmed effect is not lost, even if the effect log is truncated", () => {
   const done = execution({ worker: 1, deliver: 5, acquire: [6, 7], effect: [8, 9], ack: [10, 11] });
   const log = witnessed(9100, "j2/1@1.1");
   expect(found([...arrival("j1", 0, 1), ...done, log, milestone(9000, "drained")])).toEqual([]);
 });
 
-test("an effect that the witness fenced off is no execution", () => {
+test("a job whose only effect was fenced off is lost", () => {
   const fenced = witnessed(5000, "j1/1@1.1", { outcome: "fenced" });
   expect(found([...arrival("j1", 0, 1), fenced, milestone(9000, "gave-up")])).toMatchObject([
     { class: "never executed" },
@@ -186,7 +186,7 @@ describe("lost updates", () => {
       detail: { document: "d1", version, value: version, ...(readVersion === undefined ? {} : { readVersion }) },
     });
 
-  test("a write over one that its author had not read", () => {
+  test("a write over a version that its writer had not read is a lost update", () => {
     const events = [
       ...execution({ worker: 1, job: "a", acquire: [0, 10], effect: [100, 101] }),
       ...execution({ worker: 2, job: "b", acquire: [20, 30], effect: [200, 201] }),
@@ -201,14 +201,14 @@ describe("lost updates", () => {
     expect(found(events, "none")).toEqual([]);
   });
 
-  test("writes one after the other, writes that read nothing, and fenced ones lose nothing", () => {
+  test("sequential, blind and fenced writes are not lost updates", () => {
     expect(found([write(1, "a/1@1.1", 1, 0), write(2, "b/1@1.1", 2, 1)])).toEqual([]);
     expect(found([write(1, "a/1@1.1", 1), write(2, "b/1@1.1", 2)])).toEqual([]);
     expect(found([write(1, "a/1@1.1", 1, 0), write(2, "b/1@1.1", 1, 0, "fenced")])).toEqual([]);
   });
 });
 
-test("a job that threw, and that its lock then took for done", () => {
+test("a job that threw, and that its lock then marked as done, is lost", () => {
   const of = { worker: 1, job: "j1", key: "k1", execution: "j1/1@1.1" };
   const first = execution({ worker: 1, deliver: 5, acquire: [6, 7], release: [20, 21] });
   const threw = event([15, "skip", "info", { ...of, outcome: "failed", error: "template missing" }]);
@@ -217,7 +217,7 @@ test("a job that threw, and that its lock then took for done", () => {
   expect(lostWork.check(runOf(events))[0]?.message).toMatch(/delivered 2 times.*done/);
 });
 
-test("a job whose write was refused for its fencing token says so", () => {
+test("a lost job's message says if its write was rejected for a stale fencing token", () => {
   const tried = execution({ worker: 1, deliver: 5, acquire: [6, 7], effect: [8, 9] }).map((each) =>
     each.outcome === "first" ? { ...each, outcome: "fenced", fencingToken: 7 } : each,
   );

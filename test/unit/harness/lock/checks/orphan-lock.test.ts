@@ -12,18 +12,18 @@ const renew = (atMs: number) => command(atMs, "PEXPIRE k1 1000", { by: "lua", sc
 const holder = (releaseMs: number) =>
   execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [releaseMs, releaseMs + 1] });
 
-test("a key that was set without a TTL by one who died before giving it one", () => {
+test("a key that never got its TTL is reported as an orphan", () => {
   const [finding] = found([command(5, "SETNX k1 t1"), polled(3000, "t1", -1)]);
   expect(finding).toMatchObject({ class: "no TTL", count: 1 });
   expect(finding?.message).toContain("although nobody held the lock. It has no TTL");
 });
 
-test("a renewal that removes the TTL is named", () => {
+test("the finding names the renewal that removed a key's TTL", () => {
   const [finding] = found([set, command(300, "SET k1 t1 XX"), polled(3000, "t1", -1)]);
   expect(finding?.message).toContain("It has no TTL after SET k1 t1 XX");
 });
 
-test("a key that its holder goes on renewing after a release that did not delete it", () => {
+test("a key that is still renewed after a failed release is reported", () => {
   const renewals = [renew(900), renew(1700), renew(2600)];
   expect(found([set, ...holder(500), ...renewals])).toMatchObject([
     { class: "renewed after a failed release", message: expect.stringContaining("renewed the key 3 times") },
@@ -36,21 +36,21 @@ test("a key that its holder goes on renewing after a release that did not delete
   expect(classes([set, ...holder(500), ...asking])).toEqual(["kept alive"]);
 });
 
-test("renewed while its holder believes: nothing to find", () => {
+test("a key that is renewed while the lock is held is not an orphan", () => {
   expect(classes([set, ...holder(5000), renew(900), renew(1800), renew(2700), renew(3600), renew(4500)])).toEqual([]);
 });
 
-test("up to its TTL and a second after the last believer, a key is no orphan", () => {
+test("a key becomes an orphan one TTL plus one second after its last holder", () => {
   expect(classes([set, ...holder(500), renew(600), polled(2400, "t1", 1)])).toEqual([]);
   expect(classes([set, ...holder(500), renew(600), polled(2501, "t1", 1)])).toEqual(["kept alive"]);
 });
 
-test("deleted in time, or expired by itself", () => {
+test("a key that is deleted in time, or expires, is not an orphan", () => {
   expect(classes([set, ...holder(500), command(500, "DEL k1", { by: "lua", scriptArgs: ["t1"] })])).toEqual([]);
   expect(classes([set, ...execution({ worker: 1, acquire: [0, 10] }), polled(3000, null, -2)])).toEqual([]);
 });
 
-test("a server that stands still cannot expire anything", () => {
+test("a pause of the key's own server does not count toward its time as an orphan", () => {
   const pause = { name: "redis-pause", target: "node:1" };
   const events = [set, ...holder(500), polled(3000, "t1", 1)];
   expect(classes(events)).toEqual(["kept alive"]);
@@ -68,7 +68,7 @@ test("a server whose clock stepped back keeps a key for longer than its TTL", ()
   expect(classes([command(5, "SETNX k1 t1"), polled(3000, "t1", -1), stepOf(1)])).toEqual(["no TTL"]);
 });
 
-test("an acquire that comes back without the lock, goes on, and takes the key when nobody asks any more", () => {
+test("an acquire that gives up, keeps retrying and later takes the key is reported", () => {
   const holder = execution({ worker: 1, job: "a", acquire: [0, 5, { token: "t1" }], release: [1_500, 1_505] });
   const waits = attempt(2, [100, 400], { job: "b" });
   const tries = Array.from({ length: 28 }, (_, nth) => command(105 + nth * 50, "SET k1 t2 NX PX 5000", { worker: 2 }));
@@ -91,12 +91,12 @@ test("an acquire that comes back without the lock, goes on, and takes the key wh
   expect(judged(taken, ...attempt(2, [1_400, 1_700], { job: "c" }))).toEqual([]);
 });
 
-test("a single command that a busy server takes after its acquire was given up as failed", () => {
+test("a single SET that a busy server runs after its acquire has failed is not reported", () => {
   const failed = attempt(2, [100, 200], { job: "b", outcome: "failed" });
   expect(orphanLock.check(runOf([...failed, command(800, "SET k1 t2 NX PX 1000")]))).toEqual([]);
 });
 
-test("a lock on several servers whose refused acquires never delete their keys", () => {
+test("a quorum lock whose refused acquires never delete their keys is reported", () => {
   const quorum = ready(0, 1, { nodes: 5 });
   const winner = [...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [500, 510] }), set];
   const gone = command(505, "DEL k1", { by: "lua", scriptArgs: ["t1"] });
@@ -112,7 +112,7 @@ test("a lock on several servers whose refused acquires never delete their keys",
   expect(finding).toMatchObject({ class: "left after a refusal", count: 3 });
 });
 
-test("the keys of an acquire that outlasts their TTL are not put down to another one that is refused meanwhile", () => {
+test("a slow acquire's expired keys are not blamed on a concurrent refused acquire", () => {
   const winner = [...execution({ worker: 1, acquire: [0, 10, { token: "t1" }], release: [50, 60] }), set];
   const gone = command(55, "DEL k1", { by: "lua", scriptArgs: ["t1"] });
   const refusals = ["r1", "r2", "r3"].flatMap((key) => [

@@ -25,7 +25,7 @@ function afterTakeover(commands: readonly HistoryEvent[], second = "t2") {
 }
 
 test.for(["DELEX k1 IFEQ t1", "DELIFEQ k1 t1", "SET k1 t1 IFEQ t1 PX 1000"])(
-  "%s leaves the next holder alone",
+  "a former holder's %s does not affect the next holder's key",
   (text) => {
     expect(afterTakeover([by(1, 1_500, text)])).toEqual([]);
   },
@@ -35,7 +35,7 @@ test.for([
   ["DEL k1", "deleted"],
   ["PEXPIRE k1 1000", "extended"],
   ["SET k1 t1 XX PX 1000", "replaced"],
-] as const)("%s hits the key of the next holder", ([text, kind]) => {
+] as const)("a former holder's %s on the next holder's key violates ownership", ([text, kind]) => {
   expect(afterTakeover([by(1, 1_500, text)])).toMatchObject([
     {
       class: kind,
@@ -44,29 +44,29 @@ test.for([
   ]);
 });
 
-test("a read before the takeover proves that check and change are two steps", () => {
+test("a GET before the takeover and a DEL after it are diagnosed as a non-atomic release", () => {
   expect(afterTakeover([by(1, 905, "GET k1"), by(1, 1_500, "DEL k1")])).toMatchObject([
     { diagnosis: { certainty: "proven", cause: expect.stringContaining("sends DEL as a separate command") } },
   ]);
 });
 
-test("a script that compares is not told to compare: the cause is the shared token, or unknown", () => {
+test("a release script that already compares tokens is diagnosed with a shared token, or not at all", () => {
   const release = inScript(1, 1_500, "t1", "GET k1", "DEL k1");
   expect(afterTakeover(release, "t1")[0]?.diagnosis?.cause).toContain("Both holders had the same token");
   expect(afterTakeover(release)).toMatchObject([{ class: "deleted", diagnosis: undefined }]);
 });
 
-test("a waiter's script may set a TTL again that only tidies up, but not the lease", () => {
+test("a waiter's script may refresh a long cleanup TTL, but not the holder's lease", () => {
   const extending = (ttlMs) => afterTakeover(inScript(1, 1_500, "t1", "GET k1", `PEXPIRE k1 ${ttlMs}`));
   expect(extending(3_600_000)).toEqual([]);
   expect(extending(1_000)).toMatchObject([{ class: "extended" }]);
 });
 
-test("nothing is said of a key whose state the trace has missed", () => {
+test("ownership is not judged for a key during a gap in the trace", () => {
   expect(afterTakeover([blind(1_400, 100), by(1, 1_500, "DEL k1")])).toEqual([]);
 });
 
-test("a DEL of one's own key that harmed nobody is a warning", () => {
+test("an unchecked DEL of the holder's own key is only a warning", () => {
   const own = execution({ worker: 1, acquire: [0, 10], release: [500, 510] });
   const { findings, warnings } = judgeLock(runOf([...own, by(1, 5, "SET k1 t1 NX PX 1000"), by(1, 505, "DEL k1")]));
   expect([findings, warnings]).toMatchObject([[], [{ check: "ownership", class: "unguarded" }]]);
@@ -89,16 +89,19 @@ test.for([
   ["late-trace", "l0", 2, []],
   ["redlock-article", "redlock", 1, []],
   ["late-trace", "l12", 2, ["replaced"]],
-] as const)("a stored history of a busy machine, without senders: %s of %s", ([file, arm, round, expected]) => {
-  const lines = readFileSync(new URL(`../../../../fixtures/histories/${file}.ndjson`, import.meta.url), "utf8");
-  const events = lines
-    .trim()
-    .split("\n")
-    .map((line) => JSON.parse(line) as HistoryEvent);
-  const armRounds = [{ arm, round, events: events.filter((event) => event.arm === arm) }];
-  const { findings } = judgeLock({ plan: planOf({ ttlMs: 15_000 }), armRounds });
-  expect(findings.filter(({ check }) => check === "ownership").map((one) => one.class)).toEqual(expected);
-});
+] as const)(
+  "ownership is judged in a busy machine's history without recorded senders: %s of %s",
+  ([file, arm, round, expected]) => {
+    const lines = readFileSync(new URL(`../../../../fixtures/histories/${file}.ndjson`, import.meta.url), "utf8");
+    const events = lines
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line) as HistoryEvent);
+    const armRounds = [{ arm, round, events: events.filter((event) => event.arm === arm) }];
+    const { findings } = judgeLock({ plan: planOf({ ttlMs: 15_000 }), armRounds });
+    expect(findings.filter(({ check }) => check === "ownership").map((one) => one.class)).toEqual(expected);
+  },
+);
 
 test("a job does not get the entry that another job of its worker wrote and released while both were asking", () => {
   const events = [
@@ -120,7 +123,7 @@ test.for([
   ["another worker, reported late", undefined, [owner(2, 490)], ["extended"]],
   ["the holder, after another worker had used it", 2, [owner(2, 0), owner(1, 490)], []],
   ["another worker, and only later to the holder", 1, [owner(2, 0), owner(1, 800)], ["extended"]],
-])("a renewal from an address that belongs to %s", ([, worker, owners, expected]) => {
+])("attributes a renewal from a reused client address that belongs to %s", ([, worker, owners, expected]) => {
   const client = "127.0.0.1:9";
   const events = [
     ...execution({ worker: 1, acquire: [0, 10], release: [900, 910] }),

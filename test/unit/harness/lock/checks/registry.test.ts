@@ -4,7 +4,7 @@ import { checkers, checkRegistry } from "../../../../../harness/lock/checks/regi
 import { judgeLock } from "../../../../../harness/lock/judge.ts";
 import { execution, runOf } from "./hand-written.ts";
 
-test("a check that throws is not tested, and spoils nothing else", () => {
+test("a check that throws marks only its own property as not tested", () => {
   const broken: Check = {
     name: "broken",
     summary: "Throws",
@@ -19,7 +19,7 @@ test("a check that throws is not tested, and spoils nothing else", () => {
   expect(properties.at(-1)).toMatchObject({ state: "not tested", message: expect.stringContaining("boom") });
 });
 
-test("every class belongs to a listed check, says what happened, and follows only from classes that exist", () => {
+test("every finding class belongs to a listed check, has a description, and names only existing classes as causes", () => {
   const classes = checkers.flatMap((checker) => Object.entries(checker.classes));
   const names = checkRegistry.map(({ name }) => name);
   for (const [tag, { title, why, followsFrom = [] }] of classes) {

@@ -27,7 +27,7 @@ const renew = (afterMs: number, inner: string) => [
   command(from + afterMs + 0.01, inner, { by: "lua", scriptArgs: ["k1", "t1"] }),
 ];
 
-test("a renewal that gives the whole TTL again shortens nothing; one that gives less than was left does", () => {
+test("a renewal shortens the lease only if it sets less than the remaining TTL", () => {
   const whole = [333, 666, 999].flatMap((afterMs) => renew(afterMs, "PEXPIRE k1 1000"));
   expect(classes([...hold(1_100), set(), ...whole])).toEqual([]);
   // 1.9 s, rounded to whole seconds.
@@ -41,7 +41,7 @@ test("a renewal that gives the whole TTL again shortens nothing; one that gives 
   );
 });
 
-test("what shortens a lease at its release, before its grant or by another's hand is no renewal", () => {
+test("a shorter TTL set at release, before the grant or by another client is not a renewal", () => {
   expect(classes([...hold(500), set(), ...renew(501, "PEXPIRE k1 1")])).toEqual([]);
   expect(classes([...hold(500), set(9_000), command(from + 3, "PEXPIRE k1 1000")])).toEqual([]);
   expect(classes([...hold(500), set(), command(from + 100, "PEXPIRE k1 10", { by: "10.0.0.9:1" })])).toEqual([]);
@@ -56,14 +56,14 @@ test("a renewal that adds its time to what was left makes the lease longer and l
   expect(renewed([3_000, 3_000, 3_000])).toEqual([]);
 });
 
-test("a renewal that gives its milliseconds to EXPIRE is found, and one that makes a short lease long is not", () => {
+test("a renewal that passes milliseconds to EXPIRE is reported, but other longer TTLs are not", () => {
   expect(classes([...hold(900), set(), ...renew(300, "EXPIRE k1 1000")])).toEqual(["wrong unit"]);
   expect(classes([...hold(900), set(), ...renew(300, "EXPIRE k1 300")])).toEqual([]);
   // After the job, a lock may keep its key for a day to remember that the job is done.
   expect(classes([...hold(900), set(), ...renew(902, "EXPIRE k1 1000")])).toEqual([]);
 });
 
-test("a holder that extends by itself gets the time that it asks for", () => {
+test("a manual extend must set the full requested TTL", () => {
   const manual = ready(0, 1, { renewal: "manual" });
   const extending = hold(900, { extend: [[from + 700, from + 710]] });
   const run = (inner: string) =>
@@ -72,7 +72,7 @@ test("a holder that extends by itself gets the time that it asks for", () => {
   expect(run("EXPIRE k1 1")).toBe(1);
 });
 
-test("an extension that writes a key anew which had expired", () => {
+test("an extend that recreates an expired key is reported", () => {
   const manual = ready(0, 1, { renewal: "manual" });
   const run = (extendedAtMs: number, inner: string) => {
     const at = from + extendedAtMs;
@@ -84,7 +84,7 @@ test("an extension that writes a key anew which had expired", () => {
   expect(run(2_000, "PEXPIRE k1 1000")).toEqual([]);
 });
 
-test("the same on several servers", () => {
+test("an extend that recreates an expired key on several servers is reported", () => {
   const onNodes = (...anew: number[]) => {
     const extending = hold(2_500, { extend: [[from + 1_995, from + 2_005]] });
     const keys = [1, 2, 3].map((node) => command(from + 2, "SET k1 t1 NX PX 1000", { node }));
@@ -102,7 +102,7 @@ test("a key that expires during a fault is no defect if the job is told in time"
   expect(found([...hold(2_500), ...paused])[0]?.message).toContain("without being notified");
 });
 
-test("a lock that says that it renews itself, and does not, or no more", () => {
+test("a lock that declares automatic renewal, but never renews or stops, is reported", () => {
   expect(found([...hold(3_000), set()])[0]?.message).toBe(
     "The key for k1 expired on node 1 while worker 1 held it, although the server was available throughout.",
   );
@@ -111,7 +111,7 @@ test("a lock that says that it renews itself, and does not, or no more", () => {
   expect(renewal.check(runOf([...awake, ready(0, 1), ...hold(3_000), set()]))).toEqual([]);
 });
 
-test("a lock that stops renewing although nothing went wrong, and then aborts the job", () => {
+test("a lock that stops renewing without a fault, and then aborts its job, is reported", () => {
   const aborted = (afterMs: number) => [
     ...hold(afterMs + 1, { lost: from + afterMs }),
     set(),
@@ -157,7 +157,7 @@ test("a lease that began with the call, and ran out because Redis paused, is not
   expect(judged([fault(from, "inject", pause), fault(from + 900, "heal", pause)])).toEqual([]);
 });
 
-test("a lock that renews itself writes its expired key anew, in a script", () => {
+test("a self-renewing lock whose script recreates its expired key is reported", () => {
   const rival = [
     ...execution({
       worker: 2,

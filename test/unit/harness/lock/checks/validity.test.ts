@@ -8,8 +8,8 @@ const found = (events: HistoryEvent[]) => validity.check(runOf(events));
 const set = (atMs: number, node = 1) => command(atMs, "SET k1 t1 NX PX 1000", { node });
 const granted = (atMs: number) => execution({ worker: 1, acquire: [0, atMs, { token: "t1" }], release: [atMs + 100] });
 
-describe("one node", () => {
-  test("returned later than the receipt of the SET + TTL, and the error of its time", () => {
+describe("a late grant on one node", () => {
+  test("is reported if acquire returns later than the SET plus its TTL and the timestamp error", () => {
     expect(found([set(5), ...granted(1055)])).toEqual([]);
     const [finding] = found([set(5), ...granted(1056)]);
     expect(finding).toMatchObject({ class: "dead grant", count: 1 });
@@ -20,52 +20,52 @@ describe("one node", () => {
     ]);
   });
 
-  test("an extension before the return counts from its own receipt; without a trace nothing is said", () => {
+  test("is not reported after a timely extension, or without a trace", () => {
     const renew = command(900, "PEXPIRE k1 1000", { by: "lua", scriptArgs: ["t1"] });
     expect(found([set(5), renew, ...granted(1500)])).toEqual([]);
     expect(found(granted(5000))).toEqual([]);
   });
 
-  test("a value that does not name the token belongs to the call in which it was written", () => {
+  test("a key without the owner token is attributed to the acquire during which it was written", () => {
     const classes = found([command(1, "SET k1 other NX PX 10"), ...granted(5000)]).map((finding) => finding.class);
     expect(classes).toEqual(["short lease", "dead grant"]);
     expect(found([command(1, "SET k1 other NX PX 9000"), ...granted(5000)])).toEqual([]);
   });
 
-  test("an extension that was carried out before the return, and received after it, counts", () => {
+  test("an extension counts if Redis ran it before acquire returned, even if it was traced later", () => {
     const renew = command(4900, "PEXPIRE k1 1000", { by: "lua", scriptArgs: ["t1"], serverMs: 900 });
     expect(found([set(5), renew, ...granted(1500)])).toEqual([]);
     expect(found([set(5), renew, ...granted(800)])).toEqual([]);
   });
 
-  test("of several holds with one token, the key that was written last counts", () => {
+  test("if holds share a token, the most recently written key counts", () => {
     const next = execution({ worker: 2, job: "j2", acquire: [1500, 1510, { token: "t1" }], release: [1600] });
     expect(found([set(5), ...granted(10), command(1505, "SET k1 t1 NX PX 1000"), ...next])).toEqual([]);
   });
 
-  test("nothing is said of a grant while the node was not watched", () => {
+  test("is not reported during a gap in the trace", () => {
     expect(found([set(5), blind(900, 100), ...granted(1500)])).toEqual([]);
     expect(found([set(5), ...granted(1500), blind(1700, 100)])).toHaveLength(1);
   });
 
-  test("a clock fault of that node explains it", () => {
+  test("is excused by a clock fault on that node", () => {
     const step = { name: "redis-clock", target: "node:1", lasts: false };
     expect(found([set(5), fault(100, "inject", step), ...granted(1500)])).toEqual([]);
     expect(found([set(5), fault(100, "inject", { ...step, target: "node:2" }), ...granted(1500)])).toHaveLength(1);
   });
 });
 
-describe("five nodes", () => {
+describe("a late grant on five nodes", () => {
   const five = ready(0, 1, { nodes: 5 });
   const sets = (...times: number[]) => times.map((atMs, index) => set(atMs, index + 1));
 
-  test("dead on three of five is dead, on two it is not", () => {
+  test("is reported if the key expired on three nodes, but not on two", () => {
     expect(found([five, ...sets(5, 5, 5, 400, 400), ...granted(1200)])).toHaveLength(1);
     expect(found([five, ...sets(5, 5, 400, 400, 400), ...granted(1200)])).toEqual([]);
   });
 });
 
-test("a late grant is a limit on one server, and a violation on several, unless the worker was paused after the last reply", () => {
+test("a late grant is tolerated on one server, and a violation on several, unless the worker was paused after the last reply", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const stopped = [fault(50, "inject", stop), fault(1400, "heal", stop)];
   const held = { id: "f2", name: "delay-reply", target: "client:1", params: { base: 500 } };
@@ -77,14 +77,14 @@ test("a late grant is a limit on one server, and a violation on several, unless 
   expect(kinds(...three, ...stopped, fault(1, "inject", held), fault(1390, "heal", held))).toEqual(["violation"]);
 });
 
-describe("another lease than was asked for", () => {
+describe("a TTL that differs from the requested one", () => {
   const grant = (extra: Partial<HistoryEvent> = {}) =>
     execution({ worker: 1, acquire: [0, 10, { token: "t1", ...extra }], release: [100] });
   const given = (text: string, over = {}) => command(5, `SET k1 t1 NX ${text}`, over);
   const shortened = (events: HistoryEvent[], plan = {}) =>
     validity.check(runOf(events, plan)).map((each) => each.class);
 
-  test("whole seconds, rounded down; a small margin is none", () => {
+  test("is reported if rounded down to whole seconds, but not for a small safety margin", () => {
     const [finding] = validity.check(runOf([given("EX 1"), ...grant()], { ttlMs: 1500 }));
     expect(finding).toMatchObject({ class: "short lease", count: 1 });
     expect(finding?.message).toBe("worker 1 requested k1 for 1.5 s, but SET k1 t1 NX EX 1 set a TTL of 1 s.");
@@ -93,7 +93,7 @@ describe("another lease than was asked for", () => {
     expect(shortened([given("PX 800"), ...grant()])).toEqual(["short lease"]);
   });
 
-  test("milliseconds given as seconds, and seconds as milliseconds", () => {
+  test("is reported if seconds and milliseconds are confused", () => {
     const [long] = validity.check(runOf([given("EX 15000"), ...grant()], { ttlMs: 15_000 }));
     expect(long).toMatchObject({ class: "long lease" });
     const [short] = validity.check(runOf([given("PX 15"), ...grant()], { ttlMs: 15_000 }));
@@ -107,14 +107,14 @@ describe("another lease than was asked for", () => {
     expect(shortened([ready(0, 1, { renewal: "auto" }), given("EX 1000"), ...grant()])).toEqual(["long lease"]);
   });
 
-  test("a library that names the end itself, renews by itself, or reckons by its own clock, asks for what it likes", () => {
+  test("is allowed if the lock reports its expiry, renews itself or sets an absolute time", () => {
     expect(shortened([given("PX 500"), ...grant({ validUntilMs: 500, wallMs: 10 })])).toEqual([]);
     expect(shortened([ready(0, 1, { renewal: "auto" }), given("PX 500"), ...grant()])).toEqual([]);
     expect(shortened([ready(0, 1, { renewal: "auto" }), given("EX 600"), ...grant()])).toEqual([]);
     expect(shortened([given("PXAT 505"), ...grant()])).toEqual([]);
   });
 
-  test("of several commands the last before the return counts, and of several nodes the majority", () => {
+  test("is taken from the last command before acquire returns, on a majority of the nodes", () => {
     const later = command(8, "PEXPIRE k1 1000", { by: "lua", scriptArgs: ["t1"] });
     expect(shortened([given("PX 100"), later, ...grant()])).toEqual([]);
     const nodes = [given("PX 1000"), given("PX 500", { node: 2 }), given("PX 500", { node: 3 })];
@@ -123,7 +123,7 @@ describe("another lease than was asked for", () => {
   });
 });
 
-test("a promised end after the key has expired: a TTL that was rounded down, or counted from a later try", () => {
+test("a validUntil that is later than the key's expiry is reported", () => {
   const promised = (validUntilMs: number) =>
     execution({ worker: 1, acquire: [0, 10, { token: "t1", validUntilMs, wallMs: 10 }], release: [100] });
   const found = (validUntilMs: number) =>
@@ -135,7 +135,7 @@ test("a promised end after the key has expired: a TTL that was rounded down, or 
   expect(validity.check(runOf([stepped, set(5), ...promised(1_900)], { ttlMs: 1900 }))).toEqual([]);
 });
 
-test("a member that a worker with a slow clock dates back is no late grant", () => {
+test("a sorted-set member backdated by a slow clock is not a late grant", () => {
   const nowMs = 1_767_225_600_000;
   const sent = (atMs: number, text: string, worker: number) => command(atMs, text, { worker, serverMs: nowMs + atMs });
   const run = runOf([

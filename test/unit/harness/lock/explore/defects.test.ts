@@ -29,7 +29,7 @@ function collection(behave, { isAimed, ...options } = {}) {
   return { defects, see, seen };
 }
 
-test("a defect says when it was found, and what its shrinking did", async () => {
+test("a defect records when it was found, and its shrinking statistics", async () => {
   const { defects, see, seen } = collection(({ faults }) => faults.length > 0 && { findings: [twoHolders] });
   for (const count of [0, 2]) await see(scheduleWith(count));
   expect(defects.all).toMatchObject([
@@ -44,7 +44,7 @@ test("a defect says when it was found, and what its shrinking did", async () => 
   ]);
 });
 
-test("a limit is shrunk, and needs no fresh process; a given schedule stays as it is", async () => {
+test("a tolerated failure is shrunk without confirmation, and keepsSchedules turns shrinking off", async () => {
   const behave = () => ({ findings: [{ ...twoHolders, inherent: true }], warnings: [finding("hygiene", "leftovers")] });
   for (const [keepsSchedules, left] of [
     [false, 0],
@@ -59,7 +59,7 @@ test("a limit is shrunk, and needs no fresh process; a given schedule stays as i
   }
 });
 
-test("a brief search keeps violations and warnings, and no limits", async () => {
+test("a brief search keeps violations and warnings, but not tolerated failures", async () => {
   const findings = [twoHolders, { ...finding("liveness", "no grant"), inherent: true }];
   const { defects, see } = collection(() => ({ findings, warnings: [noKey] }), { isBrief: true });
   await see(scheduleWith(0));
@@ -72,16 +72,19 @@ test("a brief search keeps violations and warnings, and no limits", async () => 
 test.each([
   [false, 0],
   [true, 1],
-])("a warning is hidden by a violation of its check, and not by a limit (inherent: %s)", async (inherent, count) => {
-  const { defects, see } = collection(() => ({
-    findings: [{ ...noKey, inherent }],
-    warnings: [finding("validity", "no majority")],
-  }));
-  await see(scheduleWith(0));
-  expect(await defects.suspicions()).toHaveLength(count);
-});
+])(
+  "a violation hides warnings from the same check, but a tolerated failure does not (inherent: %s)",
+  async (inherent, count) => {
+    const { defects, see } = collection(() => ({
+      findings: [{ ...noKey, inherent }],
+      warnings: [finding("validity", "no majority")],
+    }));
+    await see(scheduleWith(0));
+    expect(await defects.suspicions()).toHaveLength(count);
+  },
+);
 
-test("a fresh process that shows the finding only as a limit has not confirmed it, and is not asked again", async () => {
+test("a violation that a fresh process reports only as tolerated is unconfirmed, and not retried", async () => {
   let asked = 0;
   const confirm = async () => ++asked && outcomeWith({ findings: [{ ...twoHolders, inherent: true }] });
   const { defects, see } = collection(() => ({ findings: [twoHolders] }), { confirm });
@@ -95,7 +98,7 @@ const needing =
   ({ faults }) =>
     faults.length >= counts[faults[0]?.name] && { findings: [twoHolders] };
 
-test("a confirmed defect leaves no doubt if a better schedule for it is not confirmed", async () => {
+test("a defect stays confirmed even if a better schedule for it is not", async () => {
   let asked = 0;
   const confirm = async () => outcomeWith(++asked === 1 && { findings: [twoHolders] });
   const { defects, see } = collection(needing({ "redis-pause": 4, reset: 1 }), { confirm });
@@ -108,19 +111,22 @@ test.each([
   [4, 3, "reset"],
   [4, 4, "redis-pause"],
   [3, 1, "redis-pause"],
-])("of a schedule with %i steps and a later one with %i, the one with %s stays", async (first, later, name) => {
-  const { defects, see } = collection(needing({ "redis-pause": first, reset: later }));
-  await see(scheduleWith(first));
-  await see(scheduleWith(later, "reset"));
-  expect(defects.all).toMatchObject([
-    { foundAfter: 1, schedule: { faults: expect.arrayContaining([expect.objectContaining({ name })]) } },
-  ]);
-});
+])(
+  "given a defect's schedule with %i steps and a later one with %i, the one with %s is kept",
+  async (first, later, name) => {
+    const { defects, see } = collection(needing({ "redis-pause": first, reset: later }));
+    await see(scheduleWith(first));
+    await see(scheduleWith(later, "reset"));
+    expect(defects.all).toMatchObject([
+      { foundAfter: 1, schedule: { faults: expect.arrayContaining([expect.objectContaining({ name })]) } },
+    ]);
+  },
+);
 
 test.each([
   [1, 20],
   [4, 5],
-])("a defect that needs exact timing gets later schedules of %i steps tested %i times", async (steps, tries) => {
+])("for a timing-sensitive defect, replacement schedules of %i steps are tried %i times", async (steps, tries) => {
   const { see, seen } = collection(({ seed }) => seed === 0 && { findings: [twoHolders] });
   await see(scheduleWith(0));
   const before = seen.played;
@@ -128,7 +134,7 @@ test.each([
   expect(seen.played - before - 30).toBe(tries);
 });
 
-test("of harm that has waited for its reason, the schedule with the fewest steps is told, and rather none with a pause", async () => {
+test("a deferred violation is reported with its shortest schedule, preferably without a worker pause", async () => {
   const { defects, see } = collection(() => ({ findings: [finding("lost work", "never executed")] }), {
     keepsSchedules: true,
     isAimed: true,
@@ -160,7 +166,7 @@ test.each([
   ["a limit", () => ({ findings: [{ ...twoHolders, inherent: true }] }), 0, 60],
   ["a reliable defect", () => ({ findings: [twoHolders], warnings: [{ ...twoHolders }] }), 0, 0],
   ["a defect that needs exact timing", ({ seed }) => seed === 0 && { findings: [twoHolders] }, 60, 0],
-])("provocations of %s", async (_, behave, warnings, limits) => {
+])("queues a bounded number of follow-up schedules for %s", async (_, behave, warnings, limits) => {
   const { defects, see } = collection(behave);
   for (let count = 0; count < 40; count++) await see(scheduleWith(0));
   expect([defects.provocations.warnings.length, defects.provocations.limits.length]).toEqual([warnings, limits]);

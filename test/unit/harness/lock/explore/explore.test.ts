@@ -40,7 +40,7 @@ async function explored(behave = () => {}, { observed, ...options } = {}) {
   return { ...result, processes, verdict: verdictOf(result.properties) };
 }
 
-test("a lock in which nothing is found passes, and has its margins measured", async () => {
+test("a lock without findings passes, and its fault tolerance is measured", async () => {
   const phases = new Set();
   const { verdict, margins, warnings } = await explored((schedule) => ({ broke: has(schedule, "redis-pause") }), {
     observed: { ownLeaseMs: 30_000, warnings: ["Cannot tell."] },
@@ -58,7 +58,7 @@ test("a lock in which nothing is found passes, and has its margins measured", as
   ]);
 });
 
-test("margins get half the time of the search, and a warning says if that was too little", async () => {
+test("measuring fault tolerance gets half of the search time, and warns if that is too little", async () => {
   expect(await explored(undefined, { budget: { timeMs: 9 } })).toMatchObject({
     margins: { length: 1 },
     warnings: [expect.stringContaining("--time")],
@@ -67,7 +67,7 @@ test("margins get half the time of the search, and a warning says if that was to
 });
 
 test.each([{ isBrief: true }, { known }, { observed: { holder: undefined } }])(
-  "there are no margins with %j",
+  "fault tolerance is not measured with %j",
   async (options) => {
     expect((await explored(undefined, options)).margins).toEqual([]);
   },
@@ -86,7 +86,7 @@ test("a violation fails the lock only if a fresh process shows it too", async ()
   });
 });
 
-test("a doubt from the run without faults keeps the lock from passing", async () => {
+test("a lock cannot pass if its fault-free run is inconclusive", async () => {
   const { properties } = await explored(undefined, { observed: { doubt: "No release." } });
   expect(properties).toEqual([notTested("mutual exclusion", "No release.")]);
 });
@@ -100,12 +100,12 @@ test("an untested property is excused in the test of a known defect, unless noth
   ]);
 });
 
-test("every process is told the known defect", async () => {
+test("every search process receives the known defect's tag", async () => {
   const { verdict, processes } = await explored(() => twoHolders, { known });
   expect([verdict, ...processes.map(({ tag }) => tag)]).toEqual(["failed", known.defect.tag, known.defect.tag]);
 });
 
-test("what the model lacks ends the search as unknown, or as failed after a defect; other errors are thrown", async () => {
+test("an unsimulated command ends the search as unknown, or as failed after a defect, while other errors are thrown", async () => {
   const throwing = (error, before) => (schedule) => {
     if (has(schedule, "redis-oom")) throw error;
     return before;
@@ -131,7 +131,7 @@ test.each([
   [{ budget: { schedules: 800 } }, Math.min(2, availableParallelism())],
   [{ budget: { schedules: 800 }, known }, 1],
   [{ cores: 3 }, 3],
-])("%j is worth %i processes", async (options, count) => {
+])("a search with %j uses %i processes", async (options, count) => {
   const endEarly = () => {
     throw new NotSimulatedError("GEOADD");
   };

@@ -9,7 +9,7 @@ import { written } from "../../../../../harness/lock/explore/faults.ts";
 import { planOf } from "../../../../../harness/lock/explore/play.ts";
 import { drawFault, faultNamesOf } from "../../../../../harness/lock/explore/random-schedules.ts";
 
-test("a step names no command that the lock never sent", () => {
+test("a fault's description names only commands that the lock has sent", () => {
   const random = randomStream(1, "faults");
   const lock = { capabilities: { nodes: 1 }, commands: ["SET", "EVAL"] };
   const steps = Array.from({ length: 50 }, () => written(drawFault(random, "error-reply", 1, lock)).told).join(" ");
@@ -18,7 +18,7 @@ test("a step names no command that the lock never sent", () => {
 
 // A schedule without a plan would be skipped silently.
 test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
-  "the aimed schedules of %s have plans, and all faults that simulations aim at every command",
+  "all targeted schedules of %s can be planned, and they cover the faults that simulations inject",
   async (name) => {
     const subject = await subjectOf((await findMatrixLocks([name], "."))[0]);
     const commands = [0, 1, 400, 2_520].map((atMs) => ({ name: atMs === 0 ? "SET" : "EVAL", atMs }));

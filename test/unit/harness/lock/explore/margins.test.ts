@@ -13,7 +13,7 @@ const breaksIf =
   async ({ faults: [fault] }) =>
     fault !== undefined && isHarmful(fault);
 
-test("a margin is the smallest over the moments, less the 100 ms in which another worker notices the end of a lease", async () => {
+test("the tolerated fault size is the minimum over all injection times, less the rival's 100 ms polling interval", async () => {
   // The least of the lease is left right before the renewal.
   const pauses = ({ name, when, forMs }) => name === "worker-stop" && forMs > (when.atMs === 396 ? 820 : 1_200);
   const [stop, ...others] = await findMargins(renewing, breaksIf(pauses));
@@ -27,7 +27,7 @@ test("a margin is the smallest over the moments, less the 100 ms in which anothe
   expect(others[0].told).toBe("The lock tolerates a Redis pause of 3 s or more.");
 });
 
-test("the clock of the worker that waits is stepped, too", async () => {
+test("clock jump tolerance is also measured on the waiting worker", async () => {
   const margins = await findMargins(
     renewing,
     breaksIf(({ worker, stepMs }) => worker === 2 && stepMs > 10),
@@ -42,7 +42,7 @@ test("a lock that refuses a very late reply may still break with a slightly late
   expect(await findMargins(renewing, breaksIf(late))).toContainEqual(expect.objectContaining({ breaksMs: 1_150 }));
 });
 
-test("what there is no time for is left out", async () => {
+test("the remaining fault tolerances are skipped when time runs out", async () => {
   let asked = 0;
   const margins = await findMargins(
     renewing,
@@ -60,11 +60,11 @@ test("without renewal a job may last a little less than the lease", async () => 
   });
 });
 
-test("a lock that breaks by itself has no margin", async () => {
+test("fault tolerance is not measured for a lock that fails without faults", async () => {
   expect(await findMargins(renewing, async () => true)).toEqual([]);
 });
 
-test("a semaphore has no margin, because one rival does not fill it", async () => {
+test("fault tolerance is not measured for a semaphore, because one rival does not fill it", async () => {
   expect(await findMargins({ ...renewing, holders: 2 }, async () => false)).toEqual([]);
 });
 
@@ -74,7 +74,7 @@ async function triedFor(lock) {
   return tried;
 }
 
-test("a margin of 3 s or more is told only if the fault has come at every moment", async () => {
+test("a tolerance of 3 s or more is reported only after the fault was tried at every injection time", async () => {
   const steps = (await triedFor(renewing)).flatMap(stepsOf);
   expect(steps.filter((step) => / 3 s/.test(step))).toMatchInlineSnapshot(`
     [
@@ -105,7 +105,7 @@ test.each([
   ["auto", 2_500, undefined],
   ["manual", 2_500, 300],
 ])(
-  "with renewal %s, a job of %i ms gets the faults, and a rival asks until a lease after it",
+  "with renewal %s, faults hit a job of %i ms, and a rival keeps retrying for one more lease",
   async (renewal, forMs, renewEveryMs) => {
     const tried = await triedFor({ renewal, holder: { ...renewing.holder, worker: 2 } });
     const {
@@ -122,12 +122,12 @@ test.each([
   },
 );
 
-test("a lease of the lock's own is told if it is twice the one that was asked for", () => {
+test("a lock's own TTL is reported if it is at least twice the requested one", () => {
   expect(longLease(2_399)).toEqual([]);
   expect(longLease(2_400)).toMatchObject([{ fault: "worker-kill", standsMs: 2_400, breaksMs: null }]);
 });
 
-test("no margin allows a fault with which the search has broken the lock", async () => {
+test("no reported tolerance contradicts a failure that the search found", async () => {
   const pause = { name: "worker-stop", worker: 1, when: { atMs: 777 }, forMs: 1_300 };
   const broken = [{ workers: 3, jobs: [], faults: [pause], seed: 0 }];
   const atThatMoment = breaksIf(({ when, forMs }) => when?.atMs === 777 && forMs >= 600);

@@ -13,7 +13,7 @@ test("a lock whose every release ends with an error cannot pass", () => {
   expect(doubtIn(failed, released)).toBeUndefined();
 });
 
-test("a lock that has not released, or not yet, is no doubt", () => {
+test("missing or pending releases do not make the search inconclusive", () => {
   expect(doubtIn()).toBeUndefined();
   const failed = event([2, "release", "info", { error: "ERR" }]);
   expect(doubtIn(event([0, "acquire", "ok"]), event([1, "release", "invoke"]), failed)).toMatch(/ERR/);
@@ -47,7 +47,7 @@ test("the holder is the first worker with a grant, with the commands that it sen
 
 const outcomeIn = (round, more = {}) => outcomeOf({ round, leftovers: [], findings: [], warnings: [], ...more });
 
-test("an outcome has the order of the calls that ended, if somebody got the key, and the names of the commands", () => {
+test("a schedule's outcome lists its command names and, if the lock was granted, the order of completed calls", () => {
   const script = event([
     113,
     "trace",
@@ -65,7 +65,7 @@ test("an outcome has the order of the calls that ended, if somebody got the key,
   expect(outcomeIn(roundOf(attempt(1, [105, 106]))).order).toBeUndefined();
 });
 
-test("a finding is provoked at the end of its lease, or else at its last two events, with the holders of then", () => {
+test("follow-up schedules target a finding's lease end, or else its last two events, and know the holders at that time", () => {
   const stop = { name: "worker-stop", target: "worker:1" };
   const round = roundOf(first, second, fault(150, "inject", stop), fault(160, "heal", stop));
   const lease = {

@@ -11,14 +11,14 @@ function plannerAfterBaseline(renewal = "none") {
   return planner;
 }
 
-test("each worker uses the lock again after a leftover that the baseline lacks, once", () => {
+test("each new kind of leftover state gets one schedule in which every worker uses the lock again", () => {
   const planner = plannerAfterBaseline();
   expect(planner.follow(schedule, [left("counter")])).toEqual([]);
   expect(planner.follow(schedule, [left("ticket")])[0].jobs.map(({ atMs }) => atMs)).toEqual([0, 3_100, 3_300]);
   expect(planner.follow(schedule, [left("ticket")])).toEqual([]);
 });
 
-test("the reuse needs renewals, and outlasts the lock's own lease", () => {
+test("the schedule that reuses a lock is long enough to need renewals, and outlasts the lock's own TTL", () => {
   const [{ jobs, roundMs }] = plannerAfterBaseline("auto").follow(schedule, [left("ticket", true)]);
   expect([jobs[1].forMs > 2_400, roundMs > 120_000]).toEqual([true, true]);
 });
@@ -26,7 +26,7 @@ test("the reuse needs renewals, and outlasts the lock's own lease", () => {
 test.each([
   [2, 0],
   [240, 1],
-])("after %d kinds of leftover, %d gaps are named", (kinds, gaps) => {
+])("after %d kinds of leftover state, the result has %d not-tested notes", (kinds, gaps) => {
   const planner = plannerAfterBaseline();
   for (let kind = 0; kind < kinds; kind++) planner.follow(schedule, [left(`kind ${kind}`)]);
   expect(planner.listUnfollowed()).toHaveLength(gaps);

@@ -27,7 +27,7 @@ test("a grant after an error is one mistake, and a renewal that stops after an e
   expect(isSameMistake(seen(["validity: no majority", TWO_HOLDERS], ["partition"]), known)).toBe(true);
 });
 
-test("one token for all jobs of a worker explains nothing that happens with one job at a time", () => {
+test("a per-worker token does not explain failures without concurrent jobs", () => {
   const known = seen(["exclusion: same holder"], [], { concurrency: 3 });
   expect(isSameMistake(seen(["exclusion: released early"], ["worker-stop"], { concurrency: 3 }), known)).toBe(true);
   expect(isSameMistake(seen(["exclusion: released early"], []), known)).toBe(false);
@@ -46,7 +46,7 @@ test("an early release explains a deleted key and an error of the job, but no ex
   expect(isSameMistake(seen(["hygiene: unplanned exit"], ["error-reply"]), known)).toBe(false);
 });
 
-test("renewals that stop without any fault explain an expired key, but only with the trouble that they need", () => {
+test("stopped renewals explain an expired key only in schedules with the same trigger", () => {
   const expired = (settings: Partial<Schedule>) =>
     seen([TWO_HOLDERS], ["worker-kill"], settings, [keyspace(5, "expired")]);
   const known = seen(["renewal: ran out", TWO_HOLDERS], [], { concurrency: 3 });
@@ -56,7 +56,7 @@ test("renewals that stop without any fault explain an expired key, but only with
   expect(isSameMistake(seen([TWO_HOLDERS], [], { concurrency: 3 }, [command(5, "DEL k1")]), known)).toBe(false);
 });
 
-test("a timer that outlives a failed release explains the key that stays, and the timer that stays", () => {
+test("a renewal timer that outlives a failed release explains both the leftover key and the leaked timer", () => {
   const known = seen(["orphan lock: renewed after a failed release"], ["error-reply"]);
   for (const tag of ["liveness: left by a release", "lost work: never executed", "hygiene: leftovers"])
     expect(isSameMistake(seen([tag], ["redis-pause"]), known)).toBe(true);
@@ -69,20 +69,20 @@ test("calls that wait for silent servers are one mistake, and a call that waits 
   expect(isSameMistake(release, seen(["hang: acquire"], ["worker-kill"]))).toBe(false);
 });
 
-test("harm without any fault does not follow from a mistake that needs a fault", () => {
+test("a failure without faults is not attributed to a bug that needs a fault", () => {
   const known = seen(["orphan lock: no TTL"], ["worker-kill"]);
   expect(isSameMistake(seen(["liveness: left by a release"], ["error-reply"]), known)).toBe(true);
   expect(isSameMistake(seen(["liveness: left by a release"], []), known)).toBe(false);
 });
 
-test("a clock explains what a step of a clock did, but no bad token, hang or crash", () => {
+test("a clock bug explains failures after a clock jump, except fencing errors, hangs and crashes", () => {
   const known = seen(["exclusion: worker's clock"], ["worker-clock"]);
   expect(isSameMistake(seen([TWO_HOLDERS], ["reset", "worker-clock"]), known)).toBe(true);
   for (const tag of ["fencing: worker's clock", "hang: acquire", "hygiene: unplanned exit"])
     expect(isSameMistake(seen([tag], ["worker-clock"]), known)).toBe(false);
 });
 
-test("a theft while all clocks agree is a mistake of its own", () => {
+test("an ownership violation without a clock fault is not attributed to a clock bug", () => {
   const known = seen(["exclusion: worker's clock", "ownership: deleted"], ["worker-clock"]);
   const thefts = ["worker-clock", "delay-request"].map((name) => seen(["ownership: deleted"], [name]));
   expect(thefts.map((theft) => isSameMistake(theft, known))).toEqual([true, false]);
@@ -98,7 +98,7 @@ test("an early release explains UNLINK too, and no crash after any error of Redi
   expect(isSameMistake(seen(["hygiene: unplanned exit"], [], { commandTimeoutMs: 50 }), known)).toBe(false);
 });
 
-test("harm that a mistake does without any fault is not blamed on a warning of another schedule", () => {
+test("a violation from a bug that needs no fault is not blamed on another schedule's warning", () => {
   const beside = seen(["liveness: left by a refusal", "lost work: never executed"], ["reset"]);
   beside.findings[0].kind = "warning";
   const tags = ["renewal: ran out", "lost work: never executed"];

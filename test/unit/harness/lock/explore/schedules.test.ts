@@ -40,7 +40,7 @@ function listed({ jobs, faults, ...settings }, usual) {
 // A lock that passes has passed these schedules, and an emitted test finds its defect again by a seed and a count. So a change of
 // the lists must be meant. `vitest -u` writes them again.
 describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
-  test("are those of its list", async () => {
+  test("match their snapshot", async () => {
     const lock = known(name);
     const usual = contention(lock);
     const aimed = [...aimedAt({ worker: 1, commands: locks[name][1], longestTtlMs: 90_000 }, usual, lock)];
@@ -79,7 +79,7 @@ describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
   });
 });
 
-test("a provocation keeps the holder inside, sends rivals, and adds a death or a late command", () => {
+test("a follow-up schedule lengthens the holder's job, adds rivals, and kills a worker or delays a command", () => {
   const moment = { atMs: 300, holders: ["j2"], sent: { command: "DEL", worker: 2 } };
   const [longer, death, late] = provoke(calm, moment, randomStream(1, "test"));
   const rivals = [305, 400, 900, 1_500].map((atMs) => job(atMs, 300));
@@ -104,7 +104,7 @@ const target = {
 };
 const aimedWith = (over) => aimAtWarning(calm, { ...target, ...over });
 
-test("the command of a warning arrives while the next holder has the key, or its sender dies", () => {
+test("a warning's follow-up schedules delay its command until the next holder has the key, or kill its sender", () => {
   const [late, paused, asked, death, ...withRefusedJobs] = aimedWith({});
   expect(late.jobs).toEqual([job(0), job(1_220, 300), job(1_240, 300)]);
   expect([late, paused, asked, death].map(stepsOf)).toEqual([
@@ -123,13 +123,13 @@ test.each([
   [{ name: "worker-stop", worker: 1, forMs: 50_000, when: { event: "grant", nth: 1, afterMs: 20 } }, 50_020],
   [{ name: "worker-kill", worker: 1, when: { atMs: 50_000 } }, 50_001],
   [{ name: "worker-kill", worker: 1, when: { atMs: 4_000 } }, 5_000],
-])("the round has room for %j, also in an emitted test", (fault, roundMs) => {
+])("the round is extended to fit the fault %j, even in an emitted test", (fault, roundMs) => {
   const schedule = { ...calm, faults: [fault] };
   expect(scenarioOf(schedule).plan().roundMs).toBe(roundMs);
   expect(scenarioOf(parseSchedule(writtenSchedule(schedule))).plan().roundMs).toBe(roundMs);
 });
 
-test("the delay and the round are as long as the lease that the lock chose", () => {
+test("a follow-up schedule's delay and round length scale with the lock's own TTL", () => {
   const [{ faults, roundMs }] = aimedWith({ freeAtMs: 30_000, leaseMs: 30_000 });
   expect([written(faults[0]).plan, roundMs]).toEqual([expect.stringMatching(/for=32800ms, delay=29800ms/), 33_040]);
   expect(aimedWith({ freeAtMs: Infinity }).flatMap(({ faults }) => faults.map(({ name }) => name))).toEqual([
@@ -138,7 +138,7 @@ test("the delay and the round are as long as the lease that the lock chose", () 
   ]);
 });
 
-test("a command for a key that is free needs only a rival", () => {
+test("a suspicious command on a free key is followed up with rivals, but no fault", () => {
   expect(aimedWith({ freeAtMs: 100 })[0]).toMatchObject({ faults: [], jobs: [job(0), job(300, 300), job(320, 300)] });
 });
 
@@ -168,11 +168,11 @@ test.each([
     { name: "lose-reply", worker: 1, command: { names: "SET|SETNX|EVAL", nth: 4, fromMs: 0 } },
     "Worker 1 sent its fourth SET, SETNX or EVAL, and the reply was lost.",
   ],
-])("a step says what its fault does: %#", (fault, told) => {
+])("each fault is described in a sentence: %#", (fault, told) => {
   expect(written(fault).told).toBe(told);
 });
 
-test("each setting that makes trouble is a step", () => {
+test("a schedule's description lists each unusual setting", () => {
   const jobs = [job(0, 1_200), job(65_000), job(70_000)];
   expect(stepsOf({ ...calm, jobs, ttlMs: 1_900, commandTimeoutMs: 50, concurrency: 3 })).toEqual([
     "The lease was 1.9 s long.",
@@ -185,7 +185,7 @@ test("each setting that makes trouble is a step", () => {
   expect(stepsOf({ ...calm, jobs: [job(0, 1_199), job(64_999)], concurrency: 2 })).toHaveLength(1);
 });
 
-test("a schedule that was written down has the same plan and steps when it is read", () => {
+test("a schedule keeps its plan and description through a JSON round trip", () => {
   for (const schedule of [...drawn("plain", 30), { ...calm, workers: 1, concurrency: 2, ttlMs: 1_900 }]) {
     const read = parseSchedule(JSON.parse(JSON.stringify(writtenSchedule(schedule))));
     expect([scenarioOf(read).plan(), stepsOf(read)]).toEqual([scenarioOf(schedule).plan(), stepsOf(schedule)]);
@@ -208,7 +208,7 @@ test("a defect that no check knows is refused, unless the user has checks", () =
   expect(parseKnownDefect({ ...defect, tag: "ownership: deleted" }).tag).toBe("ownership: deleted");
 });
 
-test("a plan delivers no running job again, and has a replica only for a failover", () => {
+test("a schedule's plan never redelivers a running job, and has a replica only for a failover", () => {
   const plan = scenarioOf(calm).plan();
   expect(plan).toEqual({
     workers: 2,

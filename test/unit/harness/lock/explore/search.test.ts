@@ -45,7 +45,7 @@ async function searched(findingsOf: (schedule: Schedule) => Finding[], more = {}
 const has = (name: string) => (schedule: Schedule) =>
   schedule.faults.some((fault) => written(fault).plan.startsWith(`${name}(`));
 
-test("a defect is told once, with nothing in its schedule that it does not need", async () => {
+test("a defect is reported once, with a minimal schedule", async () => {
   const { defects } = await searched((schedule) =>
     has("worker-stop")(schedule) && schedule.jobs.length >= 2 ? [finding("exclusion", "broken promise")] : [],
   );
@@ -78,7 +78,7 @@ test("the result counts the aimed schedules that could not be played", async () 
 
 const isOnTime = ({ jobs }: Schedule) => jobs.every(({ atMs }) => atMs % 100 === 0);
 
-test("a defect that other timing does not show is marked", async () => {
+test("a defect that does not reproduce under other timings is marked as needing exact timing", async () => {
   const { defects } = await searched((schedule) =>
     isOnTime(schedule) ? [finding("exclusion", "broken promise")] : [],
   );
@@ -100,7 +100,7 @@ test("shrinking keeps a job without which the defect would need exact timing", a
   expect(defects).toMatchObject([{ needsExactTiming: false, schedule: { jobs: { length: 2 } } }]);
 });
 
-test("the progress goes on during the shrinking, and ends at the count of the result, which leaves it out", async () => {
+test("progress is reported during shrinking, whose schedules are not counted", async () => {
   const { tried, counts, played } = await searched(() => [finding("exclusion", "broken promise")]);
   expect(counts.at(-1)).toBe(tried.schedules);
   expect(played.length).toBeGreaterThan(tried.schedules);
@@ -120,7 +120,7 @@ async function foundAgain(
   return { tags: defects.map(({ tag }) => tag), schedules: tried.schedules };
 }
 
-test("a lock that changes the key of another worker with another command keeps its defect", async () => {
+test("a known ownership defect is found again even if the lock now uses another command", async () => {
   const findingsOf = (schedule: Schedule) =>
     has("redis-oom")(schedule) ? [finding("ownership", "deleted"), finding("exclusion", "released early")] : [];
   expect((await foundAgain(findingsOf, 1, "ownership: extended")).tags).toEqual(["ownership: deleted"]);
@@ -140,7 +140,7 @@ test("a known defect is found again if its own schedule no longer shows it, and 
   expect(await foundAgain(under("redis-oom", "released early"), 1e6)).toEqual({ tags: [], schedules: 500 });
 });
 
-test("a defect that the last schedule shows is still shrunk to the end", async () => {
+test("a defect found in the last schedule is still fully shrunk", async () => {
   let played = 0;
   const { defects } = await searched(() => (++played < 5 ? [] : [finding("exclusion", "broken promise")]), {
     budget: { schedules: 5 },
@@ -162,7 +162,7 @@ test("a defect with many steps is reported again when a later schedule shows it 
   expect(defects.map(({ schedule }) => stepsOf(schedule).length)).toEqual([4, 1]);
 });
 
-test("harm that an aimed schedule shows first is told by the reason that a later one shows", async () => {
+test("a symptom is reported under the cause that a later targeted schedule reveals", async () => {
   const { defects } = await searched(
     ({ workers, concurrency }) => [
       ...(workers > 1 ? [finding("hygiene", "token used again")] : []),
@@ -173,7 +173,7 @@ test("harm that an aimed schedule shows first is told by the reason that a later
   expect(defects.map(({ tag }) => tag)).toEqual(["exclusion: same holder"]);
 });
 
-test("a known mistake explains two holders only in a schedule that has its kind of trouble", async () => {
+test("a known bug explains two holders only in schedules with the fault that triggers it", async () => {
   const tagsWith = async (name: string) => {
     const { defects } = await searched((schedule) => [
       ...(has("worker-clock")(schedule) ? [finding("exclusion", "worker's clock")] : []),
@@ -185,14 +185,14 @@ test("a known mistake explains two holders only in a schedule that has its kind 
   expect(await tagsWith("worker-stop")).toEqual(["exclusion: broken promise", "exclusion: worker's clock"]);
 });
 
-test("what follows from a defect is no defect of its own", async () => {
+test("a defect's consequences are not reported as separate defects", async () => {
   const { defects } = await searched((schedule) =>
     has("worker-kill")(schedule) ? [finding("exclusion", "broken promise"), finding("duplicates", "concurrent")] : [],
   );
   expect(defects.map(({ tag, findings }) => [tag, findings.length])).toEqual([["exclusion: broken promise", 2]]);
 });
 
-test("what follows from a known defect is no new defect, even if a schedule shows it alone", async () => {
+test("a known defect's consequence is not a new defect, even if it occurs alone in a schedule", async () => {
   const { defects, properties } = await searched(
     (schedule) => [
       ...(has("delay-reply")(schedule) ? [finding("liveness", "no grant")] : []),
@@ -205,13 +205,13 @@ test("what follows from a known defect is no new defect, even if a schedule show
   expect(properties.map(({ name, state }) => `${name} ${state}`)).toEqual(["liveness violated", "lost work violated"]);
 });
 
-test("a limit of all locks does not hide a defect with the same finding", async () => {
+test("a tolerated failure does not hide a violation with the same tag", async () => {
   let played = 0;
   const { defects } = await searched(() => [{ ...finding("exclusion", "expired hold"), inherent: ++played < 60 }]);
   expect(defects.map(({ inherent }) => inherent)).toEqual([true, false]);
 });
 
-test("the limit of leases is told once, whatever harm comes of it", async () => {
+test("an outlived lease is reported once, whatever its symptoms", async () => {
   const { defects } = await searched((schedule) =>
     [
       ...(has("worker-stop")(schedule) ? [finding("late effects", "after a long stop")] : []),
@@ -224,7 +224,7 @@ test("the limit of leases is told once, whatever harm comes of it", async () => 
 
 const warning = (check: string, kind: string) => ({ ...finding(check, kind), isWarning: true });
 
-test("what looks wrong and does no harm is reported once, and is not provoked for ever", async () => {
+test("a harmless warning is reported once, and gets a bounded number of follow-up schedules", async () => {
   const { defects, suspicions, played } = await searched(() => [warning("validity", "no key")], {
     budget: { schedules: 200 },
   });
@@ -235,7 +235,7 @@ test("what looks wrong and does no harm is reported once, and is not provoked fo
 });
 
 test.each([1, 2, 3])(
-  "with seed %i and no time, a warning of an aimed schedule is provoked until it does harm",
+  "with seed %i and no time budget, a targeted schedule's warning is followed up until it causes a violation",
   async (seed) => {
     const isLate = ({ faults }: Schedule) =>
       faults.some(({ name, command }) => name === "delay-request" && command.fromMs === 299);
@@ -250,7 +250,7 @@ test.each([1, 2, 3])(
   },
 );
 
-test("a warning of the very last schedule is still aimed at", async () => {
+test("a warning in the last schedule still gets its follow-up schedules", async () => {
   const target = {
     name: "DEL",
     worker: 1,
@@ -275,7 +275,7 @@ test("a warning of the very last schedule is still aimed at", async () => {
   expect(defects.map(({ tag }) => tag)).toEqual(["ownership: deleted"]);
 });
 
-test("a violation that a fresh process does not show is a doubt", async () => {
+test("a violation that a fresh process cannot reproduce makes the search inconclusive", async () => {
   const { defects, doubt } = await searched(() => [finding("exclusion", "broken promise")], {
     confirm: async () => undefined,
   });
@@ -292,7 +292,7 @@ test("a seed and a number of schedules give the same findings, however many runn
   expect(await search({ ...options, runners: [run, slow, sleep(5, run)] })).toEqual(alone);
 });
 
-test("every kind of fault is drawn, alone too", async () => {
+test("every kind of fault also occurs alone in some random schedule", async () => {
   const { played } = await searched(() => [], { budget: { schedules: 400 } });
   const alone = played.flatMap(({ faults }) => (faults.length === 1 ? [faults[0].name] : []));
   expect([...new Set(alone)].sort()).toEqual([
@@ -302,7 +302,7 @@ test("every kind of fault is drawn, alone too", async () => {
   ]);
 });
 
-test("before anything is left to chance, each command of a holder goes wrong in each way", async () => {
+test("before any random schedule, each of the holder's commands is hit by each kind of fault", async () => {
   const { played } = await searched(() => [], { holder, budget: { schedules: 1 } });
   const ways = [
     ...["got the reply 1.3 s late.", "it reached Redis 1.3 s late.", "got an error reply."],
@@ -328,23 +328,23 @@ test("before anything is left to chance, each command of a holder goes wrong in 
   ]);
 });
 
-test("the orders in which the key was taken over are counted once each", async () => {
+test("coverage counts each distinct order of lock takeovers once", async () => {
   const orders = ["a", undefined, "b", "a", undefined];
   const run = async () => ({ outcome: outcomeWith({ order: orders.shift() }), cpuMs: 1 });
   const { tried } = await searched(() => [], { runners: [run], budget: { schedules: 5 } });
   expect(tried).toEqual({ schedules: 5, takeOverOrders: 2, lastNewOrder: 3 });
 });
 
-test("a schedule that cannot be played costs time, and counts as no test", async () => {
+test("a schedule that cannot run uses up time, but is not counted", async () => {
   const runners = [async () => ({ outcome: undefined, cpuMs: 50 })];
   expect(await searched(() => [], { runners })).toMatchObject({ tried: { schedules: 0 }, properties: [] });
 });
 
-test("the time ends a search when it is used up, and not before", async () => {
+test("a search ends exactly when its time budget is used up", async () => {
   expect(await searched(() => [], { budget: { timeMs: 7 } })).toMatchObject({ tried: { schedules: 7 }, leftOut: [] });
 });
 
-test("a check that threw in one schedule is a doubt about the whole search", async () => {
+test("a check that throws in one schedule makes the whole search inconclusive", async () => {
   const errors = [undefined, "First.", "Second."];
   const runners = [async () => ({ outcome: outcomeWith({ checkError: errors.shift() }), cpuMs: 1 })];
   expect((await searched(() => [], { runners })).doubt).toBe("First.");
@@ -360,20 +360,20 @@ test("random faults are aimed at the commands that the lock was seen to send", a
   expect(seen.played.flatMap(stepsOf).join()).toContain("ZADD");
 });
 
-test("a lock that does each key once gets a new key for each job", async () => {
+test("a once-per-key lock gets a new key for each job", async () => {
   const once = { ...lock, capabilities: { ...lock.capabilities, oncePerKey: true } };
   const { played } = await searched(() => [], { lock: once, budget: { schedules: 1 } });
   expect(played[0].jobs.slice(0, 3).map(({ key }) => key)).toEqual(["k1", "k2", "k3"]);
 });
 
-test("random schedules that showed a new order are varied later", async () => {
+test("random schedules that add coverage are mutated later", async () => {
   const { played } = await searched(() => [], { budget: { schedules: 200 } });
   const varied = played.filter(({ jobs }, index) => played.slice(0, index).some((other) => other.jobs === jobs));
   expect(varied.length).toSatisfy((count) => count > 20 && count < 70);
   expect(varied.some(({ jobs }) => jobs === played[0].jobs)).toBe(false);
 });
 
-test("a limit is provoked, and the result has one example of it", async () => {
+test("a tolerated failure gets follow-up schedules, and one example in the result", async () => {
   const limit = { ...finding("exclusion", "expired hold"), inherent: true };
   const moments = { "exclusion: expired hold": [{ atMs: 300, holders: [] }] };
   let provoked = 0;
@@ -385,7 +385,7 @@ test("a limit is provoked, and the result has one example of it", async () => {
   expect(provoked).toBeGreaterThan(20);
 });
 
-test("a limit in the schedule of a known defect does not end the search for it", async () => {
+test("a tolerated failure in a known defect's schedule does not end the search for that defect", async () => {
   const findingsOf = (schedule: Schedule) => [
     { ...finding("exclusion", "broken promise"), inherent: !has("redis-oom")(schedule) },
   ];

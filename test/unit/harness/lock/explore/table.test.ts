@@ -14,7 +14,7 @@ function tableOf(outcomes, counts) {
 }
 const states = ({ properties }) => properties.map(({ name, state }) => `${name} ${state}`);
 
-test("a property held if a schedule tested it, and the user's own come last", () => {
+test("a property passes if any schedule tested it, and the user's properties come last", () => {
   const table = tableOf([
     { properties: [held("mine"), notTested("fencing"), notTested("mutual exclusion")] },
     ...[2, 3].map((holds) => ({ properties: [held("mutual exclusion", { holds })] })),
@@ -26,7 +26,7 @@ test("a property held if a schedule tested it, and the user's own come last", ()
   ]);
 });
 
-test("a violation counts beside a confirmed defect, and not alone", () => {
+test("an unconfirmed violation counts only if there is also a confirmed defect", () => {
   const violated = { ...notTested("liveness"), state: "violated" };
   const table = tableOf([
     { findings: [stuck, twoHolders], properties: [violated] },
@@ -44,17 +44,17 @@ test.each([{ inherent: true }, { kind: "warning" }])("a finding with %j violates
   expect(states(table.result([defect(twoHolders, { ...stuck, ...harmless })]))).toEqual(["mutual exclusion violated"]);
 });
 
-test("a violation that is not looked for does not count", () => {
+test("a violation whose tag is filtered out does not count", () => {
   const table = tableOf([{ findings: [stuck] }], (tag) => tag !== "liveness: no grant");
   expect(table.result([defect(twoHolders)]).further).toEqual([]);
 });
 
-test("the first example of each limit stays", () => {
+test("the first example of each tolerated failure is kept", () => {
   const limits = ["lease", "lease", undefined].map((limit, count) => ({ ...stuck, inherent: true, limit, count }));
   expect([...tableOf([{ findings: [twoHolders, ...limits] }]).limits.values()]).toEqual([limits[0], limits[2]]);
 });
 
-test("a property is left out only if no schedule had it", () => {
+test("a property is not applicable only if it applied to no schedule", () => {
   const table = tableOf([
     { leftOut: ["fencing: no tokens", "renewal: short jobs"] },
     { leftOut: ["fencing: other"], properties: [held("renewal"), held("mine")] },
@@ -62,13 +62,13 @@ test("a property is left out only if no schedule had it", () => {
   expect(table.result([]).leftOut).toEqual(["fencing: no tokens"]);
 });
 
-test("a doubt takes back what held, and nothing else", () => {
+test("an inconclusive search marks only passed properties as not tested", () => {
   const rows = [held("a"), notTested("b"), { name: "c", state: "violated" }];
   expect(markIfInconclusive(rows, undefined)).toEqual(rows);
   expect(markIfInconclusive(rows, "Unsure.")).toEqual([notTested("a", "Unsure."), rows[1], rows[2]]);
 });
 
-test("a search that could not go on has tested nothing, but its defects stand", () => {
+test("an aborted search keeps its violations, and marks all other properties as not tested", () => {
   const [first, ...others] = unfinishedTable("my-lock", [defect(twoHolders)], "No GEOADD.");
   expect(first).toMatchObject({ name: "mutual exclusion", state: "violated" });
   expect(others).toContainEqual(notTested("fencing", "No GEOADD."));

@@ -58,7 +58,7 @@ const whole = {
 };
 
 describe("the result of a matrix", () => {
-  test("has a place for every lock in every scenario, and says why one does not apply", () => {
+  test("has a cell for every lock and scenario, with a reason if it is not applicable", () => {
     const { cells, status } = assemble(whole);
     expect(cells.map(({ lock, scenario, verdict }) => [lock, scenario, verdict])).toEqual([
       ["a", "one", "broke"],
@@ -71,7 +71,7 @@ describe("the result of a matrix", () => {
     expect(status).toBe("passed");
   });
 
-  test("passes whatever broke, unless --fail-on says so; what is broken on purpose never fails it", () => {
+  test("fails only as --fail-on specifies, and never because of a deliberately broken lock", () => {
     expect(assemble(whole, { failOn: ["hung"] }).status).toBe("passed");
     expect(assemble(whole, { failOn: ["broke"] })).toMatchObject({
       status: "failed",
@@ -87,7 +87,7 @@ describe("the result of a matrix", () => {
     expect(cells.filter(({ verdict }) => verdict !== "not-applicable")).toHaveLength(1);
   });
 
-  test("of several runs the worst speaks, counted among those that reached a verdict", () => {
+  test("takes a repeated cell's worst verdict, and counts only runs that reached one", () => {
     const { cells } = assemble(
       {
         "a~one~1": outcome("unknown"),
@@ -147,12 +147,12 @@ describe("the self-test of the checks", () => {
     expect(judged({ b: broke("exclusion", "ownership"), m: held })).toEqual(["passed", "as expected", "as expected"]);
   });
 
-  test("fails when a broken lock gets away, be it by the wrong check", () => {
+  test("fails if a broken lock is missed, or caught only by the wrong check", () => {
     expect(judged({ b: held, m: held })).toEqual(["failed", "missed", "as expected"]);
     expect(judged({ b: broke("exclusion"), m: held })).toEqual(["failed", "missed", "as expected"]);
   });
 
-  test("takes a warning only for a mistake that does no harm", () => {
+  test("accepts a mere warning only for a harmless bug", () => {
     const warned = { ...held, checks: ["ownership"] };
     expect(judged({ b: warned, m: held })).toEqual(["failed", "missed", "as expected"]);
     const harmless = [{ ...broken, isHarmless: true }];
@@ -164,7 +164,7 @@ describe("the self-test of the checks", () => {
     expect(judged({ b: broke("ownership"), m: broke("hygiene") })).toEqual(["failed", "as expected", "false alarm"]);
   });
 
-  test("a scenario that did not happen leaves a broken lock open, and a sound one as it was", () => {
+  test("is unknown if a broken lock's scenario did not occur, but not if a correct lock's did not", () => {
     expect(judged({ b: unreached, m: held })).toEqual(["unknown", "not reached", "as expected"]);
     expect(judged({ b: broke("ownership"), m: unreached })).toEqual(["passed", "as expected", "not reached"]);
     expect(judged({ b: broke("ownership"), m: { ...unreached, verdict: "not-applicable" } })).toEqual([
@@ -175,10 +175,10 @@ describe("the self-test of the checks", () => {
   });
 });
 
-describe("the table of the self-test", () => {
+describe("the self-test's expectations", () => {
   const table = expectationsOf(lockRegistry, scenarioRegistry);
 
-  test("names scenarios and checks that there are", () => {
+  test("name only existing scenarios and checks", () => {
     const scenarios = new Set(scenarioRegistry.map(({ name }) => name));
     const checks = new Set(checkRegistry.map(({ name }) => name));
     for (const expectation of table) {
@@ -189,12 +189,12 @@ describe("the table of the self-test", () => {
       for (const name of Object.keys(soundBut)) expect(scenarios).toContain(name);
   });
 
-  test("proves every check on a broken lock", () => {
+  test("exercise every check on a broken lock", () => {
     const proven = new Set(table.flatMap(({ checks }) => checks));
     expect(checkRegistry.map(({ name }) => name).filter((name) => !proven.has(name))).toEqual([]);
   });
 
-  test("puts the mutex server into every scenario, and a fenced lock into most", () => {
+  test("include the mutex server in every scenario, and a fenced lock in most", () => {
     const of = (name: string) => table.filter(({ lock }) => lock === name).length;
     expect(of("mutex-server")).toBe(scenarioRegistry.length);
     expect(of("set-nx-fenced")).toBeGreaterThan(scenarioRegistry.length / 2);

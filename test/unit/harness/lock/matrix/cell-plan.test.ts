@@ -6,10 +6,10 @@ import { cellOf, lockOf, scenarioOf, workloads } from "./matrix-under-test.ts";
 
 const fenced = { renewal: "none", fencing: "atomic", nodes: 1, client: "x" } as const;
 
-describe("the plan of a cell", () => {
+describe("a matrix cell's plan", () => {
   const plan = planOfCell(cellOf(lockOf("a"), scenarioOf("s")), workloads);
 
-  test("is a lock plan of one arm, the lock, and one round, that can be stored and read again", () => {
+  test("has one lock and one round, and survives a JSON round trip", () => {
     expect(plan.arms.map(({ name, role }) => [name, role])).toEqual([["a", "lock"]]);
     expect(plan.rounds).toHaveLength(1);
     expect(plan.rounds[0]?.arrivals).toEqual([
@@ -18,7 +18,7 @@ describe("the plan of a cell", () => {
     expect(parseLockPlan(JSON.parse(JSON.stringify(plan)))).toEqual(plan);
   });
 
-  test("draws what is left to chance from the seed of the cell", () => {
+  test("makes its random choices from the cell's seed", () => {
     const targets = (seed: number) =>
       planOfCell(cellOf(lockOf("a"), scenarioOf("s"), { seed }), workloads).rounds[0]?.faults[0]?.targets[0];
     expect(targets(7)).toBe(plan.rounds[0]?.faults[0]?.targets[0]);
@@ -38,13 +38,13 @@ describe("the plan of a cell", () => {
     );
   });
 
-  test("acknowledges in an order that the lock's queue can have, and looks only inside", () => {
+  test("uses an ack order that the queue supports, and checks for redelivery only with ack inside", () => {
     expect(plan).toMatchObject({ ack: "inside", arms: [{ look: true }] });
     const inside = planOfCell(cellOf(lockOf("b", { queue: "bullmq" }), scenarioOf("s")), workloads);
     expect(inside).toMatchObject({ queue: { name: "bullmq" }, ack: "after", arms: [{ look: false }] });
   });
 
-  test("a load of cycles is shared out among the workers", () => {
+  test("divides a fixed number of lock cycles among the workers", () => {
     const cycles = scenarioOf("c", {
       plan: () => ({
         workers: 3,

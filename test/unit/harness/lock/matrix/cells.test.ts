@@ -10,7 +10,7 @@ const scenarios = [
 const shape = { locks, scenarios, repeat: 2, seed: 1 };
 
 describe("the cells of a matrix", () => {
-  test("are those that apply, each as often as asked, with names for their folders", () => {
+  test("include each applicable combination once per repetition, with ids that are valid folder names", () => {
     expect(cellsOf(shape).map(({ id }) => id)).toEqual([
       "a~one~1",
       "a~one~2",
@@ -28,12 +28,12 @@ describe("the cells of a matrix", () => {
     expect(cellsOf({ ...shape, seed: 2 })[0]?.seed).not.toBe(first?.seed);
   });
 
-  test("keep their seed when they are asked for alone", () => {
+  test("keep their seeds when selected individually", () => {
     const alone = cellsOf({ ...shape, locks: [locks[2]!], scenarios: [scenarios[1]!], repeat: 1 });
     expect(alone.map(({ seed }) => seed)).toEqual([cellsOf(shape)[4]?.seed]);
   });
 
-  test("are split into shards that are the whole together, and have nothing in common", () => {
+  test("are split into disjoint shards that cover the whole matrix", () => {
     const parts = [0, 1, 2].map((index) => cellsOf({ ...shape, shard: { index, count: 3 } }).map(({ id }) => id));
     expect(parts.flat().sort()).toEqual(
       cellsOf(shape)

@@ -51,7 +51,7 @@ function judge(
 
 const reach = (reached: boolean): Scenario["reach"] => [{ name: "the sky fell", reached: () => reached }];
 
-describe("the faults beside what was found", () => {
+describe("the faults shown with a cell's findings", () => {
   const faulty = (name: string, target: string, [fromMs, toMs]: [number, number]): Line[] =>
     (["inject", "heal"] as const).map((action, index) => [
       index === 0 ? fromMs : toMs,
@@ -64,19 +64,19 @@ describe("the faults beside what was found", () => {
     ...faulty("latency", "client:1-node:1", [0, 10_000]),
   ];
 
-  test("are those of the round, but for what lasts for nearly all of it", () => {
+  test("exclude those that last for nearly the whole round", () => {
     expect(judge(overlong, { more }).faults).toEqual([
       { name: "worker-stop", target: "worker:1", fromNs: 200e6, toNs: 1_500e6 },
     ]);
   });
 
-  test("are left out where nothing was found", () => {
+  test("are omitted if there are no findings", () => {
     expect(judge([good], { more })).not.toHaveProperty("faults");
   });
 });
 
 describe("the verdict of a cell", () => {
-  test("held: nothing was found, and the scenario came about", () => {
+  test("is `held` if the scenario occurred without findings", () => {
     expect(judge([good], { scenario: scenarioOf("s", { reach: reach(true) }) })).toMatchObject({
       verdict: "held",
       checks: [],
@@ -91,7 +91,7 @@ describe("the verdict of a cell", () => {
     });
   });
 
-  test("broke: what was found stays found, reached or not", () => {
+  test("is `broke` after a violation, even if the scenario did not occur", () => {
     const outcome = judge(overlong, { scenario: scenarioOf("s", { reach: reach(false) }) });
     expect(outcome).toMatchObject({ verdict: "broke", checks: ["exclusion", "late effects"] });
     expect(outcome.reason).toMatch(
@@ -99,7 +99,7 @@ describe("the verdict of a cell", () => {
     );
   });
 
-  test("what the scenario itself brings about says nothing against a lock", () => {
+  test("ignores failures that the scenario causes on purpose", () => {
     const premises = [
       { check: "exclusion", class: "expired hold", why: "on purpose" },
       { check: "late effects", class: "after the promise", why: "on purpose" },
@@ -107,7 +107,7 @@ describe("the verdict of a cell", () => {
     expect(judge(overlong, { scenario: scenarioOf("s", { premises }) }).verdict).toBe("held");
   });
 
-  test("hung: an operation that never came back, and what follows from it", () => {
+  test("is `hung` if a call never returned, and all other findings follow from that", () => {
     const never: ExecutionScript = { worker: 1, deliver: 10 };
     const outcome = judge([never], {
       more: [
@@ -140,7 +140,7 @@ describe("the verdict of a cell", () => {
   });
 });
 
-describe("was the machine too busy?", () => {
+describe("detecting a busy machine", () => {
   const round = (lines: Line[]) => [
     { arm: "set-nx", round: 1, events: [...milestones, ...lines].map((line) => event(line)) },
   ];
@@ -151,14 +151,14 @@ describe("was the machine too busy?", () => {
     { detail: { name: "redis-pause", id: "f1", action: "inject", plannedAtMs } },
   ];
 
-  test("a fault or a job that came late says so, the latest of them", () => {
+  test("reports the fault or job that started with the longest delay", () => {
     expect(whyTooLate(round([fault(1_000 + LATE_MS + 1, 1_000)]), plan)).toMatch(/redis-pause started 151 ms late/);
     expect(whyTooLate(round([[900, "arrive", "invoke", { job: "j1", detail: { plannedAtNs: 100e6 } }]]), plan)).toMatch(
       /j1 started 800 ms late/,
     );
   });
 
-  test("a trace that was read late, by the server's own time, says so", () => {
+  test("reports a trace that was read late according to the server's clock", () => {
     const command = (atMs: number, serverMs: number): Line => [
       atMs,
       "trace",
@@ -169,7 +169,7 @@ describe("was the machine too busy?", () => {
     expect(whyTooLate(round([command(100, 99), command(500, 400)]), plan)).toBeUndefined();
   });
 
-  test("not: a little late, in force from the start, or on an event", () => {
+  test("ignores slightly late, initial and event-triggered faults", () => {
     expect(whyTooLate(round([fault(1_000 + LATE_MS - 1, 1_000)]), plan)).toBeUndefined();
     expect(whyTooLate(round([fault(900, null)]), plan)).toBeUndefined();
     expect(whyTooLate(round([fault(900, 0)]), plan)).toBeUndefined();

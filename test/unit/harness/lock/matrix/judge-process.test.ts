@@ -45,8 +45,8 @@ const order: JudgeOrder = {
   header: { schema: "harness.history/1", runId: "r", startedAt: "", startedAtMonotonicNs: "0" },
 };
 
-describe("the process that judges", () => {
-  test("is started when it is first asked, and answers each order", async () => {
+describe("the process that judges matrix cells", () => {
+  test("starts on the first request, and answers each request", async () => {
     const { judge, children } = judgeUnderTest();
     expect(children).toHaveLength(0);
     const [first, second] = [judge.judge(order), judge.judge(order)];
@@ -61,7 +61,7 @@ describe("the process that judges", () => {
     expect(child!.killed).toBe(true);
   });
 
-  test("what it could not do, and what it could not write, are told apart", async () => {
+  test("distinguishes storage errors from other errors", async () => {
     const { judge, children } = judgeUnderTest();
     const [first, second] = [judge.judge(order), judge.judge(order)];
     children[0]!.fail(0, { message: "no plan" });
@@ -71,7 +71,7 @@ describe("the process that judges", () => {
     await expect(second).rejects.toBeInstanceOf(StorageError);
   });
 
-  test("when it ends, whoever waits is told its last words, and the next order has a new one", async () => {
+  test("rejects pending requests with its stderr if it dies, and restarts for the next request", async () => {
     const { judge, children } = judgeUnderTest();
     const lost = judge.judge(order);
     children[0]!.die("out of memory\n");

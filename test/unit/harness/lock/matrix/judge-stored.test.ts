@@ -57,8 +57,8 @@ const judge = (scenario = "s") => ({
   durationMs: 12,
 });
 
-describe("an order to judge", () => {
-  test("makes one history of the journals and judges it by the scenario of that name", async () => {
+describe("judging a recorded matrix cell", () => {
+  test("merges the journals into one history, and judges it by the named scenario", async () => {
     journal("ready", "load-start", "granted", "healed", "drained");
     const judgement = await judgeRecordedCell({ folder, header, judge: judge() });
     expect(judgement).toMatchObject({ outcome: { verdict: "held", durationMs: 12 }, sound: true });
@@ -66,7 +66,7 @@ describe("an order to judge", () => {
     expect(existsSync(join(folder, "journals"))).toBe(false);
   });
 
-  test("what was not reached is unknown, and servers that do not answer are of no use any more", async () => {
+  test("gives unknown if the scenario did not occur, and marks unresponsive servers as not reusable", async () => {
     journal("load-start", "healed");
     expect((await judgeRecordedCell({ folder, header, judge: judge() }))?.outcome).toMatchObject({
       verdict: "unknown",
@@ -77,19 +77,19 @@ describe("an order to judge", () => {
     expect((await judgeRecordedCell({ folder, header, judge: judge() }))?.sound).toBe(false);
   });
 
-  test("a cell that broke off has its history, and no judgement", async () => {
+  test("writes an aborted cell's history without judging it", async () => {
     journal("load-start");
     expect(await judgeRecordedCell({ folder, header })).toBeUndefined();
     expect(existsSync(join(folder, "history.ndjson"))).toBe(true);
   });
 
-  test("a scenario that is not there is an error", async () => {
+  test("throws for an unknown scenario", async () => {
     journal("load-start");
     await expect(judgeRecordedCell({ folder, header, judge: judge("t") })).rejects.toThrow("no scenario named t");
   });
 });
 
-test("a stored history that has been shortened since accuses nobody", async () => {
+test("a truncated stored history gives an unknown verdict without findings", async () => {
   const cell = cellOf(lockOf("a"), scenarioOf("s"));
   const own = join(folder, "cells", cell.id);
   mkdirSync(own, { recursive: true });

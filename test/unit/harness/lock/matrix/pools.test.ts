@@ -35,8 +35,8 @@ function pool() {
   };
 }
 
-describe("worker processes that are used again", () => {
-  test("a new one, as long as none has retired; then that one, for the same lock alone", () => {
+describe("the worker process pool", () => {
+  test("reuses an idle process only for the same lock, and otherwise starts a new one", () => {
     const { start, body } = pool();
     const own = body();
     start("/a.js").recycle?.(own);
@@ -45,7 +45,7 @@ describe("worker processes that are used again", () => {
     expect(start("/a.js").reused).toBeUndefined();
   });
 
-  test("one that died meanwhile is not used", async () => {
+  test("does not reuse a process that died while idle", async () => {
     const { start, body, deaths } = pool();
     const own = body();
     start("/a.js").recycle?.(own);
@@ -54,7 +54,7 @@ describe("worker processes that are used again", () => {
     expect(start("/a.js").reused).toBeUndefined();
   });
 
-  test("those that wait are ended with the pool, and the oldest of too many before", () => {
+  test("kills the oldest idle processes beyond its limit, and all on close", () => {
     const { start, body, close, killed } = pool();
     const working = Array.from({ length: 66 }, () => start("/a.js"));
     for (const { recycle } of working) recycle?.(body());

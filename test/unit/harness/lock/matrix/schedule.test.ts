@@ -107,14 +107,14 @@ test("a whole matrix takes little longer than its work, and ends without a long 
   expect(runningAt(endS - 30)).toBeGreaterThan(3);
 });
 
-test("one that hangs at a lock that is broken on purpose does not make it longer", async () => {
+test("a hanging cell of a deliberately broken lock hardly delays the matrix", async () => {
   const hanging = cells.find(({ lock, scenario }) => lock.name === "broken-10" && scenario.name === "same-key");
   const plain = await play(cells, tookS);
   const { endS } = await play(cells, (cell) => (cell === hanging ? 60 : tookS(cell)));
   expect(endS).toBeLessThan(plain.endS + 25);
 });
 
-test("what came late is run again soon, and not at the end", async () => {
+test("a matrix cell that ran late is retried soon, and not at the end", async () => {
   const late = new Set(cells.filter((_, index) => index % 40 === 7));
   const { endS, beganAt } = await play(cells, tookS, late);
   const waitedS = [...late].map((cell) => {
@@ -158,8 +158,8 @@ function workshop(
 
 const item = (name: string, weight = 1): Item => ({ name, weight });
 
-describe("items side by side", () => {
-  test("as many as the capacity allows, in their order", async () => {
+describe("running weighted tasks concurrently", () => {
+  test("starts as many tasks as the capacity allows, in order", async () => {
     const { all, settle, names } = workshop([item("a"), item("b"), item("c")], 2);
     expect(names()).toEqual(["a", "b"]);
     await settle("a");
@@ -169,7 +169,7 @@ describe("items side by side", () => {
     await all;
   });
 
-  test("one that does not fit yet is overtaken, and one that never fits runs alone", async () => {
+  test("lets lighter tasks overtake one that does not fit, and runs an oversized task alone", async () => {
     const { all, settle, names } = workshop([item("a"), item("huge", 9), item("b"), item("c")], 2);
     expect(names()).toEqual(["a", "b"]);
     await settle("a");
@@ -181,7 +181,7 @@ describe("items side by side", () => {
     await all;
   });
 
-  test("what is to run again does so before all that wait", async () => {
+  test("retries a task before the waiting ones", async () => {
     const { all, settle, names } = workshop([item("a"), item("b"), item("c")], 1);
     await settle("a", "again");
     expect(names()).toEqual(["a"]);
@@ -191,7 +191,7 @@ describe("items side by side", () => {
     await all;
   });
 
-  test("what is to run at the end does so after all that wait, and those that run again", async () => {
+  test("runs a deferred retry after all waiting tasks and other retries", async () => {
     const { all, settle, names } = workshop([item("a"), item("b"), item("c")], 1);
     await settle("a", "at the end");
     await settle("b", "again");
@@ -203,7 +203,7 @@ describe("items side by side", () => {
     await all;
   });
 
-  test("while they are held off only one runs, and the rest when it is asked again", async () => {
+  test("runs only one task while throttled, and the rest afterwards", async () => {
     let again: () => void = () => {};
     let isHeld = true;
     const waitsFor = () => (isHeld ? new Promise<void>((resolve) => (again = resolve)) : undefined);
@@ -220,7 +220,7 @@ describe("items side by side", () => {
     await all;
   });
 
-  test("after an error nothing more is begun, and what runs comes to its end", async () => {
+  test("starts no task after an error, but lets running tasks finish", async () => {
     const { all, settle, names } = workshop([item("a"), item("b"), item("c")], 2);
     await settle("a", "reject");
     expect(names()).toEqual(["b"]);
@@ -228,7 +228,7 @@ describe("items side by side", () => {
     await expect(all).rejects.toThrow("a failed");
   });
 
-  test("after an abort nothing more is begun", async () => {
+  test("starts no task after an abort", async () => {
     const controller = new AbortController();
     const { all, settle, names } = workshop([item("a"), item("b")], 1, controller.signal);
     controller.abort();
@@ -238,7 +238,7 @@ describe("items side by side", () => {
   });
 });
 
-test("a gate lets so many in, the next when one leaves, who may leave twice", async () => {
+test("a semaphore admits the next waiter on release, and ignores a second release", async () => {
   const enter = createSemaphore(1);
   const leave = await enter();
   let inside = false;
@@ -259,7 +259,7 @@ test("a gate lets so many in, the next when one leaves, who may leave twice", as
 const queueOf = (...weights: number[]): Waiting<number>[] => weights.map((item) => ({ item, overtaken: 0 }));
 const itself = (weight: number) => weight;
 
-test("the first that fits is taken from its queue, earlier queues before later ones", () => {
+test("the scheduler takes the first task that fits, from the earliest queue", () => {
   const [again, first] = [queueOf(5, 2), queueOf(1, 3)];
   expect(nextToBegin([again, first], 3, itself)).toBe(2);
   expect(nextToBegin([again, first], 3, itself)).toBe(1);
@@ -267,7 +267,7 @@ test("the first that fits is taken from its queue, earlier queues before later o
   expect([again, first].map((queue) => queue.map(({ item }) => item))).toEqual([[5], [3]]);
 });
 
-test("one that does not fit is overtaken for a while, and then waited for", () => {
+test("a heavy task is overtaken only a limited number of times", () => {
   const queue = queueOf(4, ...Array.from({ length: 30 }, () => 1));
   let overtook = 0;
   while (nextToBegin([queue], 3, itself) !== undefined) overtook += 1;
@@ -283,7 +283,7 @@ const scenario = (name: string, roundMs: number, weight?: number) =>
     ...(weight === undefined ? {} : { weight }),
   });
 
-test("some locks turn by turn, of each the longest first", () => {
+test("matrix cells alternate between locks, with each lock's longest cell first", () => {
   const scenarios = [scenario("short", 1_000), scenario("long", 9_000), scenario("heavy", 2_000, 4)];
   const cells = [lockOf("a"), lockOf("b")].flatMap((lock) => scenarios.map((each) => cellOf(lock, each)));
   expect(orderOfCells(cells).map(({ id }) => id)).toEqual([
@@ -300,7 +300,7 @@ test("locks that are broken on purpose come first, since they are the ones that 
   expect(ordered.slice(0, 2).map(({ lock }) => lock.name)).toEqual(["x", "y"]);
 });
 
-test("few cells in need of the same servers come together, and every cell comes once", () => {
+test("matrix cells that need the same servers are spread out, and each runs once", () => {
   const scenarios = Array.from({ length: 13 }, (_, index) => scenario(`s${index}`, 2_000 - index));
   const locks = ["a", "b", "c", "d", "e", "f", "g"].map((name) => lockOf(name));
   const cells = locks.flatMap((lock) => scenarios.map((each) => cellOf(lock, each)));
@@ -320,12 +320,12 @@ const several = cellOf(
   scenarioOf("s", { weight: 2 }),
 );
 
-test("a lock on several nodes takes more of the machine", () => {
+test("a multi-node lock's cell has a higher scheduling weight", () => {
   expect(weightOf(single, 0, 8)).toBe(2);
   expect(weightOf(several, 0, 8)).toBeGreaterThan(2);
 });
 
-test("what was late gets more room each time, but never so much that it waits until all have ended", () => {
+test("a late cell's weight grows with each retry, but stays below the full capacity", () => {
   const weights = [0, 1, 2, 3, 9].map((tries) => weightOf(single, tries, 8));
   expect(weights).toEqual([...weights].sort((a, b) => a - b));
   expect(weights[1]).toBeGreaterThan(2);
@@ -333,7 +333,7 @@ test("what was late gets more room each time, but never so much that it waits un
   expect(weightOf(single, 3, 2)).toBe(2);
 });
 
-test("less room while cells come late, each time once for all that ran then; and more again while they do not", () => {
+test("the concurrency limit shrinks once per batch of late cells, and grows while cells are on time", () => {
   let now = 0;
   const room = createCapacity(8, () => now);
   expect(room.capacity()).toBe(8);
@@ -352,7 +352,7 @@ test("less room while cells come late, each time once for all that ran then; and
   expect(room.capacity()).toBeCloseTo(3.2);
 });
 
-test("pressure is high for a while after a timer that came late", () => {
+test("the machine counts as busy for a while after a late timer", () => {
   let now = 0;
   let tick: () => void = () => {};
   let everyMs = 0;

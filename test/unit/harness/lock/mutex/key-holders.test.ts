@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { createKeyHolders } from "../../../../../harness/lock/run/mutex-server.ts";
 
-test("one holder at a time, tokens that count up over all keys, and only the token of the hold releases it", () => {
+test("the mutex server allows one holder per key, issues increasing tokens, and releases only with the holder's token", () => {
   const holders = createKeyHolders<string>();
   expect(holders.acquire("a", "w1")).toBe(1);
   expect(holders.acquire("a", "w2")).toBeUndefined();
@@ -13,7 +13,7 @@ test("one holder at a time, tokens that count up over all keys, and only the tok
   expect(holders.acquire("a", "w2")).toBe(3);
 });
 
-test("who leaves holds nothing any more, and nobody else loses anything", () => {
+test("a client that leaves the mutex server frees only its own keys", () => {
   const holders = createKeyHolders<string>();
   holders.acquire("a", "w1");
   holders.acquire("b", "w1");

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { formatJobTime, parseJobTime, parseRecordedMs } from "../../../../../harness/lock/plan/job-time.ts";
 
 describe("job times", () => {
-  test("are read", () => {
+  test("are parsed from constant, lognormal and recorded forms", () => {
     expect(parseJobTime("constant(3s)")).toEqual({ kind: "constant", ms: 3_000 });
     expect(parseJobTime("250ms")).toEqual({ kind: "constant", ms: 250 });
     expect(parseJobTime("lognormal(p50=600ms, p99=3.8s, max=3s)")).toEqual({
@@ -14,7 +14,7 @@ describe("job times", () => {
     expect(parseJobTime("recorded('my times.txt')")).toEqual({ kind: "recorded", file: "my times.txt" });
   });
 
-  test("are written as they are read", () => {
+  test("are formatted back to the text that was parsed", () => {
     for (const text of ["constant(3s)", "lognormal(p50=600ms, p99=3.8s, max=3s)", "recorded(times.txt)"]) {
       expect(formatJobTime(parseJobTime(text))).toBe(text);
     }

@@ -47,7 +47,7 @@ function experiment({ faultText = "article", values, ...changed }: Changes = {})
 }
 
 describe("the plan of a lock experiment", () => {
-  test("is the same, byte for byte, for the same seed, and another for another", () => {
+  test("is byte-identical for the same seed, and differs for another", () => {
     const bytes = serializePlan(makeLockPlan(experiment()));
     expect(serializePlan(makeLockPlan(experiment()))).toBe(bytes);
     expect(serializePlan(makeLockPlan(experiment({ seed: 8 })))).not.toBe(bytes);
@@ -64,7 +64,7 @@ describe("the plan of a lock experiment", () => {
     );
   });
 
-  test("has the controls first, then the locks; each arm once a round, in a balanced order", () => {
+  test("lists the baselines before the locks, and runs each once per round in a balanced order", () => {
     const plan = makeLockPlan(experiment());
     expect(plan.arms.map(({ name, role, look }) => [name, role, look])).toEqual([
       ["none-literal", "control", false],
@@ -93,7 +93,7 @@ describe("the plan of a lock experiment", () => {
     expect(planNotes(plan)).toEqual([]);
   });
 
-  test("names an arm after its options", () => {
+  test("includes a lock's options in its name", () => {
     const locks = [
       { ...ref("set-nx"), options: {} },
       { ...ref("set-nx"), options: { retries: 3, fast: true } },
@@ -106,7 +106,7 @@ describe("the plan of a lock experiment", () => {
     ]);
   });
 
-  test("leaves the interpreter of another language out of the name, and refuses two locks that only it tells apart", () => {
+  test("omits the interpreter from a lock's name, and rejects two locks that differ only in it", () => {
     const lockOf = (path, interpreter) => ({ name: "mine", path, options: { interpreter, renews: true } });
     const namesOf = (...locks) =>
       makeLockPlan(experiment({ locks }))
@@ -160,7 +160,7 @@ describe("the plan of a lock experiment", () => {
     expect(Math.max(...all.map(({ durationUs }) => durationUs))).toBe(3_000_000);
   });
 
-  test("constant arrivals stand at equal distances", () => {
+  test("spaces constant arrivals evenly", () => {
     const [round] = makeLockPlan(experiment({ values: { arrivals: "constant" } })).rounds;
     expect(round?.arrivals).toHaveLength(100);
     expect(round?.arrivals.slice(0, 3).map(({ atUs }) => atUs)).toEqual([25_000, 75_000, 125_000]);
@@ -172,7 +172,7 @@ describe("the plan of a lock experiment", () => {
     expect(new Set(round?.arrivals.map(({ durationUs }) => durationUs))).toEqual(new Set([1_000, 20_500]));
   });
 
-  test("every round of the article has a whole pause, a stop beyond the visibility timeout, a clock and jitter", () => {
+  test("gives every default round a Redis pause, a worker pause beyond the visibility timeout, clock skew and jitter", () => {
     for (const { faults } of makeLockPlan(experiment()).rounds) {
       expect(faults.map(({ name }) => name).sort()).toEqual(["latency", "redis-pause", "worker-clock", "worker-stop"]);
       expect(faults.find(({ name }) => name === "redis-pause")?.forMs).toBe(2_000);
@@ -182,7 +182,7 @@ describe("the plan of a lock experiment", () => {
     expect(makeLockPlan(experiment()).proxied).toBe(true);
   });
 
-  test("rate max measures cost only: no control, no job, no proxy", () => {
+  test("has no baseline, jobs or proxy with --rate max", () => {
     const plan = makeLockPlan(experiment({ values: { rate: "max" }, faultText: "none" }));
     expect(plan.arms.map(({ name }) => name)).toEqual(["set-nx"]);
     expect(plan.rounds.every(({ arrivals }) => arrivals.length === 0)).toBe(true);
@@ -205,7 +205,7 @@ describe("the plan of a lock experiment", () => {
     expect(makeLockPlan(experiment({ lockInQueue: true, faultText: "redis-flush(at=1s)" })).queueOn).toBe("own");
   });
 
-  test("reads well, and its faults read back", () => {
+  test("is described as text, including each round's faults", () => {
     const plan = makeLockPlan(experiment());
     const text = describePlan(plan, descriptions);
     expect(text).toContain("1200/min, poisson, a key for each job");

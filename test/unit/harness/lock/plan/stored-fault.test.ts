@@ -34,25 +34,25 @@ test.each<[string, string, FaultParameters, string | undefined]>([
   ["latency", LINK, { base: 50, p99: 5 }, "p99 must not be less than base"],
   ["worker-stop", "node:1", {}, 'its target must be a worker, not "node:1"'],
   ["worker-stop", "worker:any", {}, 'its target must be a worker, not "worker:any"'],
-])("%s on %s with %o: %s", (name, target, parameters, mistake) => {
+])("validates the stored fault %s on %s with %o: %s", (name, target, parameters, mistake) => {
   const fault = faultOf(name, target, parameters);
   const [first] = mistakesOfFault(fault, definitionOf(name));
   expect(first).toEqual(mistake && expect.stringContaining(mistake));
 });
 
-test("a fault that happens at one instant has no length", () => {
+test("an instantaneous fault cannot have a duration", () => {
   const fault = { ...faultOf("worker-kill", "worker:1", {}), forMs: 5 };
   expect([...mistakesOfFault(fault, definitionOf(fault.name))]).toEqual([
     expect.stringContaining("cannot have a duration (forMs)"),
   ]);
 });
 
-test("a parameter that is left out has its default", () => {
+test("a stored fault's missing parameters get their defaults", () => {
   const { parameters } = completeFault(faultOf("partition", LINK, { direction: "replies" }));
   expect(parameters).toEqual({ way: "both", direction: "replies", mode: "hold", toxicity: 1 });
 });
 
-test("no fault that the plan language draws is wrong", () => {
+test("every fault that the plan language generates passes validation", () => {
   const counts = { nodes: 3, workers: 3, sentinels: 3 };
   const context = { faults: faultRegistry, counts, topology: "sentinel", roundMs: 600_000, rounds: 1 } as const;
   const plan = readFaultPlan({ name: "test", text: "random(faults=20)" }, context);

@@ -19,8 +19,8 @@ const holder = (number: number, acquire: [number, number], release: [number, num
     release,
   });
 
-describe("waits", () => {
-  test("from the first try in vain to the grant, over every delivery of the job", () => {
+describe("a job's wait for a contended lock", () => {
+  test("lasts from the first refused attempt to the grant, across redeliveries", () => {
     const { waitsNs } = contention(
       holder(1, [0, 1], [500, 501]),
       attempt(2, [100, 101], { job: "j2" }),
@@ -30,13 +30,13 @@ describe("waits", () => {
     expect(waitsNs).toEqual([502e6]);
   });
 
-  test("a job that is granted at once has not waited, nor has one that never is", () => {
+  test("is not counted if the lock is granted immediately, or never", () => {
     expect(contention(holder(1, [0, 50], [500, 501]), attempt(2, [100, 101], { job: "j2" })).waitsNs).toEqual([]);
   });
 });
 
-describe("next grants", () => {
-  test("from the call of release to the grant of one who had asked in vain", () => {
+describe("the lock handover time", () => {
+  test("lasts from the release call to the grant to a previously refused worker", () => {
     const { nextGrantsNs } = contention(
       holder(1, [0, 1], [500, 501]),
       attempt(2, [100, 101], { job: "j2" }),
@@ -45,11 +45,11 @@ describe("next grants", () => {
     expect(nextGrantsNs).toEqual([102e6]);
   });
 
-  test("a key that nobody had asked for was not waited for", () => {
+  test("is not counted if no worker was waiting", () => {
     expect(contention(holder(1, [0, 1], [500, 501]), holder(2, [600, 602], [700, 701])).nextGrantsNs).toEqual([]);
   });
 
-  test("after a holder's death they take in what was left of its lease", () => {
+  test("includes the rest of a dead holder's lease", () => {
     const { nextGrantsNs } = contention(
       execution({ worker: 1, acquire: [0, 1] }),
       fault(50, "inject", { name: "worker-kill", target: "worker:1" }),
@@ -65,11 +65,11 @@ describe("split votes", () => {
   const quorum = ready(0, 1, { nodes: 5 });
   const two = [attempt(1, [100, 120], { job: "j1" }), attempt(2, [110, 130], { job: "j2" })];
 
-  test("two at once on a free key, and nobody is granted it", () => {
+  test("count concurrent acquires of a free key that all fail", () => {
     expect(contention(quorum, ...two).splitVotes).toBe(1);
   });
 
-  test("not where one is granted it, where it is held, where they come after each other, or on one server", () => {
+  test("exclude a successful acquire, a held key, sequential attempts and a single server", () => {
     expect(contention(quorum, ...two, holder(3, [115, 125], [200, 201])).splitVotes).toBe(0);
     expect(contention(quorum, ...two, holder(3, [0, 1], [200, 201])).splitVotes).toBe(0);
     const apart = [attempt(1, [100, 120], { job: "j1" }), attempt(2, [120, 130], { job: "j2" })];
@@ -78,8 +78,8 @@ describe("split votes", () => {
   });
 });
 
-describe("what the trace shows", () => {
-  test("commands with the hold's token, without those inside of scripts", () => {
+describe("metrics from the command trace", () => {
+  test("count the commands per hold, excluding those inside scripts", () => {
     const { commandsOfHolds } = contention(
       holder(1, [0, 10], [500, 501]),
       command(5, "SET k1 t1 NX PX 1000"),
@@ -90,7 +90,7 @@ describe("what the trace shows", () => {
     expect(commandsOfHolds).toEqual([3]);
   });
 
-  test("the longest time that a key stood without a holder", () => {
+  test("include the longest time that a key existed without a holder", () => {
     const { longestOrphanNs } = contention(
       execution({ worker: 1, acquire: [0, 10, { token: "t1" }] }),
       command(5, "SET k1 t1 NX PX 1000"),
@@ -101,7 +101,7 @@ describe("what the trace shows", () => {
     expect(longestOrphanNs).toBe(800e6);
   });
 
-  test("without a trace nothing is said of either", () => {
+  test("are undefined without a trace", () => {
     const { commandsOfHolds, longestOrphanNs } = contention(holder(1, [0, 1], [500, 501]));
     expect({ commandsOfHolds, longestOrphanNs }).toEqual({ commandsOfHolds: undefined, longestOrphanNs: undefined });
   });

@@ -27,11 +27,11 @@ function folderOfKilledRun(...timesMs: number[]): string {
 
 const killed = { ...lockResult({ status: "interrupted" }), durationMs: 0 };
 
-test("a killed run is as long as the last that it wrote down", async () => {
+test("a killed run's duration ends at its last recorded event", async () => {
   expect((await withKnownLength(killed, folderOfKilledRun(3_200, 4_100, 17))).durationMs).toBe(4_100);
 });
 
-test("where nothing was written down the length stays unknown; what is known is not touched", async () => {
+test("a run's duration is unchanged if it has no events, or is already known", async () => {
   expect(await withKnownLength(killed, folderOfKilledRun())).toBe(killed);
   const whole = { ...killed, durationMs: 9_000 };
   expect(await withKnownLength(whole, folderOfKilledRun(3_200))).toBe(whole);

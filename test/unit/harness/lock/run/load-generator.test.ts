@@ -26,7 +26,7 @@ function harness(add: (job: QueuedJob) => Promise<void>) {
 
 const arrival = (job: string, atUs: number) => ({ job, key: job, atUs, durationUs: 0 });
 
-test("no job is sent before its time, and each is written down with its planned time", async () => {
+test("no job is sent early, and each is recorded with its planned time", async () => {
   const { events, options } = harness(async () => {});
   const arrivals = [arrival("a", 500), arrival("b", 3_000), arrival("c", 12_000)];
   const production = produce(arrivals, options);
@@ -40,7 +40,7 @@ test("no job is sent before its time, and each is written down with its planned 
   }
 });
 
-test("the loop is open: a queue that answers nobody holds no later job back", async () => {
+test("the load is an open loop: an unresponsive queue does not delay later jobs", async () => {
   const { events, options } = harness(() => new Promise(() => {}));
   const production = produce([arrival("a", 0), arrival("b", 2_000)], options);
   await production.sent;
@@ -68,6 +68,6 @@ test.each(refusals)("a job that the queue refused %s is unknown, with the reason
   expect(events.at(-1)).toMatchObject({ op: "arrive", phase: "info", error: "OOM command not allowed" });
 });
 
-test("warming up ends by itself", async () => {
+test("the load generator's warm-up completes", async () => {
   await expect(warmUpProducer()).resolves.toBeUndefined();
 });

@@ -6,7 +6,7 @@ const line = (faultId: string, stopsHere: boolean) =>
   `${JSON.stringify({ faultId, event: "grant", atNs: 1, stopsHere })}\n`;
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
-test("a worker that stops itself is passed on only once it is stopped", async () => {
+test("a self-pausing worker's trigger is forwarded only once the worker has stopped", async () => {
   const stream = new PassThrough();
   const seen: string[] = [];
   let stopped = () => {};
@@ -23,7 +23,7 @@ test("a worker that stops itself is passed on only once it is stopped", async ()
   expect(seen).toEqual(["goes on", "stops"]);
 });
 
-test("one that is gone is passed on anyway; a line may come in pieces", async () => {
+test("a trigger is forwarded even if its worker has exited, or its line arrives in chunks", async () => {
   const stream = new PassThrough();
   const seen: string[] = [];
   const untilStopped = () => Promise.reject(new Error("process 7 is gone"));

@@ -26,8 +26,8 @@ function traced(...lines: string[]): TracedLine[] {
 const brief = (lines: TracedLine[]) =>
   lines.map(({ key, detail: { client, command, scriptArgs } }) => [key, client, command, scriptArgs?.join(" ")]);
 
-describe("which commands count", () => {
-  test("those on any key but the queue, with their sender. A declared key has the name of its lock", () => {
+describe("the command trace", () => {
+  test("records commands on all keys except the queue's, with their sender and declared lock name", () => {
     const lines = traced(
       "c1 set p:lock:a t1 NX",
       "c1 incr p:fence:a",
@@ -43,18 +43,18 @@ describe("which commands count", () => {
     expect(lines[0]?.detail).toMatchObject({ physicalKey: "p:lock:a", args: ["p:lock:a", "t1", "NX"], worker: 1 });
   });
 
-  test("a command on several keys, once for each", () => {
+  test("records a multi-key command once per key", () => {
     expect(traced("c1 del p:lock:a x p:lock:b").map(({ key }) => key)).toEqual(["a", undefined, "b"]);
   });
 
-  test("a flush is on all keys", () => {
+  test("records a flush without a key", () => {
     expect(brief(traced("c1 flushall", "admin flushdb"))).toEqual([
       [undefined, "c1", "FLUSHALL", undefined],
       [undefined, "fault", "FLUSHDB", undefined],
     ]);
   });
 
-  test("transactions of clients that watch a lock's key, and only those", () => {
+  test("records MULTI and EXEC only for clients that watch a key", () => {
     const lines = traced(
       "c1 watch p:lock:a",
       "c2 multi",
@@ -72,14 +72,14 @@ describe("which commands count", () => {
     ]);
   });
 
-  test("scripts that begin alike are told apart", () => {
+  test("distinguishes scripts with the same prefix", () => {
     const begins = "s".repeat(70);
     const [release, renewal] = traced(`c1 eval ${begins}del 1 p:lock:a t1`, `c1 eval ${begins}pexpire 1 p:lock:a t1`);
     expect(release?.detail.args[0]).toMatch(/^s{55}#[0-9a-f]{8}$/);
     expect(renewal?.detail.args[0]).not.toBe(release?.detail.args[0]);
   });
 
-  test("long arguments are cut", () => {
+  test("truncates long arguments", () => {
     const [line] = traced(`c1 set p:lock:a ${"t".repeat(600)}`);
     expect(line?.detail.args[1]).toBe("t".repeat(512));
     const [script] = traced(`c1 eval ${"s".repeat(600)} 1 p:lock:a ${"t".repeat(100)}`);
@@ -87,8 +87,8 @@ describe("which commands count", () => {
   });
 });
 
-describe("scripts", () => {
-  test("what a script calls carries the script's arguments", () => {
+describe("tracing Lua scripts", () => {
+  test("commands inside a script carry the script's arguments", () => {
     expect(brief(traced("c1 evalsha abc 1 p:lock:a t1", "lua get p:lock:a", "lua DEL p:lock:a"))).toEqual([
       ["a", "c1", "EVALSHA", undefined],
       ["a", "lua", "GET", "p:lock:a t1"],
@@ -96,11 +96,11 @@ describe("scripts", () => {
     ]);
   });
 
-  test("a script without keys is seen by what it calls", () => {
+  test("a script without declared keys is traced by its inner commands", () => {
     expect(brief(traced("c1 eval text 0 t1", "lua del p:lock:a")).slice(1)).toEqual([["a", "lua", "DEL", "t1"]]);
   });
 
-  test("the harness's own: a fault's is marked, a watcher's is left out", () => {
+  test("a fault's scripts are marked, and the tracer's own are omitted", () => {
     expect(brief(traced("admin eval shift 0 500", "lua pexpire p:lock:a 10"))).toEqual([
       [undefined, "fault", "EVAL", undefined],
       ["a", "fault", "PEXPIRE", "500"],
@@ -108,7 +108,7 @@ describe("scripts", () => {
     expect(brief(traced("watcher get p:lock:a", "watcher eval x 0", "lua get p:lock:a"))).toEqual([]);
   });
 
-  test("another client's command ends it", () => {
+  test("the next client command does not inherit the previous script's sender or arguments", () => {
     expect(brief(traced("admin eval shift 0 5", "c1 del p:lock:a")).slice(1)).toEqual([["a", "c1", "DEL", undefined]]);
   });
 });

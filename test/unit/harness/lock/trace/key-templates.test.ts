@@ -7,8 +7,8 @@ const lockOf = (...spell: ((key: string) => Partial<PhysicalKey> & { key: string
   redisKeys: (key: string): PhysicalKey[] => spell.map((each) => ({ node: 1, db: 0, ...each(key) })),
 });
 
-describe("how a lock spells its keys", () => {
-  test("is read from examples, and read back", () => {
+describe("a lock's key templates", () => {
+  test("are inferred from sample names, and map Redis keys back to lock names", () => {
     const templates = templatesOf(lockOf((key) => ({ key: `p:{${key}}:lock` })));
     expect(templates).toEqual([{ node: 1, db: 0, role: "lock", before: "p:{", after: "}:lock" }]);
     const read = keyReader(templates!, 1);
@@ -18,7 +18,7 @@ describe("how a lock spells its keys", () => {
     expect(keyReader(templates!, 2)(0, "p:{a}:lock")).toBeUndefined();
   });
 
-  test("the most particular spelling counts: a counter is no lock", () => {
+  test("prefer the longest match, so that a counter is not mistaken for a lock", () => {
     const lock = lockOf(
       (key) => ({ key: `p:${key}` }),
       (key) => ({ key: `p:fence:${key}`, role: "counter" }),
@@ -27,7 +27,7 @@ describe("how a lock spells its keys", () => {
     expect([read(0, "p:a"), read(0, "p:fence:a")]).toEqual(["a", undefined]);
   });
 
-  test("a counter that all keys share is left out, and takes nothing away from the lock's own key", () => {
+  test("omit a counter that all locks share", () => {
     const lock = lockOf(
       (key) => ({ key: `p:${key}` }),
       () => ({ key: "counter", role: "counter" }),
@@ -35,20 +35,20 @@ describe("how a lock spells its keys", () => {
     expect(templatesOf(lock)).toEqual([{ node: 1, db: 0, role: "lock", before: "p:", after: "" }]);
   });
 
-  test("each node of a quorum lock has its own", () => {
+  test("are separate for each node of a quorum lock", () => {
     const lock = { redisKeys: (key: string) => [1, 2].map((node) => ({ node, db: 0, key: `n${node}:${key}` })) };
     const templates = templatesOf(lock)!;
     expect([keyReader(templates, 1)(0, "n1:a"), keyReader(templates, 2)(0, "n1:a")]).toEqual(["a", undefined]);
   });
 
-  test("a lock without keys has none; one that hashes them does not spell them out", () => {
+  test("are empty for a lock without keys, and undefined for one that hashes names", () => {
     expect(templatesOf(lockOf())).toEqual([]);
     expect(templatesOf(lockOf((key) => ({ key: `p:${key.length}` })))).toBeUndefined();
     expect(templatesOf(lockOf((key) => ({ key: `p:${key.length}:${key}` })))).toBeUndefined();
   });
 });
 
-test("names that are one Redis key, where a lock folds the case, cuts, cleans or sorts names into a few slots", () => {
+test("key collisions are found if a lock lowercases, truncates, sanitizes or buckets its names", () => {
   const found = (keyOf: (name: string) => string) =>
     namesOfOneKey({ redisKeys: (name) => [{ node: 1, db: 0, key: `lock:${keyOf(name)}` }] })?.names;
   expect(found((name) => name)).toBeUndefined();

@@ -36,7 +36,7 @@ test("passwords, and commands that the server refused, are not recorded", () => 
   expect(traceOf([["AUTH", "secret"], "+OK"], [SET, "-OOM no memory"])).toEqual([]);
 });
 
-test("after a reply that the model does not give, the key is unknown, and no script is guessed", () => {
+test("if the server's reply differs from the Redis model's, the key is unknown, and script commands are not inferred", () => {
   const lines = traceOf([SET, "$-1"], [UNLOCK, ":1"]);
   expect(lines).toEqual(["unknown k", "SET k", "unknown k", "unknown k", "EVAL k", "unknown k"]);
 });

@@ -16,7 +16,7 @@ const partOf = (seed: number, row: Partial<Property> = { state: "held", tested: 
 });
 const [first, second] = [partOf(1), partOf(2)];
 
-test("figures are those of all parts, and rounds those of the first", () => {
+test("a long run sums the metrics of all parts, and shows the first part's rounds", () => {
   const whole = unite([first, second]);
   const countsOf = ({ arms, bounds }: LockResult) => [
     ...arms.flatMap(({ jobs, acquire }) => [jobs.executed, jobs.duplicated, acquire.count]),
@@ -26,7 +26,7 @@ test("figures are those of all parts, and rounds those of the first", () => {
   expect(whole).toMatchObject({ status: "passed", parts: { planned: 5, done: 2, shown: 1 }, faults: first.faults });
 });
 
-test("a part that fails is the one that is shown", () => {
+test("a long run's report shows the part that failed", () => {
   const failed = {
     ...partOf(3, { state: "violated", message: "Twice." }),
     status: "failed" as const,
@@ -36,7 +36,7 @@ test("a part that fails is the one that is shown", () => {
   expect(unite([first, second, failed])).toMatchObject({ status: "failed", parts: { shown: 3 }, findings, faults });
 });
 
-test("a doubt about one part is a doubt about the run", () => {
+test("one inconclusive part makes a long run unknown", () => {
   const doubted = partOf(2, { state: "not tested", message: "A server did not answer." });
   expect(unite([first, doubted, second])).toMatchObject({
     status: "unknown",
@@ -44,7 +44,7 @@ test("a doubt about one part is a doubt about the run", () => {
   });
 });
 
-test("parts whose controls have too few duplicates can have enough together", () => {
+test("a long run's parts add up their baseline duplicates to reach a verdict", () => {
   const weak = unite([{ ...first, power: { concurrentDuplicatesInControl: 3, faultWindows: 1, enough: false } }]);
   expect([weak.status, unite([weak, weak]).status]).toEqual(["unknown", "passed"]);
 });

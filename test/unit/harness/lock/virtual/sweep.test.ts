@@ -73,20 +73,20 @@ const [slow, slower] = [await sweepLockThatTakes(100), await sweepLockThatTakes(
 test.each([
   [100, slow],
   [200, slower],
-])("a lock that takes %i ms has its knee within 10 %% of the computed rate", (ms, { sweep }) => {
+])("a lock that takes %i ms sustains a rate within 10%% of the computed one", (ms, { sweep }) => {
   const computed = (8 * 1_000) / (ms + 1);
   const { heldPerSecond, failedPerSecond } = sweep!.knees![0]!;
   expect(Math.abs(heldPerSecond! / computed - 1)).toBeLessThan(0.1);
   expect(failedPerSecond! / heldPerSecond!).toBeLessThanOrEqual(1.1);
 });
 
-test("the report names the knee, and the lock as its limit", () => {
+test("the report gives the highest sustained rate, and the lock as the bottleneck", () => {
   const held = `${slower.sweep!.knees![0]!.heldPerSecond}/s`;
   expect(headline(slower)).toBe(`Highest sustained rate: ${held} with slow.`);
   expect(documentOf(slower).figures!.rows).toEqual([["slow", held, expect.any(String), "lock"]]);
 });
 
-test("a knee on a busy machine, or at that of the baseline, is not blamed on the lock", () => {
+test("the lock is not named as the bottleneck if the machine is busy, or the baseline saturates at the same rate", () => {
   const { points } = slower.sweep!;
   const notesOf = (changed: typeof points) =>
     documentOf({ ...slower, sweep: assembleSweep("rate", changed) }).figureNotes!.join("\n");
@@ -106,7 +106,7 @@ test("a knee on a busy machine, or at that of the baseline, is not blamed on the
   );
 });
 
-test("a comparison of two sweeps fails on a lower knee, and passes equal ones", () => {
+test("comparing two sweeps fails on a lower sustained rate, and passes on an equal one", () => {
   const compare = (base: LockResult, head: LockResult) =>
     compareResults(base, head, { paired: false }, { ...meta, labels: { base: "a", head: "b" } });
   const { status, metrics } = compare(slow, slower);

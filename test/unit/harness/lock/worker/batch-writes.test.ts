@@ -20,11 +20,11 @@ afterAll(async () => {
   await redis.stop();
 });
 
-test("commands before the connection is there are answered", async () => {
+test("with write batching, commands sent before connecting are answered", async () => {
   expect(await client.ping()).toBe("PONG");
 });
 
-test("commands of one turn leave together, and each has its own answer", async () => {
+test("commands from one event loop turn are written together, and each gets its own reply", async () => {
   const { bytesWritten } = client.stream;
   const answers = [client.set("a", "1"), client.incr("a"), client.get("a")];
   // Nothing has left yet, the end of the turn sends it.
@@ -36,19 +36,19 @@ test("commands of one turn leave together, and each has its own answer", async (
   expect(await Promise.all(answers)).toEqual(["OK", 2, "2"]);
 });
 
-test("commands that are set going by an answer leave, too", async () => {
+test("a command that is sent in response to a reply is flushed too", async () => {
   await client.set("b", "1");
   expect(await client.get("b")).toBe("1");
 });
 
-test("a connection that was lost in the middle of a batch hinders none that follows", async () => {
+test("losing a connection in the middle of a batch does not block the next connection", async () => {
   const lost = client.get("b");
   client.stream.destroy();
   expect(await lost).toBe("1");
   expect(await client.get("b")).toBe("1");
 });
 
-test("the connection after a lost one is batched, too", async () => {
+test("writes are still batched after a reconnect", async () => {
   const answer = client.get("b");
   expect(client.stream.writableCorked).toBe(1);
   await answer;

@@ -48,7 +48,7 @@ async function entriesOf(
 const steps = (events: readonly HistoryEvent[], key: string) =>
   events.filter((event) => event.key === key).map(({ op, phase, outcome }) => [op, phase, outcome ?? ""].join(" "));
 
-test("a cycle of the benchmark: a grant that says how long it took, the call of the release, its end", async () => {
+test("a benchmark cycle records a timed grant, the release call and its result", async () => {
   const events = await entriesOf();
   const keys = [...new Set(events.map(({ key }) => key!))];
   expect(keys).toHaveLength(4);
@@ -61,7 +61,7 @@ test("a cycle of the benchmark: a grant that says how long it took, the call of 
   }
 });
 
-test("where locks are held for a while, the call of the acquire is an entry of its own", async () => {
+test("with a hold time, the acquire call is recorded as a separate event", async () => {
   const events = await entriesOf({ holdMs: 2 });
   for (const key of new Set(events.map(({ key }) => key!))) {
     expect(steps(events, key)).toEqual([
@@ -73,14 +73,14 @@ test("where locks are held for a while, the call of the acquire is an entry of i
   }
 });
 
-test("what was not granted is written down and not released", async () => {
+test("an unsuccessful acquire is recorded, and not released", async () => {
   const refused = await entriesOf({ acquire: () => ({ outcome: "refused" }) });
   expect(refused.map(({ op, phase }) => `${op} ${phase}`)).toEqual(new Array(4).fill("acquire fail"));
   const unknown = await entriesOf({ acquire: () => ({ outcome: "indeterminate", error: new Error("timeout") }) });
   expect(unknown.slice(4).map(({ op, phase }) => `${op} ${phase}`)).toEqual(new Array(4).fill("acquire info"));
 });
 
-test("what was open before is no leftover; what came and stayed is, once each", async () => {
+test("only timers and sockets opened after the start count as leaks, once each", async () => {
   const open = ["PipeWrap", "Timeout"];
   const leftovers = watchLeftovers(() => [...open]);
   expect(await leftovers(0)).toEqual([]);
@@ -88,7 +88,7 @@ test("what was open before is no leftover; what came and stayed is, once each", 
   expect(await leftovers(0)).toEqual(["Timeout", "TCPSocketWrap"]);
 });
 
-test("a client that was connecting before, and now waits for its next try, is no leftover", async () => {
+test("an existing client that switches from connecting to waiting for a retry is not a leak", async () => {
   let open = ["TCPSocketWrap"];
   const leftovers = watchLeftovers(() => open);
   open = ["Timeout"];
@@ -97,7 +97,7 @@ test("a client that was connecting before, and now waits for its next try, is no
   expect(await leftovers(0)).toEqual(["Timeout"]);
 });
 
-test("what goes within the time is none", async () => {
+test("a socket that closes within the time limit is not a leak", async () => {
   const open = ["PipeWrap"];
   const leftovers = watchLeftovers(() => [...open]);
   open.push("TCPSocketWrap");
@@ -105,7 +105,7 @@ test("what goes within the time is none", async () => {
   expect(await leftovers(10_000)).toEqual([]);
 });
 
-test("each look counts for 10 ms, however late it comes", async () => {
+test("each leak poll counts as 10 ms, however late it runs", async () => {
   let looks = 0;
   const leftovers = watchLeftovers(() => {
     looks += 1;
@@ -115,7 +115,7 @@ test("each look counts for 10 ms, however late it comes", async () => {
   expect(looks).toBe(1 + 6);
 });
 
-test("a timer of one's own process counts while it runs", async () => {
+test("a real timer counts as a leak until it is cleared", async () => {
   const leftovers = watchLeftovers();
   // Several, since a timer of the test runner may end meanwhile.
   const timers = Array.from({ length: 10 }, () => setInterval(() => {}, 10_000));

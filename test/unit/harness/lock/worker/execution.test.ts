@@ -129,11 +129,11 @@ const releasedAfter = (thrown: string) =>
   released.map((step) => (step === "> release" ? `> release, the job threw: ${thrown}` : step));
 const releasedDone = ["release invoke", "| written", "> release done", "release ok released"];
 
-test("acquire, look, effect, confirmed acknowledgement, release; acquire, effect and release are written before they leave", async () => {
+test("a job runs acquire, check, effect, ack and release, and journals acquire, effect and release before sending them", async () => {
   expect(await steps({})).toEqual([...granted, ...looked, ...effect, "ack invoke", "ack ok", ...releasedDone]);
 });
 
-test("jobs that come together are all asked for in writing before the first command leaves", async () => {
+test("simultaneous jobs all journal their acquire before the first command is sent", async () => {
   const log = await steps({}, { deliveries: 2 });
   expect(log.slice(0, 6)).toEqual([
     ...["deliver ok", "acquire invoke", "deliver ok", "acquire invoke"],
@@ -141,7 +141,7 @@ test("jobs that come together are all asked for in writing before the first comm
   ]);
 });
 
-test("whatever comes of an acquire, it says how long the call took", async () => {
+test("an acquire's duration is recorded for every outcome", async () => {
   const took: unknown[] = [];
   const error = new Error("x");
   for (const outcome of ["granted", "refused", "failed", "indeterminate"] as const)
@@ -163,7 +163,7 @@ test("a refused job stays pending, or is dropped by policy", async () => {
   expect(await steps({ grant, plan: { onSkip: "drop" } })).toEqual([...refused, "skip info dropped"]);
 });
 
-test("a job that the lock knows to be done is acknowledged, whatever the policy, and dropped by policy alone", async () => {
+test("a job that the lock reports as done is always acknowledged, but counts as dropped only with --on-skip drop", async () => {
   const grant = { outcome: "refused", reason: "done" } as const;
   const done = [...asked, "acquire fail refused", "skip info done"];
   expect(await steps({ grant })).toEqual(done);
@@ -179,7 +179,7 @@ test("an error on acquire is a failure, a timeout is unknown; neither runs the j
   expect(await steps({ grant: { outcome: "indeterminate", error } })).toContain("acquire info indeterminate");
 });
 
-test("a stale delivery, or one that cannot be looked up, is released unexecuted", async () => {
+test("if a delivery is stale or cannot be checked, the lock is released without running the job", async () => {
   const notDone = releasedAfter("the job was not done");
   expect(await steps({ latest: false })).toEqual([
     ...[...granted, "look invoke", "look ok stale", "skip info stale"],
@@ -204,7 +204,7 @@ test("an acknowledgement that the queue refuses for good is not tried again, and
   expect(after.slice(-2)).toEqual(["ack invoke", "ack fail gone"]);
 });
 
-test("unconfirmed at the end of the lease it is unknown, and the lock is not released", async () => {
+test("an acknowledgement that is unconfirmed when the lease ends is unknown, and the lock is not released", async () => {
   const log = await steps({ acks: [new Error("reset")], plan: { ttlMs: 12, visibilityMs: 12 } });
   expect(log.at(-1)).toBe("ack info unknown");
   expect(log).not.toContain("> release");
@@ -239,12 +239,12 @@ test.each([
   [{ outcome: "not-owner" }, "release fail not-owner"],
   [{ outcome: "failed", error: new Error("x") }, "release fail failed"],
   [{ outcome: "unknown", error: new Error("x") }, "release info unknown"],
-] as const)("release says %o", async (release, expected) => {
+] as const)("records the release result %o", async (release, expected) => {
   expect((await steps({ release })).at(-1)).toBe(expected);
 });
 
 test.each([true, undefined, null, { outcome: "ok" }, { outcome: "granted" }])(
-  "an acquire that returns %j breaks the contract, which is told with the file and what it has to return",
+  "an acquire that returns %j is reported as a contract breach, with the file and the expected result",
   async (grant) => {
     const log = await steps({ grant: (async () => grant)() as never });
     expect(log.find((line) => line.startsWith("!"))).toMatch(
@@ -284,11 +284,11 @@ function renewing(...outcomes: (ExtendOutcome | Promise<ExtendOutcome>)[]) {
 const extended: ExtendOutcome = { outcome: "extended" };
 const failed: ExtendOutcome = { outcome: "failed", error: new Error("no") };
 
-describe("a lock that its user renews", () => {
+describe("a manually renewed lock", () => {
   beforeEach(() => void vi.useFakeTimers());
   afterEach(() => void vi.useRealTimers());
 
-  test("is renewed every so often until it is stopped", async () => {
+  test("is renewed periodically until stopped", async () => {
     const { log, renewal } = renewing(extended);
     await vi.advanceTimersByTimeAsync(350);
     renewal.stop();
@@ -303,13 +303,13 @@ describe("a lock that its user renews", () => {
     ]);
   });
 
-  test("is lost at once when another has it", async () => {
+  test("is lost immediately if extend returns not-owner", async () => {
     const { log } = renewing(extended, { outcome: "not-owner" });
     await vi.advanceTimersByTimeAsync(2_000);
     expect(log.slice(-2)).toEqual(["200 extend fail not-owner", "200 lost: this worker no longer owns the key"]);
   });
 
-  test("after an error is tried again at the next turn", async () => {
+  test("retries a failed renewal at the next interval", async () => {
     const { log, renewal } = renewing(failed, extended);
     await vi.advanceTimersByTimeAsync(400);
     renewal.stop();
@@ -322,14 +322,14 @@ describe("a lock that its user renews", () => {
     expect(log.join()).not.toContain("lost");
   });
 
-  test("is lost when the lease ends without one that succeeded, counted from the last call that did", async () => {
+  test("is lost one TTL after the last successful extend was called", async () => {
     const { log } = renewing(extended, { outcome: "unknown", error: new Error("no answer") });
     await vi.advanceTimersByTimeAsync(2_000);
     expect(log.at(-1)).toBe("350 lost: not renewed before its lease ended");
     expect(log).toContain("200 extend info unknown");
   });
 
-  test("is lost then, too, while an extension hangs", async () => {
+  test("is lost at the end of its lease, even while an extend hangs", async () => {
     const { log } = renewing(new Promise<ExtendOutcome>(() => {}));
     await vi.advanceTimersByTimeAsync(2_000);
     expect(log).toEqual(["100 extend invoke", "250 lost: not renewed before its lease ended"]);

@@ -38,7 +38,7 @@ function askFrom(socket: Socket): Promise<string> {
 }
 
 test.runIf(await canComeFrom(["127.0.1.2"]))(
-  "binds connections to the named ports, whichever way they are made",
+  "binds a source address to every connection to the proxy's ports, however it is opened",
   async () => {
     const port = await mirror();
     markConnections({ localAddress: "127.0.1.2", ports: [port] });
@@ -51,13 +51,13 @@ test.runIf(await canComeFrom(["127.0.1.2"]))(
   },
 );
 
-test("leaves other ports alone", async () => {
+test("does not bind a source address for other ports", async () => {
   const [bound, free] = [await mirror(), await mirror()];
   markConnections({ localAddress: "127.0.1.2", ports: [bound] });
   expect(await askFrom(createConnection({ port: free, host: "127.0.0.1" }))).toBe("+127.0.0.1");
 });
 
-test("leads connections to a port of their own, where addresses cannot tell whose they are", async () => {
+test("redirects connections to a worker's dedicated proxy port if source addresses are unavailable", async () => {
   const [shared, own, free] = [await mirror(), await mirror(), await mirror()];
   const remotePort = async (port: number) => {
     const socket = createConnection({ port, host: "127.0.0.1" });
@@ -75,7 +75,7 @@ test("leads connections to a port of their own, where addresses cannot tell whos
   client.disconnect();
 });
 
-test("a later mark takes the place of an earlier one", async () => {
+test("a later markConnections call replaces an earlier one", async () => {
   const [shared, first, second] = [await mirror(), await mirror(), await mirror()];
   markConnections({ ownPorts: { [shared]: first } });
   markConnections({ ownPorts: { [first]: second } });
@@ -108,7 +108,7 @@ test("a lock that cannot log in is refused after its first acquire, with what to
   );
 });
 
-test("a first acquire that is refused, or fails only at first, is for the checks", async () => {
+test("the startup test accepts an acquire that is refused, or fails only at first", async () => {
   await triedWith(async () => ({ outcome: "refused" }));
   await triedWith(
     vi
@@ -119,7 +119,7 @@ test("a first acquire that is refused, or fails only at first, is for the checks
   await triedWith(async () => ({ outcome: "granted", token: "t1" }));
 });
 
-test("a lock that throws at every plain use is refused with its own error", async () => {
+test("a lock that always throws without contention is rejected with its own error", async () => {
   const fail = () => Promise.reject(new Error("no URL"));
   await expect(triedWith(fail)).rejects.toThrow('acquire threw "no URL"');
   await expect(triedWith(async () => ({ outcome: "granted", token: "t1" }), fail)).rejects.toThrow(

@@ -10,7 +10,7 @@ beforeAll(async () => {
 });
 afterAll(() => redis.stop());
 
-test("a worker sends one PING at a time, rests between two, and sends nothing else", async () => {
+test("the reference probe sends one PING at a time, waits between PINGs, and sends nothing else", async () => {
   const admin = new Redis({ port: redis.port });
   onTestFinished(() => admin.disconnect());
   await admin.config("RESETSTAT");

@@ -12,7 +12,7 @@ const verify = (over: object) => verifyLock({ ...lock, ...over }, "my.ts");
 const saying = (over: object) => () => verify({ capabilities: { ...lock.capabilities, ...over } });
 const naming = (redisKeys: (key: string) => unknown) => () => verify({ redisKeys });
 
-test("a lock that keeps the contract is one", () => {
+test("a lock that follows the contract is accepted", () => {
   expect(verify({})).toMatchObject({ capabilities: lock.capabilities });
   expect(verify({ capabilities: {} })).toBeDefined();
   expect(verify({ redisKeys: () => [] })).toBeDefined();
@@ -28,15 +28,15 @@ test.each([
   [{ client: 3 }, 'client: 3, and it must be a string such as "ioredis 6"'],
   [{ decides: "no" }, 'decides: "no", and it must be true or false'],
   [{ budgetMs: -1 }, "budgetMs: -1, and it must be a number of ms above 0"],
-])("capabilities that say %j are refused, with the value and what may stand there", (over, flaw) => {
+])("the capabilities %j are rejected, with the given and the allowed values", (over, flaw) => {
   expect(saying(over)).toThrow(`the \`capabilities\` of my.ts say ${flaw}`);
 });
 
-test("manual renewal takes an extend", () => {
+test("manual renewal requires an extend method", () => {
   expect(saying({ renewal: "manual" })).toThrow("my.ts declares manual renewal, but its lock has no `extend`");
 });
 
-test("a lock with an extend can be renewed by its user, whatever it says, unless it renews itself", () => {
+test("a lock with an extend method has manual renewal, unless it declares automatic renewal", () => {
   const renewalOf = (over: object) => capabilitiesOfLock(verify(over)).renewal;
   const extend = () => {};
   const auto = { ...lock.capabilities, renewal: "auto" };
@@ -61,6 +61,6 @@ test.each([
     () => [{ node: 0, db: 0, key: "k" }],
     'redisKeys of my.ts returned [{"node":0,"db":0,"key":"k"}]; the first node has the number 1',
   ],
-])("what redisKeys gives is looked at: %s", (redisKeys, flaw) => {
+])("an invalid redisKeys result is rejected: %s", (redisKeys, flaw) => {
   expect(naming(redisKeys)).toThrow(flaw);
 });

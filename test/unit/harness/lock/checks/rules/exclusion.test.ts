@@ -25,12 +25,12 @@ const message = (events, setting?) => found(events, setting)[0]?.message;
 describe("who counts as a holder", () => {
   const expired = hold(1, 100, 5_000);
   rule(
-    "an expired holder hides no two valid ones",
+    "an expired holder does not mask an overlap of two valid holders",
     (atMs) => said([expired, hold(2, 2_000, 2_500), hold(3, atMs, 2_900)]),
     [2_499, `${BROKEN}, ${EXPIRED}`],
     [2_500, EXPIRED],
   );
-  test("and it is not named among them", () =>
+  test("an overlap's message names only the holders with valid leases", () =>
     expect(message([expired, hold(2, 2_000, 2_500), hold(3, 2_400, 2_900)])).toMatch(
       /^worker 2 and worker 3 both held k1 for 100 ms/,
     ));
@@ -43,7 +43,7 @@ describe("who counts as a holder", () => {
     [[100, 2_100, 2_200], EXPIRED],
     [[100, 2_100, 2_200, 2_300], `${BROKEN}, ${EXPIRED}`],
   );
-  test("the holder whose lease has ended explains the overlap, also if it is not the first", () => {
+  test("the holder with the expired lease explains an overlap, even if it is not the first", () => {
     const events = [
       hold(1, 100, 2_900, { ...untraced, extend: [[1_900, 1_900]] }),
       hold(2, 200, 2_900, untraced),
@@ -63,7 +63,7 @@ describe("who counts as a holder", () => {
     [201, BROKEN],
   );
   rule(
-    "a lock has 25 ms to tell of a loss",
+    "a lock has 25 ms to signal that it was lost",
     (lost) => said([hold(1, 100, 900, { lost }), hold(2, 200, 700)]),
     [225, ""],
     [226, BROKEN],
@@ -75,7 +75,7 @@ describe("who counts as a holder", () => {
     [49, BROKEN],
   );
   rule(
-    "a hold that is shorter than its clock's error keeps nobody out",
+    "a hold that is shorter than its clock error proves no overlap",
     (boundMs) => said([hold(1, 100, 200, untraced), hold(2, 50, 900, untraced), remote(1, boundMs)]),
     [50, ""],
     [49, BROKEN],
@@ -111,13 +111,13 @@ describe("the end of a hold", () => {
     [[undefined, undefined, 300], "100"],
   );
   rule(
-    "a job that is skipped after its grant has given up",
+    "a hold ends if its job is skipped after the grant",
     (atMs) => overlap(open, event([atMs, "skip", "info", of])),
     [300, "100"],
     [50, "700"],
   );
   rule(
-    "only a kill of this process counts, and else its last event",
+    "a killed worker's hold ends at its own kill fault, or else at its last event",
     (fault) =>
       overlap(
         open,
@@ -150,25 +150,25 @@ describe("the lease of a lock that does not renew itself", () => {
     [1_599, EXPIRED],
   );
   rule(
-    "on real servers, twice the error of the trace earlier",
+    "begins earlier on real servers, by twice the trace's timestamp error",
     at(hold(1, 700, 3_000, waited), { real: true }),
     [1_498, BROKEN],
     [1_499, EXPIRED],
   );
   rule(
-    "without a trace, 20 ms before the grant in virtual time",
+    "begins 20 ms before the grant in a simulation without a trace",
     at(hold(1, 700, 3_000, { ...waited, ...untraced })),
     [1_678, BROKEN],
     [1_679, EXPIRED],
   );
   rule(
-    "and at the call on real servers",
+    "begins at the acquire call on real servers without a trace",
     at(hold(1, 700, 3_000, { ...waited, ...untraced }), { real: true }),
     [1_098, BROKEN],
     [1_099, EXPIRED],
   );
   rule(
-    "or if a fault met the call",
+    "begins at the acquire call if a fault hit it and there is no trace",
     (fromMs) => at([hold(1, 700, 3_000, { ...waited, ...untraced }), during("latency", "node:1", fromMs, 800)])(1_200),
     [699, EXPIRED],
     [700, BROKEN],
@@ -209,7 +209,7 @@ describe("the lease of a lock that renews itself", () => {
   const overdue = [hold(1, 100, 3_000), hold(2, 1_500, 2_000)];
   const stop = (fromMs, toMs, target = "worker:1") => during("worker-stop", target, fromMs, toMs);
   rule(
-    "ends by a pause of its holder that began in the hold, and for 100 ms after it",
+    "counts as expired during a worker pause that began in the hold, and for 100 ms afterwards",
     ([fault, lock]) => said([overdue, fault], { lock: { renewal: "auto", ...lock } }),
     [[stop(100, 1_600)], EXPIRED],
     [[stop(99, 1_600)], BROKEN],
@@ -221,14 +221,14 @@ describe("the lease of a lock that renews itself", () => {
   const silent = { lock: { renewal: "auto", tellsLoss: false } };
   const pause = (fromMs, toMs) => during("redis-pause", "node:1", fromMs, toMs);
   rule(
-    "ends by a fault of the server only if the lock cannot tell its job",
+    "is ended by a server fault only if the lock cannot notify its job",
     ([setting, grant]) => said([hold(1, 100, 3_000, { grant }), hold(2, 1_500, 2_000), pause(200, 1_200)], setting),
     [[silent], EXPIRED],
     [[auto], BROKEN],
     [[silent, { detail: { watchesLease: true } }], BROKEN],
   );
   rule(
-    "that fault interrupts, comes during the lease, and leaves at most 60% of it",
+    "is ended only by an interruption during the lease that leaves at most 60% of it",
     (fault) => said([overdue, fault], silent),
     [pause(200, 500), EXPIRED],
     [pause(200, 499), BROKEN],
@@ -242,13 +242,13 @@ describe("the lease of a lock that renews itself", () => {
     [during("error-reply", "node:1", 200, 1_200, { effects: { link: "interrupted", hitsOneCommand: true } }), BROKEN],
   );
   rule(
-    "on real servers it may have ended 50 ms before the last renewal",
+    "on real servers, a fault counts even if it ended up to 50 ms before the last renewal",
     (toMs) => said([overdue, during("partition", "worker:1", 10, toMs)], { ...silent, real: true }),
     [51, EXPIRED],
     [50, BROKEN],
   );
   rule(
-    "it explains no key that somebody deleted",
+    "a Redis pause does not excuse an overlap if the key was deleted",
     (ending) => said([overdue, pause(200, 1_200), ending], silent),
     [[sent(3, 300, "DEL k1")], BROKEN],
     [[blind(400, 100)], EXPIRED],
@@ -266,7 +266,7 @@ describe("the lease of a lock that renews itself", () => {
   const BUSY = has("not tested: The machine was too busy");
   const short = [hold(1, 100, 1_400), hold(2, 1_200, 2_000)];
   rule(
-    "a wait for a processor is a doubt if it covers the time from the expiry to the end of the hold",
+    "a CPU wait makes an overlap inconclusive if it covers the time from the expiry to the end of the hold",
     (waitMs) => starved([short, sample(1_500, 1, waitMs)]),
     [
       300,
@@ -275,13 +275,13 @@ describe("the lease of a lock that renews itself", () => {
     [299, "violated"],
   );
   rule(
-    "or to the next renewal",
+    "a CPU wait makes an overlap inconclusive if it covers the time from the expiry to the next renewal",
     (waitMs) => starved([overdue, sent(1, 500, "GET k1"), sent(1, 1_300, "GET k1"), sample(1_500, 1, waitMs)]),
     [200, BUSY],
     [199, "violated"],
   );
   rule(
-    "the wait is that of the holder, in that time",
+    "only the holder's own CPU wait, around the missed renewal, excuses an overlap",
     ([atMs, number]) => starved([short, sample(atMs, number, 900)]),
     [[100, 1], BUSY],
     [[99, 1], "violated"],
@@ -290,14 +290,14 @@ describe("the lease of a lock that renews itself", () => {
     [[1_500, 2], "violated"],
   );
   rule(
-    "it excuses only a real lock that renews itself",
+    "a CPU wait excuses only a self-renewing lock on real processes",
     (setting) => starved([short, sample(1_500, 1, 900)], setting),
     [{}, BUSY],
     [{ real: false }, "violated"],
     [{ lock: {} }, "violated"],
   );
   rule(
-    "and whose key had expired by then",
+    "a CPU wait excuses an overlap only if the key had already expired",
     ([atMs, more]) => starved([hold(1, 100, 1_400), hold(2, atMs, 2_000, untraced), sample(1_500, 1, 1_900), more]),
     [[1_050], BUSY],
     [[1_049], "violated"],
@@ -317,13 +317,13 @@ describe("a lost key", () => {
     [301, BROKEN],
   );
   rule(
-    "the call may be earlier by the error of its clock",
+    "explains an overlap even if it precedes the acquire call by the worker's clock error",
     (atMs) => strict([hold(1, 100, 600), hold(2, 300, 700), remote(1, 20), flush(atMs)]),
     [79, BROKEN],
     [80, "broken assumption"],
   );
   rule(
-    "needs no planned fault",
+    "explains an overlap even without an injected fault",
     (loss) => message([hold(1, 100, 600), hold(2, 300, 700), loss]),
     [[keyspace(300, "evicted")], has("an eviction had happened")],
     [[sent(3, 200, "FLUSHALL")], has("a flush had happened")],
@@ -346,10 +346,11 @@ describe("a lost key", () => {
     [[[1, 2], [3], 1], "broken assumption"],
     [[[1], [2, 3], 3], "broken assumption"],
   );
-  test("is a limit", () => expect(said([hold(1, 100, 600), hold(2, 300, 700), flush(200)])).toBe(LOST));
+  test("an overlap after a flush is reported as not guaranteed", () =>
+    expect(said([hold(1, 100, 600), hold(2, 300, 700), flush(200)])).toBe(LOST));
 });
 
-describe("how the second worker got in", () => {
+describe("the cause of two concurrent lock holders", () => {
   const two = [hold(1, 100, 600), hold(2, 300, 700)];
   rule(
     "the holder's own delete is an early release, and no other change is",
@@ -388,7 +389,7 @@ describe("how the second worker got in", () => {
     [[2, 305, "t1"], BROKEN],
   );
   rule(
-    "the value of another worker makes no same holder",
+    "a token shared by different workers is not reported as the same holder",
     (number) => said([hold(1, 100, 600), hold(number, 300, 700, { job: "j2", value: "t1" })]),
     [1, "same holder"],
     [2, BROKEN],
@@ -405,7 +406,7 @@ describe("how the second worker got in", () => {
       fault,
     ]);
   rule(
-    "a time of day in the key blames the clock of its writer or its taker, while that was wrong",
+    "a timestamp in the key implicates the writer's or the next holder's clock, while that clock was wrong",
     (fault) => byTime(fault),
     [clock(1, 50, 101), CLOCK],
     [clock(1, 50, 100), BROKEN],
@@ -417,7 +418,7 @@ describe("how the second worker got in", () => {
     [during("worker-slow", "worker:2", 50, 400), BROKEN],
   );
   rule(
-    "a time has 10 or 13 digits, and is no token that its writer names",
+    "a value counts as a timestamp if it has 10 or 13 digits, and is not used as its writer's token",
     (how) => byTime(clock(1, 50, 400), how),
     [{ value: "a:1700000001" }, CLOCK],
     [{ value: "170000000110" }, BROKEN],
@@ -429,7 +430,7 @@ describe("how the second worker got in", () => {
   );
   const promised = hold(1, 200, 3_000, { ...untraced, asked: 100, grant: { wallMs: 0, validUntilMs: 5_000 } });
   rule(
-    "a deadline blames a clock that stepped during the call, once the TTL is over",
+    "a deadline beyond the TTL is blamed on a clock that jumped during the call",
     ([fault, atMs = 1_100, setting]) => said([promised, hold(2, atMs, 2_000, untraced), fault], setting),
     [[clock(1, 100, 900)], CLOCK],
     [[clock(1, 200, 900)], CLOCK],
@@ -442,7 +443,7 @@ describe("how the second worker got in", () => {
   );
   const stepped = (...faults) => [hold(1, 100, 3_000), hold(2, 1_500, 2_000), faults];
   rule(
-    "renewals that stop blame a step of the clock, if nothing else happened",
+    "stopped renewals are blamed on a clock jump if nothing else explains them",
     (faults) => said(stepped(faults), auto),
     [clock(1, 1_100), CLOCK],
     [clock(1, 1_101), BROKEN],
@@ -451,9 +452,9 @@ describe("how the second worker got in", () => {
     [[clock(1, 500), during("partition", "worker:1", 600, 700)], BROKEN],
     [[clock(1, 500), during("partition", "worker:3", 600, 700)], CLOCK],
   );
-  test("that cause is only likely", () =>
+  test("missed renewals after a clock jump give a likely cause, not a proven one", () =>
     expect(cause(stepped(clock(1, 500)), auto)).toBe("likely: The lock schedules its renewals with the wall clock."));
-  test("the stories", () => {
+  test("its finding messages and timelines match the snapshot", () => {
     expect(
       [
         story([hold(1, 100, 1_500), hold(2, 1_200, 1_700)]),
@@ -481,7 +482,7 @@ describe("a late write", () => {
   const [PROMISE, STOP] = ["outlived lease: after the promise", "outlived lease: after a long stop"];
   const writes = (atMs, more = {}) => hold(1, 100, 5_000, { effect: [atMs, atMs + 1], ...more });
   rule(
-    "after a lost signal has no excuse",
+    "is never tolerated after a lost-lock signal",
     (lost) => late.said([writes(500, { lost })]),
     [499, "after a lost signal"],
     [500, ""],
@@ -489,7 +490,7 @@ describe("a late write", () => {
     [99, ""],
   );
   rule(
-    "after a pause of more than a TTL between grant and write",
+    "is reported after a pause of more than a TTL between grant and write",
     ([fromMs, toMs, boundMs = 0]) =>
       late.said([writes(2_000), during("worker-stop", "worker:1", fromMs, toMs), remote(1, boundMs)], auto),
     [[200, 1_200], ""],
@@ -500,7 +501,7 @@ describe("a late write", () => {
     [[200, 1_220, 20], ""],
   );
   rule(
-    "after its key, whose end may be 50 ms later on real servers",
+    "is reported once the key has expired, with 50 ms of tolerance on real servers",
     ([atMs, real]) => late.said([writes(atMs)], { real }),
     [[1_099, false], ""],
     [[1_100, false], PROMISE],
@@ -508,13 +509,13 @@ describe("a late write", () => {
     [[1_150, true], PROMISE],
   );
   rule(
-    "after a deadline, even if the key stays",
+    "is reported after validUntil, even if the key still exists",
     (atMs) => late.said([writes(atMs, { grant: { wallMs: 0, validUntilMs: 500 } })]),
     [599, ""],
     [600, PROMISE],
   );
   rule(
-    "a deadline before the call is a step of the clock",
+    "is not reported if validUntil precedes the acquire call, which indicates a clock jump",
     (validUntilMs) => late.said([writes(500, { asked: 50, grant: { wallMs: 100, validUntilMs } })]),
     [49, ""],
     [50, PROMISE],
@@ -544,7 +545,7 @@ describe("a late write", () => {
     [[1], PROMISE],
     [[1, 2, 3], "after the promise"],
   );
-  test("the stories", () => {
+  test("its finding messages and timelines match the snapshot", () => {
     expect(
       [[writes(500, { lost: 400 })], [writes(2_000), during("worker-stop", "worker:1", 200, 1_500)], [writes(1_300)]]
         .map((events) => late.story(events))
@@ -553,11 +554,11 @@ describe("a late write", () => {
   });
 });
 
-describe("mutual exclusion holds", () => {
+describe("the mutual exclusion property", () => {
   const faulty = { rounds: [{ round: 1, order: [], arrivals: [], faults: [{ name: "worker-stop" }] }] };
   const NOBODY = "left out: no two workers requested the same lock";
   rule(
-    "once for each job that asked for a lock which another had",
+    "counts each job that requested a lock which another job had held",
     (more) => row("mutual exclusion", [hold(1, 100, 200), more]),
     [[], NOBODY],
     [attempt(2, [150, 160]), 1],
@@ -566,18 +567,18 @@ describe("mutual exclusion holds", () => {
     [[event([150, "deliver", "ok", { worker: 2, key: "k1", execution: "j2/1@2.1" }])], NOBODY],
   );
   rule(
-    "and is not tested if faults were to cause a contest, and did not",
+    "is not tested if the faults caused no contention",
     ([events, plan]) => row("mutual exclusion", events, { plan }),
     [[hold(1, 100, 200), faulty], has("not tested: No two workers competed")],
     [[[], faulty], "not tested: The lock was never granted."],
     [[hold(1, 100, 200), { ...faulty, load: { kind: "max" } }], NOBODY],
   );
-  test("without a doubt where nothing overlaps", () =>
+  test("is not inconclusive if no holds overlap", () =>
     expect(judge([hold(1, 100, 200), hold(2, 200, 300)]).doubts).toEqual([]));
 });
 
 rule(
-  "a deadline counts only with the clock that it was read from",
+  "validUntil is used only if the worker's wall-clock time was recorded too",
   (grant) => said([hold(1, 100, 3_000, { ...untraced, grant }), hold(2, 1_500, 2_000, untraced)]),
   [{ wallMs: 0, validUntilMs: 5_000 }, BROKEN],
   [{ wallMs: 0 }, EXPIRED],

@@ -10,9 +10,9 @@ const fenced = (number, fromMs, fencingToken, { toMs = fromMs + 50, wallMs = und
 const sent = (number, atMs, text, more = {}) => sentForLock(number, atMs, text, { key: text.split(" ")[1], ...more });
 const BACKWARDS = "token went backwards";
 
-describe("the tokens of a lock", () => {
+describe("a lock's fencing tokens", () => {
   rule(
-    "rise",
+    "must increase with each grant of the same key",
     ([token, key]) => said([fenced(1, 100, 5), fenced(2, 300, token, { key })]),
     [[6], ""],
     [[5], "token not unique"],
@@ -20,7 +20,7 @@ describe("the tokens of a lock", () => {
     [[4, "k2"], ""],
   );
   rule(
-    "if the first grant had surely returned before the second call",
+    "must increase only if the first grant certainly returned before the second call",
     ([asked, more]) => said([fenced(1, 100, 5), fenced(2, 300, 4, { asked }), more]),
     [[100], ""],
     [[101], BACKWARDS],
@@ -29,7 +29,7 @@ describe("the tokens of a lock", () => {
     [[120, remote(2, 20)], ""],
   );
   rule(
-    "whatever the order of the grants in between",
+    "must exceed every earlier token, whatever the order of the grants in between",
     (token) =>
       said([
         fenced(1, 100, 5),
@@ -44,7 +44,7 @@ describe("the tokens of a lock", () => {
     fenced(2, 1_200, 5, { nodes }),
   ];
   rule(
-    "rise in the order of the keys on one server",
+    "must increase in the order in which holders took the key on one server",
     ([events, lock]) => said(events, { lock }),
     [[slow(6)], "token out of order"],
     [[slow(4)], ""],
@@ -54,7 +54,7 @@ describe("the tokens of a lock", () => {
   );
   const SEPARATE = has("proven: INCR n creates the fencing token in a separate step");
   rule(
-    "which a count after the takeover explains",
+    "out-of-order tokens are explained by an INCR after the takeover",
     ([number, atMs, text = "INCR n"]) => cause([slow(6), sent(number, atMs, text)]),
     [[1, 1_201], SEPARATE],
     [[1, 1_200], ""],
@@ -75,7 +75,7 @@ describe("the tokens of a lock", () => {
     );
   const CLOCK = "worker's clock";
   rule(
-    "come from clocks if each fits its own, and they are 500 ms apart",
+    "are attributed to workers' clocks if each matches its worker's clock, and the clocks differ by 500 ms",
     ([behindMs, unitMs, offMs]) => said(clocks(behindMs, unitMs, offMs)),
     [[501, 1], CLOCK],
     [[500, 1], BACKWARDS],
@@ -87,7 +87,7 @@ describe("the tokens of a lock", () => {
     [[5_000, 1, -1], CLOCK],
     [[5_000, 1, -2], BACKWARDS],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [
         [fenced(1, 100, 5), fenced(2, 300, 5)],
@@ -100,13 +100,13 @@ describe("the tokens of a lock", () => {
     ).toMatchSnapshot());
 });
 
-describe("the counter", () => {
+describe("the fencing counter", () => {
   const EXPIRES = "counter expires";
   const counted = (token = 1, atMs = 100) => [fenced(1, 110, token, { asked: 100 }), sent(1, atMs, "INCR n")];
   const expire = (atMs, key = "n", by = {}) => sent(1, atMs, `PEXPIRE ${key} 5000`, by);
   const persist = (atMs) => sent(1, atMs, "PERSIST n");
   rule(
-    "may have no TTL at the grant, or at the end",
+    "must not have a TTL at the grant or at the end of the round",
     (commands) => said([counted(), commands]),
     [[], ""],
     [expire(105), EXPIRES],
@@ -118,7 +118,7 @@ describe("the counter", () => {
     [[expire(200), persist(300)], ""],
   );
   rule(
-    "unless it begins at the time of day, or another key may be the counter",
+    "may expire if it starts at the current time, or if another key may be the counter",
     (events) => said([events, expire(105)]),
     [counted(1e9), ""],
     [counted(1e9 - 1), EXPIRES],
@@ -126,11 +126,11 @@ describe("the counter", () => {
     [[counted(), sent(1, 102, "INCR other")], ""],
     [[counted(), sent(1, 102, "INCR other"), expire(106, "other")], EXPIRES],
   );
-  test("the story, as the cause of any later token", () =>
+  test("an expiring counter is reported as the cause of later repeated tokens", () =>
     expect(story([counted(), expire(105), fenced(2, 300, 2), fenced(3, 9_000, 2)])).toMatchSnapshot());
 });
 
-describe("a write", () => {
+describe("a write with a fencing token", () => {
   const writes = about(/late write|owner refused/);
   const off = { plan: { fencing: "off" as const } };
   const late = (atMs, token = 6) => [
@@ -153,7 +153,7 @@ describe("a write", () => {
   const owner = (atMs, more = {}) =>
     answered(fenced(2, 2_000, 5, { toMs: 4_000, effect: [atMs, atMs + 1], ...more }), "effect", { outcome: "fenced" });
   rule(
-    "may not be refused within its lease",
+    "must not be rejected within its lease",
     ([events, lock]) => writes.said([fenced(1, 100, 6), events], { lock }),
     [[owner(2_999)], REFUSED],
     [[owner(3_000)], ""],
@@ -162,7 +162,7 @@ describe("a write", () => {
     [[owner(3_500, { nodes: [1] }), { renewal: "auto" }], ""],
   );
   rule(
-    "for the higher token of a hold that was over at the grant",
+    "is wrongly rejected only if the higher token's hold had ended before the grant",
     (first) => writes.said([first, owner(2_500)]),
     [fenced(1, 1_500, 6, { toMs: 2_000 }), REFUSED],
     [fenced(1, 1_500, 6, { toMs: 2_001 }), ""],
@@ -170,7 +170,7 @@ describe("a write", () => {
     [fenced(1, 100, 5), ""],
     [[fenced(1, 1_500, 6, { toMs: 1_990 }), remote(1, 20)], ""],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [writes.story(late(1_600), off), writes.story([fenced(1, 100, 6), owner(2_500)])].join("\n\n"),
     ).toMatchSnapshot());
@@ -178,7 +178,7 @@ describe("a write", () => {
 
 const declares = { fencing: "counter" };
 rule(
-  "fencing holds once for each token of a mutex that declares them",
+  "the fencing property counts each token of a mutex that declares fencing",
   ([events, lock]) => row("fencing", events, { lock }),
   [[[fenced(1, 100, 1), hold(2, 300, 400)], declares], 1],
   [[fenced(1, 100, 1), {}], "left out: the lock has no tokens"],

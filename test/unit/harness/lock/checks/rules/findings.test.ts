@@ -5,11 +5,11 @@ import { about, has, judge, row, rule } from "./rule.ts";
 
 const excusing = { plan: { excusesLimits: true } };
 
-describe("the classes", () => {
+describe("finding classes", () => {
   const flagged = (flag) => checkers.flatMap(({ classes }) => Object.keys(classes).filter((tag) => classes[tag][flag]));
   const OUTLIVED = ["exclusion: expired hold", "late effects: after a long stop", "late effects: after the promise"];
   rule(
-    "that the judge may excuse, or may not, are these and no others",
+    "have exactly the expected tolerance flags",
     flagged,
     ["outlivedLease", OUTLIVED],
     ["harmlessWhenFenced", [...OUTLIVED, "validity: dead grant"]],
@@ -50,7 +50,7 @@ describe("the classes", () => {
       ],
     ],
   );
-  test("are told in the order of their properties, and those that need a lease to end, or did no harm, last", () => {
+  test("are sorted by property, with warnings and expired-lease findings last", () => {
     const order = [
       "mine: odd",
       "ownership: deleted",
@@ -70,7 +70,7 @@ describe("a finding", () => {
   const leftByRefusal = [attempt(3, [100, 110], { job: "j3" }), sent(3, 105, "SET k1 t3 NX PX 1000")];
   const refusals = [2_000, 4_000].map((atMs) => attempt(2, [atMs, atMs + 10], { job: `r${atMs}` }));
   rule(
-    "that is a warning stands with the violation that it explains",
+    "a warning is listed with the violation that it explains",
     (events) => places(judge(events)),
     [leftByRefusal, [[], ["left by a refusal"], []]],
     [
@@ -82,8 +82,9 @@ describe("a finding", () => {
       [["no grant"], ["left by a refusal"], []],
     ],
   );
-  test("and its own property still holds", () => expect(row("release", [left, refusals])).toBe(1));
-  test("and its evidence is the incident that explains it", () => {
+  test("a warning that explains another violation does not fail its own property", () =>
+    expect(row("release", [left, refusals])).toBe(1));
+  test("a cause's evidence shows the same incident as its consequence", () => {
     const other = [attempt(3, [10, 20], { job: "j4", key: "k2" }), sent(3, 15, "SET k2 t3 NX PX 1000", { key: "k2" })];
     expect(judge([other, leftByRefusal, refusals]).findings[1]).toMatchObject({
       count: 2,
@@ -92,12 +93,12 @@ describe("a finding", () => {
   });
   const dead = hold(1, 1_200, 1_500, { asked: 100 });
   rule(
-    "follows from a limit only if it is one itself",
+    "can be caused by a tolerated failure only if it is tolerated itself",
     (setting) => about(/expired hold/).found([dead, hold(2, 1_150, 1_400)], setting)[0].causedBy,
     [excusing, "validity: dead grant"],
     [{}, undefined],
   );
-  test("of one class is a violation before a loss of writes, and a limit after it", () => {
+  test("is a violation before Redis loses writes, and tolerated afterwards", () => {
     const overlap = (atMs) =>
       [1, 2].map((number) => hold(number, atMs + number, atMs + 100, { job: `j${atMs}`, nodes: [] }));
     expect(judge([overlap(100), during("redis-flush", "node:1", 500), overlap(900)], excusing)).toMatchObject({
@@ -105,7 +106,7 @@ describe("a finding", () => {
       limits: [{ count: 1, inherent: true }],
     });
   });
-  test("shows the commands of those who took part, and of a script only its call and its changes", () => {
+  test("shows only the involved workers' commands, and only a script's call and writes", () => {
     const events = [
       hold(1, 100, 1_500),
       hold(2, 1_200, 1_700),
@@ -116,7 +117,7 @@ describe("a finding", () => {
     expect(evidence.flatMap(({ detail }) => detail?.command ?? [])).toEqual(["SET", "EVALSHA", "SET", "SET", "DELEX"]);
   });
   rule(
-    "names a process that is not the first of its worker",
+    "names the process number of a restarted worker",
     (incarnation) =>
       about(/^exclusion/)
         .found([hold(1, 100, 600, { nodes: [] }), hold(2, 200, 700, { nodes: [], incarnation })])[0]
@@ -132,7 +133,7 @@ describe("two executions of a job", () => {
     execution({ worker: number, attempt: number, deliver, effect, ...more });
   const remote = (number) => worker(0, "clock", { worker: number, detail: { boundNs: 20e6 } });
   rule(
-    "without a lock work at once from their deliveries to their last effects, less the errors of the clocks",
+    "are concurrent without a lock if they overlap from delivery to last effect, allowing for clock error",
     ([atMs, more]) => said([works(1, 100, [150, 200]), works(2, atMs, [300, 310]), more]),
     [[199], "concurrent"],
     [[200], "sequential"],
@@ -141,7 +142,7 @@ describe("two executions of a job", () => {
     [[180, remote(2)], "sequential"],
   );
   rule(
-    "or hold the lock at once",
+    "are concurrent if their lock holds overlap",
     ([atMs, more]) =>
       said([
         works(1, 100, [150, 160], { acquire: [100, 110], release: [300, 310] }),
@@ -153,18 +154,18 @@ describe("two executions of a job", () => {
     [[280, remote(2)], "sequential"],
   );
   rule(
-    "whichever sent its effect first",
+    "are concurrent regardless of which sent its effect first",
     (atMs) => said([works(1, atMs, [200, 400]), works(2, 100, [200, 200])]),
     [199, "concurrent"],
     [200, "sequential"],
   );
-  test("also after an acquire without an answer", () =>
+  test("are sequential even if one has an acquire that never returned", () =>
     expect(said([works(1, 100, [150, 200]), works(2, 300, [310, 320]), attempt(2, [305], { attempt: 2 })])).toBe(
       "sequential",
     ));
   const ack = (phase, outcome) => event([220, "ack", phase, { worker: 1, execution: "j1/1@1.1", outcome }]);
   rule(
-    "are a redelivery after an acknowledgement that is unknown or gone, and after no other",
+    "are a tolerated redelivery only after an unknown or rejected acknowledgement",
     (answer) => said([works(1, 100, [150, 200]), answer, works(2, 300, [310, 320])]),
     [ack("info", "unknown"), "redelivery: inherent"],
     [ack("fail", "gone"), "redelivery: inherent"],
@@ -174,7 +175,7 @@ describe("two executions of a job", () => {
     [ack("info", "gone"), "sequential"],
   );
   rule(
-    "count by the effect log, or else by an answer that is no refusal",
+    "are counted from the effect log, or else from confirmed effects that were not fenced off",
     (events) => said([works(1, 100, [150, 200]), events]),
     [works(2, 300, [310]), ""],
     [[works(2, 300, [310]), witnessed(900, "j1/2@2.1")], "sequential"],

@@ -11,7 +11,7 @@ const state = (history, workers = 2) => {
 const [first, refusal, second] = [hold(1, 10, 50), attempt(2, [20, 21]), hold(3, 60, 70)];
 
 rule(
-  "progress needs a grant, and among rivals one after a refusal",
+  "the progress property needs a grant and, under contention, a grant after a refusal",
   ([history, workers]) => state(history, workers),
   [[[refusal]], "not tested: The lock was never granted."],
   [[[first, refusal]], has("No worker got the lock after")],
@@ -21,7 +21,7 @@ rule(
 );
 
 rule(
-  "a free key may not be refused ten times, for the last tenth of a round",
+  "progress is not tested if a free key is refused ten times over the last tenth of a round",
   ([length, everyMs]) => {
     const last = Array.from({ length }, (_, at) =>
       attempt(4, [100 + at * everyMs, 101 + at * everyMs], { job: `late${at}` }),

@@ -23,7 +23,7 @@ describe("a job that is done twice", () => {
   const second = (fromMs, more = {}) =>
     hold(2, fromMs, fromMs + 100, { job: "j1", attempt: 2, effect: [fromMs + 10, fromMs + 20], ...more });
   rule(
-    "at once has the limit of its overlap, and an outlived lease without one",
+    "concurrently is tolerated like its lock overlap, or as an outlived lease if there is none",
     (events) => said(events),
     [[first(600), second(300)], "concurrent"],
     [[first(1_600), second(1_300)], "outlived lease: concurrent"],
@@ -33,21 +33,21 @@ describe("a job that is done twice", () => {
     [[first(300), second(300)], "sequential"],
   );
   rule(
-    "is nothing against a semaphore",
+    "is not a violation for a semaphore",
     (holders) => said([first(600), second(300)], { lock: { holders } }),
     [1, "concurrent"],
     [2, ""],
   );
   const look = event([305, "look", "ok", { worker: 2, execution: "j1/2@2.1" }]);
   rule(
-    "in a row has a cause in an early release, or a missing look",
+    "sequentially is diagnosed as a release before the ack, or a missing redelivery check",
     ([ack, more]) => cause([first(200, { ack }), second(300), more]),
     [[[201, 210], look], has("proven: The worker released the lock before")],
     [[[200, 210], look], ""],
     [[[200, 210]], has("proven: After acquiring the lock, the second worker did not check")],
   );
   const unacknowledged = [first(200, { ack: [130], ackUnknown: 140 }), second(300)];
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [
         [first(600), second(300)],
@@ -71,7 +71,7 @@ describe("a job that is not done", () => {
     },
   });
   rule(
-    "is a limit if a lock that does not renew aborted it, as longer than the lease",
+    "is tolerated if a non-renewing lock aborted it for outlasting the lease",
     ([durationUs, lost, lock]) =>
       said([drained, attempt(2, [10, 20]), hold(1, 100, 1_200, { lost })], { ...lasting(durationUs), lock }),
     [[1_000_001, 1_100], `outlived lease: ${NEVER}`],
@@ -84,7 +84,7 @@ describe("a job that is not done", () => {
   const threw = skip({ outcome: "failed", error: "boom" });
   const done = (reason) => attempt(2, [500, 510], { attempt: 2, reason });
   rule(
-    "blames a mark that was written after an error",
+    "is blamed on a done marker that was set after the job threw",
     (events) => cause([drained, hold(1, 100, 200), events]),
     [[threw, done("done")], has("likely: The lock marked the job as done")],
     [[threw, done("open")], ""],
@@ -92,7 +92,7 @@ describe("a job that is not done", () => {
     [[skip({ outcome: "left", error: "boom" }), done("done")], ""],
   );
   rule(
-    "says what its last try came to",
+    "is reported with the outcome of its last attempt",
     (events) => found([drained, events])[0]!.message.replace("Job j1 was never executed: ", ""),
     [[], "it was never delivered."],
     [hold(1, 100, 200), "it was delivered 1 time."],
@@ -105,7 +105,7 @@ describe("a job that is not done", () => {
       "it was delivered 1 time, and its last acquire failed (boom).",
     ],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [[hold(1, 100, 200, { deliver: 90 }), threw, done("done")], [hold(1, 100, 200, { deliver: 90, ack: [150, 160] })]]
         .map((events) => story([drained, events]))
@@ -117,7 +117,7 @@ describe("a job that is not done", () => {
   const WAITS = has("not tested: 1 job of set-nx, such as j1, were still waiting for locks");
   const state = (events, lock = {}) => row("jobs", events, { lock });
   rule(
-    "is in the queue if a worker was at work within 1.1 s of the end, and the job got no answer",
+    "counts as still queued if it got no acquire result, and a worker was busy within 1.1 s of the end",
     ([toMs, more]) => state([gaveUp(9_000), other(7_000, toMs), more]),
     [[7_900], has("not tested: 1 job of set-nx, such as j1, were still in the queue")],
     [[7_899], "violated"],
@@ -127,7 +127,7 @@ describe("a job that is not done", () => {
     [[7_900, execution({ worker: 1, ack: [100] })], "violated"],
   );
   rule(
-    "waits if its last try met another's hold",
+    "counts as waiting if its last acquire overlapped another job's hold",
     ([fromMs, toMs, more]) => state([gaveUp(2_000), attempt(1, [500, 510]), other(fromMs, toMs), more]),
     [[510, 600], WAITS],
     [[511, 600], "violated"],
@@ -137,14 +137,14 @@ describe("a job that is not done", () => {
     [[400, 600, attempt(1, [100, 110], { attempt: 2 })], WAITS],
   );
   rule(
-    "and was refused, or threw under a wrapper",
+    "counts as waiting after an acquire error only with a withLock wrapper",
     (tellsLoss) =>
       state([gaveUp(2_000), attempt(1, [500, 510], { outcome: "failed" }), other(400, 600)], { tellsLoss }),
     [false, WAITS],
     [true, "violated"],
   );
   rule(
-    "the queue is named after two visibility timeouts and 1.1 s of silence",
+    "is attributed to the queue after two visibility timeouts plus 1.1 s without a redelivery",
     ([atMs, more]) => state([gaveUp(atMs), attempt(1, [500, 510]), other(400, 600), more]),
     [[2_600], WAITS],
     [[2_601], expect.stringMatching(/in the last 2\.1 s of the round\.$/)],
@@ -152,7 +152,7 @@ describe("a job that is not done", () => {
     [[2_601, during("redis-clock", "node:1", 5)], expect.stringMatching(/round\.$/)],
   );
   rule(
-    "jobs hold once for each that was done",
+    "the jobs property counts each completed job",
     ([events, plan]) => row("jobs", events, { plan }),
     [[other(100, 200)], 1],
     [[other(100, 200), { load: { kind: "max" } }], "left out: --rate max has none"],
@@ -172,22 +172,22 @@ describe("a lost update", () => {
     write(9_001, "j2/1@2.1", 2, readVersion),
   ];
   rule(
-    "has the limit of its overlap",
+    "is tolerated only if its lock overlap is",
     (events) => said(events),
     [both(300), "lost update"],
     [both(1_300), "outlived lease: lost update"],
     [both(300, 1), ""],
   );
   rule(
-    "happened when its writer ended, not when the log was read",
+    "is dated at the end of its writer's job, not when the effect log was read",
     (atMs) => said([both(300), during("redis-flush", "node:1", atMs)]),
     [1_700, "lost writes: lost update"],
     [1_701, "lost update"],
   );
-  test("the story", () => expect(story(both(300))).toMatchSnapshot());
+  test("its finding messages and timelines match the snapshot", () => expect(story(both(300))).toMatchSnapshot());
 });
 
-describe("a process", () => {
+describe("a worker process", () => {
   const { said, cause, story } = about(/^no crash$/);
   const ends = (outcome, detail) => worker(500, outcome, { worker: 1, detail });
   rule(
@@ -198,7 +198,7 @@ describe("a process", () => {
     ["crashed", "unplanned exit"],
   );
   rule(
-    "likely died of an unhandled error if it printed one, and ended with 1",
+    "probably died of an unhandled error if it printed one and exited with code 1",
     (detail) => cause([ends("crashed", detail)]),
     [{ code: 1, stderr: "TypeError: x" }, has("likely: A promise was rejected")],
     [{ code: 2, stderr: "TypeError: x" }, ""],
@@ -212,13 +212,13 @@ describe("a process", () => {
       }),
     );
   rule(
-    "grows by 50 MB between the first and last third of 30 samples",
+    "gets a warning if its heap grows by 50 MB between the first and last third of 30 samples",
     (samples) => said(samples),
     [heaps(30, 50 * MB), "warning: growth of memory"],
     [heaps(30, 50 * MB - 1), ""],
     [[heaps(29, 90 * MB), sample(5_000, 1, 5)], ""],
   );
-  test("the stories", () => {
+  test("its finding messages and timelines match the snapshot", () => {
     const reports = [
       { closeError: "boom." },
       { unhandled: "wait..." },
@@ -232,7 +232,7 @@ describe("a process", () => {
     ].map((detail) => [ends("crashed", detail)]);
     expect([...reports, ...exits, heaps(30, 60 * MB)].map((events) => story(events)).join("\n\n")).toMatchSnapshot();
   });
-  test("holds once for each process", () =>
+  test("the no-crash property counts each worker process once", () =>
     expect([
       row("no crash", [hold(2, 5, 6, untraced)]),
       row("no crash", [hold(2, 5, 6)], { plan: { workers: 1 } }),

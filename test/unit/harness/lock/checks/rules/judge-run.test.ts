@@ -31,7 +31,7 @@ describe("a trial", () => {
   const defect = { tag: "ownership: unguarded", title: "" };
   const verdict = (events, trial) => judged(quiet, events, { trial }).trials.map((one) => [one.verdict, one.doubt]);
   rule(
-    "broke by a finding, whatever is in doubt, and holds only without a doubt",
+    "fails on any violation, and passes only if nothing is inconclusive",
     ([events, trial]) => verdict(events, trial),
     [[quiet], [["held", undefined]]],
     [[overdue], [["held", undefined]]],
@@ -45,7 +45,7 @@ describe("a trial", () => {
   );
   const failed = { ...during("redis-flush", "node:1", 900)[0], error: "refused" };
   rule(
-    "its doubts are those of the run, unless it only shows a defect",
+    "makes the run inconclusive if it is inconclusive itself, unless it only replays a defect",
     (trial) => judged(quiet, [quiet, failed], { trial }).doubts,
     [
       {},
@@ -68,13 +68,13 @@ describe("a trial", () => {
   };
   const plan = planOf({ rounds: [{ round: 2, order: [1], arrivals: [], faults: [stop] }] });
   rule(
-    "a defect needs its faults",
+    "that replays a defect is unknown if its faults did not happen",
     ([events, trial]) => verdict([quiet, events], { plan, ...trial })[0][0],
     [[during("worker-stop", "worker:3", 5, 6), { defect }], "held"],
     [[[], { defect }], "unknown"],
     [[[], {}], "held"],
   );
-  test("counts what happened in it", () => {
+  test("reports its takeovers, outlived leases, duplicates and TTL", () => {
     const repeated = [
       hold(1, 3_000, 3_100, { job: "j5", effect: [3_010, 3_020], ack: [3_030], ackUnknown: 3_040 }),
       hold(2, 4_000, 4_100, { job: "j5", attempt: 2, effect: [4_010, 4_020] }),
@@ -89,7 +89,7 @@ describe("a trial", () => {
   });
 });
 
-describe("the parts of a run", () => {
+describe("merging a run's rounds, trials and searches", () => {
   const finding = (more = {}) => ({
     check: "exclusion",
     class: "broken promise",
@@ -101,7 +101,7 @@ describe("the parts of a run", () => {
   });
   const searched = (events, ...findings) => judged(events, undefined, { explored: [{ findings }, {}] });
   rule(
-    "a finding of the search counts once for each lock and class, and its limit is none",
+    "a search finding counts once per lock and class, and a tolerated one is listed separately",
     (one) => {
       const { findings, limits } = searched(twoHolders, one);
       return [findings.length, limits.length];
@@ -113,13 +113,13 @@ describe("the parts of a run", () => {
   );
   const same = { check: "ownership", class: "unguarded" };
   rule(
-    "a warning goes if it is a finding of the same lock",
+    "a warning is dropped if the same lock has it as a violation",
     (one) => classes(searched(unguarded, one, finding({ class: "same holder" })).warnings),
     [finding(same), []],
     [finding({ ...same, arm: "other" }), ["unguarded"]],
     [finding(), ["unguarded"]],
   );
-  test("only the limits of the comparison stand among the findings", () => {
+  test("only tolerated failures from the main rounds are listed among the findings", () => {
     const { findings, limits } = judged(hold(1, 1_200, 1_300, { asked: 100 }), overdue);
     expect([classes(findings), classes(limits)]).toEqual([["dead grant"], ["dead grant", "expired hold"]]);
   });
@@ -131,7 +131,7 @@ describe("the parts of a run", () => {
     explored: [{ properties: [{ arm: "set-nx", name: "mutual exclusion", state: "violated", message: "" }] }],
   };
   rule(
-    "a property that any part tested is not left out, and any violation stands",
+    "a property applies if any phase tested it, and any violation wins",
     ([tried, options]) => stateOf(judged(hold(1, 100, 200), tried, options)),
     [[], [undefined, true]],
     [[quiet], ["held", false]],
@@ -141,7 +141,7 @@ describe("the parts of a run", () => {
       ["violated", false],
     ],
   );
-  test("a user's check runs in each part, and its error is told once", () => {
+  test("a user's check runs on the rounds and on each trial, and its error is reported once", () => {
     const seen = [];
     const check = ({ armRounds }) => {
       seen.push(armRounds[0].round);
@@ -152,11 +152,11 @@ describe("the parts of a run", () => {
   });
 });
 
-describe("the result", () => {
+describe("a lock run's result", () => {
   const result = (events, more = {}) => resultOfRun(runWith(events), { ...meta, ...more }, { scenarios: [] });
   const silent = { ...milestone(900, "no-answer"), detail: { error: "node 1 was silent" } };
   rule(
-    "keeps the runner's doubts, and a server that did not answer",
+    "stores the runner's inconclusive reasons, and any server that did not answer",
     ([events, more]) => result([quiet, events], more).doubts,
     [[[]], undefined],
     [[[], { unknown: ["Unsure."] }], ["Unsure."]],
@@ -173,7 +173,7 @@ describe("the result", () => {
     });
     expect(result(quiet).warnings).toEqual([]);
   });
-  test("says how many duplicates the look and each lock removed", () => {
+  test("counts the duplicates that the redelivery check and each lock prevented", () => {
     const twice = (count) =>
       Array.from({ length: count }, (_, job) =>
         [1, 2].map((number) => witnessed(10 * job + number, `j${job}/${number}@${number}.1`)),
@@ -207,7 +207,7 @@ describe("the result", () => {
   );
 });
 
-test("a run that is not judged yet has nothing against it", () => {
+test("a run that is not judged yet has no findings or warnings", () => {
   expect(assembleLockResult(runWith(twoHolders), {}, meta)).toMatchObject({
     findings: [],
     limits: [],

@@ -30,7 +30,7 @@ const fencedWrite = witnessed(50, "j9/1@3.1", { fencingToken: 1, detail: { docum
 const exclusion = about(/^exclusion/).said;
 const ownership = about(/^ownership/).said;
 
-describe("a loss of writes", () => {
+describe("Redis losing writes", () => {
   rule(
     "excuses what comes after it, and never what came before",
     (atMs) => exclusion([twoHolders, flush(atMs)], excusing),
@@ -41,13 +41,13 @@ describe("a loss of writes", () => {
     [9_000, "broken promise"],
   );
   rule(
-    "does not excuse an earlier theft either",
+    "does not excuse an earlier ownership violation",
     (atMs) => ownership([hold(1, 100, 600), sent(2, 300, "DEL k1"), flush(atMs)], excusing),
     [300, "lost writes: deleted"],
     [300.001, "deleted"],
   );
   rule(
-    "is an excuse only where the plan excuses limits",
+    "is an excuse only if the plan sets excusesLimits",
     (excusesLimits) => exclusion([twoHolders, flush(50)], { plan: { excusesLimits } }),
     [true, "lost writes: broken promise"],
     [false, "broken promise"],
@@ -67,16 +67,16 @@ describe("a loss of writes", () => {
     [answered(attempt(1, [500, 510], { outcome: "failed" }), "acquire", { error: "NOSCRIPT" }), "forgotten script"],
   );
   rule(
-    "does not replace the limit that a case has",
+    "does not replace an outlived lease as the reason for tolerating a failure",
     (events) => exclusion([flush(50), events], excusing),
     [overdue, "outlived lease: expired hold"],
     [twoHolders, "lost writes: broken promise"],
   );
 });
 
-describe("limits", () => {
+describe("failures that no lock can prevent", () => {
   rule(
-    "a late grant is a limit, unless a test names it as its defect",
+    "a late grant is tolerated, unless a regression test names it as its defect",
     (setting) => about(/^validity/).said([lateGrant], setting),
     [{}, "late grant: dead grant"],
     [excusing, "late grant: dead grant"],
@@ -84,13 +84,13 @@ describe("limits", () => {
     [{ defect: "validity: dead grant" }, "dead grant"],
   );
   rule(
-    "a redelivery is always a limit",
+    "an unavoidable redelivery is always tolerated",
     (setting) => about(/^duplicates/).said(twice, setting),
     [{}, "redelivery: inherent"],
     [{ defect: "duplicates: inherent" }, "redelivery: inherent"],
   );
   rule(
-    "an outlived lease is a limit where the plan or the scenario says so",
+    "an outlived lease is tolerated only if the plan or the scenario says so",
     (setting) => exclusion(overdue, setting),
     [{}, "expired hold"],
     [excusing, "outlived lease: expired hold"],
@@ -100,7 +100,7 @@ describe("limits", () => {
     [{ scenario: { reach: [] } }, "expired hold"],
   );
   rule(
-    "one premise of several is enough, and keeps the limit of its case",
+    "any one matching scenario premise excuses a failure, which keeps its own reason",
     (events) =>
       exclusion(events, {
         scenario: {
@@ -115,7 +115,7 @@ describe("limits", () => {
     [[twoHolders, flush(50)], "lost writes: broken promise"],
   );
   rule(
-    "a plan that excuses limits excuses no broken promise",
+    "excusesLimits does not excuse two holders with valid leases",
     (events) => exclusion(events, excusing),
     [twoHolders, "broken promise"],
     [overdue, "outlived lease: expired hold"],
@@ -124,7 +124,7 @@ describe("limits", () => {
   const stop = during("worker-stop", "worker:1", 300, 1_400);
   const own = { lease: "own", renewal: "auto" };
   rule(
-    "a lock that renews a TTL of its own choice cannot outlast an interruption",
+    "a lock that renews its own TTL may lose its lease during an interruption",
     ([lock, faults]) => exclusion([overdue, faults], { lock }),
     [[own, [stop, during("latency", "node:1", 5, 6)]], "outlived lease: expired hold"],
     [[{ renewal: "auto" }, stop], "expired hold"],
@@ -133,13 +133,13 @@ describe("limits", () => {
     [[own, []], "broken promise"],
   );
   rule(
-    "that needs an interruption, also where the grant came late",
+    "a lock's own TTL is an excuse only with an interruption, even after a late grant",
     (name) => exclusion([lateGrant, hold(2, 1_150, 1_400), during(name, "worker:3", 5, 6)], { lock: own }),
     ["worker-stop", "outlived lease: expired hold"],
     ["worker-slow", "expired hold"],
   );
   rule(
-    "and it excuses no loss of writes",
+    "a lock's own TTL does not excuse an overlap after lost writes",
     (events) => exclusion([events, stop, flush(50)], { lock: own }),
     [[hold(2, 100, 250), hold(3, 200, 250)], "broken promise"],
     [overdue, "outlived lease: expired hold"],
@@ -157,7 +157,7 @@ describe("limits", () => {
     [[[twoHolders, fencedWrite], { scenario }], "broken promise"],
   );
   rule(
-    "and a late grant of several servers, where limits are excused",
+    "fencing excuses a late grant on several servers if the plan sets excusesLimits",
     ([write, plan]) =>
       about(/^validity/).said([hold(1, 1_200, 1_300, { asked: 100, nodes: [1, 2] }), write], {
         lock: { nodes: 3 },
@@ -168,7 +168,7 @@ describe("limits", () => {
     [[fencedWrite, {}], "dead grant"],
   );
   rule(
-    "something broke by any violation, and by any limit but a redelivery",
+    "`broke` is true for any violation, and for any tolerated failure except a redelivery",
     ([events, setting]) => judge(events, setting).broke,
     [[twoHolders, {}], true],
     [[overdue, excusing], true],
@@ -180,7 +180,7 @@ describe("limits", () => {
 
 describe("warnings", () => {
   rule(
-    "what did no harm is a warning, unless it is the defect or a premise",
+    "a harmless anomaly is a warning, unless it is the known defect or a scenario premise",
     (setting) => ownership(unguarded, setting),
     [{}, "warning: unguarded"],
     [excusing, "warning: unguarded"],
@@ -190,7 +190,7 @@ describe("warnings", () => {
     [premise("ownership", "deleted"), "warning: unguarded"],
   );
   rule(
-    "an excused loss of writes takes away the warnings after it",
+    "warnings are dropped after Redis loses writes, if the plan tolerates that",
     ([atMs, setting]) => ownership([unguarded, flush(atMs)], setting),
     [[500, excusing], ""],
     [[500.001, excusing], "warning: unguarded"],
@@ -198,29 +198,29 @@ describe("warnings", () => {
   );
 });
 
-describe("the table", () => {
+describe("the property table", () => {
   const scenario = { reach: [] };
   rule(
-    "a property holds only if something tested it",
+    "a property passes only if something tested it",
     (events) => row("release", events, { plan: { trace: true } }),
     [[hold(1, 100, 200), hold(2, 300, 400)], 2],
     [[hold(1, 100, 200)], 1],
     [[], "not tested: The lock was never granted."],
   );
   rule(
-    "a scenario leaves out what had no occasion, but not keys that were not seen",
+    "a scenario omits unexercised properties, but reports untraced keys as not tested",
     ([name, events]) => row(name, events, { scenario, plan: { trace: true } }),
     [["release", []], "absent"],
     [["release", [hold(1, 100, 200, { nodes: [] })]], has("not tested: Holdfast recorded no Redis commands")],
     [["jobs", [hold(1, 100, 200)]], "absent"],
   );
   rule(
-    "a limit leaves a property held, and a violation does not",
+    "a property passes despite a tolerated failure, but not despite a violation",
     (setting) => row("mutual exclusion", overdue, setting),
     [excusing, 1],
     [{}, "violated"],
   );
-  test("a violated row names all its findings, and tells the gravest", () => {
+  test("a violated property lists all its findings, with the most severe one's message", () => {
     const events = [overdue, hold(1, 3_000, 3_500, { job: "j3" }), hold(2, 3_100, 3_500, { job: "j4" })];
     expect(judge(events).properties[0]).toEqual({
       arm: "set-nx",
@@ -233,7 +233,7 @@ describe("the table", () => {
       findings: ["exclusion: broken promise", "exclusion: expired hold"],
     });
   });
-  test("a control has no rows, and only its lost jobs and its doubts count", () => {
+  test("the baseline has no properties, and is checked only for lost and unfinished jobs", () => {
     const lost = judge([twoHolders, twice, arrival("j7", 5), milestone(9_000, "drained")], { arm: "none" });
     expect(lost.findings.map((one) => one.class)).toEqual(["never executed"]);
     expect(lost.properties).toMatchObject([{ arm: "none", name: "jobs", state: "violated" }]);
@@ -242,7 +242,7 @@ describe("the table", () => {
     expect(judge(busy).doubts).toMatchObject([{ arm: "set-nx" }]);
   });
   rule(
-    "a doubt concerns its own lock and property, and no violation",
+    "an inconclusive reason affects only its own lock and property, and never a violation",
     ([doubt, state]) =>
       markInconclusive([{ arm: "a", name: "p", state, tested: {}, message: "" }], [{ ...doubt, message: "why" }])[0]!
         .state,
@@ -252,7 +252,7 @@ describe("the table", () => {
     [[{ property: "q" }, "held"], "held"],
     [[{}, "violated"], "violated"],
   );
-  test("each kind of limit gets one line for each lock", () => {
+  test("each lock gets one line per kind of tolerated failure", () => {
     const of = (arm, limit, property) => ({ arm, limit, property, message: "its own" });
     const limits = [
       of("a", "lost writes", "p"),
@@ -280,19 +280,19 @@ describe("a scenario", () => {
   const job = (lateMs, name = "j9") =>
     event([500 + lateMs, "arrive", "invoke", { job: name, detail: { plannedAtNs: 500e6 } }]);
   rule(
-    "a job may come 150 ms late",
+    "the machine counts as busy if a job starts more than 150 ms late",
     (lateMs) => state([job(lateMs)]),
     [150, "violated"],
     [151, busy("the job j9 started 151 ms late.")],
   );
   rule(
-    "the latest job is named",
+    "the busy-machine message names the most delayed job",
     (events) => state(events),
     [[job(200), event([800, "arrive", "invoke", { job: "j8", detail: { plannedAtNs: 640e6 } }])], busy("the job j9")],
     [[job(200), job(300, "j8")], busy("the job j8")],
   );
   rule(
-    "so may a fault that has a time within the round, counted from the start of the load",
+    "the machine counts as busy if a timed fault starts more than 150 ms late",
     ([atMs, plannedAtMs]) =>
       state([milestone(40, "load-start"), during("latency", "node:1", atMs, 15_000, { plannedAtMs })]),
     [[690, 500], "violated"],
@@ -303,7 +303,7 @@ describe("a scenario", () => {
     [[11_000, 9_999], busy("the fault")],
   );
   rule(
-    "a worker may wait for a fifth of the TTL or half a command's time limit, and always for 50 ms",
+    "a worker may wait for a CPU for a fifth of the TTL or half the command timeout, but at least 50 ms",
     ([delayMs, plan]) => state([sample(900, 2, delayMs)], plan),
     [[200, {}], "violated"],
     [[201, {}], busy("worker 2 had to wait 201 ms")],
@@ -319,13 +319,13 @@ describe("a scenario", () => {
     [251, busy("the Redis command trace was read up to 251 ms late.")],
   );
   rule(
-    "lateness counts only in a scenario, and only against violations",
+    "a busy machine discounts only violations, and only in a scenario",
     (setting) => exclusion([overdue, job(900)], setting),
     [{}, "expired hold"],
     [{ scenario }, ""],
     [{ scenario, ...excusing }, "outlived lease: expired hold"],
   );
-  test("lateness leaves the other properties held", () =>
+  test("a busy machine does not affect properties that passed", () =>
     expect(row("release", [overdue, job(900)], { scenario })).toBe(2));
   const needs = (reached, usualReason?) => ({
     scenario: {
@@ -336,7 +336,7 @@ describe("a scenario", () => {
     },
   });
   rule(
-    "nothing holds unless it happened as planned",
+    "no property passes unless the scenario ran as planned",
     ([events, setting]) => row("release", [hold(1, 100, 200), events], setting),
     [[[], needs(true)], 1],
     [[[], needs(false)], "not tested: A situation that this test requires did not occur: a pause; a job."],
@@ -358,7 +358,7 @@ describe("a user's check", () => {
   const finding = { check: "mine", class: "odd", arm: "set-nx", count: 1, message: "It is odd.", evidence: [] };
   const checks = (more) => ({ checks: [{ name: "mine", summary: "", check: () => [], ...more }] });
   rule(
-    "holds unless it finds, doubts, throws or lacks its trace",
+    "passes unless it finds a violation, is inconclusive, throws or lacks its trace",
     ([more, events = []]) => row("mine", events ? [hold(3, 0, 1, { nodes: [] }), events] : [], checks(more)),
     [[{}, null], "not tested: The lock was never granted."],
     [[{}], 1],
@@ -382,7 +382,7 @@ describe("a user's check", () => {
     ],
     [[{ needsTrace: true }, [sent(1, 5, "GET k1")]], 1],
   );
-  test("gets its kind, title and cause from its class, and sees no control", () => {
+  test("gets its severity, title and cause from its finding class, and does not see the baseline", () => {
     const classes = { odd: { title: "Odd", why: "Because.", fix: "Mend it.", suspicion: true } };
     const check = () => [finding, { ...finding, inherent: true }, { ...finding, class: "other" }];
     expect(judge([], checks({ classes, check }))).toMatchObject({

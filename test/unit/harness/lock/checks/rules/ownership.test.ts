@@ -10,9 +10,9 @@ const victim = (toMs = 2_900, more = {}) => hold(2, 2_000, toMs, { keeps: true, 
 const del = (atMs = 2_500, number = 1) => sent(number, atMs, "DEL k1");
 const checked = (number, argument, text) => script(number, 2_500, argument, "GET k1", text);
 
-describe("a change by another worker", () => {
+describe("a change to a holder's key by another worker", () => {
   rule(
-    "is a theft up to 1 ms before the end of the hold, of the promise or of the key",
+    "is a violation until 1 ms before the hold, the lease or the key ends",
     ([events, atMs, setting]) => said([events, del(atMs)], setting),
     [[victim(), 2_898], "deleted"],
     [[victim(), 2_899], ""],
@@ -25,7 +25,7 @@ describe("a change by another worker", () => {
   );
   const auto = { lock: { renewal: "auto" } };
   rule(
-    "a lock that renews relies on a TTL of the plan from its own last command",
+    "a self-renewing holder owns its key for the plan's TTL after its own last command",
     ([more, atMs, real]) => said([victim(9_000, { ttlMs: 5_000 }), more, del(atMs)], { ...auto, real }),
     [[[], 2_998], "deleted"],
     [[[], 2_999], ""],
@@ -34,13 +34,13 @@ describe("a change by another worker", () => {
     [[script(1, 2_500, "t1", "GET k1", "PEXPIRE k1 500000"), 3_498], ""],
   );
   rule(
-    "is none of a fault, and only unguarded if the sender is not known",
+    "is ignored if a fault sent it, and only a warning if the sender is unknown",
     (by) => said([victim(), sent(0, 2_500, "DEL k1", { by })]),
     ["fault", ""],
     ["10.0.0.9:1", UNGUARDED],
   );
   rule(
-    "a TTL is a lease unless the key had none, or a script sets one that is a hundred times as long",
+    "setting a TTL is a violation, unless the key had none, or a script sets one a hundred times as long",
     (events) => said([victim(), events]),
     [checked(1, "t1", "PEXPIRE k1 99999"), "extended"],
     [checked(1, "t1", "PEXPIRE k1 100000"), ""],
@@ -52,14 +52,14 @@ describe("a change by another worker", () => {
     script(2, 2_000, "t2", "EXISTS k1", ...texts, "PEXPIRE k1 1000"),
   ];
   rule(
-    "the holders of a semaphore share the TTL and a string, but no field",
+    "a semaphore's holders share its TTL and string value, but not hash fields",
     ([events, text]) => said([events, sent(1, 2_500, text)], { lock: { holders: 2 } }),
     [[victim(), "DEL k1"], ""],
     [[writes("HSET k1 t2 1"), "PEXPIRE k1 1000"], ""],
     [[writes("HSET k1 t2 1"), "HDEL k1 t2"], "deleted"],
   );
   rule(
-    "a hash is taken with its last field, and each command counts once",
+    "a hash lock is lost with its last field, and each command counts once",
     ([events, text]) => found([events, sent(1, 2_500, text)]).map((one) => [one.class, one.count]),
     [[writes("HSET k1 a 1 b 2"), "HDEL k1 a"], []],
     [[writes("HSET k1 a 1 b 2"), "DEL k1"], [["deleted", 1]]],
@@ -68,7 +68,7 @@ describe("a change by another worker", () => {
     [[writes("ZADD k1 1 a"), "PEXPIRE k1 1000"], []],
     [[writes("ZADD k1 1 a"), "ZREM k1 a"], [["deleted", 1]]],
   );
-  test("each server counts", () =>
+  test("is counted separately on each server", () =>
     expect(
       found(
         [
@@ -81,10 +81,10 @@ describe("a change by another worker", () => {
     ).toEqual([2, 2]));
 });
 
-describe("a change by the holder's own worker", () => {
+describe("a change to a holder's key by its own worker", () => {
   const earlier = (release, more = {}) => hold(2, 100, 0, { job: "j1", value: "t1", keeps: true, release, ...more });
   rule(
-    "is a theft if it is the release of another job",
+    "is a violation if it is another job's release",
     ([first, setting]) => said([first, victim(), del(2_500, 2)], setting),
     [[earlier([2_500, 2_510])], "deleted"],
     [[earlier([2_501, 2_510])], UNGUARDED],
@@ -95,13 +95,13 @@ describe("a change by the holder's own worker", () => {
     [[earlier([2_500, 2_510], { key: "k2" })], UNGUARDED],
   );
   rule(
-    "during the hold",
+    "another job's release is a violation only during the hold",
     (toMs) => said([earlier([2_400, 2_600]), victim(toMs), del(2_500, 2)]),
     [2_502, "deleted"],
     [2_500, UNGUARDED],
   );
   rule(
-    "or writes the value of another job without a check",
+    "is a violation if it writes another job's token without a check",
     (events) => said([earlier([1_500, 1_510]), victim(), events]),
     [[sent(2, 2_500, "SET k1 t1 PX 1000")], "replaced"],
     [[sent(2, 2_500, "SET k1 t9 PX 1000")], UNGUARDED],
@@ -109,7 +109,7 @@ describe("a change by the holder's own worker", () => {
     [[sent(2, 2_500, "PEXPIRE k1 1000")], UNGUARDED],
   );
   rule(
-    "is unguarded, unless it is checked, shared, or the TTL of the acquire",
+    "gets a warning, unless it checks the owner, the key is shared, or it sets the acquire's TTL",
     ([events, setting]) => said([victim(), events], setting),
     [[checked(2, "t2", "DEL k1")], ""],
     [[del(2_500, 2), { lock: { holders: 2 } }], ""],
@@ -118,9 +118,9 @@ describe("a change by the holder's own worker", () => {
     [[sent(2, 2_050, "PEXPIRE k1 1000"), { real: true }], ""],
     [[del(2_040, 2), { real: true }], UNGUARDED],
   );
-  test("a member of a set is shared", () =>
+  test("an unchecked DEL of a sorted set gets no warning", () =>
     expect(said([victim(2_900, untraced), sent(2, 2_000, "ZADD k1 1 a"), del(2_900, 2)])).toBe(""));
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [
         [earlier([2_500, 2_510]), victim(), del(2_500, 2)],
@@ -132,12 +132,12 @@ describe("a change by the holder's own worker", () => {
     ).toMatchSnapshot());
 });
 
-describe("the cause of a theft", () => {
+describe("the cause of an ownership violation", () => {
   const BLIND = "proven: DEL does not check who owns the key.";
   const get = (atMs, more = {}, number = 1, key = "k1") => sent(number, atMs, `GET ${key}`, more);
   const TWO_STEPS = "The lock reads the key with GET, and sends DEL as a separate command.";
   rule(
-    "is two steps if the sender's last command before the takeover or the change read this key",
+    "is a non-atomic check if the sender's last command before the takeover or the change read this key",
     (more) => cause([victim(), more, del()]),
     [get(1_999), `proven: ${TWO_STEPS} Another holder took the key between the two commands.`],
     [get(2_000), `likely: ${TWO_STEPS}`],
@@ -149,11 +149,11 @@ describe("the cause of a theft", () => {
     [[get(1_900), sent(1, 1_950, "PEXPIRE k1 5")], BLIND],
     [script(1, 1_999, "t1", "GET k1"), BLIND],
   );
-  test("a script that does not check is not two steps", () =>
+  test("a script without an owner check is not diagnosed as a separate read and write", () =>
     expect(cause([victim(), get(1_999), script(1, 2_500, "t1", "DEL k1")])).toBe(BLIND));
   const first = (number, value) => hold(number, 100, 0, { job: "j1", value, keeps: true, release: [2_500, 2_510] });
   rule(
-    "is the token if a check passed with it",
+    "is a shared token if the owner check passed with it",
     ([number, value, argument]) => cause([first(number, value), victim(), checked(number, argument, "DEL k1")]),
     [[1, "t2", "t2"], has("proven: Both holders had the same token, t2,")],
     [[1, "t1", "t2"], ""],
@@ -181,7 +181,7 @@ describe("the cause of a theft", () => {
     [[get(2_400), sent(1, 2_500, "GETSET k1 1700000009000")], CLOCKS],
     [checked(1, "1700000009000", "DEL k1"), CLOCKS],
   );
-  test("the stories", () => {
+  test("its finding messages and timelines match the snapshot", () => {
     const thefts = [
       [first(1, "t1"), victim(), get(1_999), del()],
       [victim(), attempt(1, [2_400, 2_600]), sent(1, 2_500, "SET k1 t1 PX 1000")],
@@ -192,7 +192,7 @@ describe("the cause of a theft", () => {
   });
 });
 
-describe("an acquire that looks and then writes", () => {
+describe("a check-then-set acquire", () => {
   const racing = (readMs, value, number = 1) => [
     victim(),
     attempt(number, [1_900, 2_600]),
@@ -201,7 +201,7 @@ describe("an acquire that looks and then writes", () => {
   ];
   const lacksNx = (events) => found(events).map((one) => [one.class, one.diagnosis.cause.includes("lacks NX")]);
   rule(
-    "lacks NX if it found the key free during its call, whatever it writes and whoever has the key",
+    "is diagnosed as lacking NX if it found the key free, whatever its value and whoever holds the key",
     lacksNx,
     [racing(1_999, "t1"), [["replaced", true]]],
     [racing(1_999, "t2"), [["replaced", true]]],
@@ -213,13 +213,13 @@ describe("an acquire that looks and then writes", () => {
   );
 });
 
-describe("a token", () => {
+describe("an owner token", () => {
   const tokens = about(/token used again/);
   const AGAIN = "warning: token used again";
   const given = (number, fromMs, token, more = {}) =>
     hold(number, fromMs, fromMs + 50, { job: `j${fromMs}`, grant: { token }, ...more });
   rule(
-    "that the lock returns is new for each hold of a lock",
+    "that acquire returns must be unique for each hold of a lock",
     ([second, lock]) => tokens.said([given(1, 100, "a", untraced), second], { lock }),
     [[given(1, 300, "a", untraced)], AGAIN],
     [[given(1, 300, "b", untraced)], ""],
@@ -228,26 +228,27 @@ describe("a token", () => {
   );
   const same = { value: "v" };
   rule(
-    "that a release compares in Redis is new for each worker",
+    "that release compares in Redis must be unique for each worker",
     (second) => tokens.said([given(1, 100, undefined, same), second]),
     [given(2, 300, undefined, same), AGAIN],
     [given(1, 300, undefined, same), ""],
     [given(2, 300, undefined), ""],
     [[given(2, 300, undefined, { ...same, keeps: true }), del(350, 2)], ""],
   );
-  test("the story", () => expect(tokens.story([given(1, 100, "v", same), given(2, 300, "v", same)])).toMatchSnapshot());
+  test("its finding messages and timelines match the snapshot", () =>
+    expect(tokens.story([given(1, 100, "v", same), given(2, 300, "v", same)])).toMatchSnapshot());
 });
 
 describe("the late release of another job", () => {
   const late = (number) => hold(number, 100, 0, { job: "j1", value: "t1", keeps: true, release: [2_500, 2_510] });
   rule(
-    "of the same worker steals only by a delete",
+    "in the same worker violates ownership only if it deletes the key",
     (text) => said([late(2), victim(), sent(2, 2_500, text)]),
     ["DEL k1", "deleted"],
     ["PEXPIRE k1 1000", UNGUARDED],
   );
   rule(
-    "takes part in the theft that it sent",
+    "is linked to the ownership violation that it caused",
     (number) => about(/released without holding/).found([late(1), victim(), del(2_500, number)])[0]!.causedBy,
     [1, "ownership: deleted"],
     [3, undefined],

@@ -7,12 +7,12 @@ const untraced = { nodes: [] };
 const three = { lock: { nodes: 3 } };
 const remote = (number, boundMs) => worker(0, "clock", { worker: number, detail: { boundNs: boundMs * 1e6 } });
 
-describe("a refusal", () => {
+describe("a refused acquire", () => {
   const { said, cause, story, found } = about(/no grant|refused while free/);
   const FREE = "warning: refused while free";
   const tries = (fromMs, toMs, more = {}) => [refused(fromMs, fromMs + 10, more), refused(toMs - 10, toMs, more)];
   rule(
-    "may go on for the claim interval and a second, and a lease more on several servers",
+    "may recur for the claim interval plus one second, and one lease more on several servers",
     ([toMs, setting]) => said(tries(2_000, toMs), setting),
     [[3_100], FREE],
     [[3_101], "no grant"],
@@ -21,14 +21,14 @@ describe("a refusal", () => {
     [[3_101, { plan: { retryMs: 1 } }], FREE],
   );
   rule(
-    "and for the time of interruptions",
+    "may recur for longer by the time that its worker was interrupted",
     ([toMs, target]) => said([tries(2_000, toMs), during("partition", target, 2_500, 2_600)]),
     [[3_200, "worker:2"], FREE],
     [[3_201, "worker:2"], "no grant"],
     [[3_200, "worker:3"], "no grant"],
   );
   rule(
-    "is a warning only if it is plain, alone, and of a lock that decides",
+    "gets a warning only without an error or a concurrent acquire, and if the lock itself decides",
     ([more, how, lock]) => said([refused(2_000, 2_010, how), more], { lock }),
     [[], FREE],
     [[false, { outcome: "failed" }], ""],
@@ -38,7 +38,7 @@ describe("a refusal", () => {
     [[attempt(3, [2_011, 2_020], { reason: "done" })], FREE],
   );
   rule(
-    "is right once its job is done",
+    "is correct once its job is done",
     (doneMs) => said([refused(2_000), execution({ worker: 3, job: "r2000", effect: [100, doneMs] })]),
     [2_010, ""],
     [2_011, FREE],
@@ -52,14 +52,14 @@ describe("a refusal", () => {
     [["slicer", "worker:2"], FREE],
   );
   rule(
-    "on several servers only by a fault that leaves no majority",
+    "is excused on several servers only by a fault that leaves no majority",
     (target) => said([tries(2_000, 9_000), during("redis-pause", target, 2_005, 2_100)], three),
     ["node:1", "no grant"],
     ["node:1 node:2", ""],
   );
   const wrapper = { lock: { tellsLoss: false } };
   rule(
-    "of a wrapper is excused if the trace shows no command of it",
+    "in a withLock wrapper is excused if it sent no command for the key",
     ([first, more, real]) => said([first, refused(2_000), more], { ...wrapper, real }),
     [[hold(1, 100, 200)], ""],
     [[hold(1, 100, 200), sent(2, 2_010, "GET k1")], FREE],
@@ -67,7 +67,7 @@ describe("a refusal", () => {
     [[hold(1, 100, 200), sent(2, 2_060, "GET k1"), true], FREE],
     [[hold(1, 100, 200, untraced)], FREE],
   );
-  test("but its errors are not", () =>
+  test("a withLock wrapper's errors on a free lock are not excused", () =>
     expect(said([hold(1, 100, 200), tries(2_000, 4_000, { outcome: "failed" })], wrapper)).toBe("no grant"));
 
   /** The lock may be refused up to this time, and no longer. */
@@ -151,26 +151,26 @@ describe("a refusal", () => {
     { lock: { lease: "own" } },
   );
   rule(
-    "is right after a slow failure on real servers",
+    "is excused on real servers after another worker's slow failed acquire",
     ([toMs, real]) => said([attempt(1, [100, toMs], { outcome: "failed" }), refused(500)], { real }),
     [[350, true], ""],
     [[349, true], FREE],
     [[350, false], FREE],
   );
   rule(
-    "needs no guess where the trace shows the keys",
+    "is not excused by an indeterminate acquire if the trace shows that it took no key",
     (gap) => said([hold(3, 10, 20), attempt(1, [100, 200], { outcome: "indeterminate" }), refused(500), gap]),
     [false, FREE],
     [blind(160, 10), ""],
   );
   rule(
-    "is right from the call of an acquire that is granted",
+    "is correct once a rival's successful acquire has been called",
     (asked) => said([refused(4_980), hold(1, 5_000, 5_100, { ...untraced, asked })]),
     [4_991, FREE],
     [4_989, ""],
   );
   rule(
-    "a long wait for a grant takes the lock for its last lease only, or from a fault",
+    "is excused by a rival's long acquire only for its last lease, or from a fault on",
     ([toMs, fault]) => said([tries(1_000, toMs), hold(1, 5_000, 5_100, { ...untraced, asked: 100 }), fault]),
     [[4_000], "no grant"],
     [[4_001], ""],
@@ -187,14 +187,14 @@ describe("a refusal", () => {
       answered(refused(2_000 * (at + 1), undefined, { outcome: "failed" }), "acquire", { error }),
     );
   rule(
-    "blames the old primary if all answers say so after a failover",
+    "is blamed on the old primary if every error after a failover is READONLY",
     ([fault, ...errors]) => cause([during(fault, "node:1", 100, 200), failing(...errors)]),
     [["redis-pause", "READONLY a", "READONLY b"], ""],
     [["redis-failover", "READONLY a", "READONLY b"], has("proven: After a failover")],
     [["redis-failover", "READONLY a", "boom"], ""],
   );
   rule(
-    "says when the silent servers were too few",
+    "is reported with a note if faults hit only a minority of the servers",
     (target) =>
       found([tries(2_000, 9_000), during("redis-pause", target, 3_000, 3_100)], {
         lock: { nodes: 5 },
@@ -202,7 +202,7 @@ describe("a refusal", () => {
     ["node:1 node:2", " Faults hit only node 1 and 2, so a majority of the nodes was unaffected."],
     ["node:1 node:2 node:3", ""],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [[refused(2_000)], tries(2_000, 4_000), [hold(1, 100, 200), failing("READONLY a", "READONLY b")]]
         .map((events) => story(events))
@@ -210,12 +210,12 @@ describe("a refusal", () => {
     ).toMatchSnapshot());
 });
 
-describe("two names", () => {
+describe("two lock names with one Redis key", () => {
   const { said, story } = about(/one key for two names/);
   const SHARED = "one key for two names";
   const says = worker(1, "ready", { worker: 2, detail: { sameKey: { names: ["a", "b".repeat(61)], key: "k1" } } });
   rule(
-    "that redisKeys gives one key are found, unless the trace is missing or shows a member for each",
+    "are found from redisKeys, unless the trace is missing or shows a member for each name",
     ([events, trace]) => said([says, events], { plan: { trace } }),
     [[[], false], SHARED],
     [[hold(1, 100, 200), true], SHARED],
@@ -235,7 +235,7 @@ describe("two names", () => {
     named(2, fromMs + 5, `SET ${tried} t2 NX PX 1`, "k2"),
   ];
   rule(
-    "block each other if the key of one stood all through a refused try for the other",
+    "are found if one name's key existed throughout a refused acquire of the other",
     (events) => said(events),
     [both(101), SHARED],
     [both(100), ""],
@@ -245,14 +245,15 @@ describe("two names", () => {
     [[both(200), during("partition", "worker:3", 10, 20)], ""],
     [[both(200), during("partition", "worker:3", 210, 220)], SHARED],
   );
-  test("the stories", () => expect([story([says]), story(both(200))].join("\n\n")).toMatchSnapshot());
+  test("its finding messages and timelines match the snapshot", () =>
+    expect([story([says]), story(both(200))].join("\n\n")).toMatchSnapshot());
 });
 
 describe("a call that hangs", () => {
   const { said, cause, story } = about(/^hang/);
   const waits = (forMs) => refused(1_000, 1_000 + forMs);
   rule(
-    "takes more than a TTL and 5 s, or than the lock's own budget",
+    "exceeds one TTL plus 5 s, or the lock's own budgetMs",
     ([forMs, lock]) => said(waits(forMs), { lock }),
     [[6_000], ""],
     [[6_001], "acquire"],
@@ -260,7 +261,7 @@ describe("a call that hangs", () => {
     [[301, { budgetMs: 300 }], "acquire"],
   );
   rule(
-    "beside the time of another's hold, and of its own pause",
+    "is timed without another worker's hold and its own worker's pause",
     ([forMs, more]) => said([waits(forMs), more]),
     [[6_500, hold(1, 2_000, 2_500)], ""],
     [[6_501, hold(1, 2_000, 2_500)], "acquire"],
@@ -271,13 +272,13 @@ describe("a call that hangs", () => {
     [[6_500, sent(2, 999, "SET k1 x NX PX 501")], ""],
   );
   rule(
-    "another's acquire of unknown outcome excuses two leases",
+    "a rival's indeterminate acquire excuses two leases of waiting",
     (forMs) => said([waits(forMs), attempt(1, [1_000, 5_000], { outcome: "indeterminate" })]),
     [8_000, ""],
     [8_001, "acquire"],
   );
   rule(
-    "a hold excuses no release and no extension",
+    "another worker's hold does not excuse a slow release or extend",
     (steps) => said([hold(1, 100, undefined, steps), hold(3, 2_000, 3_000, untraced)]),
     [{ release: [200, 6_201] }, "release"],
     [{ release: [200, 6_200] }, ""],
@@ -325,7 +326,7 @@ describe("a call that hangs", () => {
     [hold(1, 100, 200), ""],
     [hold(1, 10_000, undefined, { lost: 10_100 }), ""],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [
         [waits(9_000), dead],
@@ -353,8 +354,8 @@ describe("NOSCRIPT", () => {
     [during("redis-kill", "node:1", 1_000, 1_950), ""],
     [during("redis-pause", "node:1", 1_000, 1_950), FORGOTTEN],
   );
-  test("is the only error that counts", () => expect(said(call("boom"))).toBe(""));
-  test("the story", () => expect(story(call())).toMatchSnapshot());
+  test("is the only error that counts as a forgotten script", () => expect(said(call("boom"))).toBe(""));
+  test("its finding messages and timelines match the snapshot", () => expect(story(call())).toMatchSnapshot());
 });
 
 describe("the answer to a release", () => {
@@ -379,7 +380,7 @@ describe("the answer to a release", () => {
     [[1_151, true], WITHOUT],
   );
   rule(
-    "unless the worker has another key, or the trace cannot tell",
+    "a success after the expiry is excused if the worker has another key, or the trace cannot tell",
     ([more, lock]) => said([answers("released", 2_000), more], { lock }),
     [[sent(1, 1_500, "SET k1 x NX PX 1000")], ""],
     [[sent(2, 1_500, "SET k1 x NX PX 1000")], WITHOUT],
@@ -388,7 +389,7 @@ describe("the answer to a release", () => {
     [[false, { tellsLoss: false }], ""],
   );
   rule(
-    "only a string on one server is compared",
+    "is checked only for a string key on a single server",
     ([events, nodes]) => said(events, { lock: { nodes } }),
     [[answers("released", 2_000, { nodes: [1, 2] }), 3], ""],
     [[[answers("released", 2_000, untraced), sent(1, 100, "HSETNX k1 a b"), sent(1, 100, "PEXPIRE k1 1000")], 1], ""],
@@ -425,7 +426,7 @@ describe("the answer to a release", () => {
     [["not-owner", 500, 510], BROKEN],
     [["not-owner", 500, 511], ""],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [
         answers("released", 2_000),
@@ -444,13 +445,13 @@ describe("a worker that takes no job", () => {
   /** A job waits from 1 s until worker 2, which says nothing else, takes it. */
   const waits = (forMs, more = {}) => [arrival("j1", 1_000), execution({ worker: 2, deliver: 1_000 + forMs, ...more })];
   rule(
-    "may let it wait for the claim interval and a second",
+    "may leave a job waiting for the claim interval plus one second",
     (forMs) => said(waits(forMs)),
     [1_100, ""],
     [1_101, WEDGED],
   );
   rule(
-    "and for its own interruptions, and four waits for a processor",
+    "gets extra time for its own interruptions, and for four CPU waits",
     ([forMs, more]) => said([waits(forMs), more]),
     [[1_300, during("worker-stop", "worker:1", 1_100, 1_300)], ""],
     [[1_301, during("worker-stop", "worker:1", 1_100, 1_300)], WEDGED],
@@ -475,7 +476,7 @@ describe("a worker that takes no job", () => {
     ],
   );
   rule(
-    "one that is never delivered counts after the visibility timeout",
+    "a job that is never delivered counts as waiting after the visibility timeout",
     (endMs) => said(arrival("j1", 1_000), { endMs }),
     [2_600, ""],
     [2_601, WEDGED],
@@ -492,7 +493,7 @@ describe("a worker that takes no job", () => {
     [[{}], WEDGED],
   );
   rule(
-    "a worker that stops or dies waits no longer",
+    "a worker's idle time ends when it shuts down or dies",
     ([outcome, atMs]) => said([waits(3_000), worker(atMs, outcome, { worker: 1 })]),
     [["stopping", 2_100], ""],
     [["stopping", 2_101], WEDGED],
@@ -503,7 +504,7 @@ describe("a worker that takes no job", () => {
     execution({ worker: 3, job: "j2", deliver: takenMs }),
   ];
   rule(
-    "the wait goes on as long as any job waits",
+    "a worker's idle time continues as long as any job waits",
     (arrivesMs) =>
       found([waits(1_000), second(arrivesMs, 3_000)]).map(({ message, count }) => [
         message.match(/for (.*) while/)?.[1],
@@ -512,12 +513,12 @@ describe("a worker that takes no job", () => {
     [1_999, [["2 s", 1]]],
     [2_001, []],
   );
-  test("the story", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(story([arrival("j1", 1_000), execution({ worker: 1, deliver: 4_000 })])).toMatchSnapshot());
 });
 
 rule(
-  "progress holds once for each call of the lock",
+  "the progress property counts each lock call",
   (events) => row("progress", events),
   [hold(1, 100, 500, { extend: [[200, 210]] }), 3],
   [[], has("not tested: No job arrived")],

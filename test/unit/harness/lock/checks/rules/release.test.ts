@@ -22,12 +22,17 @@ describe("a key that nobody holds", () => {
     [[2_101, true], KEPT],
   );
   rule(
-    "and for the error of its holder's clock",
+    "may stay longer by its holder's clock error",
     (ttlMs) => said([abandoned(ttlMs), worker(0, "clock", { worker: 1, detail: { boundNs: 20e6 } })]),
     [1_220, ""],
     [1_221, KEPT],
   );
-  rule("is seen only until the round ends", (endMs) => said([abandoned(5_000)], { endMs }), [1_300, ""], [1_301, KEPT]);
+  rule(
+    "is timed only until the round ends",
+    (endMs) => said([abandoned(5_000)], { endMs }),
+    [1_300, ""],
+    [1_301, KEPT],
+  );
   rule(
     "is held while its own worker holds the lock again",
     ([number, fromMs]) => said([abandoned(2_000), hold(number, fromMs, 2_200, { job: "j3", nodes: [] })]),
@@ -56,7 +61,7 @@ describe("a key that nobody holds", () => {
   );
   const blocks = (...events) => said([abandoned(4_900), events]);
   rule(
-    "violates only by a refusal that lies within the overdue time",
+    "is a violation only if it causes a refusal after it should have expired",
     (call) => blocks(call),
     [refused(1_300), BLOCKS],
     [refused(1_299), KEPT],
@@ -67,7 +72,7 @@ describe("a key that nobody holds", () => {
     [refused(2_000, 2_010, { outcome: "failed" }), BLOCKS],
   );
   rule(
-    "or by a wait of more than half a lease",
+    "is a violation if it blocks an acquire for more than half a lease",
     ([asked, fromMs]) => blocks(hold(2, fromMs, 6_000, { asked, nodes: [] })),
     [[4_500, 5_100], KEPT],
     [[4_499, 5_100], BLOCKS],
@@ -75,7 +80,7 @@ describe("a key that nobody holds", () => {
     [[500, 1_801], BLOCKS],
   );
   rule(
-    "a holder explains that refusal",
+    "is not blamed for a refusal while another worker held the lock",
     ([fromMs, toMs]) => blocks(refused(2_000), hold(3, fromMs, toMs, { nodes: [] })),
     [[1_900, 2_001], KEPT],
     [[1_900, 2_000], BLOCKS],
@@ -83,13 +88,13 @@ describe("a key that nobody holds", () => {
     [[2_010, 2_100], BLOCKS],
   );
   rule(
-    "on real servers also one who came 50 ms later",
+    "is not blamed on real servers for a refusal up to 50 ms before another worker's grant",
     (fromMs) => said([abandoned(4_900), refused(3_000), hold(3, fromMs, 3_200, { nodes: [] })], { real: true }),
     [3_059, KEPT],
     [3_060, BLOCKS],
   );
   rule(
-    "so does a fault, unless it hit another command",
+    "is not blamed for a refusal during a fault, unless the fault hit another command",
     ([target, more, error]) =>
       blocks(answered(refused(2_000), "acquire", { error }), during("error-reply", target, 1_990, 2_020, more)),
     [["worker:2"], KEPT],
@@ -108,7 +113,7 @@ describe("a key that nobody holds", () => {
     [[setNx(), during("redis-clock", "node:1", 500)], "warning: no TTL"],
   );
   rule(
-    "unless the lock may keep its lease elsewhere",
+    "without a TTL gets no warning if the lock may store its lease elsewhere",
     (events) => forever(events),
     [[setNx("1700000001100")], ""],
     [[setNx("170000000110")], "warning: no TTL"],
@@ -123,7 +128,7 @@ describe("a key that nobody holds", () => {
     times.map((atMs) => sent(number, atMs, "PEXPIRE k1 1100")),
   ];
   rule(
-    "is renewed if its worker set the TTL twice, and for more than a lease",
+    "counts as still renewed if its worker set the TTL twice, over more than a lease",
     (events) => said(events),
     [renewing([700, 1_201]), RENEWED],
     [renewing([700, 1_200]), KEPT],
@@ -132,7 +137,7 @@ describe("a key that nobody holds", () => {
     [renewing([700, 1_201], 3), KEPT],
   );
   rule(
-    "but not by a later acquire of that worker",
+    "does not count as renewed by its worker's later acquire",
     ([number, key]) => said([renewing([700, 1_201]), attempt(number, [1_200, 1_202], { job: "j3", key })]),
     [[1, "k1"], KEPT],
     [[2, "k1"], RENEWED],
@@ -151,7 +156,7 @@ describe("a key that nobody holds", () => {
   );
   const beside = (...commands) => said([hold(1, 100, 200), commands]);
   rule(
-    "is judged only if it was written like the key of a hold",
+    "is judged only if it was written like a holder's key",
     (events) => beside(events),
     [sent(3, 500, "SET k1 x NX PX 5000"), KEPT],
     [sent(3, 500, "SET k1 x PX 5000"), ""],
@@ -162,17 +167,17 @@ describe("a key that nobody holds", () => {
     [sent(3, 200, "SET k1 x NX PX 5000"), KEPT],
   );
   rule(
-    "without any hold, a string or a set counts, and no sorted set",
+    "is judged in a round without grants if it is a string or a set, but not a sorted set",
     (text) => said([script(3, 500, "x", "EXISTS k1", text, "PEXPIRE k1 5000")]),
     ["SET k1 x", KEPT],
     ["SADD k1 x", KEPT],
     ["ZADD k1 1 x", ""],
   );
-  test("the longest such time is a figure", () => {
+  test("its longest lifetime is reported as a metric", () => {
     const { armRounds, plan } = runWith([abandoned(1_500), hold(2, 3_000, 3_100)]);
     expect(longestOrphanNs(lockRoundOf(armRounds[0]!, plan))).toBe(1_400e6);
   });
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [
         [abandoned(4_900), refused(2_000)],
@@ -188,7 +193,7 @@ describe("a key that a release leaves", () => {
   const [LEFT, BLOCKS] = ["warning: left by a release", "left by a release"];
   const keeps = (toMs, more = {}) => hold(1, 100, toMs, { keeps: true, ...more });
   rule(
-    "counts if it stays for half a lease, or a second, after the answer",
+    "is reported if it stays for half a lease, or one second, after release returns",
     ([release, ttlMs = 1_000]) => said([keeps(0, { release, ttlMs })], { plan: { ttlMs } }),
     [[[200, 600]], ""],
     [[[200, 599]], LEFT],
@@ -197,7 +202,7 @@ describe("a key that a release leaves", () => {
     [[[200]], ""],
   );
   rule(
-    "violates by a refusal after the answer",
+    "is a violation if it causes a refusal after release returns",
     (fromMs) => said([keeps(0, { release: [200, 300] }), refused(fromMs)]),
     [300, BLOCKS],
     [299, LEFT],
@@ -211,7 +216,7 @@ describe("a key that a release leaves", () => {
     [[1_101, 1_200], LEFT],
   );
   rule(
-    "or by an error, a marker or another end",
+    "is excused if release threw, the key is a marker, or it was deleted before expiring",
     (events) => said(events),
     [answered(keeps(200), "release", { error: "boom" }), ""],
     [[keeps(200), sent(1, 200, "PEXPIRE k1 900")], ""],
@@ -219,7 +224,7 @@ describe("a key that a release leaves", () => {
     [keeps(200), LEFT],
   );
   rule(
-    "on three servers, only a majority counts",
+    "is reported on three servers only if it stays on a majority",
     (deleted) =>
       said([keeps(200, { nodes: [1, 2, 3] }), deleted.map((node) => sent(1, 200, "DEL k1", { node }))], {
         lock: { nodes: 3 },
@@ -231,7 +236,7 @@ describe("a key that a release leaves", () => {
   const wrong = (number, atMs) => sent(number, atMs, "DELEX k1 IFEQ other");
   const NONE = "proven: The release sent no command for the key.";
   rule(
-    "its cause is what the release sent",
+    "is diagnosed from the commands that the release sent",
     (more) => cause([keeps(200), more]),
     [wrong(1, 200), has("likely: DELEX k1 IFEQ other did not delete")],
     [wrong(1, 201), NONE],
@@ -244,7 +249,7 @@ describe("a key that a release leaves", () => {
     ],
     [skip(undefined), NONE],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [[refused(300)], [wrong(1, 200)], [skip("boom")]].map((more) => story([keeps(200), more])).join("\n\n"),
     ).toMatchSnapshot());
@@ -254,7 +259,7 @@ describe("after the release", () => {
   const AFTER = "warning: renewal after release";
   const again = (number = 1, value = "t1") => sent(number, 300, `SET k1 ${value} NX PX 1000`);
   rule(
-    "the holder may not write its value again",
+    "the former holder must not write its token again",
     (events) => said([hold(1, 100, 200), events]),
     [[again()], AFTER],
     [[again(2)], ""],
@@ -265,7 +270,7 @@ describe("after the release", () => {
     [script(1, 300, "t1", "SET k1 t1 NX PX 1000"), ""],
   );
   rule(
-    "if its release had reached that server",
+    "a rewritten key is reported only if the release had reached that server",
     (first) => said([first, again()]),
     [[hold(1, 100, 200, { keeps: true }), sent(1, 200, "DEL k1")], ""],
     [[abandoned(1_000), sent(1, 200, "DELEX k1 IFEQ t1")], ""],
@@ -274,7 +279,7 @@ describe("after the release", () => {
   const renews = (atMs, more: unknown[] = [], setting = auto) =>
     said([hold(1, 100, 200), sent(1, atMs, "PEXPIRE k1 1000"), more] as never, setting);
   rule(
-    "no command may come from 50 ms to a lease later",
+    "a command for the key is reported from 50 ms to one lease later",
     ([atMs, real]) => renews(atMs, [], { ...auto, real } as never),
     [[249], ""],
     [[250], AFTER],
@@ -283,9 +288,14 @@ describe("after the release", () => {
     [[299, true], ""],
     [[300, true], AFTER],
   );
-  rule("of a lock that renews", (renewal) => renews(500, [], { lock: { renewal } }), ["manual", AFTER], ["none", ""]);
   rule(
-    "unless a fault or another call of the worker explains it",
+    "a late command is reported only for a lock that renews",
+    (renewal) => renews(500, [], { lock: { renewal } }),
+    ["manual", AFTER],
+    ["none", ""],
+  );
+  rule(
+    "a late command is excused by a fault, or by another call in the same worker",
     (more) => renews(500, more),
     [during("partition", "worker:1", 300, 400), ""],
     [during("partition", "worker:2", 300, 400), AFTER],
@@ -299,14 +309,14 @@ describe("after the release", () => {
     [hold(1, 50, 900, { job: "j3", nodes: [] }), ""],
   );
   rule(
-    "or an extension that was still under way, or a delete that came late",
+    "a late command is excused by an extend in flight, or by a late delete",
     (first) => said([first, sent(1, 500, "PEXPIRE k1 1000")], auto),
     [hold(1, 100, 200, { extend: [[190, 450]] }), AFTER],
     [hold(1, 100, 200, { extend: [[190, 451]] }), ""],
     [[hold(1, 100, 200, { keeps: true }), sent(1, 201, "DEL k1")], ""],
     [answered(hold(1, 100, 200), "release", { phase: "fail" }), ""],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [story([hold(1, 100, 200), again()]), story([hold(1, 100, 200), sent(1, 500, "PEXPIRE k1 1000")], auto)].join(
         "\n\n",
@@ -322,7 +332,7 @@ describe("the key of a refused acquire", () => {
   const call = refused(2_000);
   const three = { lock: { nodes: 3 } };
   rule(
-    "was written during the call, or after it",
+    "is classified by whether it was written during the call or after it",
     ([atMs, real]) => said([call, set(atMs)], { real }),
     [[1_999], ""],
     [[2_010], LEFT],
@@ -351,7 +361,7 @@ describe("the key of a refused acquire", () => {
     [[refused(2_000, 2_050), true], LEFT],
   );
   rule(
-    "belongs to a call of its worker for its lock that was refused or threw before the expiry",
+    "is attributed to its worker's acquire that was refused or threw before the expiry",
     (calls) => said([calls, set(2_005)]),
     [refused(2_000, 3_004), "left by a refusal"],
     [refused(2_000, 3_005), ""],
@@ -362,7 +372,7 @@ describe("the key of a refused acquire", () => {
     [[refused(1_500, 1_510, { job: "j3", outcome: "failed" }), refused(1_600)], LATE],
   );
   rule(
-    "and is not one that its worker held or deleted",
+    "is not reported if its worker held or deleted it",
     (more) => said([call, set(2_005), more]),
     [hold(2, 3_004, 3_100, { job: "j3", nodes: [] }), ""],
     [hold(2, 3_005, 3_100, { job: "j3", nodes: [] }), LEFT],
@@ -381,7 +391,7 @@ describe("the key of a refused acquire", () => {
   const pause = during("redis-pause", "node:1", 1_500, 1_600);
   const cleanUp = (node, value = "t2") => sent(2, 3_500, `DELEX k1 IFEQ ${value}`, { node });
   rule(
-    "on several servers, only a fault that may hide an attempt to delete it",
+    "is excused on several servers only by a fault that may hide an attempt to delete it",
     (more) => said([call, set(2_005), more], three),
     [[], QUORUM],
     [pause, QUORUM],
@@ -401,7 +411,7 @@ describe("the key of a refused acquire", () => {
     [sent(2, 2_008, "GET k1"), has("the key was not deleted")],
     [sent(3, 2_008, "SET k1 t2 NX PX 1000"), has("the key was not deleted")],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [story([call, set(2_005), set(2_008)]), story([call, set(2_100)]), story([call, set(2_005)], three)].join("\n\n"),
     ).toMatchSnapshot());
@@ -414,7 +424,7 @@ describe("a lease that is too long", () => {
   ];
   const GROWING = "warning: growing lease";
   rule(
-    "is a hundred times the asked one, or exactly a thousand if the lock may choose",
+    "is a hundred times the requested TTL, or exactly a thousand times if the lock may choose its own",
     ([ttlMs, lock]) => said(leases([ttlMs]), { lock }),
     [[99_999], ""],
     [[100_000], "long lease"],
@@ -424,7 +434,7 @@ describe("a lease that is too long", () => {
     [[1e6 + 1, auto.lock], ""],
   );
   rule(
-    "a renewal may not give a thousand times the first, nor double in three rising steps",
+    "a renewal must not multiply the first TTL by a thousand, or double it over three increases",
     (ttls) => said(leases(ttls)),
     [[1_000, 1e6], "wrong unit"],
     [[1_000, 999_999], ""],
@@ -442,17 +452,17 @@ describe("a lease that is too long", () => {
     [[sent(1, 900, "PEXPIRE k1 1000000"), leases([1_000])], ""],
     [[sent(1, 899, "PEXPIRE k1 1000000"), leases([1_000])], "wrong unit"],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [[1e6], [1_000, 1e6], [1_000, 1_300, 1_600, 2_000]].map((ttls) => story(leases(ttls as never))).join("\n\n"),
     ).toMatchSnapshot());
 });
 
-describe("a property of keys holds", () => {
+describe("a property that needs traced keys passes", () => {
   const traced = { plan: { trace: true } };
   const untraced = hold(1, 100, 200, { nodes: [] });
   rule(
-    "only for a lock with keys, under a trace",
+    "only for a lock that stores keys, in a run with a command trace",
     ([events, setting]) => row("release", events, setting),
     [[hold(1, 100, 200), {}], 1],
     [[untraced, {}], "left out: no command trace"],
@@ -460,7 +470,7 @@ describe("a property of keys holds", () => {
     [[hold(1, 100, 200), { lock: { usesRedis: false } }], has("no keys of its own")],
   );
   rule(
-    "and only if the end of a key was seen",
+    "only if the trace shows a key being deleted or expiring",
     (events) => row("release", events, traced),
     [
       [hold(1, 100, 200), blind(160, 10)],

@@ -13,11 +13,11 @@ const real = { real: true };
 const until = (toMs, more = {}) => hold(1, 2_000, toMs, { keeps: true, ...more });
 const awake = (delayMs = 10) => [1_500, 2_500, 3_500].map((atMs) => sample(atMs, 1, delayMs));
 
-describe("a lock that gives up", () => {
+describe("a lock that gives up renewing", () => {
   const GAVE_UP = "given up";
   const told = (lost) => until(undefined, { lost });
   rule(
-    "has let three quarters of its lease pass, and tells within 25 ms of the expiry",
+    "is reported if it signals the loss between three quarters of its lease and 25 ms after the expiry",
     (lost) => said(told(lost)),
     [2_750, ""],
     [2_751, GAVE_UP],
@@ -25,7 +25,7 @@ describe("a lock that gives up", () => {
     [3_026, "ran out"],
   );
   rule(
-    "has sent no renewal since",
+    "is reported only if it sent no further renewal",
     (more) => said([told(2_900), more]),
     [sent(1, 2_500, "GET k1"), ""],
     [sent(1, 2_500, "GET k1", { node: 2 }), GAVE_UP],
@@ -33,7 +33,7 @@ describe("a lock that gives up", () => {
     [renew(2_950), ""],
   );
   rule(
-    "and was not disturbed from a lease before its last renewal",
+    "is excused by a fault from one lease before its last renewal on",
     (fault) => said([told(2_900), fault]),
     [pause(500, 1_000), GAVE_UP],
     [pause(500, 1_001), ""],
@@ -44,7 +44,7 @@ describe("a lock that gives up", () => {
     [blind(1_500, 10, 2), ""],
   );
   rule(
-    "on real servers, samples must show that its event loop ran",
+    "is reported on real servers only if samples show that its event loop was running",
     (samples) => said([told(2_900), samples], real),
     [awake(100), GAVE_UP],
     [awake(101), ""],
@@ -57,7 +57,7 @@ describe("a lock that gives up", () => {
     [[awake(), sample(1_000, 1, 500)], ""],
   );
   rule(
-    "50 ms are no disturbance, however short the lease",
+    "is not excused by an event loop delay of up to 50 ms, however short the lease",
     (delayMs) =>
       said([until(undefined, { ttlMs: 200, lost: 2_190 }), awake(delayMs)], { ...real, plan: { ttlMs: 200 } }),
     [50, GAVE_UP],
@@ -80,7 +80,7 @@ describe("a lock that does not resume renewing", () => {
   test("has a likely cause, not a proven one", () =>
     expect(cause([until(4_000), outage(2_400)], silent)).toMatch(/^likely: /));
   rule(
-    "unless it tries again, its job ends in time, or its worker is paused",
+    "gets no warning if it retries, its job ends in time, or its worker is paused",
     (events) => said([events, outage(2_400)], silent),
     [[until(4_000), renew(3_500)], ""],
     [until(2_900), ""],
@@ -88,14 +88,14 @@ describe("a lock that does not resume renewing", () => {
   );
 });
 
-describe("a key that runs out", () => {
+describe("a self-renewing lock's key that expires", () => {
   const RAN_OUT = "ran out";
   const [NO_RENEWAL, UNTOLD] = [
     has("proven: The lock sent no renewal"),
     has("likely: The lock notices its expiry too late"),
   ];
   rule(
-    "counts if the job goes on for 25 ms, and 100 ms more on real servers",
+    "is reported if the job continues for 25 ms, or 125 ms on real servers",
     ([toMs, setting]) => said(until(toMs), setting),
     [[3_025], ""],
     [[3_026], RAN_OUT],
@@ -103,14 +103,14 @@ describe("a key that runs out", () => {
     [[3_126, real], RAN_OUT],
   );
   rule(
-    "under a lock that renews a TTL by itself",
+    "is not reported for manual renewal, or for a connection-scoped lock",
     (lock) => said(until(4_000), { lock }),
     [{}, RAN_OUT],
     [{ renewal: "manual" }, ""],
     [{ lease: "connection" }, ""],
   );
   rule(
-    "if it expired in the hold, after the holder's own command",
+    "is reported only if it expired during the hold, with a TTL that the holder set",
     (events) => said(events),
     [until(4_000, { asked: 1_000 }), RAN_OUT],
     [until(4_000, { asked: 999 }), ""],
@@ -119,7 +119,7 @@ describe("a key that runs out", () => {
     [[until(4_000), sent(1, 2_500, "PERSIST k1")], ""],
   );
   rule(
-    "a real server may be half a lease slow",
+    "is excused on a real server if the renewal is at most half a lease late",
     ([toMs, more]) => said([until(toMs), awake(), more], { ...silent, ...real }),
     [[3_500], ""],
     [[3_501], RAN_OUT],
@@ -138,7 +138,7 @@ describe("a key that runs out", () => {
     [pause(3_000, 3_100), RAN_OUT],
   );
   rule(
-    "its cause is the missing or late renewal, or after a fault the missing notice",
+    "is diagnosed as a missing or late renewal or, after a fault, a missing lost-lock signal",
     ([more, nodes = [1]]) => cause([until(4_000, { nodes }), more], { lock: { nodes: nodes.length } }),
     [[], NO_RENEWAL],
     [[renew(3_500)], "proven: The key's TTL was 1 s, and the next renewal came after 1.5 s."],
@@ -148,7 +148,7 @@ describe("a key that runs out", () => {
   const KEPT = has("did not reset its TTL");
   const keeping = (atMs) => script(1, atMs, "t1", "GET k1", "SET k1 t1 XX KEEPTTL");
   rule(
-    "or a renewal that came in time and set no TTL",
+    "is diagnosed as an ineffective renewal if one arrived in time but set no TTL",
     (more) => cause([until(4_000), more]),
     [[keeping(2_300), keeping(2_600), keeping(2_900), keeping(3_200)], KEPT],
     [sent(1, 2_300, "PEXPIRE k1 1000 NX"), KEPT],
@@ -157,7 +157,7 @@ describe("a key that runs out", () => {
     [[keeping(2_300), pause(2_301, 3_500)], ""],
   );
   rule(
-    "that notice is excused by a pause of the worker, or a server's clock",
+    "a late lost-lock signal is excused by a worker pause, or a server clock fault",
     (more) => said([until(4_000), pause(2_500, 3_500), more]),
     [during("worker-stop", "worker:1", 2_800, 2_900), ""],
     [during("worker-stop", "worker:1", 2_800, 2_899), RAN_OUT],
@@ -169,12 +169,12 @@ describe("a key that runs out", () => {
     [during("worker-clock", "worker:1", 100), RAN_OUT],
   );
   rule(
-    "or by two waits for a processor",
+    "a lost-lock signal may be late by two CPU waits",
     (toMs) => said([until(toMs), pause(2_500, 3_500), sample(3_100, 1, 200)]),
     [3_425, ""],
     [3_426, RAN_OUT],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [
         [until(undefined, { lost: 2_900 })],
@@ -191,17 +191,22 @@ describe("a key that Redis lost", () => {
   const IGNORED = "extended without holding";
   const lost = (toMs, more = {}) => [until(toMs, more), sent(0, 2_100, "FLUSHALL", { by: "fault" })];
   rule(
-    "must be told within a lease and 25 ms, and 100 ms more on real servers",
+    "must be signaled to the job within one lease plus 25 ms, or 125 ms on real servers",
     ([toMs, setting]) => said([lost(toMs), renew(2_400)], setting),
     [[3_125], ""],
     [[3_126], IGNORED],
     [[3_225, real], ""],
     [[3_226, real], IGNORED],
   );
-  rule("if a renewal met the loss", (atMs) => said([lost(4_000), renew(atMs)]), [2_100, ""], [2_101, IGNORED]);
+  rule(
+    "must be signaled only if a renewal ran after the loss",
+    (atMs) => said([lost(4_000), renew(atMs)]),
+    [2_100, ""],
+    [2_101, IGNORED],
+  );
   const set = (number, atMs) => sent(number, atMs, "SET k1 x NX PX 1000");
   rule(
-    "unless the worker wrote it again or was paused",
+    "need not be signaled if the worker rewrote it or was paused",
     (more) => said([lost(4_000), renew(2_400), more]),
     [set(1, 3_999), ""],
     [set(1, 4_000), IGNORED],
@@ -211,7 +216,7 @@ describe("a key that Redis lost", () => {
     [pause(2_500, 2_600), IGNORED],
   );
   rule(
-    "by a lock on one server that renews and tells",
+    "must be signaled only by a self-renewing, single-server lock that can notify its job",
     ([lock, nodes = [1]]) =>
       said([lost(4_000, { nodes }), sent(0, 2_100, "FLUSHALL", { by: "fault", node: 2 }), renew(2_400)], { lock }),
     [[{}], IGNORED],
@@ -219,15 +224,16 @@ describe("a key that Redis lost", () => {
     [[{ renewal: "manual" }], ""],
     [[{ nodes: 3 }, [1, 2]], ""],
   );
-  test("the story", () => expect(story([lost(4_000), renew(2_400)])).toMatchSnapshot());
+  test("its finding messages and timelines match the snapshot", () =>
+    expect(story([lost(4_000), renew(2_400)])).toMatchSnapshot());
 });
 
-describe("a renewal that shortens", () => {
+describe("a renewal that shortens the lease", () => {
   const SHORT = "shortened lease";
   const shortens = about(/shortened lease/);
   const gives = (change, more = {}) => shortens.said([until(2_600, more), change]);
   rule(
-    "gives over 50 ms less than was left",
+    "is reported if it sets over 50 ms less than the remaining TTL",
     (changes) => gives(changes),
     [renew(2_200, 750), ""],
     [renew(2_200, 749), SHORT],
@@ -235,9 +241,14 @@ describe("a renewal that shortens", () => {
     [[renew(2_100), renew(2_200, 849)], SHORT],
     [sent(1, 2_200, "PEXPIRE k1 650", { serverMs: 2_300 }), ""],
   );
-  rule("and than the plan's TTL", (ttlMs) => gives(renew(2_200, ttlMs), { ttlMs: 5_000 }), [950, ""], [949, SHORT]);
   rule(
-    "or than 95% of what an extension asked for, if it names no deadline",
+    "is reported only if it also sets over 50 ms less than the plan's TTL",
+    (ttlMs) => gives(renew(2_200, ttlMs), { ttlMs: 5_000 }),
+    [950, ""],
+    [949, SHORT],
+  );
+  rule(
+    "is compared with 95% of the requested TTL if extend returns no deadline",
     ([ttlMs, answer]) =>
       gives(renew(2_200, ttlMs), {
         extend: [
@@ -250,7 +261,7 @@ describe("a renewal that shortens", () => {
     [[899, { validUntilMs: 1 }], ""],
   );
   rule(
-    "is the holder's, between the grant and 50 ms before the end",
+    "counts only if the holder sent it between the grant and 50 ms before the release",
     (change) => gives(change),
     [renew(2_000, 100), ""],
     [renew(2_001, 100), SHORT],
@@ -260,9 +271,9 @@ describe("a renewal that shortens", () => {
     [sent(1, 2_200, "PEXPIREAT k1 2300"), ""],
     [sent(1, 2_200, "PERSIST k1"), ""],
   );
-  test("a first TTL shortens nothing", () =>
+  test("adding a TTL to a key without one does not shorten its lease", () =>
     expect(gives([sent(1, 2_100, "PERSIST k1"), renew(2_200, 100)], { extend: [[2_200, 2_200]] })).toBe(""));
-  test("the story", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       shortens.story([until(2_600), renew(2_200, 700), hold(2, 5_000, 5_600), renew(5_200, 100, 2)]),
     ).toMatchSnapshot());
@@ -274,7 +285,7 @@ describe("an extension that succeeds", () => {
   const extended = (atMs) => until(5_000, { extend: [[atMs, atMs + 10]] });
   const set = (number, atMs, value = "t1") => sent(number, atMs, `SET k1 ${value} NX PX 1000`);
   rule(
-    "is wrong if it was called after the end of the key",
+    "is a violation if it was called after the key was gone",
     ([atMs, setting]) => manual.said(extended(atMs), setting),
     [[3_000], ""],
     [[3_001], NOTHING],
@@ -282,7 +293,7 @@ describe("an extension that succeeds", () => {
     [[3_051, real], NOTHING],
   );
   rule(
-    "that the trace saw, and the worker did not cause",
+    "is a violation only if the trace shows the key's end, and the worker did not cause it",
     (events) => manual.said(events),
     [[extended(3_500), blind(2_500, 10)], ""],
     [[extended(3_500), sent(1, 2_500, "DEL k1")], ""],
@@ -311,13 +322,13 @@ describe("an extension that succeeds", () => {
     [[flush, set(2, 100)], NOTHING],
     [[flush, set(1, 3_505)], AGAIN],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [manual.story(extended(3_500)), manual.story([extended(3_500), set(1, 3_505)])].join("\n\n"),
     ).toMatchSnapshot());
 });
 
-describe("what a lock does beside", () => {
+describe("a lock's background activity", () => {
   const MANY = "warning: too many commands";
   const reads = (count) => Array.from({ length: count }, (_, at) => sent(1, 2_001 + at, "GET k1"));
   rule(
@@ -331,7 +342,7 @@ describe("what a lock does beside", () => {
     [[46, {}, { nodes: 3 }], MANY],
     [[16, {}, { renewal: "none" }], ""],
   );
-  test("the figure counts the requests of the holder on its busiest server, up to the answer to its release", () => {
+  test("commands per hold counts the holder's requests on its busiest server, until release returns", () => {
     const events = [
       hold(1, 100, 0, { nodes: [1, 2], keeps: true, release: [500, 510] }),
       script(1, 200, "t1", "GET k1"),
@@ -347,7 +358,7 @@ describe("what a lock does beside", () => {
   });
   const LOST = "warning: lost after release";
   rule(
-    "a loss may be told for 50 ms after a release, or after a fault",
+    "a lost-lock signal is allowed for 50 ms after a release, or after a fault",
     (events) => said(events),
     [until(2_500, { lost: 2_550 }), ""],
     [until(2_500, { lost: 2_551 }), LOST],
@@ -355,11 +366,11 @@ describe("what a lock does beside", () => {
     [[until(2_500, { lost: 2_600 }), pause(2_400, 2_500)], LOST],
     [answered(until(2_500, { lost: 2_600 }), "release", { phase: "fail" }), ""],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect([story([until(2_500), reads(16)]), story(until(2_500, { lost: 2_600 }))].join("\n\n")).toMatchSnapshot());
 });
 
-describe("renewal holds", () => {
+describe("the renewal property passes", () => {
   const jobOf = (durationUs) => ({
     rounds: [
       {
@@ -374,7 +385,7 @@ describe("renewal holds", () => {
   const long = (toMs = 3_001) => hold(1, 2_000, toMs, { ttlMs: 5_000 });
   const NOT_RENEWED = "left out: the lock is not renewed";
   rule(
-    "for a lock that is renewed, under a job that is longer than its lease",
+    "only for a renewed lock, with a job that is longer than its lease",
     ([lock, plan]) => row("renewal", long(), { lock, plan }),
     [[{ renewal: "auto" }, plan], 1],
     [[{ renewal: "auto" }, jobOf(1e6)], "left out: no job is longer than the lease"],
@@ -391,7 +402,7 @@ describe("renewal holds", () => {
   );
   const renews = (events, setting = {}) => row("renewal", [long(), events], { plan, ...setting }) === 1;
   rule(
-    "a lock that declares nothing renews if it sends a command 20 ms from both ends of a hold",
+    "a lock that declares no renewal counts as renewing if it sends a command at least 20 ms inside a hold",
     ([atMs, setting]) => renews(sent(1, atMs, "GET k1"), setting),
     [[2_019], false],
     [[2_020], true],
@@ -403,7 +414,7 @@ describe("renewal holds", () => {
   );
   const asks = (toMs, number = 1, key = "k1") => attempt(number, [2_100, toMs], { job: "j2", key });
   rule(
-    "which no other job of its worker explains",
+    "a command counts as a renewal only if no other job in its worker explains it",
     (more) => renews([sent(1, 2_500, "GET k1"), more]),
     [asks(2_480), false],
     [asks(2_479), true],

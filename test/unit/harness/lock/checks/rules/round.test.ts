@@ -9,7 +9,7 @@ function roundOf(events, setting?) {
 }
 const real = { real: true };
 
-describe("the key of a hold", () => {
+describe("matching a holder to its Redis key", () => {
   /** The entries of the hold of job j1, whose acquire lasts from 100 to 200 ms. */
   const claimed = (events, setting?, token?) => {
     const round = roundOf([hold(1, 200, 900, { asked: 100, nodes: [], grant: { token } }), events], setting);
@@ -21,7 +21,7 @@ describe("the key of a hold", () => {
   const set = (atMs, value = "a", number = 1, key = "k1") => sent(number, atMs, `SET ${key} ${value} NX PX 1000`);
   const remote = worker(0, "clock", { worker: 1, detail: { boundNs: 20e6 } });
   rule(
-    "is written by its worker during its acquire, give or take the errors of the clocks",
+    "takes the key that its worker wrote during the acquire, allowing for clock errors",
     ([events, setting]) => claimed(events, setting),
     [[set(99)], ""],
     [[set(100)], "a"],
@@ -34,7 +34,7 @@ describe("the key of a hold", () => {
     [[set(150, "a", 2)], ""],
   );
   rule(
-    "a checked write, one before the grant, and one that stayed go first",
+    "prefers a conditional write, a write before the grant, and a key that was not rolled back",
     ([events, setting]) => claimed(events, setting),
     [[[set(150), sent(1, 160, "SET note b PX 1000")]], "a"],
     [[[set(150), set(160, "b", 1, "other")]], "a,b"],
@@ -44,21 +44,21 @@ describe("the key of a hold", () => {
     [[[set(150), sent(1, 160, "DEL k1")]], "a"],
   );
   rule(
-    "and one with its token",
+    "prefers the key that contains the holder's token",
     (token) => claimed([set(150), set(160, "b", 1, "other")], {}, token),
     ["a", "a"],
     ["b", "b"],
     ["c", "a,b"],
   );
   rule(
-    "of several tries the last counts",
+    "takes the last of several acquire attempts",
     (ttlMs) => claimed([sent(1, 110, `SET other a NX PX ${ttlMs}`), set(150, "b")]),
     [39, "b"],
     [40, "a,b"],
   );
   const stolen = [set(110), sent(2, 120, "DEL k1")];
   rule(
-    "not one that another ended before the worker asked again, unless it has the token",
+    "skips a key that another worker removed before a retry, unless it has the token",
     ([more, token]) => claimed([stolen, more], {}, token),
     [[[]], "a"],
     [[sent(1, 130, "GET k1")], ""],
@@ -66,7 +66,7 @@ describe("the key of a hold", () => {
     [[sent(1, 130, "GET k1"), "a"], "a"],
   );
   rule(
-    "nor what the release of another job of the worker wrote",
+    "skips a key written by another job's release in the same worker",
     ([number, release]) => claimed([hold(number, 10, 0, { job: "j0", nodes: [], release }), set(150)]),
     [[1, [150, 150]], ""],
     [[1, [140]], ""],
@@ -77,7 +77,7 @@ describe("the key of a hold", () => {
   const asksToo = (number = 1, key = "k1") => attempt(number, [120, 300], { job: "j2", key });
   const member = (atMs, name, argument) => script(1, atMs, argument, `ZADD k1 1 ${name}`);
   rule(
-    "nor any, if two jobs of the worker asked and wrote in two requests",
+    "gives up if two jobs in the worker were acquiring, and wrote in separate requests",
     ([events, other]) => claimed([member(150, "a", "x"), events, other]),
     [[member(150.02, "b", "x"), asksToo()], "a,b"],
     [[member(150.021, "b", "x"), asksToo()], ""],
@@ -87,7 +87,7 @@ describe("the key of a hold", () => {
     [[sent(1, 160, "ZREM k1 a"), asksToo()], ""],
   );
   rule(
-    "is not known after a failover, or from 2 s before one that was only observed",
+    "gives up after a failover, or from 2 s before one that was only observed",
     ([atMs, action]) =>
       claimed([sent(1, 5, "GET k1"), set(150), fault(atMs, action, { name: "redis-failover", target: "node:1" })]),
     [[151, "inject"], "a"],
@@ -95,7 +95,7 @@ describe("the key of a hold", () => {
     [[2_151, "observed"], "a"],
     [[2_150, "observed"], ""],
   );
-  test("of each server, the entry that lasts longest decides", () => {
+  test("the longest-lived entry on each server counts as the holder's key", () => {
     const round = roundOf(
       [
         hold(1, 100, undefined, { ttlMs: 300, nodes: [1, 2, 3] }),
@@ -112,7 +112,7 @@ describe("the key of a hold", () => {
     expect(round.decidingKeyOf(round.holds[0]!)?.node).toBe(3);
   });
   rule(
-    "the TTL that a lock chose is the longest that a hold got before its end",
+    "a lock's own TTL is the longest that any hold got before it ended",
     (more) => roundOf([hold(1, 100, 500, { ttlMs: 700, keeps: true }), more], { lock: { lease: "own" } }).ttlMs,
     [sent(1, 499, "PEXPIRE k1 900"), 900],
     [sent(1, 500, "PEXPIRE k1 900"), 700],
@@ -120,14 +120,14 @@ describe("the key of a hold", () => {
     [sent(2, 2_000, "SET k1 x NX PX 900"), 700],
   );
   rule(
-    "without a hold, that of any key",
+    "without any hold, a lock's own TTL is taken from any key",
     (events) => roundOf(events, { lock: { lease: "own" } }).chosenTtlMs,
     [[sent(2, 2_000, "SET k1 x NX PX 900")], 900],
     [[sent(2, 2_000, "SET k1 x"), sent(2, 2_001, "PERSIST k1")], undefined],
   );
 });
 
-describe("what the trace does not say", () => {
+describe("inferring the lock names and senders that a trace lacks", () => {
   const unnamed = (number, atMs, text, more = {}) => ({ ...sent(number, atMs, text, more), key: undefined });
   const asks = (number, key, fromMs = 100) => attempt(number, [fromMs, fromMs + 100], { job: `j${key}`, key });
   const names = (events, setting?) =>
@@ -135,7 +135,7 @@ describe("what the trace does not say", () => {
       .trace.map(({ key = "-" }) => key)
       .join();
   rule(
-    "a key has the longest name that it contains and that its sender asked for",
+    "a key gets the longest lock name that it contains and that its sender requested",
     (calls) => names([calls, unnamed(1, 150, "GET lock:a:b"), unnamed(1, 900, "GET lock:a:b")]),
     [asks(1, "a"), "a,a"],
     [[asks(1, "a"), asks(1, "a:b")], "a:b,a:b"],
@@ -143,7 +143,7 @@ describe("what the trace does not say", () => {
     [asks(1, "c"), "-,-"],
   );
   rule(
-    "or else that of the only acquire that may have created it",
+    "a hashed key gets the lock name of the only acquire that may have created it",
     ([text, more]) => names([asks(1, "a"), more, unnamed(1, 150, text), unnamed(1, 900, "GET 9f")]),
     [["SET 9f x NX"], "a,a"],
     [["APPEND 9f x"], "a,a"],
@@ -165,7 +165,7 @@ describe("what the trace does not say", () => {
       .join();
   const anonymous = (atMs, text = "SET k1 x NX", more = {}) => command(atMs, text, more);
   rule(
-    "a connection belongs to the worker that is recorded for it, or alone asked at each try",
+    "a connection belongs to its recorded worker, or to the only one that was acquiring at each attempt",
     (events) => senders(events),
     [[anonymous(10), anonymous(20, "GET k1", { worker: 2 })], "2,2"],
     [
@@ -185,7 +185,7 @@ describe("what the trace does not say", () => {
   );
 });
 
-describe("a cause", () => {
+describe("a finding's cause", () => {
   const { found } = about(/broken promise/);
   const link = (events, setting?) => {
     const { causedBy, diagnosis } = found(events, setting)[0]!;
@@ -203,7 +203,7 @@ describe("a cause", () => {
   ];
   const DELETED = "ownership: deleted";
   rule(
-    "is proven if it came earlier to the same job, and likely if later, or only to the same lock",
+    "is proven if it happened earlier to the same job, and likely if later or only to the same lock",
     ([events, setting]) => link([overlap, events], setting),
     [[sent(4, 2_300, "DEL k1")], [DELETED, "proven"]],
     [[sent(4, 2_301, "DEL k1")], [DELETED, "likely"]],

@@ -30,7 +30,7 @@ describe("a grant without its key", () => {
     [watching(0), NO_KEY],
   );
   rule(
-    "and not if its state was unknown during the call, or 100 ms longer and 50 ms around on real servers",
+    "is not reported if the trace has a gap during the call, with a margin on real servers",
     ([atMs, setting]) => said([seen, keyless(), blind(atMs + 5, 5, 2), blind(atMs + 5, 5)], setting),
     [[2_010], ""],
     [[2_011], NO_KEY],
@@ -38,7 +38,7 @@ describe("a grant without its key", () => {
     [[2_161, real], NO_KEY],
   );
   rule(
-    "a gap before the call hides nothing",
+    "is still reported if the trace's gap ended before the call",
     ([atMs, more, setting]) => said([watching(0), keyless(), blind(atMs, 5), more], setting),
     [[2_000], ""],
     [[1_999], NO_KEY],
@@ -47,7 +47,7 @@ describe("a grant without its key", () => {
     [[1_949, false, real], NO_KEY],
   );
   rule(
-    "another's key counts if that worker held it all through the call",
+    "is reported as another worker's key if that worker held it throughout the call",
     (first) => said([first, keyless()]),
     [hold(1, 1_500, 2_011), OTHERS],
     [hold(1, 1_500, 2_010), ""],
@@ -81,7 +81,7 @@ describe("a grant without its key", () => {
     [sent(2, 2_005, "GET k1"), ""],
     [fault, has("likely: The lock treats a Redis error")],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect(
       [story([rival, keyless(), set(2)]), story([seen, keyless(), fault]), story(keyless({ nodes: [1] }), three)].join(
         "\n\n",
@@ -93,7 +93,7 @@ describe("a grant after its lease", () => {
   const [LIMIT, DEAD] = ["late grant: dead grant", "dead grant"];
   const late = (fromMs, more = {}) => hold(1, fromMs, 2_000, { asked: 100, ...more });
   rule(
-    "comes after the expiry and the errors of the clocks",
+    "is reported once the key has expired, allowing for clock errors",
     ([fromMs, more, setting]) => said([late(fromMs), more], setting),
     [[1_100], ""],
     [[1_101], LIMIT],
@@ -103,7 +103,7 @@ describe("a grant after its lease", () => {
     [[1_121, remote(1, 20)], LIMIT],
   );
   rule(
-    "is none after a step of the server's clock, or a delete",
+    "is not reported after a server clock jump, or if the key was deleted",
     (more) => said([late(1_500), more]),
     [during("redis-clock", "node:1", 1_500), ""],
     [during("redis-clock", "node:1", 1_501), LIMIT],
@@ -129,7 +129,7 @@ describe("a grant after its lease", () => {
     [[[stop(300), holdsReplies(301, 400)]], LIMIT],
     [[[stop(300), holdsReplies(250, 300)]], LIMIT],
   );
-  test("the story", () => expect(story([late(1_500)])).toMatchSnapshot());
+  test("its finding messages and timelines match the snapshot", () => expect(story([late(1_500)])).toMatchSnapshot());
 });
 
 describe("a lease that is shorter than promised", () => {
@@ -145,15 +145,15 @@ describe("a lease that is shorter than promised", () => {
     },
   ];
   rule(
-    "counts from the command of the acquire that set the TTL, also under another name of the key",
+    "is measured from the command that set the TTL, even if the key was renamed afterwards",
     ([writtenMs, ttlMs]) => said(moved(writtenMs, ttlMs)),
     [[100, 1_000], ""],
     [[100, 899], SHORT],
     [[99, 1_000], SHORT],
   );
-  rule("lacks more than 5% and 50 ms", (ttlMs) => said(given(ttlMs)), [900, ""], [899, SHORT]);
+  rule("is reported if it is short by more than 5% plus 50 ms", (ttlMs) => said(given(ttlMs)), [900, ""], [899, SHORT]);
   rule(
-    "of a lock that promises the TTL",
+    "is reported only for a lock that promises the requested TTL",
     ([lock, grant]) => said(given(500, grant), { lock }),
     [[{ renewal: "auto" }], ""],
     [[{ lease: "own" }], ""],
@@ -163,7 +163,7 @@ describe("a lease that is shorter than promised", () => {
     [[{}, until(1_000)], SHORT],
   );
   rule(
-    "by the last relative TTL up to the grant",
+    "is judged by the last relative TTL before the grant",
     ([atMs, text, setting]) => said([given(1_000), sent(1, atMs, text)], setting),
     [[100, "PEXPIRE k1 500"], SHORT],
     [[101, "PEXPIRE k1 500"], ""],
@@ -173,7 +173,7 @@ describe("a lease that is shorter than promised", () => {
     [[100, "PERSIST k1"], ""],
   );
   rule(
-    "a deadline may be 10 ms after the expiry, and the errors of the clocks",
+    "validUntil may exceed the key's expiry by 10 ms plus clock errors",
     ([validMs, more, setting]) => said([given(1_000, until(validMs)), more], setting),
     [[1_010], ""],
     [[1_011], LONG],
@@ -183,13 +183,13 @@ describe("a lease that is shorter than promised", () => {
     [[1_031, remote(1, 20)], LONG],
   );
   rule(
-    "and anything after a fault of a clock",
+    "validUntil is not checked after a clock fault",
     ([name, atMs]) => said([given(1_000, until(2_000)), during(name, "worker:1", atMs)]),
     [["worker-clock", 100], ""],
     [["worker-clock", 101], LONG],
     [["worker-slow", 50], LONG],
   );
-  test("the stories", () =>
+  test("its finding messages and timelines match the snapshot", () =>
     expect([story(given(500)), story(given(1_000, until(1_300)))].join("\n\n")).toMatchSnapshot());
 });
 
@@ -199,21 +199,21 @@ describe("a lease that was counted from before the wait", () => {
   const waited = (untilMs, validUntilMs) =>
     hold(1, untilMs, untilMs + 100, { asked: 0, written: untilMs, grant: { validUntilMs, wallMs: untilMs } });
   rule(
-    "is a deadline that was over at the last try, after a wait of more than the TTL",
+    "is reported if validUntil had passed at the last attempt, after a wait longer than the TTL",
     ([untilMs, validUntilMs]) => isUsedUp(waited(untilMs, validUntilMs)),
     [[1_500, 1_000], true],
     [[1_500, 1_501], false],
     [[900, 800], false],
   );
   rule(
-    "or a time of day for Redis that was over",
+    "is reported if the lock sent Redis an expiry time in the past",
     (expiryMs) =>
       isUsedUp([hold(1, 1_500, 1_600, { asked: 0, nodes: [] }), sent(1, 1_500, `SET k1 t1 NX PXAT ${expiryMs}`)]),
     [1_000, true],
     [2_500, false],
   );
   rule(
-    "unless a fault or the machine may have delayed the call",
+    "is not reported if a fault or the machine may have delayed the call",
     ([more, setting]) => isUsedUp([waited(1_500, 1_000), more], setting),
     [[during("worker-stop", "worker:1", 10, 1_400)], false],
     [[during("worker-stop", "worker:1", 1_550, 1_560)], true],
@@ -226,7 +226,7 @@ describe("a key that the lock does not declare", () => {
   const seen = hold(1, 100, 200);
   const next = hold(2, 2_020, 2_100, { asked: 2_007, written: 2_015, job: "j3", key: "k3" });
   rule(
-    "belongs to a call that seems just over, also while the worker's next call is under way",
+    "is attributed to a call that appears to have just ended, even during the worker's next call",
     (more) => {
       const short = hold(2, 2_005, 2_100, { asked: 2_000, written: 2_008, key: "k2", ...more });
       return said([seen, short, next].map(unnamed), { real: true });
