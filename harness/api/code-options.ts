@@ -4,7 +4,7 @@ import { fromCode } from "../commands/config/from-code.ts";
 import type { CommandIo } from "../commands/io.ts";
 import type { RequestContext } from "../commands/request.ts";
 import { createProgress, usesColour } from "../commands/terminal.ts";
-import { type Given, type OptionTable, type Resolved, resolveOptions } from "../core/config/option.ts";
+import { type OptionSource, type OptionTable, type Resolved, resolveOptions } from "../core/config/option.ts";
 import { UsageError } from "../core/errors.ts";
 import { blankSecrets } from "../core/secrets.ts";
 
@@ -64,7 +64,7 @@ export async function resolveCall<Table extends OptionTable>(
   const code = fromCode(table, given, caller);
   const file = given.config === undefined ? undefined : await readConfigFile({ named: given.config, cwd });
   const sources = file ? [code, file.given(argv[0])] : [code];
-  const reports: Given = { kind: "derived", nameOf: () => "used from code", texts: { reporter: ["html"] } };
+  const reports: OptionSource = { kind: "derived", nameOf: () => "used from code", texts: { reporter: ["html"] } };
   const context = { cwd, argv, file };
   return { options: resolveOptions(table, [...sources, reports]), context, io: codeIo(given, context) };
 }

@@ -8,7 +8,7 @@ import type { virtualOptions } from "../app/virtual/options.ts";
 import { prepareApp } from "../commands/app/prepare.ts";
 import { appTable } from "../commands/app/request.ts";
 import type { SERVICE_OPTIONS } from "../commands/app/virtual/read-options.ts";
-import { compareTable, makeCompareRequest, makeTurnsRequest } from "../commands/compare/request.ts";
+import { compareTable, makeCompareRequest, makeInterleavedRequest } from "../commands/compare/request.ts";
 import { compareRun, compareStored } from "../commands/compare/run.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "../commands/config/command-options.ts";
 import { commonOptions, type knownOptions } from "../commands/config/common-options.ts";
@@ -261,7 +261,7 @@ export async function compare(
     const positionals = sides.map((side, index) => sideText(side, join(folder, `${index}.json`)));
     const { options, context, io } = await resolveCall("compare", ["compare", ...positionals], compareTable, given);
     return options.values.run || options.values.calibrate
-      ? await runFromCode(compareRun, await makeTurnsRequest(options, positionals, context), io)
+      ? await runFromCode(compareRun, await makeInterleavedRequest(options, positionals, context), io)
       : await runFromCode(compareStored, await makeCompareRequest(options, positionals, context), io);
   } finally {
     rmSync(folder, { recursive: true, force: true });

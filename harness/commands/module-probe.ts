@@ -4,9 +4,9 @@ import { constants } from "node:os";
 import type { LockCapabilities } from "../contracts/lock-adapter.ts";
 import { HarnessError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
-import { foreignProcesses, killGroupOf, signalProcess } from "../core/supervisor/process-identity.ts";
+import { killGroupOf, listUserProcesses, signalProcess } from "../core/supervisor/process-identity.ts";
 import type { LockDescription } from "./module-probe/describe-lock.ts";
-import type { MadeLock } from "./module-probe/make-lock.ts";
+import type { LockProbeResult } from "./module-probe/make-lock.ts";
 
 /** CPU and wait time limits for loading a user's module. Machine load does not count against either. */
 const LIMITS = { processorS: 15, waitMs: 60_000 };
@@ -17,7 +17,7 @@ const LANES = 2;
 /** The messages of the probe process: it begins to load the module, the module is loaded, and what it has learnt of a lock. */
 export type ProbeMessage = "begins" | "came back" | "still waits" | LockFacts;
 
-type LockFacts = MadeLock &
+type LockFacts = LockProbeResult &
   Pick<ModuleProbe, "description" | "advice"> & {
     /** True: the lock was created and its first acquire has begun. A hang from here on is left to the run to report. */
     isAcquiring?: boolean;
@@ -141,7 +141,7 @@ function startProbe(
       clearTimeout(timer);
       for (const signal of ["SIGINT", "SIGTERM"]) process.off(signal, interrupt);
       // Also kill any daemons that the module started, which are outside its process group.
-      for (const daemon of foreignProcesses(mark)) signalProcess(daemon, "SIGKILL");
+      for (const daemon of listUserProcesses(mark)) signalProcess(daemon, "SIGKILL");
       how();
     }
     for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, interrupt);

@@ -60,7 +60,7 @@ export function moduleHashes(crdts: readonly CrdtRef[]): Record<string, string> 
  * @throws UsageError if the file is missing
  * @throws UnavailableError if the file has other content
  */
-export function findHere(ref: CrdtRef, sha256: string | undefined, cwd: string): CrdtRef {
+export function findCrdtOnAgent(ref: CrdtRef, sha256: string | undefined, cwd: string): CrdtRef {
   const argument = ref.argument ?? ref.name;
   const { path } = findWorkload("crdt", argument, cwd).ref;
   if (sha256 !== undefined && hashOf(path) !== sha256) {

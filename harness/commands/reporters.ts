@@ -40,7 +40,7 @@ interface ReportOptions {
 }
 
 /** Tells every reporter that a run begins, and does not wait for them. If a reporter fails, it prints a message. */
-export function tellBegin(begin: RunBegin, options: ReportOptions): void {
+export function notifyRunBegin(begin: RunBegin, options: ReportOptions): void {
   const { reporters, folder, json, io } = options;
   for (const { name, reporter } of reporters) {
     if (!reporter.onBegin) continue;
@@ -55,7 +55,7 @@ export function tellBegin(begin: RunBegin, options: ReportOptions): void {
 }
 
 /** The exit code if a report could not be made. */
-export const NOT_REPORTED = 69;
+export const REPORT_FAILED_EXIT_CODE = 69;
 
 /**
  * Makes every report. If a reporter fails, it prints a message, and the others still run.

@@ -14,7 +14,7 @@ import type { LockResult } from "../results/lock-schema.ts";
 import type { Result, ResultOf } from "../results/result-schema.ts";
 import { createRunFolder, PLAN_FILE, RESULT_FILE, type RunFolder } from "../results/store.ts";
 import type { CommandIo } from "./io.ts";
-import { type NamedReporter, NOT_REPORTED, runReporters, tellBegin, updatePage } from "./reporters.ts";
+import { type NamedReporter, notifyRunBegin, REPORT_FAILED_EXIT_CODE, runReporters, updatePage } from "./reporters.ts";
 import { formatProgress, type ProgressState } from "./terminal.ts";
 import { codeFacts, type ToolFacts, toolFacts } from "./version.ts";
 
@@ -101,7 +101,7 @@ const exitCodes = { passed: 0, failed: 1, unknown: 2, interrupted: 130 } as cons
  * error too: whoever reads the reports would not learn of the run.
  */
 export function exitCodeOf(status: Status, isReported: boolean): number {
-  return exitCodes[status] || (isReported ? 0 : NOT_REPORTED);
+  return exitCodes[status] || (isReported ? 0 : REPORT_FAILED_EXIT_CODE);
 }
 
 /** Makes a result of what a run has recorded until now. Its status is `interrupted` or `failed`, and `reason` is a sentence that says why. */
@@ -196,7 +196,7 @@ export class Run<Kind extends Result["kind"]> {
     this.folder.writeResult(first);
     this.#storedAtMs = performance.now();
     this.#resultSoFar = resultSoFar;
-    tellBegin({ kind, id, seed: first.seed, argv }, { reporters, json, folder: path, io });
+    notifyRunBegin({ kind, id, seed: first.seed, argv }, { reporters, json, folder: path, io });
   }
 
   get hasBegun(): boolean {

@@ -50,7 +50,7 @@ const isRun = (folder: string): boolean => existsSync(join(folder, PLAN_FILE)) |
 /**
  * A path that stays valid when there are new runs: links such as `latest` are resolved. It is relative if it is below the working folder.
  */
-export function lastingPath(named: string, cwd: string): string {
+export function resolveStablePath(named: string, cwd: string): string {
   const path = resolve(cwd, named);
   if (!existsSync(path)) return named;
   const real = realpathSync(path);
@@ -74,7 +74,7 @@ export interface FoundResult {
  */
 export function findResult(named: string, { cwd, out }: { cwd: string; out: string }): FoundResult {
   const [, file = named, number] = /^(.*\.html?)#(?:report-)?(\d+)$/i.exec(named) ?? [];
-  const path = placeOf(file, { cwd, out });
+  const path = resolveResultPath(file, { cwd, out });
   const text = statSync(path).isFile() ? readTextFile(path) : "";
   const result = isPage(text) ? pickFromPage(text, { named: file, path, number }) : readResult(path);
   if (result.kind === "compare")
@@ -111,10 +111,11 @@ function findBesidePage(page: string, named: string, path: string): Result {
   );
 }
 
-function placeOf(named: string, { cwd, out }: { cwd: string; out: string }): string {
+function resolveResultPath(named: string, { cwd, out }: { cwd: string; out: string }): string {
   if (named === "latest" && !existsSync(resolve(cwd, named))) return newestRun(resolve(cwd, out));
   const path = pathOfRun(named, { cwd, out });
-  if (existsSync(path)) return (statSync(path).isDirectory() && !isRun(path) && newestOf(path, isComparable)) || path;
+  if (existsSync(path))
+    return (statSync(path).isDirectory() && !isRun(path) && findNewestRun(path, isComparable)) || path;
   throw new UsageError(
     `There is no result at ${path}: name a run's folder, a ${RESULT_FILE}, a report.html, or latest.`,
     {
@@ -124,7 +125,7 @@ function placeOf(named: string, { cwd, out }: { cwd: string; out: string }): str
 }
 
 /** The newest run of these kinds that has a result, by the time in their names. */
-export function newestOf(folder: string, isKind: (kind: string) => boolean): string | undefined {
+export function findNewestRun(folder: string, isKind: (kind: string) => boolean): string | undefined {
   const time = (name: string) => /-(\d{8}T\d{6}Z)-/.exec(name)?.[1] ?? "";
   const runs = (existsSync(folder) ? readdirSync(folder) : [])
     .filter(
@@ -138,7 +139,7 @@ export function newestOf(folder: string, isKind: (kind: string) => boolean): str
 const isComparable = (kind: string): boolean => kind !== "compare";
 
 function newestRun(folder: string): string {
-  const newest = newestOf(folder, isComparable);
+  const newest = findNewestRun(folder, isComparable);
   if (newest !== undefined) return newest;
   throw new UsageError(`There is no run in ${folder} yet. Create one with harness lock, or name a run's folder.`, {
     code: "NO_RUN",

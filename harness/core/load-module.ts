@@ -33,7 +33,7 @@ export async function loadModule(
     loaded = exportsOf(await load(file));
   } catch (error) {
     if (isUtf16(file)) throw new Error(`${path}${NOT_LOADED}it is saved as UTF-16. Save it as UTF-8`, { cause: error });
-    const place = messageOf(error).includes(`${path}:`) ? undefined : placeOfError(error, path);
+    const place = messageOf(error).includes(`${path}:`) ? undefined : findErrorLocation(error, path);
     const where = place === undefined ? "" : ` (${place})`;
     throw new Error(`${path}${NOT_LOADED}${reasonNotLoaded(error, path)}${where}`, { cause: error });
   }
@@ -55,7 +55,7 @@ const importFile = (file: string): Promise<unknown> =>
 const loaders = new Map<string | false, Promise<Jiti>>();
 
 export function typeScriptLoader(): Promise<Jiti> {
-  const fsCache = translations();
+  const fsCache = compileCacheFolder();
   const jiti = loaders.get(fsCache) ?? createLoader(fsCache);
   loaders.set(fsCache, jiti);
   return jiti;
@@ -97,7 +97,7 @@ export async function importTypeScript(path: string): Promise<unknown> {
  * The cache folder for compiled TypeScript, which saves each process 140 ms. jiti's default is under the temporary folder, where it
  * is never removed and could have been created by another user.
  */
-export function translations(): string | false {
+export function compileCacheFolder(): string | false {
   const cache = lastingCacheFolder();
   return cache === undefined ? false : join(cache, "modules");
 }
@@ -131,11 +131,11 @@ export function exportedFunction<Fn>(module: Record<string, unknown>, name: stri
  * Locates an error: `line 2` in the module itself, or `FILE:2` in another of the user's files. Omits the column, which compilation
  * changes. For a syntax error in an ES module, runs `node --check` to get the line.
  */
-export function placeOfError(error: unknown, path: string): string | undefined {
+export function findErrorLocation(error: unknown, path: string): string | undefined {
   if (!(error instanceof Error)) return undefined;
   const stack = error.stack ?? "";
   const inModule = placeIn(stack, path);
-  if (inModule === undefined) return error.name === "SyntaxError" ? placeIn(checked(path), path) : undefined;
+  if (inModule === undefined) return error.name === "SyntaxError" ? placeIn(runSyntaxCheck(path), path) : undefined;
   const { file = path, line } = listFrames(stack).find((frame) => !frame.file.includes("node_modules")) ?? {};
   return file === path ? inModule : `${file}:${line}`;
 }
@@ -148,7 +148,7 @@ export function listFrames(stack: string): { file: string; line: string }[] {
     .filter(({ file }) => !file.startsWith(builtFile("")));
 }
 
-function checked(path: string): string {
+function runSyntaxCheck(path: string): string {
   return spawnSync(process.execPath, ["--check", path], { encoding: "utf8", timeout: 5_000 }).stderr ?? "";
 }
 

@@ -48,7 +48,7 @@ export async function processorTimeMs(pid: number): Promise<number | undefined> 
  * Waits until a process is in the given state.
  * @throws Error if the process is gone, or not in this state after `limitMs`
  */
-export async function untilProcess(pid: number, state: "running" | "stopped", limitMs = 2_000): Promise<void> {
+export async function waitForProcessState(pid: number, state: "running" | "stopped", limitMs = 2_000): Promise<void> {
   const deadline = performance.now() + limitMs;
   for (;;) {
     const seen = await processState(pid);
@@ -101,7 +101,7 @@ export function schedulerTimesMs(): { ranMs: number; waitedMs: number } {
 }
 
 /** A clock that stands still while this thread waits for a processor, ms. So a busy machine does not use up a time limit. */
-export const unhinderedNowMs = (): number => performance.now() - timesOfThread("/proc/thread-self").waitedMs;
+export const nowWithoutCpuWaitMs = (): number => performance.now() - timesOfThread("/proc/thread-self").waitedMs;
 
 /** How long the main thread of a process has waited for a processor, ms. */
 export const waitedForProcessorMs = (pid: number): number => timesOfThread(`/proc/${pid}`).waitedMs;

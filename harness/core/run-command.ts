@@ -1,7 +1,7 @@
 import type { Supervisor } from "./supervisor/parent.ts";
 
 /** How a program ended. As in a shell, the exit code is 127 if it cannot be started, and 128 if a signal ends it. */
-export interface Ran {
+export interface ProcessResult {
   exitCode: number;
   stdout: string;
   stderr: string;
@@ -26,7 +26,11 @@ export interface CommandOptions {
  * The first call loads execa, which costs about as much as starting Node. So code that runs in workers, in virtual time,
  * in the supervisor's process or before a run begins uses `node:child_process` instead.
  */
-export async function runCommand(file: string, args: readonly string[], options: CommandOptions = {}): Promise<Ran> {
+export async function runCommand(
+  file: string,
+  args: readonly string[],
+  options: CommandOptions = {},
+): Promise<ProcessResult> {
   const { env = process.env, cwd = ".", input = "", user, timeoutMs = 0, supervisor } = options;
   const { execa } = await import("execa");
   const child = execa(file, args, {

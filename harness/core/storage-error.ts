@@ -23,12 +23,12 @@ const REFUSALS: Readonly<Record<string, string>> = {
 const MACHINE_ERRORS = new Set(["ENOSPC", "EDQUOT", "EROFS", "EMFILE", "ENFILE", "EIO"]);
 
 /** The code of a `StorageError`. An error from another process is recognised by it. */
-export const STORAGE = "STORAGE";
+export const STORAGE_ERROR_CODE = "STORAGE";
 
 /** Something could not be written. Earlier files stay as they are. Exit code 69. */
 export class StorageError extends UnavailableError {
   constructor(message: string, cause?: unknown) {
-    super(message, { code: STORAGE, cause });
+    super(message, { code: STORAGE_ERROR_CODE, cause });
   }
 }
 

@@ -116,7 +116,7 @@ function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): Fau
   const { id = "?", name = "?", target = "", params = {}, effects = {}, plannedAtMs = null, lasts } = detailOf(event);
   const { targets, workers, nodes } = parseTargets(target);
   // A server that restarts is away until it serves again. A node of a cluster needs two seconds for this.
-  const instantEndNs = effects.server ? doneNs(event) : event.atNs;
+  const instantEndNs = effects.server ? faultCompletedAtNs(event) : event.atNs;
   return {
     id,
     name,
@@ -250,12 +250,12 @@ function assumptionsBrokenBy(window: FaultWindow): BrokenAssumption[] {
   const name = takesKeys === "amnesia" ? ("restart without data" as const) : takesKeys;
   return [
     ...steps.map((step) => ({ ...step, nodes, name: "server clock step" as const })),
-    ...(name ? [{ name, nodes, startNs, endNs: Math.max(endNs, doneNs(injected)), event: injected }] : []),
+    ...(name ? [{ name, nodes, startNs, endNs: Math.max(endNs, faultCompletedAtNs(injected)), event: injected }] : []),
   ];
 }
 
 /** When a fault's command completed, which is later than its injection if the server is busy or stopped. */
-export const doneNs = ({ atNs, detail }: HistoryEvent): number => Number(detail?.doneAtNs ?? atNs);
+export const faultCompletedAtNs = ({ atNs, detail }: HistoryEvent): number => Number(detail?.doneAtNs ?? atNs);
 
 /**
  * The time spans in which a fault changes a clock. An offset steps it at injection and at healing; drift affects the whole fault
@@ -264,7 +264,7 @@ export const doneNs = ({ atNs, detail }: HistoryEvent): number => Number(detail?
 function clockSteps({ effects, startNs, endNs, injected, healed }: FaultWindow) {
   if (!injected) return [];
   if ((effects.clock?.speed ?? 1) !== 1) return [{ startNs, endNs, event: injected }];
-  const atInjection = { startNs, endNs: doneNs(injected), event: injected };
+  const atInjection = { startNs, endNs: faultCompletedAtNs(injected), event: injected };
   return healed ? [atInjection, { startNs: endNs, endNs, event: healed }] : [atInjection];
 }
 

@@ -21,7 +21,7 @@ export type JournalEntry = Pick<HistoryEvent, "op" | "phase"> & {
 };
 
 /** The delivery of a job that an event belongs to. */
-export type OfDelivery = Pick<JournalEntry, "job" | "key" | "execution" | "attempt">;
+export type DeliveryFields = Pick<JournalEntry, "job" | "key" | "execution" | "attempt">;
 
 /**
  * The events of one process in one round of an arm, one event a line. Entries are written together at the end of the
@@ -32,7 +32,7 @@ export interface Journal {
   /** Now, in ns since the start of the run. */
   now(): number;
   /** Does nothing once the journal is closed. */
-  record(entry: JournalEntry, of?: OfDelivery): void;
+  record(entry: JournalEntry, of?: DeliveryFields): void;
   /** For a hot path: records an event at the current time. Its fields are given as JSON, without the braces. */
   recordJson(fields: string): void;
   flush(): void;
@@ -203,7 +203,7 @@ async function merge(files: readonly string[], { to, header }: { to: string; hea
   for (const [order, file] of files.entries()) {
     const firstNs = await firstTime(file);
     if (firstNs !== undefined)
-      waiting.push({ order, atNs: firstNs - HELD_BACK_NS, lines: [], next: 0, source: orderedLines(file) });
+      waiting.push({ order, atNs: firstNs - REORDER_WINDOW_NS, lines: [], next: 0, source: orderedLines(file) });
   }
   waiting.sort(byTime).reverse();
 
@@ -274,7 +274,7 @@ async function refill(cursor: Cursor): Promise<boolean> {
 }
 
 /** The reordering window for journal lines. Events are timestamped before they are written, so lines can be out of order. */
-const HELD_BACK_NS = 30e9;
+const REORDER_WINDOW_NS = 30e9;
 const JOURNAL_CHUNK = 1 << 18;
 
 async function* orderedLines(file: string): AsyncGenerator<TimedLine[]> {
@@ -293,7 +293,7 @@ async function* orderedLines(file: string): AsyncGenerator<TimedLine[]> {
     if (tail !== undefined) hold(tail);
     if (!ordered) held.sort((a, b) => a.atNs - b.atNs);
     ordered = true;
-    const ready = held.findIndex(({ atNs }) => atNs > latestNs - HELD_BACK_NS);
+    const ready = held.findIndex(({ atNs }) => atNs > latestNs - REORDER_WINDOW_NS);
     // Lines are passed on only in large batches, because the remaining lines are copied each time.
     if (ready > held.length / 4) {
       yield held.slice(0, ready);

@@ -3,7 +3,7 @@ import { isExpiryOption, isScript, readTtlMs } from "../redis/commands.ts";
 
 /** The effect of a Redis command on its key, provided that the command's condition (such as NX) is met. */
 export type KeyChange =
-  | Write
+  | KeyWrite
   /** Deletes the key. With `ifValue`, only if it is a string with that value. */
   | { kind: "delete"; ifValue?: string | undefined }
   /** Removes the named fields or members, or those whose score lies in a range. */
@@ -14,7 +14,7 @@ export type KeyChange =
   /** `count`: INCR and its kin. `none`: the command neither reads nor changes the key. `unknown`: it may do anything. */
   | { kind: "read" | "count" | "flush" | "none" | "unknown" };
 
-export interface Write {
+export interface KeyWrite {
   kind: "write";
   type: "string" | "hash" | "set";
   /** The members written. A string key is modeled as one member named "". A sorted set member's value is its score. */
@@ -116,7 +116,7 @@ export function keyChangeOf({
   }
 }
 
-const writeString = (value: string, ttlMs: Write["ttlMs"], onlyIf: Write["onlyIf"] = "any"): Write => ({
+const writeString = (value: string, ttlMs: KeyWrite["ttlMs"], onlyIf: KeyWrite["onlyIf"] = "any"): KeyWrite => ({
   kind: "write",
   type: "string",
   members: [["", value]],
@@ -124,7 +124,11 @@ const writeString = (value: string, ttlMs: Write["ttlMs"], onlyIf: Write["onlyIf
   ttlMs,
 });
 
-const writeMembers = (type: Write["type"], members: Write["members"], onlyIf: Write["onlyIf"] = "any"): Write => ({
+const writeMembers = (
+  type: KeyWrite["type"],
+  members: KeyWrite["members"],
+  onlyIf: KeyWrite["onlyIf"] = "any",
+): KeyWrite => ({
   kind: "write",
   type,
   members,

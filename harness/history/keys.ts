@@ -1,6 +1,6 @@
 import type { CommandDetail, TraceDetail } from "../contracts/history.ts";
 import type { Span } from "./fault-windows.ts";
-import { fieldsWithTtl, type KeyChange, keyChangeOf, type Write } from "./key-changes.ts";
+import { fieldsWithTtl, type KeyChange, type KeyWrite, keyChangeOf } from "./key-changes.ts";
 import { type CommandEvent, isCommand, isSameToken, type TraceEvent, wordsOf } from "./trace-events.ts";
 
 // The state of keys, from a command trace. A trace has the commands, but not their replies. So they are replayed:
@@ -13,25 +13,29 @@ import { type CommandEvent, isCommand, isSameToken, type TraceEvent, wordsOf } f
 // Where the replay cannot be sure, the key is unknown until a command or a reading settles it. Nothing is guessed.
 
 /** The lifetime of one Redis string, hash field or set member on one server, from its creation to its removal. */
-export interface Entry extends Span {
+export interface KeyEntry extends Span {
   node: number;
   physicalKey: string;
-  type: Write["type"];
+  type: KeyWrite["type"];
   /** The field or the member. "" for a string. */
   member: string;
   value: string;
-  written: Change;
+  written: EntryChange;
   /** Later commands that rewrote the entry or set its key's TTL. */
-  changes: Change[];
+  changes: EntryChange[];
   /**
    * How the entry ended. Absent, with an infinite `endNs`, if it outlived the trace. `lost` means data loss, such as a flush or
    * eviction.
    */
-  end?: { how: "deleted" | "replaced" | "expired" | "lost" | "unknown"; event?: TraceEvent | undefined; by?: Change };
+  end?: {
+    how: "deleted" | "replaced" | "expired" | "lost" | "unknown";
+    event?: TraceEvent | undefined;
+    by?: EntryChange;
+  };
 }
 
 /** A command that changed an entry. */
-export interface Change {
+export interface EntryChange {
   event: CommandEvent;
   /** When Redis executed the command. */
   atNs: number;
@@ -42,14 +46,14 @@ export interface Change {
   /** True: the command set this TTL. */
   setsTtl: boolean;
   /** The earlier command whose TTL still applies, even after a RENAME. Undefined if this command reset the TTL, or the key has none. */
-  ttlFrom?: Change | undefined;
+  ttlFrom?: EntryChange | undefined;
   /** True for an atomic check-and-set: a conditional command, a script that read the key first, or a transaction under WATCH. */
   isChecked: boolean;
 }
 
 export interface KeyStates {
   /** All key entries, in order of creation. */
-  entries: Entry[];
+  entries: KeyEntry[];
   /** The times in which the state of a key is not known. Without `physicalKey`: of all keys of the server. */
   unknown: (Span & { node: number; physicalKey?: string })[];
 }
@@ -71,34 +75,34 @@ export function replayKeys(trace: readonly TraceEvent[], timeOf = (event: TraceE
 }
 
 /** The last command up to a moment that wrote an entry or set its TTL. */
-export const lastChangeOf = ({ written, changes }: Entry, atNs = Number.POSITIVE_INFINITY): Change =>
+export const lastChangeOf = ({ written, changes }: KeyEntry, atNs = Number.POSITIVE_INFINITY): EntryChange =>
   changes.findLast((change) => change.atNs <= atNs) ?? written;
 
 /**
  * The command that last started or renewed an entry's lease, as of `atNs`. For a set member any write counts, because its score may
  * encode the lease.
  */
-export function lastLeaseOf(entry: Entry, atNs?: number): Change {
+export function lastLeaseOf(entry: KeyEntry, atNs?: number): EntryChange {
   const last = lastChangeOf(entry, atNs);
   return entry.type === "set" ? last : (last.ttlFrom ?? last);
 }
 
 /** When the key would expire after this change, ns. */
-export const expiryNsOf = ({ atNs, ttlMs }: Change): number => atNs + (ttlMs ?? Number.POSITIVE_INFINITY) * 1e6;
+export const expiryNsOf = ({ atNs, ttlMs }: EntryChange): number => atNs + (ttlMs ?? Number.POSITIVE_INFINITY) * 1e6;
 
 interface Key {
   physicalKey: string;
   db: number;
-  entries: Map<string, Entry>;
+  entries: Map<string, KeyEntry>;
   /** The expiry time on the Redis server's clock, which is authoritative. */
   expiresMs: number;
   expiresNs: number;
   /** The command that set this expiry. */
-  ttlFrom?: Change | undefined;
+  ttlFrom?: EntryChange | undefined;
   /** The current time span in which the key's state is unknown, if any. */
   unknown?: Span | undefined;
   /** Recently expired entries whose keyspace notification has not arrived yet. */
-  unnoticed: Entry[];
+  unnoticed: KeyEntry[];
 }
 
 /** A command this close to a key's expiry cannot be ordered against it, because real Redis timestamps commands slightly late. */
@@ -110,7 +114,7 @@ export class ServerReplay {
   private readonly states: KeyStates | undefined;
   private readonly keys = new Map<string, Key>();
   /** What the running script has read and written. A server runs one script at a time. */
-  private script: { read: string[]; written: Entry[] } = { read: [], written: [] };
+  private script: { read: string[]; written: KeyEntry[] } = { read: [], written: [] };
   /** The keys that each connection watches, and whether it has sent MULTI. */
   private readonly watches = new Map<string, { keys: string[]; isInTransaction: boolean }>();
   /** Until this time, a key seen for the first time has an unknown state, because it may have been written during a gap in the trace. */
@@ -136,7 +140,7 @@ export class ServerReplay {
   }
 
   /** The string stored at a command's key when the command runs. Undefined if the key is absent or its state is unknown. */
-  findString({ db = 0, physicalKey, serverMs }: CommandDetail): Entry | undefined {
+  findString({ db = 0, physicalKey, serverMs }: CommandDetail): KeyEntry | undefined {
     const key = this.keys.get(`${db} ${physicalKey}`);
     return key && key.expiresMs >= serverMs ? key.entries.get("") : undefined;
   }
@@ -202,7 +206,7 @@ export class ServerReplay {
   }
 
   /** Builds the record of a command's change to a key. Call it after updating the key's TTL. */
-  private changeBy(event: CommandEvent, key: Key, { hasCondition = false, setsTtl = false } = {}): Change {
+  private changeBy(event: CommandEvent, key: Key, { hasCondition = false, setsTtl = false } = {}): EntryChange {
     const { detail } = event;
     const ttlMs = Number.isFinite(key.expiresMs) ? Math.round(key.expiresMs - detail.serverMs) : null;
     const isChecked = hasCondition || this.isGuarded(detail);
@@ -249,7 +253,7 @@ export class ServerReplay {
     }
   }
 
-  private write(key: Key, { type, members, onlyIf, ifValue, ttlMs }: Write, event: CommandEvent): void {
+  private write(key: Key, { type, members, onlyIf, ifValue, ttlMs }: KeyWrite, event: CommandEvent): void {
     const { detail } = event;
     for (const [member, value] of members) {
       const found = key.entries.get(member);
@@ -271,13 +275,17 @@ export class ServerReplay {
    * Whether a write updates an entry rather than replacing it: the value is unchanged, or its owner does a compare-and-set, as in
    * renewing `token:expiry`.
    */
-  private continues(entry: Entry, value: string, { worker, isChecked, event }: Change): boolean {
+  private continues(entry: KeyEntry, value: string, { worker, isChecked, event }: EntryChange): boolean {
     if (entry.type === "set" || entry.value === value || this.script.written.includes(entry)) return true;
     if (worker !== entry.written.worker || !isChecked) return false;
     return entry.type === "hash" || wordsOf(event.detail).some((word) => isSameToken(word, entry.value));
   }
 
-  private begin(key: Key, { type, member, value }: Pick<Entry, "type" | "member" | "value">, written: Change): Entry {
+  private begin(
+    key: Key,
+    { type, member, value }: Pick<KeyEntry, "type" | "member" | "value">,
+    written: EntryChange,
+  ): KeyEntry {
     const { node, nowNs: startNs } = this;
     const endNs = Number.POSITIVE_INFINITY;
     const entry = { node, physicalKey: key.physicalKey, type, member, value, written, changes: [], startNs, endNs };
@@ -309,13 +317,13 @@ export class ServerReplay {
     this.longestTtlMs = Math.max(this.longestTtlMs, ttlMs ?? 0);
   }
 
-  private end(key: Key, entry: Entry, end: NonNullable<Entry["end"]>, atNs = this.nowNs): void {
+  private end(key: Key, entry: KeyEntry, end: NonNullable<KeyEntry["end"]>, atNs = this.nowNs): void {
     entry.end = { ...end };
     entry.endNs = Math.max(entry.startNs, atNs);
     key.entries.delete(entry.member);
   }
 
-  private clear(key: Key, end: NonNullable<Entry["end"]>, atNs = this.nowNs): void {
+  private clear(key: Key, end: NonNullable<KeyEntry["end"]>, atNs = this.nowNs): void {
     for (const entry of key.entries.values()) this.end(key, entry, end, atNs);
     this.setTtl(key, null, 0);
   }
@@ -327,7 +335,7 @@ export class ServerReplay {
   }
 
   /** Expires a set member. Discards the TTLs that other holders later set on the key, which did not extend this member's lease. */
-  private expireMember(key: Key, entry: Entry, event: CommandEvent, atNs: number): void {
+  private expireMember(key: Key, entry: KeyEntry, event: CommandEvent, atNs: number): void {
     entry.changes = entry.changes.filter((change) => change.atNs <= lastWriteOf(entry).atNs + 1e6);
     this.end(key, entry, { how: "expired", event }, atNs);
   }
@@ -390,10 +398,11 @@ export class ServerReplay {
   }
 }
 
-const lastWriteOf = ({ written, changes }: Entry): Change => changes.findLast(({ setsTtl }) => !setsTtl) ?? written;
+const lastWriteOf = ({ written, changes }: KeyEntry): EntryChange =>
+  changes.findLast(({ setsTtl }) => !setsTtl) ?? written;
 
 /** When a sorted set member's lease ends. Members have no TTL, so the score is read as the Unix time of the lease's end or start. */
-function leaseEndMs(entry: Entry): number {
+function leaseEndMs(entry: KeyEntry): number {
   const { ttlMs } = lastChangeOf(entry);
   if (!/^\d{13}$/.test(entry.value)) return Number.POSITIVE_INFINITY;
   const scoreMs = Number(entry.value);

@@ -53,7 +53,7 @@ export async function readHistoryFiles(files: readonly string[], merged: boolean
  * Explains why a finished run's history is incomplete, or returns undefined. Checks would otherwise assume that the missing events
  * never happened.
  */
-export function whatIsMissing({ header, torn, events }: StoredHistory): string | undefined {
+export function explainIncompleteHistory({ header, torn, events }: StoredHistory): string | undefined {
   if (events === 0) return "The recorded history has no events, so this run cannot be checked again";
   const incomplete = "The history is incomplete";
   if (!header) return `${incomplete}: its first line is missing`;
@@ -62,7 +62,7 @@ export function whatIsMissing({ header, torn, events }: StoredHistory): string |
   return `${incomplete}: it has only ${events} of the run's ${header.events} events`;
 }
 
-export const tornWarnings = ({ torn }: StoredHistory): string[] =>
+export const truncatedLineWarnings = ({ torn }: StoredHistory): string[] =>
   torn.map(
     ({ file, line }) => `The last line of ${file} (line ${line}) is incomplete, because its process was killed.`,
   );
@@ -148,7 +148,7 @@ export async function* readEvents(
     if (tail !== undefined && tail.trim() !== "") {
       const last = tryParseJson(tail);
       if (isHeader(last)) notes.header = parseHeader(file, last);
-      else if (problemOf(last) === undefined) yield [last as HistoryEvent];
+      else if (findEventError(last) === undefined) yield [last as HistoryEvent];
       else notes.torn.push({ file, line, text: tail });
     }
   }
@@ -193,7 +193,7 @@ function parseHeader(file: string, value: unknown): HistoryHeader {
 }
 
 function validate(file: string, line: number, event: unknown): void {
-  const problem = problemOf(event);
+  const problem = findEventError(event);
   if (problem !== undefined) throw broken(file, line, problem);
 }
 
@@ -207,7 +207,7 @@ function broken(file: string, line: number, problem: string): UsageError {
  * Validates a history event, and returns the error message, if any. This is ten times as fast as the Zod schema. A test checks that
  * both agree.
  */
-export function problemOf(value: unknown): string | undefined {
+export function findEventError(value: unknown): string | undefined {
   if (typeof value !== "object" || value === null || Array.isArray(value)) return "it is not an object";
   const event = value as Record<keyof HistoryEvent, unknown>;
   if (!Number.isSafeInteger(event.atNs)) return wrong("atNs", "an integer", event.atNs);

@@ -322,7 +322,7 @@ export function isPlainRefusal({ end }: RecordedCall): boolean {
 }
 
 /** A call of acquire that returned without the lock. */
-export interface Attempt {
+export interface FailedAcquire {
   execution: Execution;
   invoke: HistoryEvent;
   end: HistoryEvent;

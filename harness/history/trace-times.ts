@@ -7,15 +7,15 @@ import { capabilitiesOf, type RoundIndex } from "./round-index.ts";
 const COMMAND_TIME_ERROR_NS = 50e6;
 
 /** Whether the trace's timestamps are exact, as they are in virtual time. */
-export const isExact = oncePerObject((index: RoundIndex): boolean => capabilitiesOf(index).isSimulated);
+export const hasExactTraceTimes = oncePerObject((index: RoundIndex): boolean => capabilitiesOf(index).isSimulated);
 
 /** The maximum amount by which a traced command's estimated execution time can be late. */
-export const timeErrorNs = (index: RoundIndex): number => (isExact(index) ? 0 : COMMAND_TIME_ERROR_NS);
+export const timeErrorNs = (index: RoundIndex): number => (hasExactTraceTimes(index) ? 0 : COMMAND_TIME_ERROR_NS);
 
 const originals = new WeakMap<HistoryEvent, HistoryEvent>();
 
 /** Copies a trace event with extra fields. Timing lookups treat the copy as the original. */
-export function amended<Event extends HistoryEvent>(event: Event, facts: Partial<Event>): Event {
+export function amendTraceEvent<Event extends HistoryEvent>(event: Event, facts: Partial<Event>): Event {
   const copy = { ...event, ...facts };
   originals.set(copy, originals.get(event) ?? event);
   return copy;
@@ -28,7 +28,7 @@ export const MAX_LATE_NS = 5e9;
  * Estimates when Redis executed a traced command: the receive time minus the measured delay. The estimate is late by the smallest
  * delay of any command, and never exceeds the receive time.
  */
-export const carriedOutNs = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => number) => {
+export const executedAtNs = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => number) => {
   const lateness = traceLateness(index);
   if (lateness.size === 0) return ({ atNs }) => atNs;
   return (event) => event.atNs - (lateness.get(originals.get(event) ?? event) ?? 0);
@@ -41,7 +41,8 @@ export const carriedOutNs = oncePerObject((index: RoundIndex): ((event: HistoryE
 export const isTimeKnown = oncePerObject((index: RoundIndex): ((event: HistoryEvent) => boolean) => {
   const lateness = traceLateness(index);
   return (event) =>
-    isExact(index) || (lateness.get(originals.get(event) ?? event) ?? Number.POSITIVE_INFINITY) <= MAX_LATE_NS;
+    hasExactTraceTimes(index) ||
+    (lateness.get(originals.get(event) ?? event) ?? Number.POSITIVE_INFINITY) <= MAX_LATE_NS;
 });
 
 /**
@@ -51,7 +52,7 @@ export const isTimeKnown = oncePerObject((index: RoundIndex): ((event: HistoryEv
  */
 export const traceLateness = oncePerObject((index: RoundIndex): ReadonlyMap<HistoryEvent, number> => {
   const lateness = new Map<HistoryEvent, number>();
-  if (isExact(index)) return lateness;
+  if (hasExactTraceTimes(index)) return lateness;
   const commands = index.trace.filter(({ detail }) => typeof detail?.serverMs === "number");
   for (const own of groupBy(commands, ({ detail }) => String(detail?.node)).values()) {
     for (const stretch of splitAtClockSteps(index, own)) {

@@ -3,7 +3,7 @@ import { findHotKeys, type LockPlan, type PlannedArm } from "../contracts/lock-p
 import type { Scenario } from "../contracts/scenario.ts";
 import { duration } from "../core/words.ts";
 import { indexRound, type RoundIndex } from "../history/round-index.ts";
-import { isExact, MAX_LATE_NS, traceLateness } from "../history/trace-times.ts";
+import { hasExactTraceTimes, MAX_LATE_NS, traceLateness } from "../history/trace-times.ts";
 import { tagOf, uniteFindings } from "../results/causes.ts";
 import type { ArmResult, FaultRecord, LockResult, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
@@ -247,7 +247,7 @@ function traceGaps({ name, rounds }: TracedLock): string[] {
 }
 
 function untimedCommands({ name, rounds }: TracedLock): string[] {
-  if (rounds.every(isExact)) return [];
+  if (rounds.every(hasExactTraceTimes)) return [];
   const timed = rounds.flatMap((index) =>
     [...traceLateness(index)].filter(([{ detail }, lateNs]) => detail?.kind === "command" && lateNs <= MAX_LATE_NS),
   );

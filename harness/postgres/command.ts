@@ -13,7 +13,7 @@ import {
 import { isInPrivateNetwork } from "../core/own-servers/private-network.ts";
 import { describeUnguarded } from "../core/own-servers/unguarded.ts";
 import { blankSecrets, keepSecret } from "../core/secrets.ts";
-import { endForeign, type Supervisor, spawnForeign } from "../core/supervisor/parent.ts";
+import { killUserPrograms, type Supervisor, spawnUserProgram } from "../core/supervisor/parent.ts";
 import { POSTGRES_PORT } from "./address.ts";
 import { openGateway } from "./gateway.ts";
 import { openScratchRedis } from "./scratch-redis.ts";
@@ -73,12 +73,12 @@ export async function runSetupCommand(command: string, options: CommandOptions):
       PATH: [join(findProject(file), "node_modules", ".bin"), process.env.PATH].join(delimiter),
     };
     signal.throwIfAborted();
-    const child = spawnForeign(supervisor, "sh", ["-c", command], { cwd, env, stdio: ["ignore", "pipe", "pipe"] });
+    const child = spawnUserProgram(supervisor, "sh", ["-c", command], { cwd, env, stdio: ["ignore", "pipe", "pipe"] });
     let output = "";
     for (const stream of [child.stdout!, child.stderr!])
       stream.setEncoding("utf8").on("data", (text: string) => (output = (output + text).slice(-2 * KEPT_CHARACTERS)));
     const [code, endedBy] = await once(child, "close", { signal }).catch((error: unknown) => {
-      endForeign(supervisor);
+      killUserPrograms(supervisor);
       child.kill("SIGKILL");
       throw signal.aborted ? signal.reason : error;
     });

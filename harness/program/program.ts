@@ -3,8 +3,8 @@ import { StringDecoder } from "node:string_decoder";
 import { setTimeout as sleep } from "node:timers/promises";
 import { stripVTControlCharacters } from "node:util";
 import { requireSignals } from "../core/platform.ts";
-import { untilProcess } from "../core/process-state.ts";
-import { type Supervisor, spawnForeign } from "../core/supervisor/parent.ts";
+import { waitForProcessState } from "../core/process-state.ts";
+import { type Supervisor, spawnUserProgram } from "../core/supervisor/parent.ts";
 import {
   descendantsOf,
   identify,
@@ -53,7 +53,7 @@ const POLL_INTERVAL_MS = 20;
 export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramOptions): Program {
   requireSignals();
   const [file = "", ...args] = command;
-  const child = spawnForeign(supervisor, file, args, {
+  const child = spawnUserProgram(supervisor, file, args, {
     cwd,
     env: { ...env },
     stdio: ["ignore", "pipe", "pipe"],
@@ -88,7 +88,7 @@ export function startProgram({ supervisor, command, cwd, env, onLine }: ProgramO
       signalAll("SIGSTOP");
       // Stops processes that were started in the meantime.
       signalAll("SIGSTOP");
-      if (pid !== undefined) await untilProcess(pid, "stopped");
+      if (pid !== undefined) await waitForProcessState(pid, "stopped");
     },
     resume: () => signalAll("SIGCONT"),
     kill: () => signalAll("SIGKILL"),

@@ -1,6 +1,6 @@
 import { accessSync, constants, readFileSync, statSync } from "node:fs";
 import { basename, delimiter, dirname, join } from "node:path";
-import { type CommandOptions, type Ran, runCommand } from "../core/run-command.ts";
+import { type CommandOptions, type ProcessResult, runCommand } from "../core/run-command.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { tryOr } from "../core/try-or.ts";
 
@@ -15,7 +15,11 @@ export interface FindSystem {
   /** User id; undefined where there is none. */
   uid: number | undefined;
   gid: number | undefined;
-  run(file: string, args: readonly string[], options?: Pick<CommandOptions, "env" | "cwd" | "timeoutMs">): Promise<Ran>;
+  run(
+    file: string,
+    args: readonly string[],
+    options?: Pick<CommandOptions, "env" | "cwd" | "timeoutMs">,
+  ): Promise<ProcessResult>;
   isExecutable(path: string): boolean;
   isFolder(path: string): boolean;
   /** The text of /etc/os-release, empty where there is none. */

@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { messageOf } from "../core/errors.ts";
-import type { Ran } from "../core/run-command.ts";
+import type { ProcessResult } from "../core/run-command.ts";
 import type { Supervisor } from "../core/supervisor/parent.ts";
 import { type FindSystem, type FoundHow, onPath } from "./find-system.ts";
 
@@ -240,7 +240,7 @@ async function packagesFor(missing: readonly string[], apt: Apt, holders: readon
   return alike.length > 0 ? alike : libraries;
 }
 
-function mustWork(step: string, { exitCode, stdout, stderr }: Ran): void {
+function mustWork(step: string, { exitCode, stdout, stderr }: ProcessResult): void {
   if (exitCode === 0) return;
   const said = `${stderr}\n${stdout}`.split("\n").filter((line) => /^[EW]:/.test(line));
   throw new Error(
@@ -285,10 +285,10 @@ export interface Apt {
   /** Names of the packages that the given ones depend on, alternatives included. */
   dependencies(names: readonly string[]): Promise<Set<string>>;
   /** Puts the .deb files of the packages into the folder. */
-  download(names: readonly string[], folder: string): Promise<Ran>;
-  unpack(file: string, folder: string): Promise<Ran>;
+  download(names: readonly string[], folder: string): Promise<ProcessResult>;
+  unpack(file: string, folder: string): Promise<ProcessResult>;
   /** Fetches package lists of our own, used from then on. */
-  updatePrivately(): Promise<Ran>;
+  updatePrivately(): Promise<ProcessResult>;
 }
 
 export function hasApt(system: FindSystem): boolean {

@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { closeSync, openSync } from "node:fs";
 import type { Options, ResultPromise } from "execa";
-import { processState, untilProcess } from "../core/process-state.ts";
+import { processState, waitForProcessState } from "../core/process-state.ts";
 import { runOrThrow } from "../core/run-command.ts";
 import { type Supervisor, spawnOwned } from "../core/supervisor/parent.ts";
 import { isRunning } from "../core/supervisor/process-identity.ts";
@@ -58,7 +58,7 @@ function startLocal(start: ServerStart): ServerProcess {
       if (!isRunning(child)) throw new Error(`the server (process ${child.pid}) is not running`);
       child.kill(signal);
       if (signal === "SIGKILL") await exited;
-      else await untilProcess(child.pid as number, signal === "SIGSTOP" ? "stopped" : "running");
+      else await waitForProcessState(child.pid as number, signal === "SIGSTOP" ? "stopped" : "running");
     },
   };
 }
@@ -91,7 +91,8 @@ function startContainer(start: ServerStart, container: RedisContainer): ServerPr
       // If the engine runs in a virtual machine, the same pid may belong to an unrelated process here.
       if (container.network === "published") return;
       const pid = Number(await engine("inspect", "--format", "{{.State.Pid}}", name));
-      if ((await processState(pid)) !== "gone") await untilProcess(pid, signal === "SIGSTOP" ? "stopped" : "running");
+      if ((await processState(pid)) !== "gone")
+        await waitForProcessState(pid, signal === "SIGSTOP" ? "stopped" : "running");
     },
   };
 }

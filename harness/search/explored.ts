@@ -4,11 +4,11 @@ import type { Shard } from "../results/shards.ts";
 import type { RouteRow, Share } from "../results/simulation-schema.ts";
 import type { FindingKey } from "../verdict/finding-key.ts";
 import type { Assumption, Limit, Property } from "../verdict/property.ts";
-import type { PassedOver } from "./known-findings.ts";
+import type { MatchedKnownFinding } from "./known-findings.ts";
 import type { Observed, RecordedTimeline } from "./observed.ts";
 import type { SearchProgress } from "./pool.ts";
 import type { Violation } from "./properties.ts";
-import type { Covered, FaultSchedule } from "./strategy.ts";
+import type { FaultCoverage, FaultSchedule } from "./strategy.ts";
 
 export interface SearchOptions {
   /** Ends the search with the reason of the signal. */
@@ -38,11 +38,11 @@ export interface SearchOptions {
   /** Called for a violation before it is shrunk. */
   onFound?(violation: Violation): void;
   /** Called with all findings so far, whenever there is a new one. */
-  onConfirmed?(findings: readonly Confirmed[]): void;
+  onConfirmed?(findings: readonly ConfirmedViolation[]): void;
 }
 
 /** A violation that was reproduced. */
-export interface Confirmed {
+export interface ConfirmedViolation {
   schedule: FaultSchedule;
   violation: Violation;
   timeline: RecordedTimeline;
@@ -61,13 +61,13 @@ export interface Explored {
   warnings: string[];
   schedules: number;
   schedulesByFaults?: number[] | undefined;
-  covered?: Covered | undefined;
+  covered?: FaultCoverage | undefined;
   struck?: string[][] | undefined;
-  passedOver?: PassedOver[] | undefined;
+  passedOver?: MatchedKnownFinding[] | undefined;
   /** The most severe violation. */
-  confirmed?: Confirmed | undefined;
+  confirmed?: ConfirmedViolation | undefined;
   /** The remaining violations, most severe first, if the search continued after the first. */
-  further?: Confirmed[] | undefined;
+  further?: ConfirmedViolation[] | undefined;
   share?: Share | undefined;
   scheduleMs?: number | undefined;
   routes?: RouteRow[] | undefined;

@@ -1,17 +1,17 @@
 import { count } from "../core/words.ts";
-import type { Covered } from "./strategy.ts";
+import type { FaultCoverage } from "./strategy.ts";
 
 /** The property reported as not tested if the search did not finish its first pass, which tries each fault at each kind of command. */
 export const FIRST_PASS = "each fault at each kind of command";
 
-type Kinds = Pick<Covered, "kinds" | "kindsCovered">;
+type Kinds = Pick<FaultCoverage, "kinds" | "kindsCovered">;
 
-export const describeMissed = ({ kinds, kindsCovered }: Kinds): string =>
+export const describeUntestedKinds = ({ kinds, kindsCovered }: Kinds): string =>
   `${kinds - kindsCovered} of ${kinds} kinds of commands were not tested with every fault`;
 
 /** The "not tested" note for a search whose `--schedules` is too small to try each fault at each kind of command. */
-export const describeTooFew = (schedules: number, covered: Kinds): string =>
-  `with ${schedules} schedules, ${describeMissed(covered)}`;
+export const describeTooFewSchedules = (schedules: number, covered: Kinds): string =>
+  `with ${schedules} schedules, ${describeUntestedKinds(covered)}`;
 
 /**
  * Suggests a `--time` for a search that timed out before trying each fault once.

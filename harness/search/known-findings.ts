@@ -8,14 +8,14 @@ import type { FaultSchedule } from "./strategy.ts";
 const MAX_CAUSES = 3;
 
 /** A known finding that has occurred. */
-export interface PassedOver extends FindingKey {
+export interface MatchedKnownFinding extends FindingKey {
   message: string;
   /** The number of the schedule that first showed it. */
   foundAfter: number;
 }
 
 /** A schedule, reduced to the faults that were actually injected, and the result of running it. */
-export interface Played<Run> {
+export interface ScheduleRun<Run> {
   schedule: FaultSchedule;
   run: Run;
 }
@@ -25,7 +25,7 @@ export class KnownFindings<Run extends Observed> {
   readonly keys: FindingKey[];
   /** The keys that this search reported itself. They match by cause, regardless of the faults. */
   private readonly reported = new Set<FindingKey>();
-  private readonly occurred = new Map<FindingKey, PassedOver>();
+  private readonly occurred = new Map<FindingKey, MatchedKnownFinding>();
   private readonly play: (schedule: FaultSchedule) => Promise<Run>;
   /** Caches the latest fault-free run, because removing the fault from most schedules gives that same run. */
   private baseline: { text: string; run: Run } | undefined;
@@ -36,12 +36,12 @@ export class KnownFindings<Run extends Observed> {
     this.play = play;
   }
 
-  get passedOver(): PassedOver[] {
+  get passedOver(): MatchedKnownFinding[] {
     return [...this.occurred.values()];
   }
 
   /** Looks for a subset of the faults under which a skipped violation counts as new. Returns `played` if there is none. */
-  async lookBehind(played: Played<Run>, foundAfter: number): Promise<Played<Run>> {
+  async lookBehind(played: ScheduleRun<Run>, foundAfter: number): Promise<ScheduleRun<Run>> {
     const { schedule, run } = played;
     if (run.violation) return played;
     for (const violation of run.passedOver ?? []) {
@@ -93,7 +93,7 @@ export class KnownFindings<Run extends Observed> {
     );
   }
 
-  async replay(schedule: FaultSchedule): Promise<Played<Run>> {
+  async replay(schedule: FaultSchedule): Promise<ScheduleRun<Run>> {
     const text = JSON.stringify(schedule);
     const run = this.baseline?.text === text ? this.baseline.run : await this.play(schedule);
     if (schedule.faults.length === 0) this.baseline = { text, run };

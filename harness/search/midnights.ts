@@ -2,13 +2,13 @@
 const NEW_DAYS_MS = [Date.UTC(2026, 0, 15), Date.UTC(2026, 1, 1), Date.UTC(2027, 0, 1)];
 
 /** A time within a run, and the `TZ` of the process that is active at that time. */
-export interface Moment {
+export interface ZonedRunTime {
   atMs?: number | undefined;
   timeZone?: string | undefined;
 }
 
 /** The start times (Unix ms) for which midnight falls on this moment, in UTC and in the process's time zone. */
-export function findStartsBeforeMidnight({ atMs, timeZone }: Moment): number[] {
+export function findStartsBeforeMidnight({ atMs, timeZone }: ZonedRunTime): number[] {
   if (atMs === undefined) return [];
   const midnightsMs = NEW_DAYS_MS.flatMap((dayMs) => [dayMs, dayMs - findOffsetMs(timeZone, dayMs)]);
   return [...new Set(midnightsMs)].map((midnightMs) => midnightMs - atMs).filter((startMs) => startMs >= 0);

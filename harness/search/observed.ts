@@ -1,11 +1,11 @@
 import type { CommandFault, CommandPlace } from "../contracts/command-fault.ts";
-import type { Stop } from "../traffic/places/origins.ts";
+import type { Breakpoint } from "../traffic/places/origins.ts";
 import type { StruckFault } from "../traffic/request-log.ts";
 import type { RecordedEntry } from "../traffic/timeline.ts";
 import type { Support } from "../verdict/evidence.ts";
 import type { Assumption, Limit } from "../verdict/property.ts";
 import type { Violation } from "./properties.ts";
-import type { FaultSchedule, SeenCommand, Times } from "./strategy.ts";
+import type { FaultSchedule, ObservedTimeouts, SeenCommand } from "./strategy.ts";
 
 /** A command of a run, and when it was sent. */
 export type TimedCommand = CommandPlace & { atMs: number };
@@ -32,7 +32,7 @@ export interface RunOrder {
   /** True: add source locations to timeline entries. This captures a stack trace for every promise. */
   findsPlaces?: boolean | undefined;
   /** A debugger stops at these calls. */
-  stopsAt?: readonly Stop[] | undefined;
+  stopsAt?: readonly Breakpoint[] | undefined;
   /** True if the run is suspected of an infinite loop, so the steps within each event are counted. */
   isSuspect?: boolean | undefined;
   /** True: return the run's observations even if the simulation throws. */
@@ -104,7 +104,7 @@ export interface Observed {
   crashes: string[];
   /** The commands after the last fault. */
   commands: SeenCommand[];
-  times?: Times | undefined;
+  times?: ObservedTimeouts | undefined;
   /** True if a process has connected to Redis, even if it sent no command while faults could strike. */
   usesRedis?: boolean | undefined;
   /** A hash of who sent which kind of command when. */

@@ -1,7 +1,7 @@
 import type { CommandFault, CommandPlace, CommandTrait } from "../contracts/command-fault.ts";
 import type { RandomStream } from "../core/random-stream.ts";
 
-interface Command {
+interface ReorderableCommand {
   at: CommandPlace;
   atMs?: number | undefined;
   traits?: readonly CommandTrait[] | undefined;
@@ -16,7 +16,11 @@ const LOOKS_AHEAD = 200;
  * of priority in PCT (Burckhardt et al., 2010).
  * @param commands those of the run without faults, in its order
  */
-export function drawOvertaking(commands: readonly Command[], maxDelays: number, random: RandomStream): CommandFault[] {
+export function drawOvertaking(
+  commands: readonly ReorderableCommand[],
+  maxDelays: number,
+  random: RandomStream,
+): CommandFault[] {
   const first = random.whole(0, commands.length - 1);
   const chain = [commands[first]!];
   for (const command of commands.slice(first + 1, first + LOOKS_AHEAD)) {
@@ -33,15 +37,16 @@ export function drawOvertaking(commands: readonly Command[], maxDelays: number, 
 }
 
 /** Whether two commands conflict: they may access the same key, and at least one may write. */
-function conflict(one: Command, other: Command): boolean {
+function conflict(one: ReorderableCommand, other: ReorderableCommand): boolean {
   const [key, otherKey] = [readKey(one), readKey(other)];
   return (key === undefined || otherKey === undefined || key === otherKey) && (mayWrite(one) || mayWrite(other));
 }
 
-const mayWrite = ({ traits = [] }: Command): boolean => traits.includes("write") || !traits.includes("redis");
+const mayWrite = ({ traits = [] }: ReorderableCommand): boolean =>
+  traits.includes("write") || !traits.includes("redis");
 
 /** The Redis key that a command accesses. Undefined if it could access anything, as a script or an HTTP request can. */
-function readKey({ at, traits }: Command): string | undefined {
+function readKey({ at, traits }: ReorderableCommand): string | undefined {
   const [name, key] = at.command.split(" ");
   return traits?.includes("redis") && name !== "EVAL" ? key : undefined;
 }

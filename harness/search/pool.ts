@@ -34,7 +34,7 @@ export interface Campaign<Schedule, Outcome> {
 }
 
 /** How many schedules are drawn before their outcomes are known. It must not depend on the number of cores. */
-export const AHEAD = 48;
+export const SCHEDULE_LOOKAHEAD = 48;
 
 interface Task<Schedule, Outcome> {
   schedule: Schedule;
@@ -83,7 +83,7 @@ export async function runInOrder<Schedule, Outcome>(
   }
   try {
     for (;;) {
-      while (drawn.length < AHEAD) {
+      while (drawn.length < SCHEDULE_LOOKAHEAD) {
         const schedule = campaign.next();
         if (schedule === undefined) break;
         const task = taskOf<Schedule, Outcome>(schedule);

@@ -6,7 +6,7 @@ import { callerOf } from "../traffic/places/caller.ts";
 import { findOwnPlace, findPackage, parseFrames } from "../traffic/places/places.ts";
 
 /** The properties that every simulation has. */
-export const ENDS = "the simulation runs to its end";
+export const RUNS_TO_END = "the simulation runs to its end";
 export const NO_CRASH = "no crash without faults";
 
 export interface Violation {
@@ -32,7 +32,7 @@ export interface Violation {
 const assertions = new Map<string, string>();
 
 /** The innermost user `file:line` in a stack trace. Source maps are not applied, because the location identifies a property. */
-export function placeIn(stack: string | undefined): string | undefined {
+export function findUserLocation(stack: string | undefined): string | undefined {
   const frame = parseFrames(stack).find(({ file }) => !findPackage(file));
   return frame && `${frame.file}:${frame.line}`;
 }
@@ -91,7 +91,7 @@ export function watchedAssert<Assert extends object>(
 ): Assert {
   const members = new Map<PropertyKey, unknown>();
   const apply = (target: Assert, self: unknown, args: unknown[]) => {
-    const place = wantsPlace() && placeIn(callerOf(apply).stack);
+    const place = wantsPlace() && findUserLocation(callerOf(apply).stack);
     if (place) called(place);
     return Reflect.apply(target as () => unknown, self, args);
   };

@@ -1,6 +1,6 @@
 import type { CommandFault, CommandPlace } from "../contracts/command-fault.ts";
 
-interface Command {
+interface RepeatableCommand {
   at: CommandPlace;
   kind: string;
 }
@@ -8,7 +8,7 @@ interface Command {
 const MAX_SERIES = 20_000;
 
 /** Repeats a schedule's last fault at the next command of the same kind. Only repeated faults exhaust a retry counter, and coverage guidance would not find that. */
-export class Repeats<Schedule extends { faults: CommandFault[] }> {
+export class RepeatedFaultQueue<Schedule extends { faults: CommandFault[] }> {
   private readonly waiting: Schedule[] = [];
   /** The fault sequences already queued. Fault durations within a factor of 4 count as equal. */
   private readonly known = new Set<string>();
@@ -17,7 +17,7 @@ export class Repeats<Schedule extends { faults: CommandFault[] }> {
    * Queues schedules that repeat the last fault. @param kind the faulted command's kind @param commands the commands sent after that
    * fault
    */
-  learn(schedule: Schedule, kind: string, commands: readonly Command[]): void {
+  learn(schedule: Schedule, kind: string, commands: readonly RepeatableCommand[]): void {
     const { faults } = schedule;
     const last = faults.at(-1)!;
     const series = faults.filter(({ name, at }) => name === last.name && at.command === last.at.command);

@@ -23,7 +23,7 @@ export async function shrink<Schedule, Found extends { schedule: Schedule }>(
 }
 
 /** Caches outcomes, because a schedule is deterministic. */
-export function onceEach<Schedule, Outcome>(run: (schedule: Schedule) => Promise<Outcome>): typeof run {
+export function memoizeBySchedule<Schedule, Outcome>(run: (schedule: Schedule) => Promise<Outcome>): typeof run {
   const known = new Map<string, Promise<Outcome>>();
   return (schedule) => {
     const text = JSON.stringify(schedule);

@@ -12,10 +12,10 @@ import { remembered } from "../core/remembered.ts";
 import type { Autocommit } from "../postgres/held-commit.ts";
 import type { Shard } from "../results/shards.ts";
 import type { faultScheduleSchema } from "../results/simulation-schema.ts";
-import { findStartsBeforeMidnight, type Moment } from "./midnights.ts";
+import { findStartsBeforeMidnight, type ZonedRunTime } from "./midnights.ts";
 import { drawOvertaking } from "./overtaking.ts";
-import { Repeats } from "./repeats.ts";
-import { dealTo, WHOLE } from "./split.ts";
+import { RepeatedFaultQueue } from "./repeats.ts";
+import { SINGLE_SHARD, selectForShard } from "./split.ts";
 
 /** A token bucket for a process's events: a sustained rate of `eventsPerSecond`, and a burst of `events`. */
 export interface EventBudget {
@@ -26,7 +26,7 @@ export interface EventBudget {
 export type FaultSchedule = z.infer<typeof faultScheduleSchema>;
 
 /** A command observed in a run, at which a fault can be injected. */
-export interface SeenCommand extends Moment {
+export interface SeenCommand extends ZonedRunTime {
   at: CommandPlace;
   /** Groups the commands that the same line of code sends, in any process. */
   kind: string;
@@ -47,7 +47,7 @@ export interface SeenCommand extends Moment {
 }
 
 /** The TTLs and timeouts that the code under test has set, from which fault durations are derived. */
-export interface Times {
+export interface ObservedTimeouts {
   ttlsMs: readonly number[];
   timeoutsMs: readonly number[];
   /** The length of the fault injection window. A longer fault is healed when the window ends. */
@@ -55,7 +55,7 @@ export interface Times {
 }
 
 /** The length of a short fault: more than a round trip, and less than any sensible timeout. */
-export const SHORT_MS = 30;
+export const SHORT_FAULT_MS = 30;
 const MAX_FAULTS = 5;
 const MAX_REMEMBERED = 50_000;
 /** How often to redraw a random schedule that has already run. */
@@ -66,16 +66,16 @@ const MAX_PLACES = 50;
 const MIDNIGHT_EVERY = 15;
 
 /** The fault durations to try: a short one, one just above each of the shortest TTLs and timeouts, and the whole injection window. */
-export function lengthsOf({ ttlsMs, timeoutsMs, windowMs }: Times): number[] {
+export function chooseFaultDurationsMs({ ttlsMs, timeoutsMs, windowMs }: ObservedTimeouts): number[] {
   const shortest = (timesMs: readonly number[]) =>
     timesMs
       .map((ms) => Math.ceil(1.1 * ms))
-      .filter((ms) => ms > SHORT_MS && ms < windowMs)
+      .filter((ms) => ms > SHORT_FAULT_MS && ms < windowMs)
       .sort((a, b) => a - b)
       .filter((ms, index, all) => index === 0 || ms > 1.2 * all[index - 1]!)
       .slice(0, 2);
   const lengths: number[] = [];
-  for (const ms of [...shortest(ttlsMs), Math.ceil(windowMs), SHORT_MS, ...shortest(timeoutsMs)])
+  for (const ms of [...shortest(ttlsMs), Math.ceil(windowMs), SHORT_FAULT_MS, ...shortest(timeoutsMs)])
     if (ms > 0 && lengths.every((other) => Math.max(ms / other, other / ms) > 1.2)) lengths.push(ms);
   return lengths;
 }
@@ -92,17 +92,17 @@ export function variantsOf(names: readonly CommandFaultName[], lengthsMs: readon
       return [...new Set([longestMs, Math.min(...lengthsMs)])].map((ms) => ({ name, ms, ...more }));
     return varies === "length" ? lengthsMs.map((ms) => ({ name, ms })) : [{ name }];
   };
-  return inTurns(names.flatMap(ofName), ({ name }) => name).flat();
+  return groupByOccurrence(names.flatMap(ofName), ({ name }) => name).flat();
 }
 
 /** Whether a fault applies to this command. */
-export function canStrike({ name }: FaultVariant, { traits = [] }: Pick<SeenCommand, "traits">): boolean {
+export function faultAppliesTo({ name }: FaultVariant, { traits = [] }: Pick<SeenCommand, "traits">): boolean {
   const { needs, spares } = SEARCH_FAULTS[name];
   return (needs === undefined || traits.includes(needs)) && !(spares && traits.includes(spares));
 }
 
 /** The first item of each kind, then the second of each kind, and so on. */
-export function inTurns<Item>(items: readonly Item[], kindOf: (item: Item) => string): Item[][] {
+export function groupByOccurrence<Item>(items: readonly Item[], kindOf: (item: Item) => string): Item[][] {
   const turns: Item[][] = [];
   const counts = new Map<string, number>();
   for (const item of items) {
@@ -130,7 +130,7 @@ interface Target {
 }
 
 /** Fault coverage: how many of the fault-free run's commands, and kinds of commands, have been tested with every fault. */
-export interface Covered {
+export interface FaultCoverage {
   faults: CommandFaultName[];
   variants: number;
   commands: number;
@@ -141,7 +141,7 @@ export interface Covered {
 }
 
 /** A systematically generated schedule, and the command that it targets. */
-interface Single {
+interface SystematicSchedule {
   schedule: FaultSchedule;
   command: SeenCommand;
 }
@@ -151,9 +151,9 @@ export class Strategy {
   private readonly random: RandomStream;
   private readonly variants: readonly FaultVariant[];
   private readonly commands: readonly SeenCommand[];
-  private readonly firstPass: Iterator<Single, undefined>;
-  private readonly singles: Iterator<Single, undefined>;
-  private readonly midnights: Iterator<Single, undefined>;
+  private readonly firstPass: Iterator<SystematicSchedule, undefined>;
+  private readonly singles: Iterator<SystematicSchedule, undefined>;
+  private readonly midnights: Iterator<SystematicSchedule, undefined>;
   /** The command of each systematic schedule that was drawn, and whether it belongs to the first pass. */
   private readonly aims = new WeakMap<FaultSchedule, { command: SeenCommand; isFirst: boolean }>();
   /** The number of pending single-fault schedules per command, and of first-pass schedules per kind. Finished entries are removed. */
@@ -161,7 +161,7 @@ export class Strategy {
   private readonly leftAtKind = new Map<string, number>();
   private readonly kinds: number;
   private readonly targets = new Map<string, Target>();
-  private readonly repeats = new Repeats<FaultSchedule>();
+  private readonly repeats = new RepeatedFaultQueue<FaultSchedule>();
   /** The kind of each command, by its process and its name. */
   private readonly kindAt = new Map<string, string>();
   private readonly short = new Set<CommandFaultName>();
@@ -182,20 +182,20 @@ export class Strategy {
     commands: readonly SeenCommand[],
     variants: readonly FaultVariant[],
     movesStart = false,
-    shard: Shard = WHOLE,
+    shard: Shard = SINGLE_SHARD,
   ) {
     this.seed = seed;
     this.random = shard.index === 0 ? randomStream(seed, "strategy") : randomStream(seed, "strategy", shard.index);
     this.variants = variants;
     this.commands = commands;
-    this.longestMs = Math.max(SHORT_MS, ...variants.map(({ ms = 0 }) => ms));
-    const [first = [], ...further] = inTurns(commands, ({ kind }) => kind);
+    this.longestMs = Math.max(SHORT_FAULT_MS, ...variants.map(({ ms = 0 }) => ms));
+    const [first = [], ...further] = groupByOccurrence(commands, ({ kind }) => kind);
     this.kinds = first.length;
-    this.midnights = dealTo(shard, this.atMidnight(movesStart ? further.flat() : []));
+    this.midnights = selectForShard(shard, this.atMidnight(movesStart ? further.flat() : []));
     const aimed = variants.map((variant) => ({
       variant,
-      turns: inTurns(
-        commands.filter((command) => canStrike(variant, command)),
+      turns: groupByOccurrence(
+        commands.filter((command) => faultAppliesTo(variant, command)),
         ({ kind }) => kind,
       ),
     }));
@@ -204,18 +204,20 @@ export class Strategy {
     const special = aimed.filter((one) => !general.includes(one));
     // Try each command-specific fault once early, so that any busy loop it causes is known before its remaining schedules are
     // generated.
-    const [scouts = [], ...others] = inTurns([...dealTo(shard, this.eachAtEach(special, 0, 1))], ({ schedule }) =>
-      writeFault(schedule.faults[0]!),
+    const [scouts = [], ...others] = groupByOccurrence(
+      [...selectForShard(shard, this.eachAtEach(special, 0, 1))],
+      ({ schedule }) => writeFault(schedule.faults[0]!),
     );
     const firstPass = [
-      ...dealTo(shard, this.eachAtEach(general, 0, 1)),
+      ...selectForShard(shard, this.eachAtEach(general, 0, 1)),
       ...scouts,
-      ...dealTo(shard, this.atMidnight(movesStart ? first : [])),
+      ...selectForShard(shard, this.atMidnight(movesStart ? first : [])),
       ...others.flat(),
     ];
     for (const { command } of firstPass) count(this.leftAtKind, command.kind, 1);
     this.firstPass = firstPass.values();
-    const listSingles = () => dealTo(shard, inSequence(this.eachAtEach(general, 1), this.eachAtEach(special, 1)));
+    const listSingles = () =>
+      selectForShard(shard, inSequence(this.eachAtEach(general, 1), this.eachAtEach(special, 1)));
     this.singles = listSingles();
     for (const { command, schedule } of inSequence(firstPass, listSingles()))
       if (schedule.faults.length > 0) count(this.leftAtCommand, command, 1);
@@ -224,11 +226,13 @@ export class Strategy {
 
   next(): FaultSchedule {
     const schedule = this.draw();
-    schedule.faults = schedule.faults.map((fault) => (this.short.has(fault.name) ? { ...fault, ms: SHORT_MS } : fault));
+    schedule.faults = schedule.faults.map((fault) =>
+      this.short.has(fault.name) ? { ...fault, ms: SHORT_FAULT_MS } : fault,
+    );
     return schedule;
   }
 
-  /** Limits this fault to `SHORT_MS` in all later schedules. */
+  /** Limits this fault to `SHORT_FAULT_MS` in all later schedules. */
   keepShort(name: CommandFaultName): void {
     this.short.add(name);
   }
@@ -252,7 +256,7 @@ export class Strategy {
     }
     const kind = last && this.kindAt.get(`${last.at.process} ${last.at.command}`);
     if (last && kind !== undefined) {
-      const open = commands.filter((command) => canStrike(last, command));
+      const open = commands.filter((command) => faultAppliesTo(last, command));
       this.repeats.learn(schedule, kind, open);
     }
   }
@@ -275,9 +279,9 @@ export class Strategy {
     };
   }
 
-  get covered(): Covered {
+  get covered(): FaultCoverage {
     const { commands, kinds } = this;
-    const variants = this.variants.filter((variant) => commands.some((command) => canStrike(variant, command)));
+    const variants = this.variants.filter((variant) => commands.some((command) => faultAppliesTo(variant, command)));
     return {
       faults: [...new Set(variants.map(({ name }) => name))],
       variants: variants.length,
@@ -290,7 +294,7 @@ export class Strategy {
   }
 
   private variantsAt(command: SeenCommand): FaultVariant[] {
-    return this.variants.filter((variant) => canStrike(variant, command));
+    return this.variants.filter((variant) => faultAppliesTo(variant, command));
   }
 
   private draw(): FaultSchedule {
@@ -336,14 +340,14 @@ export class Strategy {
     aimed: readonly { variant: FaultVariant; turns: SeenCommand[][] }[],
     from: number,
     until = Number.POSITIVE_INFINITY,
-  ): Generator<Single, undefined> {
+  ): Generator<SystematicSchedule, undefined> {
     for (let turn = from; turn < until && aimed.some(({ turns }) => turn < turns.length); turn++)
       for (const { variant, turns } of aimed)
         for (const command of turns[turn] ?? [])
           yield { command, schedule: { seed: this.seed, faults: [{ at: command.at, ...variant }] } };
   }
 
-  private *atMidnight(commands: readonly SeenCommand[]): Generator<Single, undefined> {
+  private *atMidnight(commands: readonly SeenCommand[]): Generator<SystematicSchedule, undefined> {
     for (const command of commands)
       for (const startMs of findStartsBeforeMidnight(command))
         yield { command, schedule: { seed: this.seed, faults: [], startMs } };
@@ -352,7 +356,7 @@ export class Strategy {
   private newTarget(depth: number, command: SeenCommand): Target {
     const drawn = this.variantsAt(command).map((variant) => ({ variant, rank: this.random.float() }));
     const shuffled = drawn.sort((a, b) => a.rank - b.rank).map(({ variant }) => variant);
-    return { depth, tries: 0, variants: inTurns(shuffled, ({ name }) => name).flat(), places: [] };
+    return { depth, tries: 0, variants: groupByOccurrence(shuffled, ({ name }) => name).flat(), places: [] };
   }
 
   /**
@@ -403,7 +407,7 @@ export class Strategy {
   /** Draws a log-uniform fault length, to hit time limits in the code that were not seen as a TTL or timeout. */
   private withOtherLength(variant: FaultVariant): FaultVariant {
     if (variant.ms === undefined) return variant;
-    const leastMs = SHORT_MS / 3;
+    const leastMs = SHORT_FAULT_MS / 3;
     const ms = Math.round(leastMs * (this.longestMs / leastMs) ** this.random.float());
     return { ...variant, ms: Math.sign(variant.ms) * ms };
   }

@@ -13,7 +13,7 @@ const pairsOf = (raw: readonly string[]): [string, string][] =>
   raw.flatMap((name, index) => (index % 2 === 0 ? [[name, raw[index + 1]!] as [string, string]] : []));
 
 /** Adapts a stub handler to a `node:http` listener. @param failed receives assertion failures from the handler */
-export function answerWith(
+export function toRequestListener(
   handler: (request: Request) => Response | Promise<Response>,
   failed: (error: unknown) => void,
 ): RequestListener {

@@ -5,7 +5,7 @@ import { NEEDS } from "../verdict/needs.ts";
 import type { Assumption, Limit, Property } from "../verdict/property.ts";
 import { isNewViolation } from "../verdict/verdict.ts";
 import type { Observed } from "./observed.ts";
-import { ENDS, NO_CRASH, type Violation } from "./properties.ts";
+import { NO_CRASH, RUNS_TO_END, type Violation } from "./properties.ts";
 
 const MAX_CRASHES = 3;
 /** The size of the largest fault combination to record. Larger combinations are too numerous to store. */
@@ -61,7 +61,7 @@ export class Tally {
     while (this.schedulesByFaults.length <= struck.length) this.schedulesByFaults.push(0);
     this.schedulesByFaults[struck.length]! += 1;
     if (gap !== undefined) {
-      this.markUntested(ENDS, gap);
+      this.markUntested(RUNS_TO_END, gap);
       return;
     }
     this.noteKnown(passedOver);
@@ -72,7 +72,7 @@ export class Tally {
     // A run that stopped at a violation did not get to its end.
     const hasEnded = !violation && !isCutShort;
     for (const name of checked)
-      if (name !== violation?.property && (hasEnded || name !== ENDS))
+      if (name !== violation?.property && (hasEnded || name !== RUNS_TO_END))
         this.held.set(name, (this.held.get(name) ?? 0) + 1);
     for (const [name, support] of Object.entries(run.support ?? {})) this.addSupport(name, support);
     const names = nameFaults(struck);
@@ -107,8 +107,8 @@ export class Tally {
     for (const [name, support] of violation && !further ? [] : this.gatherSupport())
       rows.set(name, weighEvidence({ name }, support));
     for (const [name, message] of this.known) rows.set(name, { ...makeViolated(name, message), isKnown: true });
-    if (!violation && this.hasBeenCutShort && !this.held.has(ENDS))
-      rows.set(ENDS, { name: ENDS, state: "not tested", message: ALL_CUT_SHORT });
+    if (!violation && this.hasBeenCutShort && !this.held.has(RUNS_TO_END))
+      rows.set(RUNS_TO_END, { name: RUNS_TO_END, state: "not tested", message: ALL_CUT_SHORT });
     for (const [name, message] of this.untestedReasons) rows.set(name, { name, state: "not tested", message });
     const violations = violation ? [violation, ...(further ?? [])] : [];
     for (const { property } of violations) rows.delete(property);
@@ -122,10 +122,10 @@ export class Tally {
   private gatherSupport(): Map<string, Support> {
     const all = new Map<string, Support>();
     const hasDoneAnything = [...this.held.keys(), ...this.situations.keys(), ...this.known.keys()].some(
-      (name) => name !== ENDS,
+      (name) => name !== RUNS_TO_END,
     );
     for (const [name, schedules] of this.held) {
-      const claim = name === ENDS ? "simulation: end" : "simulation: check";
+      const claim = name === RUNS_TO_END ? "simulation: end" : "simulation: check";
       all.set(name, {
         claim,
         evidence: { schedules, evaluations: schedules > 0, "processes or assertions": hasDoneAnything },
@@ -149,7 +149,7 @@ export class Tally {
 
   /** @param areCrashesFindings true: omit crashes, because they are already reported as findings */
   warnings(areCrashesFindings = false): string[] {
-    const assertsNothing = this.held.has(ENDS) && [...this.held.keys()].every(isBuiltIn);
+    const assertsNothing = this.held.has(RUNS_TO_END) && [...this.held.keys()].every(isBuiltIn);
     return [
       ...(assertsNothing
         ? ["The simulation used neither sim.always nor node:assert, so only an error that it throws can fail it."]
@@ -172,5 +172,5 @@ function makeViolated(name: string, text: string): Extract<Property, { state: "v
 
 const ALL_CUT_SHORT =
   "Every schedule ended at a known finding, so nothing after that point was tested. Fix the finding, or check that condition with sim.always, which does not stop a schedule.";
-export const isBuiltIn = (name: string): boolean => name === ENDS || name === NO_CRASH || name === NO_BUSY_LOOP;
+export const isBuiltIn = (name: string): boolean => name === RUNS_TO_END || name === NO_CRASH || name === NO_BUSY_LOOP;
 export const NOT_REACHED = NEEDS["simulation: situation"].occurrences;

@@ -39,7 +39,7 @@ function offsetOf({ sentNs, receivedNs, serverNs }: RoundTrip): Range {
 const roundTripNs = ({ sentNs, receivedNs }: RoundTrip): number => receivedNs - sentNs;
 
 /** The shortest round trip, which is the most exact. */
-export function quickest(trips: readonly RoundTrip[]): RoundTrip | undefined {
+export function fastestRoundTrip(trips: readonly RoundTrip[]): RoundTrip | undefined {
   let best: RoundTrip | undefined;
   for (const trip of trips) if (!best || roundTripNs(trip) < roundTripNs(best)) best = trip;
   return best;
@@ -59,9 +59,14 @@ function difference(other: RoundTrip, own: RoundTrip): Range {
  * The offset of the clocks, from the recent round trips. Undefined if one side has none.
  * @param within the greatest age of a round trip that counts, in ns of the server
  */
-export function align(other: readonly RoundTrip[], own: readonly RoundTrip[], within = 2e9): Alignment | undefined {
+export function alignClocks(
+  other: readonly RoundTrip[],
+  own: readonly RoundTrip[],
+  within = 2e9,
+): Alignment | undefined {
   const latest = Math.max(other.at(-1)?.serverNs ?? 0, own.at(-1)?.serverNs ?? 0);
-  const recent = (trips: readonly RoundTrip[]) => quickest(trips.filter(({ serverNs }) => serverNs > latest - within));
+  const recent = (trips: readonly RoundTrip[]) =>
+    fastestRoundTrip(trips.filter(({ serverNs }) => serverNs > latest - within));
   const [there, here] = [recent(other), recent(own)];
   if (!there || !here) return undefined;
   const { lowNs, highNs } = difference(there, here);
@@ -77,7 +82,7 @@ const NEIGHBOURHOOD_NS = 5e9;
  * the difference of the clocks. This difference changes slowly, so a short round trip also narrows the ranges of its
  * neighbours. If the server's clock jumps, the bound grows.
  */
-export function boundOver(
+export function clockErrorBoundNs(
   other: readonly RoundTrip[],
   own: readonly RoundTrip[],
   { offsetNs, boundNs }: Alignment,

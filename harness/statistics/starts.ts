@@ -1,7 +1,7 @@
 import { quantile, sorted } from "./quantiles.ts";
 
 /** When one job was planned, and when it was added to the queue, in ns. */
-export interface Start {
+export interface EnqueueTiming {
   plannedNs: number;
   /** When the job was in the queue: the queue confirmed it, or a worker got it. Undefined: never. */
   addedNs?: number | undefined;
@@ -23,7 +23,7 @@ const LATE_MS = 1;
 const DROPPED_MS = 1000;
 
 /** Measures how closely the load generator kept to its schedule. A job's lag is its enqueue time minus its planned time. */
-export function startFigures(starts: readonly Start[]): StartFigures {
+export function summarizeEnqueueLag(starts: readonly EnqueueTiming[]): StartFigures {
   const lateMs: number[] = [];
   let late = 0;
   let dropped = 0;

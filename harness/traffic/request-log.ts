@@ -2,8 +2,8 @@ import { type CommandFault, effectOf } from "../contracts/command-fault.ts";
 import { groupBy } from "../core/collections.ts";
 import { findKeys } from "../redis/commands.ts";
 import type { Link, Request } from "./link.ts";
-import type { Stop } from "./places/origins.ts";
-import { type RecordedEntry, withTitles } from "./timeline.ts";
+import type { Breakpoint } from "./places/origins.ts";
+import { type RecordedEntry, withScriptTitles } from "./timeline.ts";
 
 export interface StruckFault {
   fault: CommandFault;
@@ -13,7 +13,7 @@ export interface StruckFault {
   /** The source line that sent the faulted command. `caller` is one stack frame above it. */
   place: string | undefined;
   caller: string | undefined;
-  stop: Stop | undefined;
+  stop: Breakpoint | undefined;
 }
 
 /** Joins the entries of a timeline with the requests that they show. */
@@ -52,7 +52,7 @@ export class RequestLog {
       fault: same.at(-1)![1].fault,
     }));
     return firsts.map(({ sent, fault, entry }) => ({
-      fault: { ...fault, at: { ...fault.at, command: withTitles(fault.at.command) } },
+      fault: { ...fault, at: { ...fault.at, command: withScriptTitles(fault.at.command) } },
       atMs: entry.atMs,
       touches: entry.touches ?? [],
       place: entry.place,

@@ -39,7 +39,7 @@ export function kindOfCommand([word = "", first = "", second = ""]: readonly str
 }
 
 /** Replaces a Lua script's hash with its title. This is a separate step, because a client may send EVALSHA long before the script. */
-export const withTitles = (text: string): string =>
+export const withScriptTitles = (text: string): string =>
   text.replace(/\bEVAL ([\da-f]{6})\b/, (whole, hash: string) =>
     titles.get(hash) ? `EVAL "${titles.get(hash)}"` : whole,
   );

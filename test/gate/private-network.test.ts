@@ -4,7 +4,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { execa } from "execa";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { findLauncher } from "../../harness/core/own-servers/private-network.ts";
+import { findNamespaceLauncher } from "../../harness/core/own-servers/private-network.ts";
 import { bin, leftoversOf, startHarness, until } from "../support/run-harness.ts";
 import { project, usersServer } from "../support/simulations/project.ts";
 
@@ -31,7 +31,7 @@ const FILES = {
 const SMALL = ["app", "--network", "private", "--workers", "1", "--jobs", "4", "--seed", "1", "--json"];
 const SHOP = [...SMALL, "--request", "POST /{id}", "--postgres", "node migrate.mjs"];
 
-describe.runIf(await findLauncher().catch(() => false))("in a private network", () => {
+describe.runIf(await findNamespaceLauncher().catch(() => false))("in a private network", () => {
   test("a local development configuration reaches the test servers, and is hit by faults", async () => {
     const faults = [
       "--faults",

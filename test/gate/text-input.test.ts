@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { runLock } from "../../harness/api/library.ts";
 import { readConfigFile, unreadConfigFiles } from "../../harness/commands/config/config-file.ts";
 import { lockTable, makeLockRequest } from "../../harness/commands/lock/request.ts";
-import { isOfSimulation, readCounterexample } from "../../harness/commands/simulation/counterexample.ts";
+import { isSimulationCounterexample, readCounterexample } from "../../harness/commands/simulation/counterexample.ts";
 import { parseWorkloadText } from "../../harness/commands/workloads.ts";
 import { fromFlags, resolveOptions } from "../../harness/core/config/option.ts";
 import { parseRate } from "../../harness/core/config/units.ts";
@@ -32,7 +32,7 @@ const counterexample = { schema: "harness.simulation-counterexample/1", simulati
 function readSavedCounterexample(content) {
   const { folder, path } = saved("counterexample.json", content);
   writeFileSync(join(folder, "a.sim.mjs"), "");
-  expect(isOfSimulation(path)).toBe(true);
+  expect(isSimulationCounterexample(path)).toBe(true);
   return readCounterexample(path, folder).known;
 }
 

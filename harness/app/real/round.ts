@@ -5,7 +5,7 @@ import type { TopologyName } from "../../contracts/fault.ts";
 import type { FaultDetail } from "../../contracts/history.ts";
 import { UsageError } from "../../core/errors.ts";
 import { listRedisDatabases } from "../../core/own-servers/addresses.ts";
-import { endForeign, type Supervisor } from "../../core/supervisor/parent.ts";
+import { killUserPrograms, type Supervisor } from "../../core/supervisor/parent.ts";
 import { sleepUnlessAborted, unlessAborted } from "../../core/waiting.ts";
 import { type Journal, journalPath, openJournal } from "../../history/journal.ts";
 import { connectToServers } from "../../program/bullmq-queue.ts";
@@ -309,7 +309,7 @@ export async function playRound(options: RoundOptions, step: RoundSpec): Promise
     await Promise.all([workers?.close(), load?.close(), balancer?.close()]);
     await Promise.all([observation?.close(), producerOutput?.close()]);
     // Kill any daemons that the workers left behind, or they would take the next round's jobs.
-    endForeign(supervisor);
+    killUserPrograms(supervisor);
     journal.close();
   }
 }

@@ -5,7 +5,7 @@ import { cut } from "../../core/secrets.ts";
 import { count, duration, withoutIds } from "../../core/words.ts";
 import { showStatement } from "../../postgres/statement-log.ts";
 import type { Connection, Inventory } from "../../program/virtual/inventory.ts";
-import { withTitles } from "../../traffic/timeline.ts";
+import { withScriptTitles } from "../../traffic/timeline.ts";
 
 export interface Leak {
   /** A key that groups the same kind of leak across test runs and processes, so that it is reported once. */
@@ -90,6 +90,6 @@ export function describeInactivity(
     if (activeMs >= sinceMs) return [];
     const isOpen = connections.some((one) => one.process === process && one.server === server);
     const connection = isOpen ? ", though it has an open connection" : "";
-    return `${process} has not polled ${server} since ${duration(activeMs * 1e6)}${connection}. Its last command was ${withTitles(stripHashSuffix(last!.kind))}.`;
+    return `${process} has not polled ${server} since ${duration(activeMs * 1e6)}${connection}. Its last command was ${withScriptTitles(stripHashSuffix(last!.kind))}.`;
   });
 }

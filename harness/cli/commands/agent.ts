@@ -2,13 +2,13 @@ import { availableParallelism } from "node:os";
 import { defaultAgentName, runAgent } from "../../agents/agent.ts";
 import { agentOptions } from "../../agents/options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
-import { findHere, openAgentsQueue } from "../../commands/other-machines.ts";
+import { findCrdtOnAgent, openAgentsQueue } from "../../commands/other-machines.ts";
 import { isSimulationOrder, readSimulationOrder } from "../../commands/simulation/agent.ts";
 import { buildName } from "../../commands/version.ts";
 import { readConvergeOrder } from "../../converge/agent-shards.ts";
 import { type ConvergeOptions, runConverge } from "../../converge/run-converge.ts";
 import { duration, option, redisUrl, whole, word } from "../../core/config/option.ts";
-import { endForeign, startSupervisor } from "../../core/supervisor/parent.ts";
+import { killUserPrograms, startSupervisor } from "../../core/supervisor/parent.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import { defineCommand } from "../command.ts";
 
@@ -62,7 +62,7 @@ export const command = defineCommand({
       const stopMarking = startMarking(supervisor.runId);
       return runConverge(options).finally(() => {
         stopMarking();
-        endForeign(supervisor);
+        killUserPrograms(supervisor);
       });
     };
     await runAgent({
@@ -71,7 +71,7 @@ export const command = defineCommand({
       read: (data) =>
         isSimulationOrder(data)
           ? readSimulationOrder(data, { cores: threads, supervisor, io })
-          : readConvergeOrder(data, { threads, run, find: (ref, sha256) => findHere(ref, sha256, io.cwd) }),
+          : readConvergeOrder(data, { threads, run, find: (ref, sha256) => findCrdtOnAgent(ref, sha256, io.cwd) }),
       signal: io.signal,
       queue: `${values.agentQueue}-${buildName()}`,
       name: values.name ?? defaultAgentName(),

@@ -15,12 +15,12 @@ import {
 } from "../../commands/matrix/matrix.ts";
 import { loadReporters, runReporters } from "../../commands/reporters.ts";
 import { exitCodeOf } from "../../commands/run.ts";
-import { findRunFolder, newestOf } from "../../commands/stored-run.ts";
+import { findNewestRun, findRunFolder } from "../../commands/stored-run.ts";
 import { findMatrixLocks } from "../../commands/workloads.ts";
 import { flag } from "../../core/config/option.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
-import { tornWarnings, whatIsMissing } from "../../history/read.ts";
+import { explainIncompleteHistory, truncatedLineWarnings } from "../../history/read.ts";
 import { assembleMatrixResult } from "../../lock/matrix/assemble-matrix.ts";
 import { recheckCells } from "../../lock/matrix/judge-stored.ts";
 import { lockOptions } from "../../lock/options.ts";
@@ -72,7 +72,7 @@ function runToCheck(named: string | undefined, { out: folder, io }: { out: strin
   const { kind } = readResult(found);
   const hasHistory = (one: string) => one === "lock" || one === "matrix" || one === "app";
   if (hasHistory(kind)) return found;
-  const other = newestOf(resolve(io.cwd, folder), hasHistory);
+  const other = findNewestRun(resolve(io.cwd, folder), hasHistory);
   const what = `${basename(found)} is a run of kind ${kind}, which has no history to check`;
   if (named !== undefined || other === undefined) {
     const next = other === undefined ? "Run harness lock to record one" : `Name another, such as ${other}`;
@@ -104,7 +104,7 @@ async function recheckAny(
     const plan = readStoredPlan(join(folder, PLAN_FILE), "app", (value) => appPlanSchema.parse(value));
     const history = await readHistoryOfAnyVersion(folder);
     const interrupted = stored.status === "interrupted" ? stored.statusReason : undefined;
-    const gap = interrupted === undefined ? whatIsMissing(history) : undefined;
+    const gap = interrupted === undefined ? explainIncompleteHistory(history) : undefined;
     if (gap !== undefined)
       return {
         ...stored,
@@ -118,7 +118,7 @@ async function recheckAny(
     return assembleAppResult({ plan, armRounds: history.armRounds, meta: { ...stored, interrupted } });
   }
   const { result, run } = await recheck(folder, knownScenarios, checks);
-  for (const warning of tornWarnings(run)) io.stderr(`${warning}\n`);
+  for (const warning of truncatedLineWarnings(run)) io.stderr(`${warning}\n`);
   return result;
 }
 

@@ -1,4 +1,4 @@
-import { compareTable, makeCompareRequest, makeTurnsRequest } from "../../commands/compare/request.ts";
+import { compareTable, makeCompareRequest, makeInterleavedRequest } from "../../commands/compare/request.ts";
 import { UsageError } from "../../core/errors.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
@@ -46,10 +46,10 @@ export const command = defineCommand({
     const context = { cwd: io.cwd, argv: io.argv, file };
     const { reportRun } = await import("../../commands/run.ts");
     if (values.run || values.calibrate) {
-      const { compareRun, planOf, refusePlans } = await import("../../commands/compare/run.ts");
-      const turns = await makeTurnsRequest(options, positionals, context);
+      const { compareRun, planOf, validateBothPlans } = await import("../../commands/compare/run.ts");
+      const turns = await makeInterleavedRequest(options, positionals, context);
       if (values.dryRun) {
-        await refusePlans(turns, io);
+        await validateBothPlans(turns, io);
         printPlan(serializePlan(planOf(turns)), values.json, io);
         return 0;
       }

@@ -5,7 +5,7 @@ import { wrap } from "../../commands/terminal.ts";
 import { toolFacts } from "../../commands/version.ts";
 import { flag, listOption, redisUrl, shellQuote, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
-import { findLauncher } from "../../core/own-servers/private-network.ts";
+import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
 import { testListen } from "../../core/ports.ts";
 import type { NodeAddress } from "../../core/redis-url.ts";
 import { lockOptions } from "../../lock/options.ts";
@@ -150,7 +150,7 @@ function leftoversText({ runs, isWhole }: LeftoverSearch): string {
 const keysOf = (count: number): string => (count === 1 ? "1 key" : `${count} keys`);
 
 const examineNetwork = (): Promise<DoctorFinding> =>
-  findLauncher().then(
+  findNamespaceLauncher().then(
     () => ({ topic: "network", state: "fine", text: "a run can have a private network" }),
     (error: unknown) => ({ topic: "network", state: "mind", text: messageOf(error) }),
   );

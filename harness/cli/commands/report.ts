@@ -3,7 +3,7 @@ import { resolve } from "node:path";
 import { renderBundleHtml } from "../../../reports/html/page.ts";
 import { storedRunOptions } from "../../commands/config/common-options.ts";
 import { baseFolder } from "../../commands/config/config-file.ts";
-import { loadReporters, NOT_REPORTED, runReporters } from "../../commands/reporters.ts";
+import { loadReporters, REPORT_FAILED_EXIT_CODE, runReporters } from "../../commands/reporters.ts";
 import { findRunFolder } from "../../commands/stored-run.ts";
 import { option, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
@@ -56,6 +56,6 @@ export const command = defineCommand({
       const options = { reporters, folder: folders[index] ?? "", json: values.json, io };
       isWhole = (await runReporters(result, options)) && isWhole;
     }
-    return isWhole ? 0 : NOT_REPORTED;
+    return isWhole ? 0 : REPORT_FAILED_EXIT_CODE;
   },
 });

@@ -9,7 +9,7 @@ import { listObstacles } from "../../commands/app/obstacles.ts";
 import { findLatestAppPlan, readAppPlan } from "../../commands/app/stored-options.ts";
 import { SERVICE_OPTIONS } from "../../commands/app/virtual/read-options.ts";
 import { commonOptions } from "../../commands/config/common-options.ts";
-import { newestOf } from "../../commands/stored-run.ts";
+import { findNewestRun } from "../../commands/stored-run.ts";
 import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import { BRIDGED_LANGUAGES, type BridgedLanguage } from "../../contracts/module-ref.ts";
 import { flagName, shellCommand } from "../../core/config/option.ts";
@@ -49,7 +49,7 @@ const NAMES = { lock: "the lock", explore: "the search of the lock", converge: "
 export async function findSubjects(cwd: string): Promise<Subject[]> {
   const out = resolve(cwd, commonOptions.out.read(undefined));
   const runs = Object.entries(NAMES).flatMap(([id, name]) => {
-    const folder = newestOf(out, (kind) => kind === id);
+    const folder = findNewestRun(out, (kind) => kind === id);
     const result = folder === undefined ? undefined : readResult(folder);
     // The result of a replay names a file of this machine in place of options.
     return result?.replay.startsWith(`npx harness ${id} `) ? [{ id, name, folder: folder!, result }] : [];

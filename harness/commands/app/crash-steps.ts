@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { chooseExtraPort } from "../../app/real/servers.ts";
 import { HarnessError, impossible } from "../../core/errors.ts";
-import { endForeign } from "../../core/supervisor/parent.ts";
+import { killUserPrograms } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
 import type { CrashSteps } from "../../results/app-schema.ts";
 import { killAtEachStep, type SaveSteps } from "../../scenario/crash/search.ts";
@@ -73,6 +73,6 @@ export async function runCrashSteps(
     clearInterval(redrawing);
     await testbed.close();
     // A daemon that a worker started would take the jobs of the trials.
-    endForeign(deployment.options.supervisor);
+    killUserPrograms(deployment.options.supervisor);
   }
 }

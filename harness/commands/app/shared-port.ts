@@ -3,7 +3,7 @@ import { DEFAULT_REDIS_PORT } from "../../app/real/servers.ts";
 import { isGiven } from "../../core/config/option.ts";
 import { nameAddress } from "../../core/host-names.ts";
 import { findOwnAddresses, listNamedEndpoints } from "../../core/own-servers/own-servers.ts";
-import { findLauncher } from "../../core/own-servers/private-network.ts";
+import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
 import { tryReservePort } from "../../core/ports.ts";
 import { listCommands } from "../../program/plan.ts";
 import type { CommandIo } from "../io.ts";
@@ -24,7 +24,7 @@ export async function avoidSharedPort<Result>(
   const reserved = await tryReservePort(DEFAULT_REDIS_PORT);
   if (reserved) return await record(false).finally(reserved.release);
   const mayMove = !isGiven(origins.network) && !hasOutsideServer(app, io);
-  const moves = mayMove && (await findLauncher().then(Boolean, () => false));
+  const moves = mayMove && (await findNamespaceLauncher().then(Boolean, () => false));
   if (moves)
     io.progress.note(
       `Port ${DEFAULT_REDIS_PORT} is in use, so this run has a private network. If your program needs other servers, add --network host --listen 0.`,

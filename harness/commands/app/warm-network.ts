@@ -1,7 +1,7 @@
 // A search on reused processes repeats each request hundreds of times, so it must not reach real third-party APIs, even without a
 // private network.
 import { messageOf, UnavailableError } from "../../core/errors.ts";
-import { findLauncher, isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
+import { findNamespaceLauncher, isInPrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { listUnguarded } from "../../core/own-servers/unguarded.ts";
 import { type AppPlan, listRoles } from "../../program/plan.ts";
 import type { CommandIo } from "../io.ts";
@@ -27,7 +27,7 @@ export async function checkNetwork(network: unknown, plan: AppPlan, { cwd, progr
     );
     return true;
   }
-  const reason = await findLauncher().then(() => "", messageOf);
+  const reason = await findNamespaceLauncher().then(() => "", messageOf);
   throw new UnavailableError(
     `On this system, Holdfast can block external connections only for Node, and not for ${unguarded.join(", ")}. ${reason} ${REACHES_PROVIDERS}`,
     {

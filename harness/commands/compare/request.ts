@@ -16,7 +16,7 @@ import { benchOptions, compareOptions, exploreOptions, matrixOptions } from "../
 import { commonOptions } from "../config/common-options.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
 import { parseWorkloadText } from "../workloads.ts";
-import type { ComparedKind, CompareRequest, Side, TurnsRequest } from "./run.ts";
+import type { ComparedKind, CompareRequest, ComparisonSide, InterleavedRequest } from "./run.ts";
 
 export const compareTable = { ...compareOptions, ...commonOptions } as const;
 
@@ -52,11 +52,11 @@ export async function makeCompareRequest(
 }
 
 /** Checks the options of --run and --calibrate. */
-export async function makeTurnsRequest(
+export async function makeInterleavedRequest(
   options: CompareFlags,
   sides: readonly string[],
   context: RequestContext,
-): Promise<TurnsRequest> {
+): Promise<InterleavedRequest> {
   const { values } = options;
   const { calibrate, common, round, seed = randomInt(2 ** 32) } = values;
   const request = await makeCompareRequest(options, sides, context, { seed });
@@ -145,7 +145,7 @@ const always = ["seed", "json", "out", "reporter", "dryRun", "printConfig", "qui
  * Reads a side: `[BUILD|PROJECT] [lock|converge|matrix|bench] [CONFIG FILE] [OPTIONS]`. The common options come first. A build is the folder of a built
  * checkout, or a `bin.js`. The path of any other folder names a project, in which the side runs.
  */
-export function readSide(text: string, common: string | undefined, cwd: string): Side {
+export function readSide(text: string, common: string | undefined, cwd: string): ComparisonSide {
   const [shared, own] = [readWords(splitWords(common ?? ""), cwd), readWords(splitWords(text), cwd)];
   const kinds = [...new Set([shared.kind, own.kind].filter((kind) => kind !== undefined))];
   if (kinds.length > 1)

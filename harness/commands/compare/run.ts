@@ -29,9 +29,9 @@ export interface CompareRequest extends ResolvedRequest {
 export type ComparedKind = "lock" | "converge" | "matrix" | "bench";
 
 /** The checked options of `harness compare --run`. */
-export interface TurnsRequest extends CompareRequest {
-  base: Side;
-  head: Side;
+export interface InterleavedRequest extends CompareRequest {
+  base: ComparisonSide;
+  head: ComparisonSide;
   pairs: number;
   roundMs: number;
   seed: number;
@@ -39,7 +39,7 @@ export interface TurnsRequest extends CompareRequest {
 }
 
 /** One side of `harness compare --run`: a build of Holdfast, and what it runs. */
-export interface Side {
+export interface ComparisonSide {
   /** The side's name in reports: the argument as the user wrote it. */
   label: string;
   kind: ComparedKind;
@@ -57,7 +57,7 @@ export interface Side {
  * Interleaves base and head, and compares them pair by pair. If there is a regression, a second batch of pairs must confirm it before the comparison
  * fails.
  */
-export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<RecordedRun<CompareResult>> {
+export async function compareRun(request: InterleavedRequest, io: CommandIo): Promise<RecordedRun<CompareResult>> {
   const startedMs = performance.now();
   const { seed, pairs } = request;
   return await recordRun({ kind: "compare", request, io }, async (run) => {
@@ -120,7 +120,10 @@ export async function compareRun(request: TurnsRequest, io: CommandIo): Promise<
 }
 
 /** For --dry-run: checks that both sides can make a plan. */
-export async function refusePlans(request: TurnsRequest, { cwd, environment, signal }: CommandIo): Promise<void> {
+export async function validateBothPlans(
+  request: InterleavedRequest,
+  { cwd, environment, signal }: CommandIo,
+): Promise<void> {
   const supervisor = await startSupervisor({ runId: `compare-${process.pid}-planned` });
   try {
     await refuseUnplannable(request, { supervisor, cwd, environment, signal });
@@ -134,20 +137,20 @@ export async function refusePlans(request: TurnsRequest, { cwd, environment, sig
  * @throws UsageError or UnavailableError, with the message of the side
  */
 async function refuseUnplannable(
-  { base, head, roundMs }: { base: Side; head: Side; roundMs: number },
+  { base, head, roundMs }: { base: ComparisonSide; head: ComparisonSide; roundMs: number },
   context: ProcessContext,
 ): Promise<void> {
   // This folder is never made, because --dry-run writes nothing.
   const folder = join(tmpdir(), "holdfast-planned");
-  const plan = async (side: Side) =>
+  const plan = async (side: ComparisonSide) =>
     await planRound({ side: await withoutControls(side, context), seed: 1, roundMs, folder }, context);
   const planned = await Promise.allSettled([plan(base), plan(head)]);
   for (const each of planned) if (each.status === "rejected") throw each.reason;
 }
 
 /** The plan, for --dry-run and for plan.json. */
-export function planOf({ base, head, roundMs, calibrate, seed, pairs }: TurnsRequest) {
-  const side = ({ label, kind, bin, cwd, args }: Side) => ({ label, kind, bin, cwd, args: [...args] });
+export function planOf({ base, head, roundMs, calibrate, seed, pairs }: InterleavedRequest) {
+  const side = ({ label, kind, bin, cwd, args }: ComparisonSide) => ({ label, kind, bin, cwd, args: [...args] });
   return {
     schema: "harness.plan/1",
     kind: "compare",
@@ -164,7 +167,7 @@ export function planOf({ base, head, roundMs, calibrate, seed, pairs }: TurnsReq
 /** The first pair is a warm-up, unless it is the only one. */
 const warmupOf = (pairs: number): number => (pairs > 1 ? 1 : 0);
 
-function judged(request: TurnsRequest, played: readonly PlayedPair[], meta: CompareMeta): CompareResult {
+function judged(request: InterleavedRequest, played: readonly PlayedPair[], meta: CompareMeta): CompareResult {
   const [base, head] = [unite(played, "base"), unite(played, "head")];
   const options: CompareOptions = { ...request.statistics, paired: true, warmupRounds: warmupOf(played.length) };
   const result = compareResults(base, head, options, meta);
@@ -187,7 +190,7 @@ function unite(played: readonly PlayedPair[], side: "base" | "head"): RunResult 
   );
 }
 
-function metaOf(request: TurnsRequest, run: Run<"compare">): CompareMeta {
+function metaOf(request: InterleavedRequest, run: Run<"compare">): CompareMeta {
   const { base, head, calibrate } = request;
   return {
     ...run.envelope(),
@@ -210,10 +213,10 @@ function interruption(reason: string, played: number, pairs: number): Pick<Compa
 
 /** The placeholder result of a comparison that ended before base and head had each completed a round. */
 function noPair(
-  { base, head, statistics }: TurnsRequest,
+  { base, head, statistics }: InterleavedRequest,
   { labels, ...meta }: CompareMeta,
 ): Omit<CompareResult, "status" | "statusReason"> {
-  const side = ({ kind, args }: Side, label: string): CompareResult["base"] => ({
+  const side = ({ kind, args }: ComparisonSide, label: string): CompareResult["base"] => ({
     id: meta.id,
     label,
     startedAt: meta.startedAt,
@@ -281,8 +284,8 @@ function warningsAbout(side: "base" | "head", { result }: FoundResult): string[]
 }
 
 interface PairPlan {
-  base: Side;
-  head: Side;
+  base: ComparisonSide;
+  head: ComparisonSide;
   pairs: number;
   roundMs: number;
   /** The seed of the first pair. Each further pair has the next number. Both sides of a pair have the same seed. */
@@ -364,14 +367,14 @@ export function orderOf(number: number): readonly ("base" | "head")[] {
  * Adds `--no-control` if the side's build supports it. No-lock baselines take two thirds of the time, and are the same for base and
  * head.
  */
-async function withoutControls(side: Side, context: ProcessContext): Promise<Side> {
+async function withoutControls(side: ComparisonSide, context: ProcessContext): Promise<ComparisonSide> {
   if (side.kind !== "lock") return side;
   if (side.foreign && !(await hasOption(side, "--no-control", context))) return side;
   return { ...side, args: [...side.args, "--no-control"] };
 }
 
 interface RoundOrder {
-  side: Side;
+  side: ComparisonSide;
   seed: number;
   roundMs: number;
   /** The folder for this round. The run makes its own folder in it. */
@@ -399,7 +402,7 @@ async function runSide(order: RoundOrder, context: ProcessContext): Promise<Resu
 }
 
 /** Whether a build has an option. So an older version can be compared with a newer one. */
-async function hasOption(side: Side, flag: string, context: ProcessContext): Promise<boolean> {
+async function hasOption(side: ComparisonSide, flag: string, context: ProcessContext): Promise<boolean> {
   // A release without --help-all shows all options for --help.
   const { stdout } = await run(side, ["--help", "--help-all"], context);
   return stdout.includes(flag);
@@ -438,7 +441,7 @@ interface Ended {
 }
 
 async function run(
-  side: Side,
+  side: ComparisonSide,
   args: readonly string[],
   { supervisor, cwd, environment, signal }: ProcessContext,
 ): Promise<Ended> {
@@ -458,7 +461,7 @@ async function run(
   return { code: exitCode, stdout: String(stdout), stderr: String(stderr) };
 }
 
-function failureOf({ label, kind, args }: Side, code: number | null, stderr: string): Error {
+function failureOf({ label, kind, args }: ComparisonSide, code: number | null, stderr: string): Error {
   const said = stderr.trim().split("\n").slice(-6).join("\n");
   if (code === 64) return new UsageError(labelledMessage(label, said), { code: "SIDE_REFUSED" });
   if (code === 69) return new UnavailableError(labelledMessage(label, said), { code: "SIDE_UNAVAILABLE" });

@@ -5,7 +5,14 @@ import { appOptions } from "../../app/options.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
 import { convergeOptions } from "../../converge/options.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { fileKey, flagName, type Given, type Option, type OptionTable, type Origin } from "../../core/config/option.ts";
+import {
+  fileKey,
+  flagName,
+  type Option,
+  type OptionSource,
+  type OptionTable,
+  type Origin,
+} from "../../core/config/option.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { loadModule, reasonNotLoaded } from "../../core/load-module.ts";
 import { parseJson, peekJson, readTextFile } from "../../core/text-file.ts";
@@ -33,7 +40,7 @@ export interface ConfigFile {
   /** The absolute path of the file. Paths in the file are relative to its folder. */
   path: string;
   /** The values that the file has for one command. */
-  given(section: string): Given;
+  given(section: string): OptionSource;
 }
 
 const fileNames = ["ts", "mts", "js", "mjs", "cjs", "json", "cts", "jsonc", "json5", "yaml", "yml"].map(

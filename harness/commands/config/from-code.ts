@@ -1,6 +1,6 @@
 import { fileURLToPath } from "node:url";
 import { didYouMean } from "../../core/config/nearest.ts";
-import { fileKey, type Given, type OptionTable } from "../../core/config/option.ts";
+import { fileKey, type OptionSource, type OptionTable } from "../../core/config/option.ts";
 import { formatDurationMs } from "../../core/config/units.ts";
 import { UsageError } from "../../core/errors.ts";
 
@@ -10,7 +10,7 @@ const aboutTheCall: ReadonlySet<string> = new Set(["config", "cwd", "signal", "o
 const commandLineOnly: ReadonlySet<string> = new Set(["json", "dryRun", "quiet", "color", "printConfig"]);
 
 /** Converts options from code to their command-line texts. */
-export function fromCode(table: OptionTable, given: object, caller: string): Given {
+export function fromCode(table: OptionTable, given: object, caller: string): OptionSource {
   const texts: Record<string, readonly string[]> = {};
   const options = Object.entries(table).filter(([key]) => !commandLineOnly.has(key));
   const byName = new Map(options.map(([key, option]) => [fileKey(key, option), { key, option }]));

@@ -42,7 +42,7 @@ import {
 } from "../regression-test.ts";
 import { type RequestContext, type ResolvedRequest, resolveRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
-import { searchLine } from "../search-progress.ts";
+import { toSearchProgressState } from "../search-progress.ts";
 import { addCall, addRenewal, commandWithoutLock, findMatrixLocks, matrixWorkloads } from "../workloads.ts";
 import { explainDefect, withRelativePlaces } from "./defect-source.ts";
 import { statusOfSearch, storedFinding } from "./status.ts";
@@ -195,7 +195,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     },
     onProgress: (progress) =>
       run.showAndSave({
-        ...searchLine(progress, performance.now() - startedMs),
+        ...toSearchProgressState(progress, performance.now() - startedMs),
         violations: defects.filter(({ inherent }) => !inherent).length,
       }),
   });

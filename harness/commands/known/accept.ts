@@ -11,7 +11,7 @@ import { type KeyedFinding, readFindingsAndCoverage } from "../../results/tested
 import { describeKey, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
 import { KNOWN_FILE } from "../config/common-options.ts";
 import type { CommandIo } from "../io.ts";
-import { searchLine } from "../search-progress.ts";
+import { toSearchProgressState } from "../search-progress.ts";
 import { COUNTEREXAMPLE_FILE, readCounterexample } from "../simulation/counterexample.ts";
 import { searchVirtually } from "../simulation/search.ts";
 import { addToKnownFile, readKnownFile } from "./file.ts";
@@ -88,7 +88,7 @@ async function searchOn(
       collects: true,
       supervisor,
       signal: io.signal,
-      onProgress: (progress) => io.progress.update(searchLine(progress, performance.now() - startedMs)),
+      onProgress: (progress) => io.progress.update(toSearchProgressState(progress, performance.now() - startedMs)),
     });
     return passedOver.map((one) => ({ ...one, subject }));
   } finally {

@@ -27,7 +27,7 @@ import { sentModules } from "../other-machines.ts";
 import type { Run } from "../run.ts";
 import { buildName } from "../version.ts";
 import { showLockProgress } from "./progress.ts";
-import type { Search } from "./search.ts";
+import type { BackgroundLockSearch } from "./search.ts";
 
 /** The plan of a lock run on real processes, and the servers to run it on. */
 export interface RealRunRequest {
@@ -57,7 +57,7 @@ interface PhaseOptions {
   redis: RedisInstallation;
   environment: ServerEnvironment;
   io: CommandIo;
-  search: Search | undefined;
+  search: BackgroundLockSearch | undefined;
 }
 
 interface PlayedPhases {

@@ -2,7 +2,7 @@
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { faultRegistry } from "../../faults/registry.ts";
-import { readStoredHistory, tornWarnings } from "../../history/read.ts";
+import { readStoredHistory, truncatedLineWarnings } from "../../history/read.ts";
 import { assembleLockResult, type LockRunMeta, type OtherPhases, resultOfRun } from "../../lock/judge-run.ts";
 import { loadChecks } from "../../lock/own-checks.ts";
 import { faultsText, planNotes } from "../../lock/plan/make-lock-plan.ts";
@@ -34,7 +34,7 @@ export async function judgeHistory(
   phases: OtherPhases = {},
 ): Promise<LockResult> {
   const history = await readStoredHistory(folder.path);
-  const warnings = [...(meta.warnings ?? []), ...tornWarnings(history)];
+  const warnings = [...(meta.warnings ?? []), ...truncatedLineWarnings(history)];
   return resultOfRun(
     { plan, armRounds: history.armRounds },
     { ...meta, warnings },

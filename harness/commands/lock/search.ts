@@ -18,17 +18,17 @@ import { withRelativePlaces } from "../explore/defect-source.ts";
 import { controlRunOf, gravestDefectsFirst, lockTextIn, subjectOf } from "../explore/explore.ts";
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
-import { cannotWork, planTrialsWithoutSearch } from "./unsearched.ts";
+import { isUnusableLockError, planTrialsWithoutSearch } from "./unsearched.ts";
 
-export interface Search {
+export interface BackgroundLockSearch {
   ended: Promise<void>;
   /** Waits for the end of the search, and returns the trials that replay its defects on real processes, or that replace it. */
   trials(): Promise<readonly PlannedTrial[]>;
   /** Ends the search, and returns its findings and the trials that were asked for. */
-  end(): Promise<Searched>;
+  end(): Promise<LockSearchResults>;
 }
 
-interface Searched {
+interface LockSearchResults {
   explored: ExploredLock[];
   trials: PlannedTrial[];
   warnings: string[];
@@ -49,10 +49,15 @@ const LONGEST_REPLAY_MS = 15_000;
  * Searches the locks in virtual time while the first baselines run. The search tries hundreds of fault schedules; real rounds can
  * try only a few.
  */
-export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: Run<"lock">, io: CommandIo): Search {
+export function searchLocks(
+  locks: readonly MatrixLock[],
+  plan: LockPlan,
+  run: Run<"lock">,
+  io: CommandIo,
+): BackgroundLockSearch {
   const over = new AbortController();
   const signal = AbortSignal.any([io.signal, over.signal]);
-  const found: Searched = { explored: [], trials: [], warnings: [], doubts: [], unsimulated: [] };
+  const found: LockSearchResults = { explored: [], trials: [], warnings: [], doubts: [], unsimulated: [] };
   const { seed } = plan;
   const lastRound = listArmRounds(plan).at(-1)?.round.round ?? 0;
   const schedules = Math.min(
@@ -113,7 +118,7 @@ export function searchLocks(locks: readonly MatrixLock[], plan: LockPlan, run: R
   const searching = (async () => {
     for (const lock of locks) {
       await searchLock(lock).catch(async (error: unknown) => {
-        if (cannotWork(error)) found.doubts.push(error.message);
+        if (isUnusableLockError(error)) found.doubts.push(error.message);
         else await replaceSearch(lock, messageOf(error));
       });
     }

@@ -1,14 +1,14 @@
 import type { CommandIo } from "../io.ts";
 import type { Run } from "../run.ts";
 import type { LockRequest } from "./request.ts";
-import type { Search } from "./search.ts";
+import type { BackgroundLockSearch } from "./search.ts";
 
 /** Starts the search in virtual time, if the run has one. Other runs do not load the simulation. */
 export async function startSearch(
   { searchedLocks, plan }: LockRequest,
   run: Run<"lock">,
   io: CommandIo,
-): Promise<Search | undefined> {
+): Promise<BackgroundLockSearch | undefined> {
   if (searchedLocks.length === 0 || io.signal.aborted) return undefined;
   return (await import("./search.ts")).searchLocks(searchedLocks, plan, run, io);
 }

@@ -45,7 +45,7 @@ export const planPlainUse = (subject: Subject): LockPlan => ({ ...planOf(PLAIN_U
 export const lacksRedis = (error: unknown): boolean => error instanceof HarnessError && error.code === "NO_REDIS";
 
 /** True: the lock threw on its first use on real processes, so no further test can say more. */
-export const cannotWork = (error: unknown): error is UsageError =>
+export const isUnusableLockError = (error: unknown): error is UsageError =>
   error instanceof UsageError && error.code === "WORKER_REFUSED";
 
 /**
@@ -58,7 +58,7 @@ export async function failsOnRealProcesses(subject: Subject, run: AnyLockRun, io
     return findPlainFailure(lockRoundOf(armRounds[0]!, plan)) !== undefined;
   } catch (error) {
     io.signal.throwIfAborted();
-    if (cannotWork(error)) throw error;
+    if (isUnusableLockError(error)) throw error;
     return !lacksRedis(error);
   }
 }

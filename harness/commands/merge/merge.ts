@@ -27,7 +27,15 @@ import {
 } from "../matrix/matrix.ts";
 import { type RecordedRun, type RunRequest, recordRun } from "../run.ts";
 import { findMatrixLocks } from "../workloads.ts";
-import { isWhole, type MergeInput, mergedShard, type Part, partsOfOne, readText, spanOf } from "./parts.ts";
+import {
+  type MergeInput,
+  mergedShard,
+  notAShardError,
+  readText,
+  type ShardResult,
+  spanOf,
+  validateShards,
+} from "./parts.ts";
 import { mergeSimulations } from "./simulations.ts";
 
 /** How deep runs are searched below a named folder: `artifacts/part-3/harness-results/converge-.../`. */
@@ -108,7 +116,7 @@ async function mergeConverge(
   options: RunRequest,
   io: CommandIo,
 ): Promise<RecordedRun<ConvergeResult>> {
-  const parts = partsOfOne(inputs.map(readConvergePart), ({ campaign }) => campaign);
+  const parts = validateShards(inputs.map(readConvergePart), ({ campaign }) => campaign);
   const [first] = parts as [ConvergePart];
   const { plan, result } = first;
   const run = mergeRuns(parts, {
@@ -130,7 +138,7 @@ async function mergeConverge(
   });
 }
 
-interface ConvergePart extends ShardRun, Part {
+interface ConvergePart extends ShardRun, ShardResult {
   result: ConvergeResult;
   plan: ConvergePlan;
   campaign: Readonly<Record<string, unknown>>;
@@ -140,7 +148,7 @@ function readConvergePart({ source, folder, result }: MergeInput<"converge">): C
   const file = join(folder, PLAN_FILE);
   const stored = parsePlan(readText(file), { file, kind: "converge", parse: parseConvergePlan });
   const plan = { ...stored, generator: result.generator };
-  if (plan.shard === undefined) throw isWhole(source, "campaign");
+  if (plan.shard === undefined) throw notAShardError(source, "campaign");
   return {
     source,
     result,
@@ -195,7 +203,7 @@ async function mergeMatrix(
   options: RunRequest,
   io: CommandIo,
 ): Promise<RecordedRun<MatrixResult>> {
-  const parts = partsOfOne(inputs.map(readMatrixPart), ({ plan: { shard: _, ...whole } }) => whole);
+  const parts = validateShards(inputs.map(readMatrixPart), ({ plan: { shard: _, ...whole } }) => whole);
   const [first] = parts as [MatrixPart];
   const { shard: _, ...plan } = first.plan;
   const scenarios = findScenarios(plan.scenarios);
@@ -227,7 +235,7 @@ async function mergeMatrix(
   });
 }
 
-interface MatrixPart extends Part {
+interface MatrixPart extends ShardResult {
   folder: string;
   result: MatrixResult;
   plan: MatrixPlan;
@@ -235,7 +243,7 @@ interface MatrixPart extends Part {
 
 function readMatrixPart({ source, folder, result }: MergeInput<"matrix">): MatrixPart {
   const plan = readMatrixPlan(folder);
-  if (plan.shard === undefined) throw isWhole(source, "matrix");
+  if (plan.shard === undefined) throw notAShardError(source, "matrix");
   return { source, folder, result, plan, shard: plan.shard };
 }
 

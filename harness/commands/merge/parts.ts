@@ -13,7 +13,7 @@ export interface MergeInput<Kind extends Result["kind"] = Result["kind"]> {
 }
 
 /** The result of one `--shard` of a run. */
-export interface Part {
+export interface ShardResult {
   source: string;
   shard: Shard;
   result: Result;
@@ -24,7 +24,7 @@ export interface Part {
  * @param whole returns the values that must be equal in all shards
  * @throws UsageError if shards are missing or come from different runs
  */
-export function partsOfOne<Read extends Part>(
+export function validateShards<Read extends ShardResult>(
   read: readonly Read[],
   whole: (part: Read) => Readonly<Record<string, unknown>>,
 ): Read[] {
@@ -34,19 +34,19 @@ export function partsOfOne<Read extends Part>(
 }
 
 /** The time span from the earliest shard's start to the latest shard's end. */
-export function spanOf(parts: readonly Part[]): { startedAt: Date; durationMs: number } {
+export function spanOf(parts: readonly ShardResult[]): { startedAt: Date; durationMs: number } {
   const times = parts.map(({ result }) => Date.parse(result.startedAt));
   const startedMs = Math.min(...times);
   const endedMs = Math.max(...parts.map(({ result }, index) => times[index]! + result.durationMs));
   return { startedAt: new Date(startedMs), durationMs: endedMs - startedMs };
 }
 
-export function mergedShard({ shard, result: { id, startedAt, durationMs, environment } }: Part): MergedShard {
+export function mergedShard({ shard, result: { id, startedAt, durationMs, environment } }: ShardResult): MergedShard {
   const { cpu, cores } = environment;
   return { shard: shardText(shard), id, startedAt, durationMs, cpu, cores };
 }
 
-export const isWhole = (source: string, what: string): UsageError =>
+export const notAShardError = (source: string, what: string): UsageError =>
   new UsageError(
     `${source} is a complete ${what}, not a shard, so it cannot be merged. Create shards with --shard 1/n to n/n.`,
     { code: "BAD_SHARDS" },

@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { plural } from "../../../reports/format.ts";
-import { aboutOutput } from "../../core/config/rerun-command.ts";
+import { OUTPUT_OPTION_KEYS } from "../../core/config/rerun-command.ts";
 import { type AcceptedFinding, applyAccepted } from "../../results/known.ts";
 import { refuseDifferent, shardText } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
@@ -14,7 +14,7 @@ import type { CommandIo } from "../io.ts";
 import { type RecordedRun, type RunRequest, recordRun } from "../run.ts";
 import { COUNTEREXAMPLE_FILE, TIMELINE_FILE } from "../simulation/counterexample.ts";
 import { formatReplay, reasonOf } from "../simulation/run.ts";
-import { isWhole, type MergeInput, mergedShard, partsOfOne, readText, spanOf } from "./parts.ts";
+import { type MergeInput, mergedShard, notAShardError, readText, spanOf, validateShards } from "./parts.ts";
 
 /** The result of one shard, from a folder or from an agent. */
 export interface SearchedShard {
@@ -24,7 +24,7 @@ export interface SearchedShard {
 }
 
 /** The fields of a merged result that do not come from the searches. */
-export type Whole = Pick<
+export type MergedRunFields = Pick<
   SimulationResult,
   "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "simulation" | "shards"
 >;
@@ -36,10 +36,10 @@ export async function mergeSimulations(
   io: CommandIo,
 ): Promise<RecordedRun<SimulationResult>> {
   const read = inputs.map((input) => {
-    if (!input.result.shard) throw isWhole(input.source, "search");
+    if (!input.result.shard) throw notAShardError(input.source, "search");
     return { ...input, shard: input.result.shard, read: (name: string) => readText(join(input.folder, name)) };
   });
-  const parts = partsOfOne(read, ({ result }) => describeSearch(result));
+  const parts = validateShards(read, ({ result }) => describeSearch(result));
   // A shard that ran outside a Git checkout has no commit to compare.
   refuseDifferent(
     parts.filter(({ result }) => result.environment.code),
@@ -72,7 +72,7 @@ export async function mergeSimulations(
 /** The search settings that must be equal in all shards. */
 function describeSearch({ simulation, simulations, seed, config }: SimulationResult): Record<string, unknown> {
   const options = Object.entries(config).filter(
-    ([key]) => !aboutOutput.has(key) && !["config", "shard", "cores"].includes(key),
+    ([key]) => !OUTPUT_OPTION_KEYS.has(key) && !["config", "shard", "cores"].includes(key),
   );
   return {
     "the simulation": simulations?.map((member) => member.simulation) ?? simulation,
@@ -105,7 +105,7 @@ interface Target {
 /** Merges the shards of one search or suite into a single result. @throws StorageError */
 export function joinShards(
   parts: readonly SearchedShard[],
-  whole: Whole,
+  whole: MergedRunFields,
   { folder, cwd, accepted }: Target,
 ): SimulationResult {
   const { result: first } = parts[0]!;
@@ -123,7 +123,12 @@ export function joinShards(
   return uniteSimulations({ ...first, ...whole, shard: undefined }, members);
 }
 
-function joinSearch(parts: readonly SearchedShard[], whole: Whole, folder: RunFolder, cwd: string): SimulationResult {
+function joinSearch(
+  parts: readonly SearchedShard[],
+  whole: MergedRunFields,
+  folder: RunFolder,
+  cwd: string,
+): SimulationResult {
   const countFaults = ({ result }: SearchedShard) => result.counterexample?.schedule.faults.length ?? 1_000;
   const simplestFirst = parts.toSorted((a, b) => countFaults(a) - countFaults(b));
   const results = simplestFirst.map((part, rank) => {

@@ -12,7 +12,7 @@ const BAD_OPTIONS = "BAD_OPTIONS";
 const KEY_PREFIX = "holdfast-probe:";
 
 /** What createLock returned. Both fields are absent if it threw or still waits, because it may need a Redis. */
-export interface MadeLock {
+export interface LockProbeResult {
   /** What is wrong with the lock, or with its options. */
   flaw?: string;
   capabilities?: LockCapabilities;
@@ -27,7 +27,7 @@ export async function tryMakingLock(
   path: string,
   options: Readonly<Record<string, unknown>>,
   onListening: (address: { host: string; port: number }) => void = () => {},
-): Promise<MadeLock> {
+): Promise<LockProbeResult> {
   if (typeof module.createLock !== "function") return {};
   const silent = createServer(() => {}).listen(0, "127.0.0.1");
   await once(silent, "listening");
@@ -51,7 +51,7 @@ export async function tryMakingLock(
   }
 }
 
-async function judge(made: unknown, path: string): Promise<MadeLock> {
+async function judge(made: unknown, path: string): Promise<LockProbeResult> {
   let lock: Lock;
   try {
     lock = verifyLock(made, path);

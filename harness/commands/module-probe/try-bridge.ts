@@ -7,7 +7,7 @@ import { createFailureChannel, LATE, withinWait } from "../../core/waiting.ts";
 import { createBridgedLock } from "../../lock/bridge/bridged-lock.ts";
 import { findLanguage, GUIDE } from "../../lock/bridge/languages.ts";
 import { capabilitiesOfLock, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
-import type { MadeLock } from "./make-lock.ts";
+import type { LockProbeResult } from "./make-lock.ts";
 import { startStubRedis } from "./stub-redis.ts";
 
 const OPTIONS = ["interpreter", "renews", "bridge"];
@@ -15,11 +15,13 @@ const USE_THE_ADDRESS =
   "The lock's Redis client must read the address from REDIS_URL, or from REDIS_HOST and REDIS_PORT";
 
 /** Starts a lock in another language and calls it once, to see that it loads, and that it uses the address that it is given. */
-export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: number): Promise<MadeLock> {
+export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: number): Promise<LockProbeResult> {
   const { path, options = {} } = module;
   const language = findLanguage(module);
   const example = language ? `\`npx harness init ${language.name}\` writes a lock and its bridge ` : "See the guide ";
-  const refuse = (problem: string): MadeLock => ({ flaw: `${problem.replace(/\.$/, "")}. ${example}(${GUIDE})` });
+  const refuse = (problem: string): LockProbeResult => ({
+    flaw: `${problem.replace(/\.$/, "")}. ${example}(${GUIDE})`,
+  });
   const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
   if (unknown !== undefined)
     return refuse(`A ${extname(path)} lock has no option "${unknown}". It takes ${OPTIONS.join(", ")}`);

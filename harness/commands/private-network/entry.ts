@@ -4,13 +4,16 @@ import { notePrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { adoptSecrets, blankSecrets, shareSecrets } from "../../core/secrets.ts";
 import type { CommandIo } from "../io.ts";
 import { loadReporters, type NamedReporter } from "../reporters.ts";
-import type { Inside, Order, Outside } from "./messages.ts";
+import type { HostProcessApi, IsolatedProcessApi, IsolatedRunRequest } from "./messages.ts";
 import { recorders } from "./recorders.ts";
 
 notePrivateNetwork();
 const stop = new AbortController();
 const port = parentProcessPort();
-const channel = new Channel<Outside, Inside>(port, { record, abort: (reason) => stop.abort(new Error(reason)) });
+const channel = new Channel<HostProcessApi, IsolatedProcessApi>(port, {
+  record,
+  abort: (reason) => stop.abort(new Error(reason)),
+});
 // The supervisor of the run cleans up after this process.
 port.onClose(() => process.exit());
 
@@ -20,7 +23,7 @@ for (const stream of [process.stdout, process.stderr])
   stream.on("error", () => {}).write = ((chunk: Uint8Array | string, ...rest: []) =>
     write(typeof chunk === "string" ? blankSecrets(chunk) : chunk, ...rest)) as typeof write;
 
-async function record({ name, request, io: facts, secrets, liveReporters }: Order): Promise<void> {
+async function record({ name, request, io: facts, secrets, liveReporters }: IsolatedRunRequest): Promise<void> {
   adoptSecrets(secrets);
   const passText = (to: "stdout" | "stderr" | "note" | "announce") => (text: string) =>
     channel.notify(to, blankSecrets(text));

@@ -6,7 +6,7 @@ import type { RunRequest } from "../run.ts";
 import type { Progress } from "../terminal.ts";
 import type { Recorders } from "./recorders.ts";
 
-export interface Order {
+export interface IsolatedRunRequest {
   name: keyof Recorders;
   request: RunRequest;
   /** The reporters that also run in the private network's process, to update their files during the run. */
@@ -16,14 +16,14 @@ export interface Order {
 }
 
 /** The RPC methods of the process inside the private network. */
-export interface Inside {
+export interface IsolatedProcessApi {
   /** Rejects with the error that ended the run, whether it has a result or not. */
-  record(order: Order): Promise<void>;
+  record(order: IsolatedRunRequest): Promise<void>;
   abort(reason: string): void;
 }
 
 /** The RPC methods of the CLI process, which stays outside the private network. */
-export interface Outside extends Progress, Pick<CommandIo, "stdout" | "stderr" | "setRunFolder"> {
+export interface HostProcessApi extends Progress, Pick<CommandIo, "stdout" | "stderr" | "setRunFolder"> {
   begin(begin: RunBegin): void;
   recorded(result: Result, secrets: KnownSecrets): void;
 }

@@ -1,7 +1,7 @@
 import { Channel } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
-import { findLauncher } from "../../core/own-servers/private-network.ts";
+import { findNamespaceLauncher } from "../../core/own-servers/private-network.ts";
 import { adoptSecrets, shareSecrets } from "../../core/secrets.ts";
 import { findPostgres } from "../../postgres/find.ts";
 import { findFaketime } from "../../redis/faketime.ts";
@@ -9,9 +9,9 @@ import { type FindRedisOptions, findRedis } from "../../redis/find.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { openRunFolder } from "../../results/store.ts";
 import type { CommandIo } from "../io.ts";
-import { PAGE_REPORTER, tellBegin } from "../reporters.ts";
+import { notifyRunBegin, PAGE_REPORTER } from "../reporters.ts";
 import type { RecordedRun, RunRequest } from "../run.ts";
-import type { Inside, Outside } from "./messages.ts";
+import type { HostProcessApi, IsolatedProcessApi } from "./messages.ts";
 import { type Recorders, recorders } from "./recorders.ts";
 
 /** A run's network mode and the servers that it needs. Missing binaries must be downloaded before the run enters a private network. */
@@ -42,7 +42,7 @@ export function recordInNetwork<Name extends keyof Recorders>(
  * Reads the network needs from a stored service. A replay keeps the private network, without which its setup could reach the user's
  * servers.
  */
-export const readNeeds = (app: Readonly<Record<string, unknown>> = {}, named?: string): NetworkNeeds => ({
+export const readNetworkNeeds = (app: Readonly<Record<string, unknown>> = {}, named?: string): NetworkNeeds => ({
   isPrivate: (named ?? app.network) === "private",
   hasSubstitute: Boolean(app.warm) && named === undefined,
   redis: app.warm ? {} : undefined,
@@ -56,7 +56,7 @@ async function recordPrivately(
   needs: NetworkNeeds,
 ): Promise<RecordedRun<Result>> {
   const { progress, signal, cwd, argv, colour, width } = io;
-  const launcher = await findLauncher().catch((error: unknown) =>
+  const launcher = await findNamespaceLauncher().catch((error: unknown) =>
     needs.hasSubstitute ? undefined : Promise.reject(error),
   );
   if (!launcher) return await recorders[name](request as never, io);
@@ -76,7 +76,7 @@ async function recordPrivately(
   const ended = new Promise((resolve) => port.onClose(resolve));
   let folder = "";
   let result: Result | undefined;
-  const channel = new Channel<Inside, Outside>(port, {
+  const channel = new Channel<IsolatedProcessApi, HostProcessApi>(port, {
     note,
     announce: (text) => progress.announce(text),
     update: (state) => progress.update(state),
@@ -87,7 +87,7 @@ async function recordPrivately(
       folder = path;
       io.setRunFolder(path);
     },
-    begin: (begin) => tellBegin(begin, { ...request, folder, io }),
+    begin: (begin) => notifyRunBegin(begin, { ...request, folder, io }),
     recorded(made, secrets) {
       result = made;
       adoptSecrets(secrets);

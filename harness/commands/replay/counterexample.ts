@@ -10,7 +10,7 @@ import { readTextFile } from "../../core/text-file.ts";
 import { beginConverge, type ConvergeRequest, convergeResult, superviseAdapters } from "../converge/run.ts";
 import type { CommandIo } from "../io.ts";
 import { type PreparedRun, recordRun } from "../run.ts";
-import { lastingPath } from "../stored-run.ts";
+import { resolveStablePath } from "../stored-run.ts";
 import { crdtOfCounterexample } from "../workloads.ts";
 
 /**
@@ -22,7 +22,7 @@ export function counterexampleReplay(
   output: Omit<ConvergeRequest, "plan" | "config" | "replay">,
   cwd: string,
 ): PreparedRun {
-  const shown = lastingPath(named, cwd);
+  const shown = resolveStablePath(named, cwd);
   const path = resolve(cwd, named);
   const text = readTextFile(path);
   const stored = parseReplayFile(text, shown);

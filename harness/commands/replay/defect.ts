@@ -27,7 +27,7 @@ export function defectOf(path: string): FoundDefect | undefined {
 }
 
 /** Moves the replayed defect to the top of the findings, for the headline, and rewords the note about the missing baseline. */
-export function aboutDefect(result: LockResult, { tag }: FoundDefect): LockResult {
+export function focusOnDefect(result: LockResult, { tag }: FoundDefect): LockResult {
   return {
     ...result,
     findings: result.findings.toSorted((a, b) => Number(tagOf(b) === tag) - Number(tagOf(a) === tag)),

@@ -15,13 +15,13 @@ import { commonOptions } from "../config/common-options.ts";
 import { pathOf } from "../config/config-file.ts";
 import { checkTestFile } from "../converge/emit-test.ts";
 import { recordConvergeRun } from "../converge/run.ts";
-import { readNeeds, recordInNetwork } from "../private-network/record.ts";
+import { readNetworkNeeds, recordInNetwork } from "../private-network/record.ts";
 import { outputRequest, type RequestContext } from "../request.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
 import { readCounterexample } from "../simulation/counterexample.ts";
 import { counterexamplePath, type ReplayRequest, simulationReplay } from "../simulation/replay.ts";
 import { counterexampleReplay } from "./counterexample.ts";
-import { aboutDefect, defectOf, outcomeOf } from "./defect.ts";
+import { defectOf, focusOnDefect, outcomeOf } from "./defect.ts";
 import { isConvergePlan, planPath, readConvergePlan, readLockPlan } from "./stored-plan.ts";
 
 const { redis, redisBin, runtime, allowFaultsOnExternal, virtual } = lockOptions;
@@ -126,7 +126,7 @@ export async function makeReplay(
 
 function replayInNetwork(request: ReplayRequest, cwd: string): PreparedRun {
   const needs = {
-    ...readNeeds(readCounterexample(request.path, cwd).simulation.app, request.network),
+    ...readNetworkNeeds(readCounterexample(request.path, cwd).simulation.app, request.network),
     ...(request.real && { redis: request.real }),
   };
   if (needs.isPrivate && (request.debugging || request.real?.runtime === "docker"))
@@ -187,7 +187,7 @@ async function lockPlanReplay(
     externalServers: values.redis,
     redisBin: values.redisBin,
     runtime: values.runtime,
-    amend: defect && ((result: LockResult) => aboutDefect(result, defect)),
+    amend: defect && ((result: LockResult) => focusOnDefect(result, defect)),
   };
   return {
     request,

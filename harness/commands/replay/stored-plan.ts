@@ -17,7 +17,7 @@ import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import { defectFile, PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
 import { refuseNotSimulated } from "../lock/request.ts";
-import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
+import { findRunFolder, namesFile, resolveStablePath } from "../stored-run.ts";
 import { findWorkload, loadJob, loadLock, type WorkloadKind } from "../workloads.ts";
 
 /** Reads the stored plan of a lock run. @throws UsageError or UnavailableError if something that it needs is missing */
@@ -38,7 +38,7 @@ type ServerValues = Pick<OptionValues<typeof lockOptions>, "redis" | "redisBin" 
  * plan.
  */
 export function planPath(named: string | undefined, cwd: string): string {
-  if (named !== undefined && namesFile(named)) return resolve(cwd, lastingPath(named, cwd));
+  if (named !== undefined && namesFile(named)) return resolve(cwd, resolveStablePath(named, cwd));
   const folder = findRunFolder(named, { cwd });
   const defect = join(folder, defectFile(1));
   return existsSync(defect) ? defect : join(folder, PLAN_FILE);

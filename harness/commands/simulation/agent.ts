@@ -7,10 +7,10 @@ import { readTextFile } from "../../core/text-file.ts";
 import type { CommandIo } from "../io.ts";
 import { listFiles } from "../merge/simulations.ts";
 import { hashOf } from "../other-machines.ts";
-import { findSimulation, isShared, isShipped, type NamedSimulation } from "./find.ts";
+import { canRunOnAgents, findSimulation, isShipped, type NamedSimulation } from "./find.ts";
 import { ORDER_SCHEMA, type SimulationAnswer, type SimulationOrder, simulationOrderSchema } from "./messages.ts";
 import type { SimulationRequest } from "./request.ts";
-import { recordHere } from "./suite.ts";
+import { recordOnThisMachine } from "./suite.ts";
 
 interface Machine {
   cores: number;
@@ -42,7 +42,12 @@ export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Ma
           onProgress({ schedules, schedulesPerSecond: (1_000 * schedules) / Math.max(1, elapsedMs), failed: 0 }),
       };
       try {
-        const { result, folder, error } = await recordHere(request, { ...io, signal, progress, setRunFolder() {} });
+        const { result, folder, error } = await recordOnThisMachine(request, {
+          ...io,
+          signal,
+          progress,
+          setRunFolder() {},
+        });
         if (error !== undefined) throw error;
         const files = listFiles(result).map((name) => [name, readTextFile(join(folder.path, name))]);
         return { schema: "harness.simulation-shard-answer/1", result, files: Object.fromEntries(files) };
@@ -56,8 +61,8 @@ export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Ma
 /** @throws HarnessError unless the simulation is shipped, or is the same file below the agent's working folder */
 function findOrdered({ name, sha256 }: SimulationOrder["simulations"][number], cwd: string): NamedSimulation {
   const simulation = findSimulation(name, cwd);
-  if (isShipped(name) || (isShared(simulation, cwd) && hashOf(simulation.file) === sha256)) return simulation;
-  const problem = isShared(simulation, cwd) ? "differs from the file that the search tests" : `is outside ${cwd}`;
+  if (isShipped(name) || (canRunOnAgents(simulation, cwd) && hashOf(simulation.file) === sha256)) return simulation;
+  const problem = canRunOnAgents(simulation, cwd) ? "differs from the file that the search tests" : `is outside ${cwd}`;
   throw new UnavailableError(`${simulation.file} ${problem}: start every agent in the same checkout.`, {
     code: "OTHER_MODULE",
   });

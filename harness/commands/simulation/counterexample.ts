@@ -44,7 +44,7 @@ export function parseKnown(given: unknown): KnownCounterexample {
 }
 
 /** Whether a file is a simulation counterexample of any version, even a damaged one. */
-export function isOfSimulation(path: string): boolean {
+export function isSimulationCounterexample(path: string): boolean {
   return tryOr(() => /\bschema["']?\s*:\s*["']harness\.simulation-counterexample\\?\//.test(readTextFile(path)), false);
 }
 

@@ -58,5 +58,5 @@ export function findSimulation(text: StoredSimulation, cwd: string): NamedSimula
 }
 
 /** Whether agents may run a simulation: it must be built in, or its real path must be inside the working directory. */
-export const isShared = ({ name, file }: NamedSimulation, cwd: string): boolean =>
+export const canRunOnAgents = ({ name, file }: NamedSimulation, cwd: string): boolean =>
   isShipped(name) || relative(realpathSync(cwd), file).split(sep)[0] !== "..";

@@ -9,7 +9,7 @@ const SKIPPED = ["node_modules", "harness-results"];
 const statAt = (path: string) => statSync(path, { throwIfNoEntry: false });
 
 /** Whether the text is a folder or a pattern. The name of a shipped simulation, or of a file, is neither. */
-export function namesSeveral(text: string, cwd: string): boolean {
+export function isFolderOrGlob(text: string, cwd: string): boolean {
   if (isShipped(text)) return false;
   const found = statAt(resolve(cwd, text)) ?? statAt(resolve(cwd, text.replace(/#[\w$]+$/, "")));
   return found ? found.isDirectory() : /[*?[{]/.test(text);
@@ -22,7 +22,7 @@ export function namesSeveral(text: string, cwd: string): boolean {
 export async function listSimulations(given: readonly string[], cwd: string): Promise<string[]> {
   const names = new Map<string, string>();
   for (const text of given)
-    for (const one of namesSeveral(text, cwd) ? await findFiles(text, cwd) : [text]) {
+    for (const one of isFolderOrGlob(text, cwd) ? await findFiles(text, cwd) : [text]) {
       const { name, file, member } = findSimulation(one, cwd);
       if (!names.has(`${file}#${member}`)) names.set(`${file}#${member}`, name);
     }

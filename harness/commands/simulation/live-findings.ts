@@ -1,7 +1,7 @@
 // Prints findings as they occur, because a search on real processes can take many minutes.
 import { relative } from "node:path";
 import { visible } from "../../../reports/format.ts";
-import type { Confirmed } from "../../search/explored.ts";
+import type { ConfirmedViolation } from "../../search/explored.ts";
 import { skipHelperFrames } from "../../traffic/helper-lines.ts";
 import type { CommandIo } from "../io.ts";
 
@@ -16,7 +16,7 @@ export class LiveFindings {
     this.io = io;
   }
 
-  printNew(findings: readonly Confirmed[]): void {
+  printNew(findings: readonly ConfirmedViolation[]): void {
     for (const { violation, timeline } of findings) {
       const [summary = ""] = violation.message.split("\n", 1);
       if (this.printed.has(summary)) continue;

@@ -8,7 +8,7 @@ import type { CommandIo } from "../io.ts";
 import { joinShards, type SearchedShard } from "../merge/simulations.ts";
 import { hashOf, openAgentsQueue } from "../other-machines.ts";
 import { type RecordedRun, recordRun } from "../run.ts";
-import { isShared, isShipped } from "./find.ts";
+import { canRunOnAgents, isShipped } from "./find.ts";
 import { ORDER_SCHEMA, type SimulationAnswer, type SimulationOrder, simulationAnswerSchema } from "./messages.ts";
 import type { SimulationOptions, SimulationRequest } from "./request.ts";
 import { beginResult } from "./run.ts";
@@ -38,7 +38,7 @@ export function prepareOnAgents(
   const members = isSuite ? request.members : [request];
   const simulations = members.map(({ simulation }) => {
     const { name, file } = simulation;
-    if (isShared(simulation, cwd)) return { name, sha256: isShipped(name) ? undefined : hashOf(file) };
+    if (canRunOnAgents(simulation, cwd)) return { name, sha256: isShipped(name) ? undefined : hashOf(file) };
     throw impossible(
       `Agents can run only files inside the working folder, but ${file} is outside ${cwd}. Run the command from a folder that contains the file.`,
     );

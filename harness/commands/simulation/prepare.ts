@@ -1,14 +1,14 @@
 import { impossible } from "../../core/errors.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import type { CommandIo } from "../io.ts";
-import { readNeeds, recordInNetwork } from "../private-network/record.ts";
+import { readNetworkNeeds, recordInNetwork } from "../private-network/record.ts";
 import type { RequestContext } from "../request.ts";
 import type { PreparedRun, RecordedRun } from "../run.ts";
 import type { StoredSimulation } from "./find.ts";
-import { namesSeveral } from "./list.ts";
+import { isFolderOrGlob } from "./list.ts";
 import { prepareOnAgents, readAgents } from "./on-agents.ts";
 import { makeSimulationRequest, type SimulationOptions, type SimulationRequest } from "./request.ts";
-import { makeSuiteRequest, recordHere } from "./suite.ts";
+import { makeSuiteRequest, recordOnThisMachine } from "./suite.ts";
 
 export interface PreparedSimulations extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<SimulationResult>>;
@@ -27,7 +27,7 @@ export async function prepareSimulations(
 ): Promise<PreparedSimulations> {
   const texts = given.filter((one) => typeof one === "string");
   const agents = readAgents(options);
-  const isOne = given.length === 1 && !texts.some((text) => namesSeveral(text, context.cwd));
+  const isOne = given.length === 1 && !texts.some((text) => isFolderOrGlob(text, context.cwd));
   if ((counterexample !== undefined || texts.length < given.length) && (!isOne || agents))
     throw impossible(
       "The options `counterexample` and `app` apply to a single local simulation. Pass only one simulation, and no agents.",
@@ -38,8 +38,8 @@ export async function prepareSimulations(
   const plan = "members" in request ? { simulations: request.members.map(planSearch) } : planSearch(request);
   const recordLocally = (io: CommandIo) =>
     "members" in request
-      ? recordHere(request, io)
-      : recordInNetwork("simulation", request, io, readNeeds(request.simulation.app));
+      ? recordOnThisMachine(request, io)
+      : recordInNetwork("simulation", request, io, readNetworkNeeds(request.simulation.app));
   const record = agents ? prepareOnAgents(request, agents, context.cwd) : recordLocally;
   return { request, planText: () => `${JSON.stringify(plan, null, 2)}\n`, record };
 }

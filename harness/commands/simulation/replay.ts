@@ -9,8 +9,13 @@ import { runOnRealStage } from "../../simulation/explore/real-process.ts";
 import { type Debugging, judgeReplay, runDebugged } from "../../simulation/explore/replay.ts";
 import type { CommandIo } from "../io.ts";
 import type { PreparedRun, RunRequest } from "../run.ts";
-import { findRunFolder, lastingPath, namesFile } from "../stored-run.ts";
-import { COUNTEREXAMPLE_FILE, counterexampleText, isOfSimulation, readCounterexample } from "./counterexample.ts";
+import { findRunFolder, namesFile, resolveStablePath } from "../stored-run.ts";
+import {
+  COUNTEREXAMPLE_FILE,
+  counterexampleText,
+  isSimulationCounterexample,
+  readCounterexample,
+} from "./counterexample.ts";
 import { recordExplored } from "./run.ts";
 import { replayVirtually } from "./search.ts";
 import { SUITE_FOLDER } from "./suite.ts";
@@ -18,10 +23,10 @@ import { SUITE_FOLDER } from "./suite.ts";
 /** Resolves a file or run folder to a simulation's counterexample file. Undefined if it is not one. */
 export function counterexamplePath(named: string | undefined, cwd: string): string | undefined {
   const path =
-    named !== undefined && (namesFile(named) || isOfSimulation(resolve(cwd, named)))
-      ? resolve(cwd, lastingPath(named, cwd))
+    named !== undefined && (namesFile(named) || isSimulationCounterexample(resolve(cwd, named)))
+      ? resolve(cwd, resolveStablePath(named, cwd))
       : findInRun(findRunFolder(named, { cwd }), cwd);
-  return existsSync(path) && isOfSimulation(path) ? path : undefined;
+  return existsSync(path) && isSimulationCounterexample(path) ? path : undefined;
 }
 
 /** @throws UsageError for a run of several simulations that has not exactly one counterexample */

@@ -8,7 +8,7 @@ import { explainKnownOnly, selectAccepted } from "../../results/known.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
 import { makeInnerFolder, type RunFolder } from "../../results/store.ts";
-import type { Confirmed, Explored } from "../../search/explored.ts";
+import type { ConfirmedViolation, Explored } from "../../search/explored.ts";
 import type { RecordedTimeline } from "../../search/observed.ts";
 import type { SearchProgress } from "../../search/pool.ts";
 import { isBuiltIn, Tally } from "../../search/tally.ts";
@@ -24,7 +24,7 @@ import type { CommandIo } from "../io.ts";
 import { findTestRunner, formatTestFile, nameTestFile } from "../regression-test.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
-import { searchLine } from "../search-progress.ts";
+import { toSearchProgressState } from "../search-progress.ts";
 import { COUNTEREXAMPLE_FILE, counterexampleText, makeSimulationTest, TIMELINE_FILE } from "./counterexample.ts";
 import type { NamedSimulation } from "./find.ts";
 import { LiveFindings } from "./live-findings.ts";
@@ -93,7 +93,7 @@ export function recordSimulationRun(
         const budgetLeftMs = search.isTimeGiven ? search.timeMs - cpuMs : Number.POSITIVE_INFINITY;
         run.showAndSave({
           totalMs: remainingMs && shownMs - startedMs + Math.min(remainingMs, budgetLeftMs),
-          ...searchLine(progress, performance.now() - startedMs),
+          ...toSearchProgressState(progress, performance.now() - startedMs),
           schedules: progress.schedules,
           violations,
         });
@@ -124,12 +124,12 @@ interface Recording extends ResolvedRequest {
 }
 
 /** The partial results to report if the search is interrupted. */
-interface SoFar {
+interface PartialSearchResult {
   schedules: number;
   found?: string;
   listRoutes?(): Explored["routes"];
   /** Stores the findings at once, so that a signal loses none. */
-  save(findings: readonly Confirmed[]): void;
+  save(findings: readonly ConfirmedViolation[]): void;
 }
 
 /** The result of a run that has not ended. */
@@ -168,13 +168,13 @@ export function beginResult(
 export function recordExplored(
   request: Recording,
   io: CommandIo,
-  work: (owner: ProcessOwner, run: Run<"simulation">, soFar: SoFar) => Promise<Explored>,
+  work: (owner: ProcessOwner, run: Run<"simulation">, soFar: PartialSearchResult) => Promise<Explored>,
 ): Promise<RecordedRun<SimulationResult>> {
   const { mode, replay } = request;
   return recordRun({ kind: "simulation", request, io, folder: request.folder }, async (run) => {
     let stored: StoredFindings = {};
     let violated: Pick<SimulationResult, "properties"> = {};
-    const soFar: SoFar = {
+    const soFar: PartialSearchResult = {
       schedules: 0,
       save(findings) {
         stored = storeFindings(findings, stored, request, run, io.cwd);
@@ -220,7 +220,7 @@ type StoredFindings = Pick<SimulationResult, "counterexample" | "further">;
  * renumbered or withdrawn
  */
 function storeFindings(
-  [first, ...others]: readonly Confirmed[],
+  [first, ...others]: readonly ConfirmedViolation[],
   earlier: StoredFindings,
   request: Recording,
   run: Run<"simulation">,
@@ -272,7 +272,7 @@ export const formatReplay = (folder: string, cwd: string): string =>
   formatReplayCommand(relative(cwd, join(folder, COUNTEREXAMPLE_FILE)));
 
 function store(
-  confirmed: Confirmed,
+  confirmed: ConfirmedViolation,
   { simulation, mode }: Recording,
   run: Run<"simulation">,
   folder: RunFolder,

@@ -56,7 +56,7 @@ export async function makeSuiteRequest(
 }
 
 /** Runs one simulation or several on this machine. */
-export const recordHere = (
+export const recordOnThisMachine = (
   request: SimulationRequest | SuiteRequest,
   io: CommandIo,
 ): Promise<RecordedRun<SimulationResult>> =>

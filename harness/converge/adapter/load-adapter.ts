@@ -7,7 +7,7 @@ import { DEFAULT_ELEMENTS, type Field } from "../../contracts/crdt-fields.ts";
 import { nearestName } from "../../core/config/nearest.ts";
 import { HarnessError, messageOf, UnavailableError, UsageError } from "../../core/errors.ts";
 import { builtFile, cacheFolder } from "../../core/folders.ts";
-import { exportedFunction, loadModule, placeOfError, reasonNotLoaded } from "../../core/load-module.ts";
+import { exportedFunction, findErrorLocation, loadModule, reasonNotLoaded } from "../../core/load-module.ts";
 import { runOrThrow } from "../../core/run-command.ts";
 import { withinTime } from "../../core/waiting.ts";
 import type { CrdtRef } from "../plan.ts";
@@ -96,7 +96,7 @@ async function loadUnnamed(ref: CrdtRef, ownsThread: boolean): Promise<LoadedAda
         ? ((await createAdapterFromDefinition(adapter, ref)) as CrdtAdapter)
         : checkAdapter(adapter, ref.path);
     } catch (error) {
-      const place = placeOfError(error, ref.path);
+      const place = findErrorLocation(error, ref.path);
       throw failure(
         ref,
         error,

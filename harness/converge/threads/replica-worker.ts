@@ -1,7 +1,7 @@
 import { closeSync, openSync } from "node:fs";
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
-import { unhinderedNowMs } from "../../core/process-state.ts";
+import { nowWithoutCpuWaitMs } from "../../core/process-state.ts";
 import { writeWhole, writing } from "../../core/storage-error.ts";
 import { loadAdapter, loadWithSeparateModules } from "../adapter/load-adapter.ts";
 import { prepareAdapter } from "../adapter/prepare-adapter.ts";
@@ -232,8 +232,8 @@ export class ReplicaWorker {
     return (runs) => {
       if (!this.isOver(untilMs)) return false;
       if (runs >= minRuns || this.heartbeat[HEARTBEAT.stop] === 1) return true;
-      extraEndsMs ??= unhinderedNowMs() + MIN_RUNS_WITHIN_MS;
-      return unhinderedNowMs() >= extraEndsMs;
+      extraEndsMs ??= nowWithoutCpuWaitMs() + MIN_RUNS_WITHIN_MS;
+      return nowWithoutCpuWaitMs() >= extraEndsMs;
     };
   }
 

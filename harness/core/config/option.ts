@@ -311,7 +311,7 @@ export const isGiven = (origin: Origin | undefined): boolean =>
   origin !== undefined && !["default", "derived", "preset"].includes(origin.kind);
 
 /** The raw option values from one source, such as the command line. `texts` maps each option's key to its occurrences. */
-export interface Given {
+export interface OptionSource {
   kind: OriginKind;
   /** Names an option in this source, for messages and origins. */
   nameOf(key: string): string;
@@ -332,7 +332,7 @@ export interface Resolved<Table extends OptionTable> {
  */
 export function resolveOptions<Table extends OptionTable>(
   table: Table,
-  sources: readonly Given[],
+  sources: readonly OptionSource[],
   known?: Resolved<OptionTable>,
 ): Resolved<Table> {
   const values: Record<string, unknown> = { ...known?.values };
@@ -376,14 +376,17 @@ const defaultTexts = ({ default: texts }: OptionData) => (typeof texts === "stri
 const defaultOrigin = ({ whenAbsent = "" }: OptionData): Origin => ({ kind: "default", detail: whenAbsent });
 
 /** The flags of a command line. */
-export const fromFlags = (texts: Given["texts"]): Given => ({
+export const fromFlags = (texts: OptionSource["texts"]): OptionSource => ({
   kind: "flag",
   nameOf: (key) => `--${flagName(key)}`,
   texts,
 });
 
 /** The `HARNESS_*` variables. An empty one counts as absent. */
-export function fromEnvironment(table: OptionTable, environment: Readonly<Record<string, string | undefined>>): Given {
+export function fromEnvironment(
+  table: OptionTable,
+  environment: Readonly<Record<string, string | undefined>>,
+): OptionSource {
   const texts: Record<string, readonly string[]> = {};
   const names: Record<string, string> = {};
   for (const [key, option] of Object.entries(table)) {

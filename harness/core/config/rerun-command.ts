@@ -5,7 +5,7 @@ import { flagName, type OptionTable, type Resolved, shellQuote } from "./option.
 export type Flags = Readonly<Record<string, string | number | boolean | readonly string[] | undefined>>;
 
 /** Options that change what is printed or where the work is done, but not the work. */
-export const aboutOutput = new Set([
+export const OUTPUT_OPTION_KEYS = new Set([
   "out",
   "json",
   "reporter",
@@ -50,7 +50,7 @@ export function replayCommand<Table extends OptionTable>(
 ): string {
   const isImplied = (key: string) => ["default", "preset", "file"].includes(origins[key]?.kind ?? "default");
   const given = Object.entries(table)
-    .filter(([key]) => !aboutOutput.has(key) && !(key in decided) && !isImplied(key))
+    .filter(([key]) => !OUTPUT_OPTION_KEYS.has(key) && !(key in decided) && !isImplied(key))
     .map(([key, option]) => [key, option.boolean ? values[key] !== false : texts[key]]);
   return formatRerunCommand(command, { ...Object.fromEntries(given), ...decided });
 }

@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import { appendFileSync, chmodSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { list as redisCommands } from "@ioredis/commands";
-import { LOCAL } from "../host-names.ts";
+import { LOOPBACK_HOST } from "../host-names.ts";
 import { makeOwnedFolder, type Supervisor } from "../supervisor/parent.ts";
 import type { ServerKind } from "./addresses.ts";
 import { interceptConnect } from "./intercept-connect.ts";
@@ -56,7 +56,7 @@ export function openGuard(options: GuardOptions): Guard {
     refusesOutside,
     allowedFile: makeFile("allowed", "", 0o644),
     refusalsFile: makeFile("refusals", "", 0o622),
-    localNames: LOCAL.source,
+    localNames: LOOPBACK_HOST.source,
     redisCommands,
   };
   const preload = makeFile(

@@ -9,11 +9,11 @@ export interface Destination {
 }
 
 /** What to do with a connection: override its options, or fail it asynchronously. Undefined leaves it unchanged. */
-export type Diversion =
+export type ConnectOverride =
   | { to?: Partial<TcpSocketConnectOpts>; afterConnectCall?(): void }
   | { refuse(): Error }
   | undefined;
-export type Interceptor = (socket: Socket, destination: Destination) => Diversion;
+export type Interceptor = (socket: Socket, destination: Destination) => ConnectOverride;
 
 /**
  * Passes each new connection of this process to the interceptor, until the returned function is called. All interceptors share one patch of

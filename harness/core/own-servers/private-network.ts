@@ -8,7 +8,7 @@ let isInside = false;
 /** Whether this process runs in a private network. There, every port is free, and only the run can reach it. */
 export const isInPrivateNetwork = (): boolean => isInside;
 
-/** Marks this process as running in a private network. Call it only in a process started by `findLauncher`'s command. */
+/** Marks this process as running in a private network. Call it only in a process started by `findNamespaceLauncher`'s command. */
 export function notePrivateNetwork(): void {
   isInside = true;
 }
@@ -50,12 +50,12 @@ function listLaunchers(): string[][] {
  * Returns the command prefix that runs a program in a new network namespace.
  * @throws UnavailableError with the reason, if this system forbids that
  */
-export async function findLauncher(): Promise<string[]> {
+export async function findNamespaceLauncher(): Promise<string[]> {
   let reason = "It needs the namespaces of Linux.";
   for (const launcher of process.platform === "linux" ? listLaunchers() : []) {
     const failure = await tryLauncher(launcher);
     if (failure === undefined) return launcher;
-    reason = `${failure}. ${explainRefusal(failure)}`;
+    reason = `${failure}. ${explainNamespaceFailure(failure)}`;
   }
   throw new UnavailableError(
     `Holdfast cannot create a private network on this system. ${reason} With --network host, the run uses this machine's network, and only Node processes are prevented from reaching your own Redis and PostgreSQL.`,
@@ -73,7 +73,7 @@ const readSystemFile = (path: string): string | undefined =>
   existsSync(path) ? readFileSync(path, "utf8").trim() : undefined;
 
 /** The likely cause of a failed launch, with the next step. */
-export function explainRefusal(failure: string, read = readSystemFile): string {
+export function explainNamespaceFailure(failure: string, read = readSystemFile): string {
   if (/ENOENT|not found|unrecognized option/.test(failure))
     return "Install iproute2, and a current util-linux with unshare, mount and setpriv.";
   const causes = [

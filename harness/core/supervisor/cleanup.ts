@@ -82,7 +82,7 @@ const COMMAND_TIMEOUT_MS = 15_000;
  * Implements `CleanupSystem` for the processes of one run.
  * @param parentPid the main process, which is excluded: it may carry the run's marker, but its process group belongs to the user
  */
-export function realSystem(runId: string, parentPid?: number): CleanupSystem {
+export function createCleanupSystem(runId: string, parentPid?: number): CleanupSystem {
   return {
     isAlive: (identity) => isAlive(identity),
     markedProcesses: () => markedProcesses(runId).filter(({ pid }) => pid !== parentPid),
@@ -111,7 +111,7 @@ export function emptyRegister(): Register {
   return { processes: new Map(), commands: new Map(), folders: new Set() };
 }
 
-export function updateRegister(register: Register, order: Exclude<Order, { type: "close" }>): void {
+export function updateRegister(register: Register, order: Exclude<SupervisorRequest, { type: "close" }>): void {
   switch (order.type) {
     case "own":
       register.processes.set(order.pid, { pid: order.pid, startTime: order.startTime });
@@ -135,7 +135,7 @@ export function updateRegister(register: Register, order: Exclude<Order, { type:
 }
 
 /** The messages to the supervisor process, sent as JSON lines on its standard input. */
-export const orderSchema = z.discriminatedUnion("type", [
+export const supervisorRequestSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("own"), pid: z.int().positive(), startTime: z.string() }),
   z.object({ type: z.literal("disown"), pid: z.int().positive() }),
   z.object({ type: z.literal("own-folder"), path: z.string() }),
@@ -146,7 +146,7 @@ export const orderSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("close") }),
 ]);
 
-export type Order = z.infer<typeof orderSchema>;
+export type SupervisorRequest = z.infer<typeof supervisorRequestSchema>;
 
 /** The leftover processes and folders that the supervisor removed, and any cleanup failures. */
 const cleanupReportSchema = z.object({
@@ -161,13 +161,13 @@ const cleanupReportSchema = z.object({
 export type CleanupReport = z.infer<typeof cleanupReportSchema>;
 
 /** The answers of a supervisor. Each is a line of JSON on its standard output. */
-export const noticeSchema = z.discriminatedUnion("type", [
+export const supervisorReplySchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("ready") }),
   z.object({ type: z.literal("cleaned"), report: cleanupReportSchema }),
 ]);
 
-export type Notice = z.infer<typeof noticeSchema>;
+export type SupervisorReply = z.infer<typeof supervisorReplySchema>;
 
-export function toLine(message: Order | Notice): string {
+export function toLine(message: SupervisorRequest | SupervisorReply): string {
   return `${JSON.stringify(message)}\n`;
 }

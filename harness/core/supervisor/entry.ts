@@ -1,6 +1,14 @@
 import { createInterface } from "node:readline";
 import { tryParseJson } from "../try-or.ts";
-import { cleanUp, emptyRegister, type Notice, orderSchema, realSystem, toLine, updateRegister } from "./cleanup.ts";
+import {
+  cleanUp,
+  createCleanupSystem,
+  emptyRegister,
+  type SupervisorReply,
+  supervisorRequestSchema,
+  toLine,
+  updateRegister,
+} from "./cleanup.ts";
 
 // The supervisor process: reads resource registrations from standard input, and cleans up the remaining resources when the input
 // closes.
@@ -12,14 +20,14 @@ for (const signal of IGNORED_SIGNALS) process.on(signal, () => {});
 // The process that runs the experiment may be gone, and with it the terminal. Writing to them must not throw.
 process.stdout.on("error", () => {});
 process.stderr.on("error", () => {});
-const system = realSystem(process.argv[2] ?? "", process.ppid);
+const system = createCleanupSystem(process.argv[2] ?? "", process.ppid);
 send({ type: "ready" });
 
 const register = emptyRegister();
 let orderly = false;
 for await (const line of createInterface({ input: process.stdin })) {
   // If the process that runs the experiment was killed while it wrote, the line is incomplete.
-  const order = orderSchema.safeParse(tryParseJson(line)).data;
+  const order = supervisorRequestSchema.safeParse(tryParseJson(line)).data;
   if (order?.type === "close") orderly = true;
   else if (order) updateRegister(register, order);
 }
@@ -27,6 +35,6 @@ const report = await cleanUp(register, system, orderly ? 1 : 4);
 if (orderly) send({ type: "cleaned", report });
 else for (const failure of report.failed) process.stderr.write(`holdfast: ${failure}\n`);
 
-function send(notice: Notice): void {
+function send(notice: SupervisorReply): void {
   process.stdout.write(toLine(notice));
 }

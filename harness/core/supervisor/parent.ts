@@ -8,8 +8,8 @@ import type { ExecaMethod, Options, ResultPromise } from "execa";
 import { UnavailableError } from "../errors.ts";
 import { builtFile } from "../folders.ts";
 import { withinTime } from "../waiting.ts";
-import type { CleanupReport, Order } from "./cleanup.ts";
-import { foreignProcesses, identify, marked, RUN_ID_VARIABLE, signalProcess } from "./process-identity.ts";
+import type { CleanupReport, SupervisorRequest } from "./cleanup.ts";
+import { identify, listUserProcesses, RUN_ID_VARIABLE, signalProcess, withProcessMarker } from "./process-identity.ts";
 
 /**
  * The supervisor is a separate process that cleans up after a run. It has a pipe to the process that runs the experiment. When this process ends, even
@@ -18,7 +18,7 @@ import { foreignProcesses, identify, marked, RUN_ID_VARIABLE, signalProcess } fr
 export interface Supervisor {
   readonly runId: string;
   readonly pid: number;
-  /** Tags the user's programs started through this handle, so that `endForeign` kills only that group. Default: 0. */
+  /** Tags the user's programs started through this handle, so that `killUserPrograms` kills only that group. Default: 0. */
   readonly group?: number;
   /** Every child must have these variables. On Linux, the supervisor then also finds a child that was not registered yet. */
   readonly childEnv: Readonly<Record<string, string>>;
@@ -49,7 +49,9 @@ const CLOSE_TIMEOUT_MS = 60_000;
 /** @param options.runId names the run among all others of this machine */
 export async function startSupervisor(options: { runId: string; entry?: string }): Promise<Supervisor> {
   // Import the message schemas lazily, because `testRedis` loads this file but starts no supervisor.
-  const { cleanUp, emptyRegister, noticeSchema, realSystem, toLine, updateRegister } = await import("./cleanup.ts");
+  const { cleanUp, emptyRegister, supervisorReplySchema, createCleanupSystem, toLine, updateRegister } = await import(
+    "./cleanup.ts"
+  );
   const { runId, entry = builtFile("harness/core/supervisor/entry.js") } = options;
   // Use Node's own spawn, so that the supervisor starts while execa is still loading.
   const child = spawn(process.execPath, [entry, runId], {
@@ -66,7 +68,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
   });
   const ready = new Promise<void>((resolve) => {
     createInterface({ input: child.stdout }).on("line", (line) => {
-      const notice = noticeSchema.parse(JSON.parse(line));
+      const notice = supervisorReplySchema.parse(JSON.parse(line));
       if (notice.type === "ready") resolve();
       else report = notice.report;
     });
@@ -76,7 +78,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
 
   // Keep a copy of the registered resources, so that this process can clean up if the supervisor is killed.
   const register = emptyRegister();
-  const order = (message: Order) => {
+  const order = (message: SupervisorRequest) => {
     if (message.type !== "close") updateRegister(register, message);
     if (child.stdin.writable) child.stdin.write(toLine(message));
   };
@@ -86,7 +88,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
     START_TIMEOUT_MS,
     () => child.kill("SIGKILL"),
   );
-  letGo(child);
+  unrefChild(child);
 
   return {
     runId,
@@ -122,7 +124,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
         const how = await orFail(ended, CLOSE_TIMEOUT_MS, () => child.kill("SIGKILL")).catch(() => undefined);
         if (report) return report;
         if (how === undefined) child.kill("SIGKILL");
-        return await cleanUp(register, realSystem(runId), 1);
+        return await cleanUp(register, createCleanupSystem(runId), 1);
       })();
       return closing;
     },
@@ -130,7 +132,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
 }
 
 /** The supervisor waits for the end of this process. So its handles must not keep this process alive. */
-function letGo(child: ChildProcess): void {
+function unrefChild(child: ChildProcess): void {
   child.unref();
   for (const stream of [child.stdin, child.stdout]) (stream as unknown as { unref(): void }).unref();
 }
@@ -178,12 +180,12 @@ export function spawnOwned(
 }
 
 /** Like `spawnOwned`, for a user's program. All its descendants, even daemons, are killed when the run ends. */
-export const spawnForeign: typeof spawnOwned = (supervisor, ...program) =>
-  marked(supervisor.runId, () => spawnOwned(supervisor, ...program), supervisor.group);
+export const spawnUserProgram: typeof spawnOwned = (supervisor, ...program) =>
+  withProcessMarker(supervisor.runId, () => spawnOwned(supervisor, ...program), supervisor.group);
 
 /** Ends all programs of the user that still run, with everything that they started. */
-export function endForeign({ runId, group }: Supervisor): void {
-  for (const identity of foreignProcesses(runId, group)) signalProcess(identity, "SIGKILL");
+export function killUserPrograms({ runId, group }: Supervisor): void {
+  for (const identity of listUserProcesses(runId, group)) signalProcess(identity, "SIGKILL");
 }
 
 /**

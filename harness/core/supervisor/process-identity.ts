@@ -90,8 +90,8 @@ export const RUN_ID_VARIABLE = "HOLDFAST_RUN_ID";
 export const markedProcesses = (runId: string): ProcessIdentity[] =>
   processesThat((pid) => hasVariable(pid, `${RUN_ID_VARIABLE}=${runId}`) || groupOf(pid, runId) !== undefined);
 
-/** The processes that `marked` started in this group, and their descendants. */
-export const foreignProcesses = (runId: string, group = 0): ProcessIdentity[] =>
+/** The processes that `withProcessMarker` started in this group, and their descendants. */
+export const listUserProcesses = (runId: string, group = 0): ProcessIdentity[] =>
   processesThat((pid) => groupOf(pid, runId) === group);
 
 function processesThat(belong: (pid: string) => boolean): ProcessIdentity[] {
@@ -125,7 +125,7 @@ export function groupOf(pid: number | string, runId: string): number | undefined
  * the limit, even daemons and programs with an empty environment. Linux no longer enforces this limit, so it does no
  * harm. Without `prlimit`, nothing is marked.
  */
-export function marked<Result>(runId: string, start: () => Result, group = 0): Result {
+export function withProcessMarker<Result>(runId: string, start: () => Result, group = 0): Result {
   const stopMarking = startMarking(runId, group);
   try {
     return start();
@@ -134,7 +134,7 @@ export function marked<Result>(runId: string, start: () => Result, group = 0): R
   }
 }
 
-/** Like `marked`, for the processes that any thread of this process starts, until the returned function is called. */
+/** Like `withProcessMarker`, for the processes that any thread of this process starts, until the returned function is called. */
 export function startMarking(runId: string, group = 0): () => void {
   if (process.platform !== "linux") return () => {};
   const limit = (value: string) =>

@@ -1,5 +1,5 @@
 import { onDisk } from "../../core/disk.ts";
-import { LOCAL } from "../../core/host-names.ts";
+import { LOOPBACK_HOST } from "../../core/host-names.ts";
 import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
 import { findPackageFolder } from "../../simulation/scene/workspace-sources.ts";
 import { REST_LIBRARIES, REST_VARIABLES } from "./rest/address.ts";
@@ -44,7 +44,7 @@ export function watchOwnAddresses(
 ): (host: string, port: number) => void {
   const seen = new Set<string>();
   return (host, port) => {
-    const address = `${LOCAL.test(host) ? "localhost" : host}:${port}`;
+    const address = `${LOOPBACK_HOST.test(host) ? "localhost" : host}:${port}`;
     if (seen.has(address) || seen.add(address).size !== 2) return;
     refuse(
       `${file} connects to several addresses (${[...seen].join(", ")}), but only one can be redirected to the test server. ` +

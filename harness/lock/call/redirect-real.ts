@@ -3,7 +3,7 @@ import { syncBuiltinESMExports } from "node:module";
 import net from "node:net";
 import tls from "node:tls";
 import type { CreateLock, LockNode } from "../../contracts/lock-adapter.ts";
-import { LOCAL } from "../../core/host-names.ts";
+import { LOOPBACK_HOST } from "../../core/host-names.ts";
 import { interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 import { REDIS_PORTS } from "../../redis/default-address.ts";
 import { addressIn } from "../../simulation/real/redirect.ts";
@@ -88,7 +88,7 @@ function isOwnAddress(args: readonly unknown[], { to, given, isAdapter, sharesPr
   // An upgrade to TLS opens no connection.
   if (port === 0 && (args[0] as tls.ConnectionOptions | undefined)?.socket) return false;
   const isSame = (other: Address) =>
-    other.port === port && (other.host === host || (LOCAL.test(other.host) && LOCAL.test(host)));
+    other.port === port && (other.host === host || (LOOPBACK_HOST.test(other.host) && LOOPBACK_HOST.test(host)));
   if (isSame(to) || given.some(isSame)) return false;
   return !isAdapter || REDIS_PORTS.has(port) || REDIS_PACKAGE.test(callers());
 }

@@ -2,7 +2,7 @@ import type { Diagnosis } from "../../contracts/check.ts";
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
 import { type FaultWindow, intersects } from "../../history/fault-windows.ts";
-import { type Entry, lastLeaseOf } from "../../history/keys.ts";
+import { type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
 import { proven, worker } from "./checker.ts";
 import { hitsOf } from "./fault-hits.ts";
 import type { Hold } from "./holds.ts";
@@ -11,7 +11,7 @@ import type { LockRound } from "./round.ts";
 export interface FailedRenewal {
   fault: FaultWindow;
   error: HistoryEvent;
-  key: Entry;
+  key: KeyEntry;
   /** True: the next renewal was due during the job, and did not come. */
   hasStopped: boolean;
 }

@@ -3,7 +3,7 @@ import type { Diagnosis } from "../../contracts/check.ts";
 import { greatest } from "../../core/collections.ts";
 import { duration } from "../../core/words.ts";
 import { intersects } from "../../history/fault-windows.ts";
-import type { Entry } from "../../history/keys.ts";
+import type { KeyEntry } from "../../history/keys.ts";
 import { type CommandEvent, isRequest, wordsOf } from "../../history/trace-events.ts";
 import { type Case, commandOf, proven, worker } from "./checker.ts";
 import { type LockRound, nameOf } from "./round.ts";
@@ -16,7 +16,7 @@ type Ending = "was refused" | "threw" | "kept waiting";
  * Detects a key left by an unsuccessful acquire. It is a violation if it blocked a worker without any fault, and otherwise a
  * warning.
  */
-export function leftByAcquire(round: LockRound, entry: Entry): Case | undefined {
+export function leftByAcquire(round: LockRound, entry: KeyEntry): Case | undefined {
   const { written, startNs } = entry;
   if (round.holderOf(entry) || written.worker === undefined || isMarker(round, entry)) return undefined;
   const calls = findCalls(round, entry);
@@ -68,7 +68,7 @@ export function leftByAcquire(round: LockRound, entry: Entry): Case | undefined 
 }
 
 /** The acquire calls that may have written a Redis entry: those that its worker had in flight, or else that worker's latest. */
-function findCalls(round: LockRound, entry: Entry): Asking[] {
+function findCalls(round: LockRound, entry: KeyEntry): Asking[] {
   const since = (startNs: number): Asking[] =>
     askingDuring(round.index)({ startNs, endNs: entry.startNs }).filter(
       ({ name, execution }) => name === nameOf(entry) && execution.worker === entry.written.worker,
@@ -84,7 +84,7 @@ const requestsOf = (round: LockRound, call: Asking): CommandEvent[] =>
     .filter((event) => isRequest(event) && event.detail.worker === call.execution.worker);
 
 /** How the acquire that left a key ended. Undefined if the lock deleted the key, or may have used it. */
-function findEnding(round: LockRound, entry: Entry, calls: readonly Asking[]): Ending | undefined {
+function findEnding(round: LockRound, entry: KeyEntry, calls: readonly Asking[]): Ending | undefined {
   const call = calls[0]!;
   const holds = round.holdsNamed(call.name).filter(({ execution }) => execution.worker === entry.written.worker);
   // An adapter that answers "indeterminate" has said that it may have the key.
@@ -104,7 +104,7 @@ function findEnding(round: LockRound, entry: Entry, calls: readonly Asking[]): E
 }
 
 /** True if a fault may have delayed the write until after its call, or defeated a lock's attempt to clean up its servers. */
-function isExplainedByFault(round: LockRound, entry: Entry, call: Asking, isLate: boolean): boolean {
+function isExplainedByFault(round: LockRound, entry: KeyEntry, call: Asking, isLate: boolean): boolean {
   const since = { startNs: call.startNs - round.ttlMs * 1e6, endNs: entry.endNs };
   const faults = round.faultsDuring(since, call.execution.worker);
   if (faults.length === 0) return false;
@@ -121,7 +121,7 @@ function isExplainedByFault(round: LockRound, entry: Entry, call: Asking, isLate
   );
 }
 
-function diagnose(round: LockRound, entry: Entry, call: Asking, ending: Ending): Diagnosis {
+function diagnose(round: LockRound, entry: KeyEntry, call: Asking, ending: Ending): Diagnosis {
   const { event, isChecked, atNs } = entry.written;
   if (!isChecked)
     return proven(

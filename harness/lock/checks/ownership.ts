@@ -2,7 +2,7 @@ import type { Diagnosis } from "../../contracts/check.ts";
 import { groupBy } from "../../core/collections.ts";
 import { duration } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import type { Change, Entry } from "../../history/keys.ts";
+import type { EntryChange, KeyEntry } from "../../history/keys.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { type CommandEvent, isRequest, wordsOf } from "../../history/trace-events.ts";
 import {
@@ -67,12 +67,12 @@ type Verb = "deleted" | "extended" | "replaced";
 /** One Redis command that changed a holder's key. */
 interface Touch {
   hold: Hold;
-  entry: Entry;
-  change: Change;
+  entry: KeyEntry;
+  change: EntryChange;
   verb: Verb;
 }
 
-function changesOf(round: LockRound, hold: Hold, entry: Entry): Case[] {
+function changesOf(round: LockRound, hold: Hold, entry: KeyEntry): Case[] {
   const { how, by } = entry.end ?? {};
   const touches: Touch[] = [
     ...entry.changes.flatMap((change, at): Touch[] => {
@@ -116,7 +116,7 @@ function thiefOf(
   const releasing = candidates.find(isReleasing);
   if (sender !== hold.execution.worker) return releasing ?? candidates.at(-1) ?? { worker: sender };
   // An earlier job's leftover renewal timer is recognized by the token that it writes.
-  const hasValue = ({ value }: Entry) => value !== entry.value && change.event.detail.args.includes(value);
+  const hasValue = ({ value }: KeyEntry) => value !== entry.value && change.event.detail.args.includes(value);
   if (verb === "replaced" && entry.type === "string" && !change.isChecked)
     return round
       .holdsNamed(hold.key)
@@ -137,7 +137,7 @@ function isTheft(round: LockRound, { hold, entry, change, verb }: Touch): boolea
   const siblings = round
     .entriesOf(hold)
     .filter(({ node, physicalKey }) => node === entry.node && physicalKey === entry.physicalKey);
-  const isLast = (other: Entry) =>
+  const isLast = (other: KeyEntry) =>
     other.endNs < entry.endNs || (other.endNs === entry.endNs && siblings.indexOf(other) >= siblings.indexOf(entry));
   return siblings.every(isLast);
 }
@@ -202,7 +202,7 @@ function separateRead(round: LockRound, { hold, entry, change }: Touch): Command
 function diagnose(
   round: LockRound,
   { entry, change, verb }: Touch,
-  { read, ownKey }: { read: CommandEvent | undefined; ownKey: Entry | undefined },
+  { read, ownKey }: { read: CommandEvent | undefined; ownKey: KeyEntry | undefined },
 ): Diagnosis | undefined {
   const { command, client } = change.event.detail;
   const act = { deleted: "delete", extended: "extend", replaced: "write" }[verb];
@@ -247,7 +247,7 @@ function diagnose(
 }
 
 /** True if an acquire sent the command, after it had written the key without a TTL. */
-function isSecondStep(round: LockRound, entry: Entry, { atNs, worker: sender, event }: Change): boolean {
+function isSecondStep(round: LockRound, entry: KeyEntry, { atNs, worker: sender, event }: EntryChange): boolean {
   const lackTtl = round
     .entriesNamed(nameOf(entry))
     .filter(({ written }) => written.worker === sender && written.ttlMs === null && written.atNs <= atNs);
@@ -283,7 +283,7 @@ function tokensUsedAgain(round: LockRound): Case[] {
   const tokens = round.holds.flatMap((hold) => {
     const { token } = hold.acquire.end;
     // A release may have written a marker over the token.
-    const isToken = ({ type, end, value, written }: Entry) =>
+    const isToken = ({ type, end, value, written }: KeyEntry) =>
       type === "string" && end?.by?.isChecked && written.event.detail.args.includes(value);
     const key = round.keysOf(hold).find(isToken);
     return [

@@ -3,15 +3,15 @@ import { groupBy } from "../../core/collections.ts";
 import { count, duration, withArticle } from "../../core/words.ts";
 import {
   brokenAssumptionsBetween,
-  doneNs,
+  faultCompletedAtNs,
   faultWindows,
   interruptedNs,
   intersects,
   type Span,
 } from "../../history/fault-windows.ts";
 import {
-  type Attempt,
   type Execution,
+  type FailedAcquire,
   isPlainRefusal,
   isUnsuccessful,
   type RecordedCall,
@@ -154,14 +154,14 @@ const callsOf = (execution: Execution): RecordedCall[] => [
   ...execution.releases,
 ];
 
-const spanOf = ({ invoke, end }: Attempt): Span => ({ startNs: invoke.atNs, endNs: end.atNs + 1 });
+const spanOf = ({ invoke, end }: FailedAcquire): Span => ({ startNs: invoke.atNs, endNs: end.atNs + 1 });
 
 /** The calls of acquire that did not get the lock, for jobs that were not done yet. */
-function unsuccessful({ index }: LockRound): Attempt[] {
+function unsuccessful({ index }: LockRound): FailedAcquire[] {
   const effects = effectsByJob(index);
   return [...index.executions.values()]
     .flatMap((execution) =>
-      execution.acquires.flatMap((acquire): Attempt[] => {
+      execution.acquires.flatMap((acquire): FailedAcquire[] => {
         const { invoke, end } = acquire;
         if (!invoke || !end || !isUnsuccessful(acquire)) return [];
         return effects.get(execution.job ?? "")?.some(({ endNs }) => endNs <= end.atNs)
@@ -180,7 +180,7 @@ function refusals(round: LockRound): Case[] {
   const allowedNs = round.allowedWaitNs + (isQuorum ? round.ttlMs * 1e6 : 0);
   return [...groupBy(unsuccessful(round), ({ execution }) => execution.key ?? "")].flatMap(([name, attempts]) => {
     const freeSince = findFreeSince(attempts, takenTimesOf(round)(name), isQuorum);
-    const freeSinceNs = (attempt: Attempt) => freeSince.get(attempt) ?? 0;
+    const freeSinceNs = (attempt: FailedAcquire) => freeSince.get(attempt) ?? 0;
     const needless = attempts.filter(
       (attempt) => freeSinceNs(attempt) < attempt.invoke.atNs && !isExcused(round, attempt),
     );
@@ -190,7 +190,7 @@ function refusals(round: LockRound): Case[] {
       const span = { startNs: first.invoke.atNs, endNs: last.end.atNs };
       if (span.endNs - span.startNs - interruptedNs(index, span, last.execution.worker) > allowedNs)
         return [noGrant(round, stretch, span)];
-      const isAlone = (attempt: Attempt) =>
+      const isAlone = (attempt: FailedAcquire) =>
         askingDuring(index)(spanOf(attempt)).every(
           (call) => call.execution === attempt.execution || call.name !== name,
         );
@@ -204,7 +204,7 @@ function refusals(round: LockRound): Case[] {
 }
 
 /** Redis counts a TTL in whole milliseconds, so a key can outlive its lease by up to 1 ms. */
-const isInLastMs = (round: LockRound, { execution, invoke }: Attempt): boolean =>
+const isInLastMs = (round: LockRound, { execution, invoke }: FailedAcquire): boolean =>
   round
     .entriesNamed(execution.key ?? "")
     .some((entry) => entry.end?.how === "expired" && Math.abs(entry.endNs - invoke.atNs) < 1e6);
@@ -214,11 +214,11 @@ const isInLastMs = (round: LockRound, { execution, invoke }: Attempt): boolean =
  * Both lists are sorted by start, so one pass handles a hot key's thousands of refusals.
  */
 function findFreeSince(
-  attempts: readonly Attempt[],
+  attempts: readonly FailedAcquire[],
   taken: readonly TakenTime[],
   isQuorum: boolean,
-): Map<Attempt, number> {
-  const freeSince = new Map<Attempt, number>();
+): Map<FailedAcquire, number> {
+  const freeSince = new Map<FailedAcquire, number>();
   let begun = 0;
   let beforeCallNs = 0;
   for (const attempt of attempts) {
@@ -236,7 +236,7 @@ function findFreeSince(
  * True if a failed acquire is excused: a fault hit it, or a wrapper such as `withLock` sent no command for the key, perhaps because
  * it takes another lock first.
  */
-function isExcused(round: LockRound, attempt: Attempt): boolean {
+function isExcused(round: LockRound, attempt: FailedAcquire): boolean {
   const { index, capabilities, errorNs } = round;
   const { execution } = attempt;
   const span = spanOf(attempt);
@@ -249,7 +249,7 @@ function isExcused(round: LockRound, attempt: Attempt): boolean {
   return round.commandsOn(execution.key ?? "", { ...span, endNs: span.endNs + errorNs }).length === 0;
 }
 
-const refusedWhileFree = ({ execution, invoke, end }: Attempt): Case => ({
+const refusedWhileFree = ({ execution, invoke, end }: FailedAcquire): Case => ({
   tag: "linearizability: refused while free",
   atNs: end.atNs,
   executions: [execution],
@@ -260,7 +260,7 @@ const refusedWhileFree = ({ execution, invoke, end }: Attempt): Case => ({
   ],
 });
 
-function noGrant(round: LockRound, attempts: readonly Attempt[], { startNs, endNs }: Span): Case {
+function noGrant(round: LockRound, attempts: readonly FailedAcquire[], { startNs, endNs }: Span): Case {
   const [first, last] = [attempts[0]!, attempts.at(-1)!];
   const { key: name = "" } = first.execution;
   const before = round.holdsNamed(name).findLast((hold) => hold.startNs < startNs);
@@ -349,7 +349,7 @@ function forgottenScript(round: LockRound, execution: Execution, { invoke, end }
     ({ effects, startNs, endNs, injected }) =>
       (effects.forgetsScripts || effects.server === "gone") &&
       startNs <= end.atNs &&
-      Math.max(endNs, injected ? doneNs(injected) : 0) >= (invoke ?? end).atNs - 50e6,
+      Math.max(endNs, injected ? faultCompletedAtNs(injected) : 0) >= (invoke ?? end).atNs - 50e6,
   );
   if (isForgottenMeanwhile) return undefined;
   return {

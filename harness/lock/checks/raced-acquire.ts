@@ -1,6 +1,6 @@
 import type { Diagnosis } from "../../contracts/check.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import type { Change, Entry } from "../../history/keys.ts";
+import type { EntryChange, KeyEntry } from "../../history/keys.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
 import { proven } from "./checker.ts";
@@ -17,11 +17,11 @@ export interface RacedAcquire {
  * Finds the acquire that overwrote this entry in a check-then-set race. Values are ignored, because both acquires may write the same
  * one.
  */
-export function findRacedAcquire(round: LockRound, entry: Entry, change: Change): RacedAcquire | undefined {
+export function findRacedAcquire(round: LockRound, entry: KeyEntry, change: EntryChange): RacedAcquire | undefined {
   const { event, atNs, worker, isChecked } = change;
   if (isChecked || !isRequest(event) || keyChangeOf(event.detail).kind !== "write") return undefined;
   const name = nameOf(entry);
-  const isOnKey = ({ node, physicalKey }: Pick<Entry, "node" | "physicalKey">) =>
+  const isOnKey = ({ node, physicalKey }: Pick<KeyEntry, "node" | "physicalKey">) =>
     node === entry.node && physicalKey === entry.physicalKey;
   const wasFree = (readNs: number) =>
     readNs <= entry.startNs &&
@@ -43,7 +43,7 @@ export function findRacedAcquire(round: LockRound, entry: Entry, change: Change)
   return undefined;
 }
 
-export function diagnoseRace({ read }: RacedAcquire, { event: { detail } }: Change): Diagnosis {
+export function diagnoseRace({ read }: RacedAcquire, { event: { detail } }: EntryChange): Diagnosis {
   const lacks = detail.command === "SET" ? "The SET lacks NX" : `${detail.command} writes without a condition`;
   return proven(
     `${lacks}. The lock found the key free with ${read.detail.command}, and another job took it before the ${detail.command}.`,

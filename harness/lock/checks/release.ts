@@ -1,6 +1,6 @@
 import { count, duration } from "../../core/words.ts";
 import { coveredNs, faultWindows, makesServerUnreachable, reachesNode } from "../../history/fault-windows.ts";
-import { type Change, type Entry, lastChangeOf } from "../../history/keys.ts";
+import { type EntryChange, type KeyEntry, lastChangeOf } from "../../history/keys.ts";
 import { isRequest, wordsOf } from "../../history/trace-events.ts";
 import {
   type Case,
@@ -110,12 +110,12 @@ export const release: Checker = {
  * The Redis entries that can block an acquire: holders' keys, and similar keys from unsuccessful acquires. Other keys may be mere
  * metadata.
  */
-function blockingEntries(round: LockRound): Entry[] {
+function blockingEntries(round: LockRound): KeyEntry[] {
   const ofHolds = round.holds.flatMap((hold) => round.keysOf(hold));
-  const shapeOf = (entry: Entry) =>
+  const shapeOf = (entry: KeyEntry) =>
     `${entry.physicalKey.replace(nameOf(entry), "")} ${entry.written.event.detail.command}`;
   const shapes = new Set(ofHolds.map(shapeOf));
-  const isLikeHolds = (entry: Entry) =>
+  const isLikeHolds = (entry: KeyEntry) =>
     (entry.type !== "set" || (shapes.size === 0 && entry.written.event.detail.command === "SADD")) &&
     entry.written.isChecked &&
     (shapes.size === 0 || shapes.has(shapeOf(entry)));
@@ -130,7 +130,7 @@ export const longestOrphanNs = (round: LockRound): number =>
   }, 0);
 
 /** Detects a key that stayed in Redis for more than one lease after its holder was gone. */
-function orphan(round: LockRound, entry: Entry): Case | undefined {
+function orphan(round: LockRound, entry: KeyEntry): Case | undefined {
   const name = nameOf(entry);
   const hold = round.holderOf(entry);
   const unheld = unheldSpan(round, entry);
@@ -196,13 +196,13 @@ function orphan(round: LockRound, entry: Entry): Case | undefined {
 }
 
 /** True if the change may come from the same worker's later acquire, which reenters the lock with the same value. */
-const mayHaveAsked = (round: LockRound, entry: Entry, { atNs, worker: sender }: Change): boolean =>
+const mayHaveAsked = (round: LockRound, entry: KeyEntry, { atNs, worker: sender }: EntryChange): boolean =>
   askingDuring(round.index)({ startNs: atNs - round.errorNs, endNs: atNs }).some(
     ({ name, execution }) => name === nameOf(entry) && execution.worker === sender,
   );
 
 /** Detects a release that left its key in Redis until expiry, although no fault was active. */
-function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
+function leftByRelease(round: LockRound, entry: KeyEntry): Case | undefined {
   const hold = round.holderOf(entry);
   const { invoke, end } = hold?.execution.releases[0] ?? {};
   if (!hold || !invoke || !end || entry.end?.how !== "expired" || entry !== round.decidingKeyOf(hold)) return undefined;
@@ -257,7 +257,7 @@ function leftByRelease(round: LockRound, entry: Entry): Case | undefined {
 }
 
 /** Detects a key that its former holder recreated after the release had reached the server, and that stayed until it expired. */
-function writtenAgain(round: LockRound, entry: Entry): Case | undefined {
+function writtenAgain(round: LockRound, entry: KeyEntry): Case | undefined {
   const { written, node, value, startNs } = entry;
   if (round.holderOf(entry) || entry.end?.how !== "expired" || entry.type !== "string") return undefined;
   const isOwn = ({ execution }: Hold | Asking) => execution.worker === written.worker;

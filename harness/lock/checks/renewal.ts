@@ -1,6 +1,6 @@
 import { duration } from "../../core/words.ts";
 import { faultWindows, intersects, workerPauseAt } from "../../history/fault-windows.ts";
-import { type Entry, expiryNsOf, lastLeaseOf } from "../../history/keys.ts";
+import { expiryNsOf, type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
 import { loopDelayMs } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
 import {
@@ -358,12 +358,12 @@ function extendedNothing(round: LockRound, hold: Hold): Case | undefined {
       (call) => call.end?.phase === "ok" && (call.invoke?.atNs ?? 0) > key.endNs + round.errorNs,
     ) ?? {};
   // With several servers, an earlier renewal may have written the key to others.
-  const isOwn = (entry: Entry) =>
+  const isOwn = (entry: KeyEntry) =>
     entry.written.worker === hold.execution.worker && !round.holderOf(entry) && entry.startNs > hold.startNs;
   const later = round.entriesNamed(hold.key).filter(isOwn);
   if (!invoke || !end || later.some(({ startNs }) => startNs < invoke.atNs)) return undefined;
   // If Redis has lost the counter of the tokens, the next holder gets the same token.
-  const hasSameToken = (entry: Entry) =>
+  const hasSameToken = (entry: KeyEntry) =>
     entry !== key && !isOwn(entry) && entry.value === key.value && entry.startNs > key.endNs;
   if (key.end.how === "lost" && key.type === "string" && round.entriesNamed(hold.key).some(hasSameToken))
     return undefined;

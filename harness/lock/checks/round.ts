@@ -6,9 +6,9 @@ import { groupBy, oncePerObject } from "../../core/collections.ts";
 import { type FaultWindow, faultWindows, intersects, reachesWorker, type Span } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import {
-  type Change,
-  type Entry,
+  type EntryChange,
   expiryNsOf,
+  type KeyEntry,
   type KeyStates,
   lastChangeOf,
   lastLeaseOf,
@@ -16,7 +16,7 @@ import {
 } from "../../history/keys.ts";
 import { capabilitiesOf, type Execution, indexRound, type RoundIndex } from "../../history/round-index.ts";
 import { type CommandEvent, isCommand, isRequest, isSameToken, type TraceEvent } from "../../history/trace-events.ts";
-import { carriedOutNs, isTimeKnown, timeErrorNs } from "../../history/trace-times.ts";
+import { executedAtNs, isTimeKnown, timeErrorNs } from "../../history/trace-times.ts";
 import { type Hold, holdsOf, type LeasePromise, promiseOf } from "./holds.ts";
 import { askingDuring, traceOf } from "./trace.ts";
 
@@ -54,7 +54,7 @@ export class LockRound {
   readonly chosenTtlMs: number | undefined;
   /** The lease that a key gets, ms. */
   readonly ttlMs: number;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly KeyEntry[];
   /** True if the command trace shows at least one holder's key. */
   readonly isFollowed: boolean;
   /** True if the round belongs to the baseline without a lock. */
@@ -63,10 +63,10 @@ export class LockRound {
   readonly allowedWaitNs: number;
   private readonly unknown: Map<string, KeyStates["unknown"]>;
   private readonly holdsByName: Map<string, Hold[]>;
-  private readonly entriesByName: Map<string, Entry[]>;
+  private readonly entriesByName: Map<string, KeyEntry[]>;
   private readonly commandsByName: Map<string, CommandEvent[]>;
-  private readonly entriesByHold = new Map<Hold, Entry[]>();
-  private readonly holders = new Map<Entry, Hold>();
+  private readonly entriesByHold = new Map<Hold, KeyEntry[]>();
+  private readonly holders = new Map<KeyEntry, Hold>();
 
   constructor(index: RoundIndex, plan: LockPlan) {
     this.index = index;
@@ -77,7 +77,7 @@ export class LockRound {
     this.capabilities = capabilitiesOf(index);
     this.holds = holdsOf(index);
     this.trace = traceOf(index);
-    this.timeOf = carriedOutNs(index);
+    this.timeOf = executedAtNs(index);
     this.errorNs = timeErrorNs(index);
     this.quorum = Math.floor(this.capabilities.nodes / 2) + 1;
     const { entries, unknown } = replayKeys(this.replayedTrace(), this.timeOf);
@@ -108,7 +108,7 @@ export class LockRound {
     return this.holdsByName.get(name) ?? [];
   }
 
-  entriesNamed(name: string): readonly Entry[] {
+  entriesNamed(name: string): readonly KeyEntry[] {
     return this.entriesByName.get(name) ?? [];
   }
 
@@ -120,27 +120,27 @@ export class LockRound {
   }
 
   /** The entries that the acquire of a hold wrote, on all servers. Empty: the trace does not show them. */
-  entriesOf(hold: Hold): readonly Entry[] {
+  entriesOf(hold: Hold): readonly KeyEntry[] {
     return this.entriesByHold.get(hold) ?? [];
   }
 
-  holderOf(entry: Entry): Hold | undefined {
+  holderOf(entry: KeyEntry): Hold | undefined {
     return this.holders.get(entry);
   }
 
   /** The holder's longest-lived Redis entry on each server. */
-  keysOf(hold: Hold): Entry[] {
+  keysOf(hold: Hold): KeyEntry[] {
     const longestFirst = this.entriesOf(hold).toSorted((a, b) => (a.endNs === b.endNs ? 0 : b.endNs - a.endNs));
     return longestFirst.filter(({ node }, at) => longestFirst.findIndex((other) => other.node === node) === at);
   }
 
   /** The Redis entry whose end cost the holder its majority. Undefined if the trace shows no majority. */
-  decidingKeyOf(hold: Hold): Entry | undefined {
+  decidingKeyOf(hold: Hold): KeyEntry | undefined {
     return this.keysOf(hold)[this.quorum - 1];
   }
 
   /** The command that started a lease. An acquire may set the TTL earlier than it takes the lock key, for example before a rename. */
-  leaseStartOf({ acquire, startNs, errorNs, execution }: Hold, change: Change): Change {
+  leaseStartOf({ acquire, startNs, errorNs, execution }: Hold, change: EntryChange): EntryChange {
     const { ttlFrom } = change;
     const calledNs = (acquire.invoke?.atNs ?? startNs) - errorNs;
     return ttlFrom && ttlFrom.atNs >= calledNs && (ttlFrom.worker ?? execution.worker) === execution.worker
@@ -188,7 +188,7 @@ export class LockRound {
   }
 
   /** Finds an ineffective renewal: a write that the holder sent before its key expired, but that did not reset the TTL. */
-  idleRenewalOf(hold: Hold, key: Entry): CommandEvent | undefined {
+  idleRenewalOf(hold: Hold, key: KeyEntry): CommandEvent | undefined {
     const startNs = Math.max(lastLeaseOf(key).atNs, hold.startNs) + SAME_CALL_NS + this.errorNs;
     const endNs = Math.min(key.endNs, hold.endNs) - SAME_CALL_NS - this.errorNs;
     return this.commandsOn(hold.key, { startNs, endNs }).find(({ detail }) => {
@@ -219,7 +219,7 @@ export class LockRound {
   }
 
   /** True if the sender of a command was releasing this lock. A release may leave a marker, or hand the key to a waiter. */
-  isOfRelease(name: string, { atNs, worker }: Change): boolean {
+  isOfRelease(name: string, { atNs, worker }: EntryChange): boolean {
     return this.holdsNamed(name).some(({ execution }) => {
       const { invoke, end } = execution.releases[0] ?? {};
       const isDuring = invoke && invoke.atNs <= atNs && atNs <= (end?.atNs ?? Number.POSITIVE_INFINITY);
@@ -262,7 +262,7 @@ export class LockRound {
   }
 
   /** Until when a holder could rely on a Redis entry, as of `atNs`: the TTL from its own last command, capped by the promised lease. */
-  reliableUntilNs(hold: Hold, entry: Entry, atNs: number): number {
+  reliableUntilNs(hold: Hold, entry: KeyEntry, atNs: number): number {
     const last =
       entry.changes.findLast((change) => change.atNs < atNs && change.worker === hold.execution.worker) ??
       entry.written;
@@ -292,10 +292,10 @@ export class LockRound {
   private claimEntries(hold: Hold): void {
     const { key, execution, acquire, startNs, errorNs } = hold;
     const calledNs = (acquire.invoke?.atNs ?? startNs) - errorNs;
-    const hasToken = ({ value, member }: Entry) =>
+    const hasToken = ({ value, member }: KeyEntry) =>
       [value, member].some((text) => isSameToken(text, acquire.end.token ?? "\n"));
     // An entry belongs to an earlier attempt if another worker removed it, and this worker then retried.
-    const isOfEarlierTry = ({ end, endNs }: Entry) =>
+    const isOfEarlierTry = ({ end, endNs }: KeyEntry) =>
       (end?.by?.worker ?? execution.worker) !== execution.worker &&
       endNs < startNs &&
       this.commandsOn(key, { startNs: endNs, endNs: startNs }).some(({ detail }) => detail.worker === execution.worker);
@@ -311,7 +311,7 @@ export class LockRound {
       askingDuring(this.index)({ startNs: calledNs, endNs: startNs }).some(
         (call) => call.execution !== execution && call.execution.worker === execution.worker && call.name === key,
       );
-    const isTakenBack = ({ end, endNs }: Entry) => end?.by?.worker === execution.worker && endNs <= startNs;
+    const isTakenBack = ({ end, endNs }: KeyEntry) => end?.by?.worker === execution.worker && endNs <= startNs;
     const own = [...groupBy(written, ({ node }) => String(node)).values()].flatMap((onNode) => {
       // Prefer conditional writes, because a lock writes its metadata keys unconditionally.
       const taken = preferring(
@@ -321,7 +321,7 @@ export class LockRound {
       const kept = preferring(taken, (entry) => !isTakenBack(entry));
       const named = kept.filter(hasToken);
       const last = kept.at(-1)!;
-      const ofLastTry = (entries: Entry[]) => entries.filter((entry) => entry.endNs >= entries.at(-1)!.startNs);
+      const ofLastTry = (entries: KeyEntry[]) => entries.filter((entry) => entry.endNs >= entries.at(-1)!.startNs);
       if (named.length > 0) return ofLastTry(named);
       // If two jobs of the worker asked at once, the other one may have written an entry, and released it.
       const mayBeOfOther = kept.some((entry) => !isOfOneRequest(entry, last) || isTakenBack(entry));
@@ -333,7 +333,7 @@ export class LockRound {
 
   /** The longest lease that the lock gave a key. A TTL that a release sets, to keep the key as a marker, does not count. */
   longestTtlMs(): number | undefined {
-    const isLease = (entry: Entry, { atNs, ttlMs }: Change) =>
+    const isLease = (entry: KeyEntry, { atNs, ttlMs }: EntryChange) =>
       ttlMs !== null && atNs < (this.holderOf(entry)?.endNs ?? Number.POSITIVE_INFINITY);
     const given = (this.holders.size > 0 ? [...this.holders.keys()] : this.entries).flatMap((entry) =>
       [entry.written, ...entry.changes].flatMap((change) =>
@@ -353,11 +353,11 @@ const ONE_SCRIPT_NS = 20e3;
  * True if one request wrote both entries. Arguments are compared too, because Redis runs all waiting requests at the same instant
  * after a pause.
  */
-const isOfOneRequest = (first: Entry, last: Entry): boolean =>
+const isOfOneRequest = (first: KeyEntry, last: KeyEntry): boolean =>
   last.startNs - first.startNs <= ONE_SCRIPT_NS &&
   isDeepStrictEqual(first.written.event.detail.scriptArgs, last.written.event.detail.scriptArgs);
 
-export const nameOf = ({ written }: Entry): string => written.event.key ?? "";
+export const nameOf = ({ written }: KeyEntry): string => written.event.key ?? "";
 
 /** Returns the items that match the predicate, or all items if none matches. */
 function preferring<Item>(items: Item[], fits: (item: Item) => boolean): Item[] {

@@ -1,6 +1,6 @@
 // A lock may need several keys on one server, and take them one at a time.
 import { duration } from "../../core/words.ts";
-import type { Entry } from "../../history/keys.ts";
+import type { KeyEntry } from "../../history/keys.ts";
 import { type Case, worker } from "./checker.ts";
 import type { Hold } from "./holds.ts";
 import { type LockRound, nameOf } from "./round.ts";
@@ -10,9 +10,9 @@ import { findWriter } from "./unheld-keys.ts";
 export const TAKE_KEYS_TOGETHER =
   "Take all keys in one Lua script. Or take them one at a time in sorted order, and renew the earlier keys once you have the last.";
 
-const isTakenKey = ({ type, written }: Entry): boolean => type === "string" && written.isChecked;
+const isTakenKey = ({ type, written }: KeyEntry): boolean => type === "string" && written.isChecked;
 
-const areSiblings = (one: Entry, other: Entry): boolean =>
+const areSiblings = (one: KeyEntry, other: KeyEntry): boolean =>
   one.node === other.node && one.physicalKey !== other.physicalKey && isTakenKey(one) && isTakenKey(other);
 
 /** Two acquires each had one key and kept asking for the other's, until one of the keys expired. */
@@ -26,7 +26,7 @@ export function deadlocks(round: LockRound): Case[] {
     );
 }
 
-function deadlock(round: LockRound, first: Entry, second: Entry): Case | undefined {
+function deadlock(round: LockRound, first: KeyEntry, second: KeyEntry): Case | undefined {
   const span = { startNs: Math.max(first.startNs, second.startNs), endNs: first.endNs };
   if (span.endNs <= span.startNs || second.endNs < span.endNs) return undefined;
   const [one, other] = [findWriter(round, first), findWriter(round, second)];
@@ -34,7 +34,7 @@ function deadlock(round: LockRound, first: Entry, second: Entry): Case | undefin
   // After a lost reply, a worker has a key that it knows nothing of.
   if (Math.min(one.endNs, other.endNs) < span.endNs || round.faultsDuring({ ...span, startNs: 0 }).length > 0)
     return undefined;
-  const findTry = ({ execution, name }: Asking, { physicalKey }: Entry) =>
+  const findTry = ({ execution, name }: Asking, { physicalKey }: KeyEntry) =>
     round
       .commandsOn(name, span)
       .find(({ detail }) => detail.worker === execution.worker && detail.physicalKey === physicalKey);
@@ -58,7 +58,7 @@ function deadlock(round: LockRound, first: Entry, second: Entry): Case | undefin
 }
 
 /** For a lock with several keys, finds an earlier key of the same acquire that had expired by `atNs`. */
-export function findExpiredPart(round: LockRound, hold: Hold, atNs: number): Entry | undefined {
+export function findExpiredPart(round: LockRound, hold: Hold, atNs: number): KeyEntry | undefined {
   const last = round.decidingKeyOf(hold);
   return round
     .entriesNamed(hold.key)

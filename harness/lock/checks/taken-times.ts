@@ -1,7 +1,7 @@
 import { oncePerObject } from "../../core/collections.ts";
 import { endOfRoundNs, type Span } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { type Attempt, clockErrorNs, type Execution, findIncarnation } from "../../history/round-index.ts";
+import { clockErrorNs, type Execution, type FailedAcquire, findIncarnation } from "../../history/round-index.ts";
 import { isCommand } from "../../history/trace-events.ts";
 import { type Hold, isGranted } from "./holds.ts";
 import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
@@ -112,5 +112,5 @@ function longestLeaseMs(round: LockRound): number {
 }
 
 /** True if the attempt itself wrote the blocking key, which therefore does not excuse its failure. */
-export const isOwn = (time: TakenTime, { execution, invoke }: Omit<Attempt, "end">): boolean =>
+export const isOwn = (time: TakenTime, { execution, invoke }: Omit<FailedAcquire, "end">): boolean =>
   (time.writer === execution.worker || time.execution === execution) && time.startNs >= invoke.atNs;

@@ -1,7 +1,7 @@
 import { duration } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, intersects } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { type Entry, lastLeaseOf } from "../../history/keys.ts";
+import { type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
 import { type CommandEvent, isCommand, wordsOf } from "../../history/trace-events.ts";
 import { readExpiry } from "../../redis/commands.ts";
 import { hostNameOf } from "../host-name.ts";
@@ -133,7 +133,7 @@ function separateKeys(round: LockRound, { earlier, later }: Holders): Omit<Expla
     sent.flatMap(({ detail }) => (detail.worker === execution.worker ? [detail.physicalKey] : []));
   const ofEarlier = new Set([first.physicalKey, ...keysOf(earlier)]);
   if ([second.physicalKey, ...keysOf(later)].some((key) => ofEarlier.has(key))) return undefined;
-  const hasHostName = ({ physicalKey, written }: Entry) =>
+  const hasHostName = ({ physicalKey, written }: KeyEntry) =>
     physicalKey.includes(hostNameOf(round.plan, written.worker ?? 0) ?? "\n");
   const fix = "Derive the key only from the lock's name. Put the holder's identity in the value.";
   return {
@@ -153,7 +153,7 @@ function separateKeys(round: LockRound, { earlier, later }: Holders): Omit<Expla
 function sameHolder(round: LockRound, { holders }: Holders): Explanation | undefined {
   for (const { key, execution, acquire, startNs } of holders.filter((hold) => round.entriesOf(hold).length === 0)) {
     const asking = { startNs: acquire.invoke?.atNs ?? startNs, endNs: startNs + round.errorNs };
-    const isOwnWrite = (entry: Entry) =>
+    const isOwnWrite = (entry: KeyEntry) =>
       entry.written.worker === execution.worker &&
       entry.startNs >= asking.startNs &&
       entry.startNs <= asking.endNs &&
@@ -196,7 +196,7 @@ function sameHolder(round: LockRound, { holders }: Holders): Explanation | undef
 function trustedClock(
   round: LockRound,
   overlap: Holders,
-  gone: { hold: Hold; key: Entry } | undefined,
+  gone: { hold: Hold; key: KeyEntry } | undefined,
 ): Explanation | undefined {
   const { holders, later } = overlap;
   const moved = (hold: Hold, fromNs: number, toNs: number) =>
@@ -248,7 +248,7 @@ function trustedClock(
  * Finds the clock fault that explains a takeover: the entry stores a timestamp, and the worker that wrote or removed it had a wrong
  * clock.
  */
-export function clockBehind(round: LockRound, entry: Entry, taking = entry.end?.event): FaultWindow | undefined {
+export function clockBehind(round: LockRound, entry: KeyEntry, taking = entry.end?.event): FaultWindow | undefined {
   const { written, value } = entry;
   if (!taking || !isCommand(taking)) return undefined;
   const hasTime = (words: readonly string[]) => words.some((word) => /(?<!\d)(\d{13}|\d{10})(?!\d)/.test(word));
@@ -264,7 +264,7 @@ export function clockBehind(round: LockRound, entry: Entry, taking = entry.end?.
 }
 
 /** True if the command's effect did not depend on the entry's timestamp, so that no clock can be the cause. */
-function isBlind(round: LockRound, entry: Entry, taking: CommandEvent): boolean {
+function isBlind(round: LockRound, entry: KeyEntry, taking: CommandEvent): boolean {
   const { detail } = taking;
   const change = [entry.end?.by, ...entry.changes].find((one) => one?.event === taking);
   const does = keyChangeOf(detail);

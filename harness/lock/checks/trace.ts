@@ -10,7 +10,7 @@ import {
   type TraceEvent,
   wordsOf,
 } from "../../history/trace-events.ts";
-import { amended, carriedOutNs, timeErrorNs } from "../../history/trace-times.ts";
+import { amendTraceEvent, executedAtNs, timeErrorNs } from "../../history/trace-times.ts";
 
 /** The trace of a round. Each command has its sender, and each event of a lock's key has the name of that lock in `key`. */
 export const traceOf = oncePerObject((index: RoundIndex): readonly TraceEvent[] =>
@@ -38,7 +38,7 @@ export const askingDuring = oncePerObject((index: RoundIndex): ((span: Span) => 
 
 /** The acquire calls that may have sent a traced command. Its timestamp may be up to `errorNs` late, but is never early. */
 function mayHaveSent(index: RoundIndex, event: CommandEvent, errorNs = timeErrorNs(index)): Asking[] {
-  const atNs = carriedOutNs(index)(event);
+  const atNs = executedAtNs(index)(event);
   const { worker } = event.detail;
   return askingDuring(index)({ startNs: atNs - errorNs, endNs: atNs }).filter(
     ({ execution }) => (worker ?? execution.worker) === execution.worker,
@@ -78,7 +78,7 @@ function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly Tr
     const physicalKey = "physicalKey" in event.detail ? event.detail.physicalKey : "";
     const [first, second] = writtenFor.get(physicalKey) ?? [];
     const key = containing.size > 0 ? containing.get(physicalKey) : second === undefined ? first : askedFor.get(event);
-    return key === undefined ? event : amended(event, { key });
+    return key === undefined ? event : amendTraceEvent(event, { key });
   });
 }
 
@@ -95,7 +95,9 @@ function withFieldsAsKeys(index: RoundIndex, trace: readonly TraceEvent[]): read
     if (!isCommand(event)) return event;
     const { detail } = event;
     const field = detail.args.find((word) => lockFields.has(word));
-    return field ? amended(event, { detail: { ...detail, physicalKey: `${detail.physicalKey} ${field}` } }) : event;
+    return field
+      ? amendTraceEvent(event, { detail: { ...detail, physicalKey: `${detail.physicalKey} ${field}` } })
+      : event;
   });
 }
 
@@ -113,7 +115,7 @@ function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly 
   const isIncomplete = trace.some((event) => isRequest(event) && event.detail.worker === undefined);
   if (owners.size === 0 && !isIncomplete) return trace;
   const inferred = isIncomplete ? inferSenders(index, trace) : undefined;
-  const timeOf = carriedOutNs(index);
+  const timeOf = executedAtNs(index);
   const callers = new Map<number, number | undefined>();
   return trace.map((event) => {
     if (!isCommand(event) || event.detail.client === "fault") return event;
@@ -123,7 +125,7 @@ function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly 
       callers.set(node, owner?.worker ?? recorded ?? inferred?.get(connectionOf(event)));
     }
     const worker = callers.get(node) ?? recorded;
-    return worker === recorded ? event : amended(event, { detail: { ...event.detail, worker } });
+    return worker === recorded ? event : amendTraceEvent(event, { detail: { ...event.detail, worker } });
   });
 }
 

@@ -1,5 +1,5 @@
 import { endOfRoundNs, type Span, serverClockStep } from "../../history/fault-windows.ts";
-import { type Change, type Entry, lastChangeOf } from "../../history/keys.ts";
+import { type EntryChange, type KeyEntry, lastChangeOf } from "../../history/keys.ts";
 import { type Execution, isUnsuccessful } from "../../history/round-index.ts";
 import { type Note, worker } from "./checker.ts";
 import { type LockRound, nameOf } from "./round.ts";
@@ -17,7 +17,7 @@ export function findRetryEndNs({ capabilities }: LockRound, { skips, releases }:
  * The final period in which a Redis entry existed without a holder. It stops at a server clock jump, after which the expiry time is
  * unknown.
  */
-export function unheldSpan(round: LockRound, entry: Entry): Span {
+export function unheldSpan(round: LockRound, entry: KeyEntry): Span {
   const step = lastChangeOf(entry).ttlMs === null ? undefined : serverClockStep(round.index, entry.node, entry);
   const endNs = Math.min(entry.endNs, endOfRoundNs(round.index), step?.startNs ?? Number.POSITIVE_INFINITY);
   const holds = round
@@ -66,22 +66,22 @@ export const blockedNotes = (call: Asking | undefined): Note[] => [
 ];
 
 /** A release may leave a key on purpose: it writes a marker into it, or gives it a last TTL. */
-export function isMarker(round: LockRound, entry: Entry): boolean {
-  const isOfRelease = (change: Change) =>
+export function isMarker(round: LockRound, entry: KeyEntry): boolean {
+  const isOfRelease = (change: EntryChange) =>
     [0, round.errorNs].some((earlierNs) =>
       round.isOfRelease(nameOf(entry), { ...change, atNs: change.atNs - earlierNs }),
     );
   const hold = round.holderOf(entry);
   if (!hold) return isOfRelease(entry.written) || entry.written.event.detail.client === "fault";
   // The release may have changed another field of the hash.
-  const isChanged = (own: Entry) =>
+  const isChanged = (own: KeyEntry) =>
     own.node === entry.node &&
     (own.end?.by ? isOfRelease(own.end.by) : own.changes.length > 0 && isOfRelease(lastChangeOf(own)));
   return round.entriesOf(hold).some(isChanged);
 }
 
 /** The acquire that wrote an entry. Undefined: none did, or several jobs of its worker were asking. */
-export function findWriter(round: LockRound, entry: Entry): Asking | undefined {
+export function findWriter(round: LockRound, entry: KeyEntry): Asking | undefined {
   const calls = askingDuring(round.index)({ startNs: entry.startNs - round.errorNs, endNs: entry.startNs }).filter(
     ({ name, execution }) => name === nameOf(entry) && execution.worker === entry.written.worker,
   );
@@ -92,7 +92,7 @@ export function findWriter(round: LockRound, entry: Entry): Asking | undefined {
 const PROMPT_CALL_NS = 50e6;
 
 /** True if neither an injected fault nor a busy machine can have made this call leave its key behind. */
-export const isUndisturbed = (round: LockRound, call: Span, entry: Entry): boolean =>
+export const isUndisturbed = (round: LockRound, call: Span, entry: KeyEntry): boolean =>
   round.faultsDuring({ startNs: 0, endNs: Math.min(call.endNs, entry.endNs) }).length === 0 &&
   (round.capabilities.isSimulated || call.endNs - call.startNs < PROMPT_CALL_NS);
 

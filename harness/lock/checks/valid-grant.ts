@@ -1,7 +1,7 @@
 import { duration } from "../../core/words.ts";
 import { faultWindows, intersects, serverClockStep, workerPauses } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
-import { type Change, type Entry, expiryNsOf, lastChangeOf, lastLeaseOf } from "../../history/keys.ts";
+import { type EntryChange, expiryNsOf, type KeyEntry, lastChangeOf, lastLeaseOf } from "../../history/keys.ts";
 import { containsWord, isCommand } from "../../history/trace-events.ts";
 import { isTimeKnown } from "../../history/trace-times.ts";
 import { readExpiry, readTtlMs } from "../../redis/commands.ts";
@@ -92,7 +92,7 @@ function missingKey(round: LockRound, hold: Hold): Case | undefined {
   const standing = round.entriesNamed(key).filter((entry) => intersects(entry, asking.startNs, asking.endNs));
   // Only a rival's key is evidence against the grant, because a lock may keep its key for the next job, hand it over, or be
   // reentrant.
-  const isOfRival = (entry: Entry) => {
+  const isOfRival = (entry: KeyEntry) => {
     const holder = round.holderOf(entry);
     if (entry.written.worker === undefined || entry.written.worker === execution.worker || entry.type !== "string")
       return false;
@@ -139,7 +139,7 @@ function missingKey(round: LockRound, hold: Hold): Case | undefined {
  * name.
  */
 function isKeyKnown({ trace, entries }: LockRound, name: string): boolean {
-  const hasName = ({ written: { event } }: Entry) => containsWord(event.detail.physicalKey, event.key ?? "\n");
+  const hasName = ({ written: { event } }: KeyEntry) => containsWord(event.detail.physicalKey, event.key ?? "\n");
   if (entries.some(hasName) || trace.some(({ detail }) => detail.kind === "watching")) return true;
   const commands = trace.filter(isCommand);
   const keys = new Set(commands.filter(({ key }) => key === name).map(({ detail }) => detail.physicalKey));
@@ -154,7 +154,7 @@ function isKeyKnown({ trace, entries }: LockRound, name: string): boolean {
 export function lateGrantOf(
   round: LockRound,
   hold: Hold,
-): { key: Entry; isViolation: boolean; isPaused: boolean } | undefined {
+): { key: KeyEntry; isViolation: boolean; isPaused: boolean } | undefined {
   const key = round.decidingKeyOf(hold);
   if (key?.end?.how !== "expired" || key.endNs + hold.errorNs + round.errorNs >= hold.startNs) return undefined;
   if (serverClockStep(round.index, key.node, { startNs: key.startNs, endNs: hold.startNs })) return undefined;
@@ -261,5 +261,5 @@ function shortLease(round: LockRound, hold: Hold): Case | undefined {
 }
 
 /** False for a time of day (PXAT): the TTL then depends on the client's clock, and on the time on the network. */
-export const isRelative = ({ event: { detail } }: Change): boolean =>
+export const isRelative = ({ event: { detail } }: EntryChange): boolean =>
   !readExpiry(detail.command, detail.args)?.isAbsolute;

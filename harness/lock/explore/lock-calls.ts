@@ -8,13 +8,13 @@ import { isScript } from "../../redis/commands.ts";
 import { RequestParser } from "../../redis/resp.ts";
 import { findHandle } from "../../simulation/net/sockets.ts";
 import type { VirtualWorld } from "../../simulation/servers/world.ts";
-import { Calls, noteRequest } from "../../traffic/places/calls.ts";
+import { CallSiteTracker, noteRequest } from "../../traffic/places/calls.ts";
 import type { SentRequest } from "../../traffic/places/match-requests.ts";
-import type { Call } from "../../traffic/places/quote-source.ts";
+import type { CallLocation } from "../../traffic/places/quote-source.ts";
 import { shownReply } from "../../traffic/timeline.ts";
 
 /** The Redis command that a fault hit, and the source line that sent it. */
-export interface FaultCall extends Call {
+export interface FaultCall extends CallLocation {
   command: string;
 }
 
@@ -54,10 +54,10 @@ const findPlace = ({ request: { origin } }: SentCommand): string | undefined => 
 export class LockCalls {
   private readonly sent: SentCommand[] = [];
   private readonly connections = new Map<object, Connection>();
-  private calls: Calls | undefined;
+  private calls: CallSiteTracker | undefined;
 
   watch({ time, network }: VirtualWorld): void {
-    this.calls = new Calls(time, network, (socket, packet) => {
+    this.calls = new CallSiteTracker(time, network, (socket, packet) => {
       const worker = /^worker:(\d+)$/.exec(findHandle(socket)?.process.name ?? "")?.[1];
       // A lock may also speak to other servers than Redis.
       if (!worker || (!this.connections.has(socket) && packet[0] !== 0x2a)) return;

@@ -1,5 +1,5 @@
 import { randomStream } from "../../core/random-stream.ts";
-import { onceEach, shrink } from "../../search/shrink.ts";
+import { memoizeBySchedule, shrink } from "../../search/shrink.ts";
 import { at, type Fault } from "./faults.ts";
 import { outlivesLease, type Schedule, stepsOf } from "./schedule.ts";
 
@@ -36,7 +36,7 @@ export async function shrinkForReplay<Found extends Shown>(
   isTimeOver = () => false,
 ): Promise<Found & { needsExactTiming: boolean }> {
   let left = MAX_SCHEDULES;
-  const findAgain = onceEach((schedule: Schedule) => {
+  const findAgain = memoizeBySchedule((schedule: Schedule) => {
     left -= 1;
     return play(schedule);
   });

@@ -3,7 +3,7 @@ import type { HistoryHeader } from "../../contracts/history.ts";
 import { Channel, type Port } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { type NodeChild, startNodeChild } from "../../core/node-child.ts";
-import { STORAGE, StorageError } from "../../core/storage-error.ts";
+import { STORAGE_ERROR_CODE, StorageError } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { CellOutcome } from "./cells.ts";
 
@@ -48,7 +48,7 @@ export function createJudge(supervisor: Supervisor, start: typeof startJudge = s
       try {
         return await channel().call("judge", order);
       } catch (error) {
-        throw (error as { code?: unknown }).code === STORAGE ? new StorageError(messageOf(error)) : error;
+        throw (error as { code?: unknown }).code === STORAGE_ERROR_CODE ? new StorageError(messageOf(error)) : error;
       }
     },
     close() {

@@ -5,7 +5,7 @@ import type { Scenario } from "../../contracts/scenario.ts";
 import { loadModule } from "../../core/load-module.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, mergeJournals } from "../../history/journal.ts";
-import { whatIsMissing } from "../../history/read.ts";
+import { explainIncompleteHistory } from "../../history/read.ts";
 import { whyTooLate } from "../checks/as-planned.ts";
 import { readPlan } from "../result/recheck.ts";
 import type { Cell, CellOutcome } from "./cells.ts";
@@ -32,7 +32,7 @@ async function recheckCell(folder: string, cell: Cell, stored: CellOutcome): Pro
   const plan = readPlan(folder);
   const { durationMs } = stored;
   const history = await readHistoryOfAnyVersion(folder);
-  const gap = whatIsMissing(history);
+  const gap = explainIncompleteHistory(history);
   if (gap !== undefined) return { verdict: "unknown", reason: `${gap}.`, checks: [], findings: [], durationMs };
   const { armRounds } = history;
   // The cell ended early, and the history does not have the reason.

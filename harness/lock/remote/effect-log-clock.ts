@@ -1,6 +1,6 @@
 import { Redis } from "ioredis";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
-import { quickest, type RoundTrip } from "../../statistics/clock-alignment.ts";
+import { fastestRoundTrip, type RoundTrip } from "../../statistics/clock-alignment.ts";
 
 const EVERY_MS = 200;
 /** Only the quickest of this many round trips counts: the others were delayed somewhere. */
@@ -37,7 +37,7 @@ export function trackEffectLogClock(
       const serverNs = (Number(seconds) - baseSeconds) * 1e9 + Number(microseconds) * 1e3;
       trips.push({ sentNs, receivedNs, serverNs });
     }
-    const best = quickest(trips);
+    const best = fastestRoundTrip(trips);
     if (best && !closed) onTrip(best);
   };
   let timer: NodeJS.Timeout | undefined;

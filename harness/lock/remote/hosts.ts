@@ -4,7 +4,7 @@ import { messageOf, UnavailableError } from "../../core/errors.ts";
 import { appendWhole } from "../../core/storage-error.ts";
 import { createFailureChannel } from "../../core/waiting.ts";
 import type { TriggerLine } from "../../faults/triggers.ts";
-import { type Alignment, align, boundOver, type RoundTrip } from "../../statistics/clock-alignment.ts";
+import { type Alignment, alignClocks, clockErrorBoundNs, type RoundTrip } from "../../statistics/clock-alignment.ts";
 import { exitWithoutJournal, type WorkerAssignment, type WorkerExit } from "../messages.ts";
 import type { RunServers } from "../run/run-servers.ts";
 import { connectProcess, type ProcessHandle, type WorkerProcessOptions } from "../run/worker-process.ts";
@@ -230,7 +230,8 @@ export class RemoteHosts {
       modules: this.options.modulesOf(assignment),
       now: this.now,
       aligned: () => this.aligned(host),
-      bound: (alignment, fromNs) => boundOver(host.trips, this.ownTrips, alignment, { fromNs, toNs: this.now() }),
+      bound: (alignment, fromNs) =>
+        clockErrorBoundNs(host.trips, this.ownTrips, alignment, { fromNs, toNs: this.now() }),
     });
     host.children.set(id, child);
     void child.exited.then(() => host.children.delete(id));
@@ -242,7 +243,7 @@ export class RemoteHosts {
     const deadline = performance.now() + ALIGN_LIMIT_MS;
     for (;;) {
       if (Math.min(host.trips.length, this.ownTrips.length) >= FIRST_TRIPS) {
-        const alignment = align(host.trips, this.ownTrips);
+        const alignment = alignClocks(host.trips, this.ownTrips);
         if (alignment) return alignment;
       }
       if (performance.now() > deadline) {

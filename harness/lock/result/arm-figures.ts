@@ -4,7 +4,7 @@ import { addFigures } from "../../results/add-figures.ts";
 import type { AcquirePoints, ArmFigures, ArmResult, SeriesPoint } from "../../results/lock-schema.ts";
 import { summariseLatencies } from "../../statistics/histogram.ts";
 import { quantile, sorted, tailQuantile } from "../../statistics/quantiles.ts";
-import { startFigures } from "../../statistics/starts.ts";
+import { summarizeEnqueueLag } from "../../statistics/starts.ts";
 import { sum } from "../../statistics/sums.ts";
 import { lockRoundOf } from "../checks/round.ts";
 import { contentionFigures } from "./contention.ts";
@@ -26,7 +26,7 @@ export function armResultOf(arm: PlannedArm, facts: readonly RoundFacts[], plan:
     ...addFigures(rounds),
     sendsTimeOfDay: sendsTimeOfDay(facts.map(({ index }) => index)),
     isWrapped: (plan.load.kind === "max" && facts.some(hasWrappedLock)) || undefined,
-    starts: startFigures(facts.flatMap(({ starts }) => starts)),
+    starts: summarizeEnqueueLag(facts.flatMap(({ starts }) => starts)),
     rounds,
     seriesStepMs: stepMs,
     series: facts.flatMap((each) => seriesOf(each, stepMs)),
@@ -63,7 +63,7 @@ function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
     },
     response: summariseLatencies(facts.responsesNs),
     service: summariseLatencies(facts.servicesNs),
-    starts: startFigures(facts.starts),
+    starts: summarizeEnqueueLag(facts.starts),
     refusedDeliveries: facts.refusedDeliveries,
     crashes: facts.crashes,
     cyclesPerSecond: plan.load.kind === "max" && loadMs > 0 ? facts.cycles / (loadMs / 1000) : null,

@@ -4,7 +4,7 @@ import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
-import { type StoredHistory, whatIsMissing } from "../../history/read.ts";
+import { explainIncompleteHistory, type StoredHistory } from "../../history/read.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, readResult } from "../../results/store.ts";
@@ -56,7 +56,7 @@ export async function recheck(
     ? ["A sweep stores the history of only one load level, so the other levels cannot be rechecked"]
     : [];
   const doubts = [...ofParts, ...ofSweep, ...(stored.doubts ?? [])];
-  const gap = interrupted === undefined ? whatIsMissing(run) : undefined;
+  const gap = interrupted === undefined ? explainIncompleteHistory(run) : undefined;
   // If events are missing, findings do not count, and it is not even known which properties the lock offers.
   const result = assembleLockResult(run, gap === undefined ? outcome : {}, {
     ...stored,

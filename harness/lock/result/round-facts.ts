@@ -15,7 +15,7 @@ import {
 import type { Execution, RecordedCall, RoundIndex } from "../../history/round-index.ts";
 import type { Backlog, HotKeyFigures, JobCounts } from "../../results/lock-schema.ts";
 import { rateOverRounds } from "../../statistics/intervals.ts";
-import type { Start } from "../../statistics/starts.ts";
+import type { EnqueueTiming } from "../../statistics/starts.ts";
 import { duplicatesOf } from "../checks/duplicates.ts";
 import { differingRows, effectsByJob } from "../checks/effects.ts";
 import { type Hold, holdsOf } from "../checks/holds.ts";
@@ -56,7 +56,7 @@ export interface RoundFacts {
   responsesNs: readonly number[];
   /** The times from a delivery to its acknowledgement. */
   servicesNs: readonly number[];
-  starts: readonly Start[];
+  starts: readonly EnqueueTiming[];
   /** The times from the grant to the call of release, in ms, for executions that had an effect. */
   holdsMs: readonly number[];
   jobsPerKey: readonly number[];
@@ -303,7 +303,7 @@ function serviceOf({ deliver, acks }: Execution): number[] {
 }
 
 /** When each job was added to the queue. This is when the queue confirmed it, or when a worker got it, whichever was first. */
-function startsOf(index: RoundIndex, executions: readonly Execution[], startNs: number): Start[] {
+function startsOf(index: RoundIndex, executions: readonly Execution[], startNs: number): EnqueueTiming[] {
   const stopped = faultWindows(index).filter(makesServerUnreachable);
   const delivered = firstDeliveries(executions);
   return [...index.arrivals].map(([job, arrival]) => {

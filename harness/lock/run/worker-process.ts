@@ -4,7 +4,7 @@ import { deferred } from "../../core/deferred.ts";
 import { HarnessError, lastErrorLine, messageOf, UsageError } from "../../core/errors.ts";
 import { startNodeChild } from "../../core/node-child.ts";
 import { requireSignals } from "../../core/platform.ts";
-import { untilProcess } from "../../core/process-state.ts";
+import { waitForProcessState } from "../../core/process-state.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { StorageError } from "../../core/storage-error.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
@@ -231,11 +231,11 @@ export function startLocalProcess(supervisor: Supervisor, hostName?: string): Pr
     signal: (name) => (name === "SIGTERM" ? void child.kill(name) : killGroupOf(child, name)),
     async stop() {
       killGroupOf(child, "SIGSTOP");
-      await untilProcess(pid, "stopped");
+      await waitForProcessState(pid, "stopped");
     },
   };
   readTriggers(child.stdio[3] as NodeJS.ReadableStream, {
-    untilStopped: () => untilProcess(pid, "stopped", SELF_STOP_LIMIT_MS),
+    untilStopped: () => waitForProcessState(pid, "stopped", SELF_STOP_LIMIT_MS),
     onTrigger: (line) => host.onTrigger(line),
   });
   return host;

@@ -5,7 +5,7 @@ import { messageOf } from "../../core/errors.ts";
 import { randomStream } from "../../core/random-stream.ts";
 import { blankSecrets } from "../../core/secrets.ts";
 import { sleepUnlessAborted } from "../../core/waiting.ts";
-import type { OfDelivery } from "../../history/journal.ts";
+import type { DeliveryFields } from "../../history/journal.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "./connected-worker.ts";
 import { acquireAnswer, ContractBreach, promised, readError, readOwnTime, releaseAnswer } from "./contract-answers.ts";
@@ -84,7 +84,7 @@ export function runSaturation(
 }
 
 /** Identifies one acquire-release cycle: its key, and the execution id that all its attempts share. */
-type Cycle = OfDelivery & { key: string };
+type Cycle = DeliveryFields & { key: string };
 
 /** Picks a key, waits for it, holds it, releases it, and begins again at once. */
 async function competeForKeys(worker: ConnectedWorker, lane: number, hotKeys: HotKeys): Promise<void> {

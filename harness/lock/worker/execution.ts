@@ -12,7 +12,7 @@ import { blankSecrets } from "../../core/secrets.ts";
 import { withinTime } from "../../core/waiting.ts";
 import type { Triggers } from "../../faults/triggers.ts";
 import type { WallClock } from "../../faults/wall-clock.ts";
-import type { Journal, JournalEntry, OfDelivery } from "../../history/journal.ts";
+import type { DeliveryFields, Journal, JournalEntry } from "../../history/journal.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import type { EffectLogClient } from "../run/effect-log.ts";
 import {
@@ -98,7 +98,7 @@ export async function execute(delivery: Delivery, tools: ExecutionTools): Promis
   } else endHold(hold, tools);
 }
 
-type RecordStep = (entry: Omit<JournalEntry, keyof OfDelivery>) => void;
+type RecordStep = (entry: Omit<JournalEntry, keyof DeliveryFields>) => void;
 
 interface HeldLock {
   token: string;

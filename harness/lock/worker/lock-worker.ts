@@ -17,7 +17,7 @@ import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltIn } from "../../core/folders.ts";
 import { exportedFunction } from "../../core/load-module.ts";
-import { type Destination, type Diversion, interceptConnect } from "../../core/own-servers/intercept-connect.ts";
+import { type ConnectOverride, type Destination, interceptConnect } from "../../core/own-servers/intercept-connect.ts";
 import { keepSecret } from "../../core/secrets.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
 import type { ClockChange } from "../../faults/fault.ts";
@@ -519,7 +519,7 @@ export function markConnections(mark: ClientMark): void {
 }
 
 /** Returns undefined for a connection that does not go to the proxy. */
-function applyMark(mark: ClientMark, { port, localAddress }: Destination): Diversion {
+function applyMark(mark: ClientMark, { port, localAddress }: Destination): ConnectOverride {
   if ("ownPorts" in mark) {
     const own = mark.ownPorts[Number(port)];
     return own === undefined ? undefined : { to: { port: own } };

@@ -4,7 +4,7 @@ import { UsageError } from "../../core/errors.ts";
 import { remembered } from "../../core/remembered.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
 import { NO_CRASH } from "../../search/properties.ts";
-import { withTitles } from "../../traffic/timeline.ts";
+import { withScriptTitles } from "../../traffic/timeline.ts";
 import { formatDuration } from "../judge/times.ts";
 import type { LoadedScenario } from "../load.ts";
 import { formatStatus, type Outcome } from "../outcome.ts";
@@ -302,7 +302,7 @@ export class RealTimeRunner implements ScenarioRunner, ProcessControl {
       },
       timeline: isForReport
         ? {
-            entries: entries.map((entry) => ({ ...entry, text: withTitles(entry.text) })),
+            entries: entries.map((entry) => ({ ...entry, text: withScriptTitles(entry.text) })),
             ...{ faults: requests.listFaults(), hashes: [], order: [], starts: 0 },
           }
         : undefined,

@@ -3,11 +3,11 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { Socket } from "node:net";
 import { join } from "node:path";
-import { LOCAL } from "../../core/host-names.ts";
+import { LOOPBACK_HOST } from "../../core/host-names.ts";
 import { type TlsTermination, terminateTls } from "../../core/tls/terminate.ts";
 import { pipe, wireOf } from "../../core/wire.ts";
 import type { Environment } from "../../program/shell.ts";
-import { answerWith } from "../../search/stub-listener.ts";
+import { toRequestListener } from "../../search/stub-listener.ts";
 import type { Stubs } from "../play/stubs.ts";
 import { LOOPBACK, relay, type TcpListenerGroup } from "./ports.ts";
 import type { HostRedirect } from "./preload/settings.ts";
@@ -59,7 +59,7 @@ export class StubRouter {
     for (const place of this.stubAddresses) {
       this.stubPorts.set(place, await ports.listen(await this.makeServer(place)));
       const [host = "", port] = place.split(":");
-      if (LOCAL.test(host) && port)
+      if (LOOPBACK_HOST.test(host) && port)
         await ports.listen((socket) => this.accept(socket, findSender(socket), place), Number(port));
     }
   }
@@ -70,7 +70,7 @@ export class StubRouter {
       const { serveMail } = await import("../mail/entry.ts");
       return serveMail(stubs.openMailbox(place), this.tls.certificate, this.options.usesNodemailer);
     }
-    const http = createServer(answerWith((request) => stubs.answer(place, request), fail));
+    const http = createServer(toRequestListener((request) => stubs.answer(place, request), fail));
     return (socket) => http.emit("connection", socket);
   }
 
@@ -82,7 +82,7 @@ export class StubRouter {
     const { stubs, ports, folder } = this.options;
     const redirects: HostRedirect[] = [];
     if (this.stubAddresses.length === 0) return { variables: {}, redirects };
-    for (const place of this.stubAddresses.filter((other) => !LOCAL.test(readHost(other)))) {
+    for (const place of this.stubAddresses.filter((other) => !LOOPBACK_HOST.test(readHost(other)))) {
       const plainPort = await ports.listen((socket) => this.accept(socket, sender, place));
       const tlsPort = await ports.listen((socket) => this.accept(this.decrypt(socket), sender, place));
       redirects.push({ place, plainPort, tlsPort });

@@ -1,6 +1,6 @@
 // The faults that can be injected while testing a scenario. `harness app` also validates its options against this list.
 import type { CommandFaultName, FaultVariant } from "../../contracts/command-fault.ts";
-import { SHORT_MS } from "../../search/strategy.ts";
+import { SHORT_FAULT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE } from "../trial.ts";
 
 /** How long the `delay-reply` fault delays a response. It exceeds the usual timeouts of HTTP clients. */
@@ -11,7 +11,7 @@ export const FAULTS: readonly (FaultVariant & { only?: "redis" | "outside"; work
   { name: "worker-kill", isBefore: true },
   { name: "lose-reply", worksOnRealProcesses: true },
   { name: "reset", worksOnRealProcesses: true },
-  { name: "postgres-restart", ms: SHORT_MS, closesPort: true },
+  { name: "postgres-restart", ms: SHORT_FAULT_MS, closesPort: true },
   { name: "redis-restart", only: "redis" },
   { name: "delay-reply", ms: INJECTED_REPLY_DELAY_MS, only: "outside" },
 ];

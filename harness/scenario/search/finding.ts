@@ -3,7 +3,7 @@
 import { basename } from "node:path";
 import { ATOMIC, IDEMPOTENT, SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
-import type { Confirmed } from "../../search/explored.ts";
+import type { ConfirmedViolation } from "../../search/explored.ts";
 import type { Violation } from "../../search/properties.ts";
 import { skipHelperFrames } from "../../traffic/helper-lines.ts";
 import type { RecordedEntry } from "../../traffic/timeline.ts";
@@ -85,8 +85,8 @@ export const isSameBug = (earlier: Violation, later: Violation): boolean =>
   (earlier.causes ?? []).every((cause) => later.causes?.includes(cause));
 
 /** Whether two failures with the same SQL come from entirely different source lines, and so are separate bugs. False if the lines are unknown. */
-export function haveDifferentSourceLines(one: Confirmed, other: Confirmed): boolean {
-  const listLines = ({ violation, timeline }: Confirmed) =>
+export function haveDifferentSourceLines(one: ConfirmedViolation, other: ConfirmedViolation): boolean {
+  const listLines = ({ violation, timeline }: ConfirmedViolation) =>
     skipHelperFrames(timeline.entries)
       .filter(
         ({ kind, touches = [] }) =>

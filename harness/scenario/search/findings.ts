@@ -2,8 +2,8 @@
 import { SERIALIZABLE } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
 import { blankSecretsIn } from "../../core/secrets.ts";
-import type { Confirmed, SearchOptions } from "../../search/explored.ts";
-import type { PassedOver } from "../../search/known-findings.ts";
+import type { ConfirmedViolation, SearchOptions } from "../../search/explored.ts";
+import type { MatchedKnownFinding } from "../../search/known-findings.ts";
 import type { Violation } from "../../search/properties.ts";
 import { covers, type FindingKey, nameFaults, pickKey } from "../../verdict/finding-key.ts";
 import { listChangedFields } from "../judge/harm.ts";
@@ -39,7 +39,7 @@ interface ViolationOccurrence {
 }
 
 interface Finding extends ViolationOccurrence {
-  confirmed: Confirmed;
+  confirmed: ConfirmedViolation;
   /** Other failures that the same statements cause, which are merged into this finding. */
   alike: ViolationOccurrence[];
 }
@@ -50,7 +50,7 @@ const involveSameAction = (one: ViolationOccurrence, other: ViolationOccurrence)
   one.schedule.trial.actions.some((action) => other.schedule.trial.actions.includes(action));
 
 export class Findings {
-  readonly passedOver = new Map<FindingKey, PassedOver & Pick<Violation, "rank">>();
+  readonly passedOver = new Map<FindingKey, MatchedKnownFinding & Pick<Violation, "rank">>();
   readonly warnings: string[] = [];
   private found: Finding[] = [];
   private readonly seenOnce: Violation[] = [];
@@ -65,7 +65,7 @@ export class Findings {
   }
 
   /** The confirmed findings, most severe first. */
-  get confirmed(): Confirmed[] {
+  get confirmed(): ConfirmedViolation[] {
     return this.found
       .toSorted((a, b) => rankSeverity(a.confirmed.violation) - rankSeverity(b.confirmed.violation))
       .map(({ confirmed, alike }) => {
@@ -160,7 +160,7 @@ export class Findings {
     judged: JudgedRun,
     violation: Violation,
     repairWaitMs: number | undefined,
-  ): Promise<Confirmed | undefined> {
+  ): Promise<ConfirmedViolation | undefined> {
     const { schedule } = judged;
     const { warm } = profiler.runner;
     const shown = await reproduceViolation(profiler, schedule, violation, warm ? REQUIRED_REPRODUCTIONS : 1);
@@ -221,7 +221,7 @@ export class Findings {
   }
 
   /** Reruns a failed test case. Resolves with undefined if the sequential runs needed for comparison fail. @throws HarnessError */
-  private async reproduce(occurrence: ViolationOccurrence): Promise<Confirmed | "not again" | undefined> {
+  private async reproduce(occurrence: ViolationOccurrence): Promise<ConfirmedViolation | "not again" | undefined> {
     const { profiler, schedule, violation, foundAfter } = occurrence;
     try {
       // Send each process a request first, because its hook for reporting source lines becomes active only with its first database connection.
@@ -266,7 +266,7 @@ async function reproduceViolation(
   schedule: Schedule,
   first: Violation,
   times: number,
-): Promise<Confirmed | undefined> {
+): Promise<ConfirmedViolation | undefined> {
   for (let hits = 0, misses = 0; misses <= (profiler.runner.warm ? MAX_FAILED_REPRODUCTIONS : 0); ) {
     const judged = await runAndCheckSchedule(profiler, schedule, { isForReport: true });
     const violation = findViolation(profiler, judged);

@@ -1,7 +1,7 @@
 // Generates a scenario's schedules: test cases that name the requests to send and where to pause them or inject a fault. Likely bugs come first.
 import type { CommandFault, CommandFaultName } from "../../contracts/command-fault.ts";
 import { groupBy } from "../../core/collections.ts";
-import { canStrike, inTurns, type SeenCommand, SHORT_MS } from "../../search/strategy.ts";
+import { faultAppliesTo, groupByOccurrence, type SeenCommand, SHORT_FAULT_MS } from "../../search/strategy.ts";
 import { LONG_PAUSE, type Mode, PAUSE, type Schedule } from "../trial.ts";
 import { analyzeDataAccess, hasReadWriteConflict, listLockedData, shareAnyResource, writesRows } from "./access.ts";
 import { FAULTS } from "./faults.ts";
@@ -42,7 +42,7 @@ export function listRaceAndFaultTests(profiler: Profiler, allowed: readonly Comm
 /** Sorts test cases by search phase, and round-robin within a phase, so that every pair of actions is tested once before any is tested twice. */
 export const sortTasks = (tasks: readonly SearchTask[]): SearchTask[] =>
   SEARCH_PHASES.flatMap((phase) =>
-    inTurns(
+    groupByOccurrence(
       tasks.filter((task) => task.phase === phase),
       ({ trial }) => JSON.stringify([trial.scenario, trial.actions.toSorted()]),
     ).flat(),
@@ -133,9 +133,12 @@ export const mayAcquireRedisLock = ({ words: [name = "", ...args] = [] }: Pick<S
 
 /** Chooses how long to pause a request in a simulation: long enough for the other request to finish, but so short that no lock's TTL runs out. */
 function choosePauseMs(first: ActionProfile, { timing, shortestTtlMs }: ActionProfile): number {
-  const neededMs = Math.max(DEFAULT_REQUEST_PAUSE_MS, Math.ceil(timing.answerMs + timing.backgroundMs) + SHORT_MS);
+  const neededMs = Math.max(
+    DEFAULT_REQUEST_PAUSE_MS,
+    Math.ceil(timing.answerMs + timing.backgroundMs) + SHORT_FAULT_MS,
+  );
   return Math.max(
-    SHORT_MS,
+    SHORT_FAULT_MS,
     Math.min(neededMs, MAX_REQUEST_PAUSE_MS, Math.floor(Math.min(first.shortestTtlMs, shortestTtlMs) / 4)),
   );
 }
@@ -154,7 +157,7 @@ function listFaultTasks(profiler: Profiler, action: string, allowed: readonly Co
   const faults = variants.flatMap(({ only, worksOnRealProcesses: _, ...variant }) => {
     const isRealKill = runner.warm !== undefined && variant.name === "worker-kill";
     return targets
-      .filter((command) => canStrike(variant, command) && isSentTo(only, command))
+      .filter((command) => faultAppliesTo(variant, command) && isSentTo(only, command))
       .filter(({ isInTransaction }) => !(isRealKill && isInTransaction))
       .map(({ at }) => play(isRealKill ? "kills" : "faults", "retried", [{ ...variant, at }]));
   });

@@ -8,11 +8,11 @@ import { count } from "../../core/words.ts";
 import { loadSqlParser } from "../../postgres/parser.ts";
 import { shardText } from "../../results/shards.ts";
 import { type RouteRow, sortRoutes } from "../../results/simulation-schema.ts";
-import type { Confirmed, Explored, SearchOptions } from "../../search/explored.ts";
+import type { ConfirmedViolation, Explored, SearchOptions } from "../../search/explored.ts";
 import { describeNeededTime } from "../../search/first-pass.ts";
 import { runInOrder } from "../../search/pool.ts";
 import type { Violation } from "../../search/properties.ts";
-import { countShare, WHOLE } from "../../search/split.ts";
+import { countShardSchedules, SINGLE_SHARD } from "../../search/split.ts";
 import { Tally } from "../../search/tally.ts";
 import { medianOf } from "../../statistics/significance.ts";
 import { covers } from "../../verdict/finding-key.ts";
@@ -75,7 +75,7 @@ export class ScenarioSearch {
   /** The time spent on schedules. It excludes one-off work such as starting the service, which would inflate the estimated duration. */
   private schedulesMs = 0;
   private isEnded = false;
-  private crash: Confirmed | undefined;
+  private crash: ConfirmedViolation | undefined;
 
   constructor(runner: ScenarioRunner, options: ScenarioSearchOptions, tally = new Tally()) {
     this.tally = tally;
@@ -195,8 +195,8 @@ export class ScenarioSearch {
   }
 
   private get maxSchedules(): number {
-    const { schedules, shard = WHOLE } = this.options;
-    return schedules === undefined ? Number.POSITIVE_INFINITY : countShare(schedules, shard);
+    const { schedules, shard = SINGLE_SHARD } = this.options;
+    return schedules === undefined ? Number.POSITIVE_INFINITY : countShardSchedules(schedules, shard);
   }
 
   private isBudgetSpent(reserveMs = 0): boolean {

@@ -4,7 +4,7 @@ import { beginRowPause, endRowPause, isPausedAtRow, prepareRowPause } from "../.
 import type { AppPlan } from "../../program/plan.ts";
 import { quotedLines } from "../../program/shell.ts";
 import { Service, START_WITHIN_MS } from "../../program/virtual/service.ts";
-import { SHORT_MS } from "../../search/strategy.ts";
+import { SHORT_FAULT_MS } from "../../search/strategy.ts";
 import type { Actor } from "../../simulation/scene/actor.ts";
 import type { AppPlace } from "../../simulation/scene/app-driver.ts";
 import type { Scene } from "../../simulation/scene/scene.ts";
@@ -103,7 +103,7 @@ export class VirtualTestbed implements Testbed {
       answers[0]!.catch(() => {});
       while (!this.faultWasInjected && sim.nowMs < endMs) await sim.sleep(5);
       // This pause takes effect inside PostgreSQL, just before the commit, so let the statement arrive there before starting the second request.
-      if (this.scene.traffic.struck[0]?.isInside) await sim.sleep(SHORT_MS / 2);
+      if (this.scene.traffic.struck[0]?.isInside) await sim.sleep(SHORT_FAULT_MS / 2);
       const startSecond = () => {
         answers.push(second.start());
         answers[1]!.catch(() => {});
@@ -119,7 +119,7 @@ export class VirtualTestbed implements Testbed {
   private async pauseBetweenRows(ms: number, onPaused: () => void): Promise<void> {
     await this.withDatabase(async (client) => {
       await beginRowPause(client);
-      await this.sim.sleep(SHORT_MS + SHORT_MS / 2);
+      await this.sim.sleep(SHORT_FAULT_MS + SHORT_FAULT_MS / 2);
       if (!(await isPausedAtRow(client))) this.scene.traffic.struck.pop();
       onPaused();
       await this.sim.sleep(ms);

@@ -4,7 +4,7 @@ import { HarnessError } from "../../core/errors.ts";
 import { findInstalledRedis } from "../../redis/find.ts";
 import type { Explored } from "../../search/explored.ts";
 import type { Observed } from "../../search/observed.ts";
-import { ENDS, NO_CRASH } from "../../search/properties.ts";
+import { NO_CRASH, RUNS_TO_END } from "../../search/properties.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { TryOut } from "../real/try-out.ts";
 import type { SimulationRef } from "../scene/definition.ts";
@@ -32,7 +32,7 @@ export async function askRealityBeforeAccusing(search: Promise<Explored>, questi
   } catch (error) {
     const isRefusal = error instanceof HarnessError && error.code === "NO_EFFECT";
     if (isRefusal && (await tryForReal(question, () => ({ shows: "work" }))).works)
-      return blameSimulation(ENDS, AT_FAULT, error.message);
+      return blameSimulation(RUNS_TO_END, AT_FAULT, error.message);
     throw error;
   }
   const { violation, foundAfter, timeline } = explored.confirmed ?? {};

@@ -3,8 +3,8 @@ import type { CommandFault, CommandFaultName, FaultVariant } from "../../contrac
 import { groupBy } from "../../core/collections.ts";
 import type { Shard } from "../../results/shards.ts";
 import type { Observed } from "../../search/observed.ts";
-import { dealTo } from "../../search/split.ts";
-import { canStrike, type FaultSchedule, type SeenCommand } from "../../search/strategy.ts";
+import { selectForShard } from "../../search/split.ts";
+import { type FaultSchedule, faultAppliesTo, type SeenCommand } from "../../search/strategy.ts";
 
 /** A pool has 10 connections by default, and seldom more than 20. */
 export const MOST_TIMES = 25;
@@ -52,7 +52,7 @@ export class FollowUps {
     const asked = (plain.schedules ?? []).filter(({ faults }) => faults.every(isWanted));
     this.add(
       this.urgent,
-      dealTo(
+      selectForShard(
         shard,
         asked.map((schedule) => ({ seed, ...schedule })),
       ),
@@ -60,7 +60,7 @@ export class FollowUps {
     // A client that is not given back after its connection broke leaves nothing that a server could see.
     const closes = this.aim(plain.commands, ({ name }) => name === "postgres-close", 0);
     const repeated = closes.map((fault) => ({ seed, faults: [{ ...fault, times: MOST_TIMES }] }));
-    this.add(this.later, dealTo(shard, repeated));
+    this.add(this.later, selectForShard(shard, repeated));
   }
 
   get residues(): Residue[] {
@@ -94,7 +94,7 @@ export class FollowUps {
         ? this.aim(unusual, ({ name }) => BREAKING.includes(name), 0)
         : this.aim(commands, ({ name }) => name === "postgres-cancel", 0.5);
     const schedules = faults.map((fault) => ({ ...faultFree, faults: [fault] }));
-    this.add(this.later, dealTo(this.shard, schedules));
+    this.add(this.later, selectForShard(this.shard, schedules));
   }
 
   /** The wanted faults at one command of each kind. @param share 0: the first of its kind. 0.5: one in the middle */
@@ -107,11 +107,13 @@ export class FollowUps {
     const variants = [
       ...groupBy(this.variants.filter(isWanted), ({ name, isBefore }) => `${name} ${isBefore}`).values(),
     ];
-    const fitting = commands.filter((command) => variants.some(([variant]) => canStrike(variant!, command)));
+    const fitting = commands.filter((command) => variants.some(([variant]) => faultAppliesTo(variant!, command)));
     const kinds = [...groupBy(fitting, ({ kind }) => kind).values()].slice(0, MOST_KINDS);
     return kinds.flatMap((same) => {
       const command = same[Math.floor(share * same.length)]!;
-      return variants.flatMap(([variant]) => (canStrike(variant!, command) ? { at: command.at, ...variant! } : []));
+      return variants.flatMap(([variant]) =>
+        faultAppliesTo(variant!, command) ? { at: command.at, ...variant! } : [],
+      );
     });
   }
 

@@ -2,7 +2,7 @@ import { groupBy } from "../../core/collections.ts";
 import { shardText } from "../../results/shards.ts";
 import { type SimulationResult, sortRoutes } from "../../results/simulation-schema.ts";
 import { addDepths } from "../../results/simulation-suite.ts";
-import { describeTooFew, FIRST_PASS } from "../../search/first-pass.ts";
+import { describeTooFewSchedules, FIRST_PASS } from "../../search/first-pass.ts";
 import { NOT_REACHED } from "../../search/tally.ts";
 import { sum } from "../../statistics/sums.ts";
 import { describeKey } from "../../verdict/finding-key.ts";
@@ -32,7 +32,7 @@ export function mergeSearches(parts: readonly SimulationResult[]): Merged {
   );
   const isShort = covered && covered.kindsCovered < covered.kinds;
   if (isShort && !isFailed && !properties.some(({ name }) => name === FIRST_PASS))
-    leftOut.push(describeTooFew(schedules, covered));
+    leftOut.push(describeTooFewSchedules(schedules, covered));
   const assumptions = dropRepeats(
     parts.flatMap((part) => part.assumptions ?? []),
     ({ name }) => name,

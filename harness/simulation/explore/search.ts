@@ -8,21 +8,26 @@ import {
   SEARCH_FAULTS,
 } from "../../contracts/command-fault.ts";
 import { deferred } from "../../core/deferred.ts";
-import type { Confirmed, Explored, SearchOptions } from "../../search/explored.ts";
-import { describeMissed, describeNeededTime, describeTooFew, FIRST_PASS } from "../../search/first-pass.ts";
+import type { ConfirmedViolation, Explored, SearchOptions } from "../../search/explored.ts";
+import {
+  describeNeededTime,
+  describeTooFewSchedules,
+  describeUntestedKinds,
+  FIRST_PASS,
+} from "../../search/first-pass.ts";
 import { KnownFindings } from "../../search/known-findings.ts";
 import { describeShallowSearch, MAX_TIME_FOR_MINIMUM_MS } from "../../search/minimum-depth.ts";
 import type { Observed, RecordedTimeline, RunOrder } from "../../search/observed.ts";
-import { AHEAD, runInOrder } from "../../search/pool.ts";
-import { ENDS, type Violation } from "../../search/properties.ts";
-import { onceEach, shrink, smallerFaults } from "../../search/shrink.ts";
+import { runInOrder, SCHEDULE_LOOKAHEAD } from "../../search/pool.ts";
+import { RUNS_TO_END, type Violation } from "../../search/properties.ts";
+import { memoizeBySchedule, shrink, smallerFaults } from "../../search/shrink.ts";
 import { simplerFaults } from "../../search/simpler-faults.ts";
-import { countShare, WHOLE } from "../../search/split.ts";
+import { countShardSchedules, SINGLE_SHARD } from "../../search/split.ts";
 import {
+  chooseFaultDurationsMs,
   type EventBudget,
   type FaultSchedule,
-  lengthsOf,
-  SHORT_MS,
+  SHORT_FAULT_MS,
   Strategy,
   variantsOf,
 } from "../../search/strategy.ts";
@@ -101,7 +106,7 @@ class Search {
   private readonly leftOut: string[] = [];
   private readonly warnings: string[] = [];
   private readonly limits: Limit[] = [];
-  private readonly findings: Confirmed[] = [];
+  private readonly findings: ConfirmedViolation[] = [];
   private hasFound = false;
   /** For each busy loop that is a limit, the names of its faults. */
   private readonly loopCauses: CommandFaultName[][] = [];
@@ -186,15 +191,15 @@ class Search {
 
   private async search(plain: VirtualRun): Promise<void> {
     const { tally, options } = this;
-    const { seed, timeMs, isTimeGiven, shard = WHOLE, schedules: ofAll = plain.options?.schedules } = options;
-    const schedules = ofAll && countShare(ofAll, shard);
+    const { seed, timeMs, isTimeGiven, shard = SINGLE_SHARD, schedules: ofAll = plain.options?.schedules } = options;
+    const schedules = ofAll && countShardSchedules(ofAll, shard);
     const chosen = options.faults ?? plain.options?.faults;
     const names = chosen === "none" ? [] : (chosen ?? listDefaultFaults(options.defaultFaults, plain));
     if (ofAll === 1 || names.length === 0) this.leftOut.push("faults at commands");
     if (ofAll === 1 || plain.gap !== undefined) return undefined;
     if (names.length > 0 && plain.commands.length === 0 && !plain.schedules)
       return void tally.markUntested(FIRST_PASS, NO_COMMANDS);
-    const variants = variantsOf(names, lengthsOf(plain.times!));
+    const variants = variantsOf(names, chooseFaultDurationsMs(plain.times!));
     this.simpler = (faults) => simplerFaults(faults, names, Math.ceil(plain.times!.windowMs));
     const atCommands = variants.filter(({ name }) => !plain.schedules || name !== "worker-clock");
     const strategy = new Strategy(seed, plain.commands, atCommands, plain.options?.start === undefined, shard);
@@ -243,12 +248,12 @@ class Search {
     const ofFollowUps = `${followUps.left} schedules with a restart, a burst or a repeated fault`;
     const left = strategy.leftOfFirstPass + followUps.left;
     if (tally.schedules !== schedules) {
-      const missed = strategy.isFirstPassOver ? `${ofFollowUps} did not run` : describeMissed(strategy.covered);
+      const missed = strategy.isFirstPassOver ? `${ofFollowUps} did not run` : describeUntestedKinds(strategy.covered);
       const needed = describeNeededTime(left, { schedules: tally.schedules, cpuMs });
       return void tally.markUntested(FIRST_PASS, `The search ran out of time, and ${missed}. ${needed}`);
     }
     if (followUps.left > 0) this.leftOut.push(ofFollowUps);
-    if (!strategy.isFirstPassOver) this.leftOut.push(describeTooFew(schedules, strategy.covered));
+    if (!strategy.isFirstPassOver) this.leftOut.push(describeTooFewSchedules(schedules, strategy.covered));
     // One shard may have no fault in its share.
     if (names.length > 0 && !options.shard && tally.schedulesByFaults.length === 1)
       tally.markUntested(
@@ -305,7 +310,7 @@ class Search {
     const confirmed = await this.confirm(found);
     if (confirmed) this.findings.push(confirmed);
     // Each run of a busy loop is slow, and so is a run that never ends.
-    if (!confirmed || !this.options.goesOn || [NO_BUSY_LOOP, ENDS].includes(found.violation.property)) {
+    if (!confirmed || !this.options.goesOn || [NO_BUSY_LOOP, RUNS_TO_END].includes(found.violation.property)) {
       if (confirmed && this.options.goesOn) this.leftOut.push(`the schedules after number ${this.tally.schedules}`);
       return true;
     }
@@ -335,7 +340,7 @@ class Search {
     const runnerOf = (process: SimulationProcess) => (schedule: FaultSchedule) =>
       this.runIn(process, schedule, findOrder(schedule));
     const { promise: wanted, resolve: addCores } = deferred();
-    const cores = Math.min(this.options.cores ?? availableParallelism(), AHEAD / 2);
+    const cores = Math.min(this.options.cores ?? availableParallelism(), SCHEDULE_LOOKAHEAD / 2);
     const others = Array.from({ length: cores - 1 }, async () => {
       await wanted;
       const runner = runnerOf(this.start());
@@ -374,7 +379,7 @@ class Search {
     const small = await this.shrunk({ schedule, violation, hasLoopEnded: true }, withFewerFaults);
     const { faults } = small.schedule;
     this.loopCauses.push(faults.map(({ name }) => name));
-    const lasting = faults.length === 1 && faults[0]!.ms! > SHORT_MS ? faults[0]!.name : undefined;
+    const lasting = faults.length === 1 && faults[0]!.ms! > SHORT_FAULT_MS ? faults[0]!.name : undefined;
     if (lasting) this.strategy!.keepShort(lasting);
     const sentences = [
       `"${NO_BUSY_LOOP}" breaks until the faults are healed:`,
@@ -383,13 +388,13 @@ class Search {
         .split("\n")
         .slice(0, 2)
         .filter((line) => !line.startsWith("at ")),
-      ...(lasting ? [`For the rest of the search, ${lasting} was limited to ${SHORT_MS} ms.`] : []),
+      ...(lasting ? [`For the rest of the search, ${lasting} was limited to ${SHORT_FAULT_MS} ms.`] : []),
     ];
     this.limits.push({ property: NO_BUSY_LOOP, message: sentences.join(" ") });
   }
 
   private shrunk(found: Found, smallerThan = (one: FaultSchedule) => this.smallerSchedules(one)): Promise<Found> {
-    const findAgain = onceEach(async (schedule: FaultSchedule): Promise<Found | undefined> => {
+    const findAgain = memoizeBySchedule(async (schedule: FaultSchedule): Promise<Found | undefined> => {
       const { violation, struck, hasLoopEnded } = await this.runIn(this.first, schedule);
       // A loop that goes on must not shrink to one that ends.
       const isSame =
@@ -408,7 +413,7 @@ class Search {
       yield { ...schedule, faults };
   }
 
-  private async confirm(found: Found): Promise<Confirmed | undefined> {
+  private async confirm(found: Found): Promise<ConfirmedViolation | undefined> {
     this.options.onFound?.(found.violation);
     this.freshProcess ??= this.start();
     const { schedule } = await this.shrunk(found);
@@ -482,7 +487,7 @@ const findOrder = ({ trial, faults }: FaultSchedule): Pick<RunOrder, "keeps"> | 
   trial && faults.length === 0 ? { keeps: "commands" } : undefined;
 
 /** Of equally grave violations, that with fewer faults is the likelier to happen. */
-const compareGravity = (one: Confirmed, other: Confirmed): number =>
+const compareGravity = (one: ConfirmedViolation, other: ConfirmedViolation): number =>
   (one.violation.rank ?? 0) - (other.violation.rank ?? 0) || weigh(one.schedule) - weigh(other.schedule);
 
 /** Of the faults that `harness app` wants, a program gets none of a server that it never uses, unless it wants no others. */

@@ -2,7 +2,7 @@ import { createHash } from "node:crypto";
 import { type Shard, shardText } from "../../results/shards.ts";
 import type { Share } from "../../results/simulation-schema.ts";
 import type { Explored } from "../../search/explored.ts";
-import { describeTooFew } from "../../search/first-pass.ts";
+import { describeTooFewSchedules } from "../../search/first-pass.ts";
 import { NOT_REACHED } from "../../search/tally.ts";
 import type { Property } from "../../verdict/property.ts";
 import type { VirtualRun } from "../virtual/runner.ts";
@@ -36,7 +36,10 @@ export function asShard(
       fingerprint: createHash("sha256").update(JSON.stringify(split)).digest("hex"),
       ...left,
       unreached,
-      leftOut: [...leftOut.filter((text) => covered && text === describeTooFew(schedules, covered)), ...forOthers],
+      leftOut: [
+        ...leftOut.filter((text) => covered && text === describeTooFewSchedules(schedules, covered)),
+        ...forOthers,
+      ],
     },
   };
 }

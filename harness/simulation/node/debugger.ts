@@ -1,6 +1,6 @@
 import type { Session } from "node:inspector";
 import { pathToFileURL } from "node:url";
-import type { Stop } from "../../traffic/places/origins.ts";
+import type { Breakpoint } from "../../traffic/places/origins.ts";
 import type { VirtualTime } from "../time/virtual-time.ts";
 
 /** The functions of a process that a debugger is to attach to. */
@@ -22,14 +22,14 @@ const TIME = "holdfast.time";
 let session: Session | undefined;
 
 /** Sets a breakpoint at each call, for its event alone. The debugger that is attached then stops in the code under test, before the call. */
-export function stopAt(stops: readonly Stop[], time: VirtualTime): void {
+export function stopAt(stops: readonly Breakpoint[], time: VirtualTime): void {
   // A condition runs in the scope of the user's code, which has its own `globalThis`.
   Reflect.set(Symbol, Symbol.for(TIME), time);
   session?.disconnect();
   session = new (process.getBuiltinModule("node:inspector").Session)();
   session.connect();
   session.post("Debugger.enable");
-  const isSameCall = (one: Stop, other: Stop) =>
+  const isSameCall = (one: Breakpoint, other: Breakpoint) =>
     one.file === other.file && one.line === other.line && one.column === other.column;
   for (const stop of stops) {
     // V8 takes one breakpoint for a place, and refuses the others.

@@ -3,7 +3,7 @@ import { createInterface } from "node:readline";
 import type { Duplex, Readable } from "node:stream";
 import { UnavailableError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
-import { type Supervisor, spawnForeign } from "../../core/supervisor/parent.ts";
+import { type Supervisor, spawnUserProgram } from "../../core/supervisor/parent.ts";
 import type { Accept } from "../../core/wire.ts";
 import type { ClockChange } from "../../faults/fault.ts";
 import { confinement } from "../node/confinement.ts";
@@ -20,7 +20,7 @@ export class RealProcess implements StagedProcess {
 
   constructor(supervisor: Supervisor, preparation: Preparation) {
     const entry = builtFile("harness/simulation/real/program/entry.js");
-    this.child = spawnForeign(supervisor, process.execPath, ["--no-warnings", entry], {
+    this.child = spawnUserProgram(supervisor, process.execPath, ["--no-warnings", entry], {
       stdio: ["pipe", "pipe", "pipe", "pipe", "pipe", "ipc"],
       serialization: "json",
     });

@@ -2,7 +2,7 @@ import { type CommandFault, DOWN_MS } from "../../contracts/command-fault.ts";
 import { ERRORS } from "../../postgres/errors.ts";
 import { canFail, makeFailingQuery } from "../../postgres/faults.ts";
 import { encodeError, type SqlError } from "../../postgres/protocol.ts";
-import { SHORT_MS } from "../../search/strategy.ts";
+import { SHORT_FAULT_MS } from "../../search/strategy.ts";
 import type { Link } from "../../traffic/link.ts";
 import type { Trouble } from "../redis/commands/server.ts";
 import type { Actor } from "./actor.ts";
@@ -65,7 +65,7 @@ export class AimedFaults {
         this.heals.add(() => actor.changeClock({ offsetMs: 0 }));
       },
       // For a pause between rows, the statement waits only until the scenario has set up that pause in PostgreSQL.
-      "delay-request": () => this.until(afterRows ? SHORT_MS : ms, isInside ? link.holdCommit() : link.up.hold()),
+      "delay-request": () => this.until(afterRows ? SHORT_FAULT_MS : ms, isInside ? link.holdCommit() : link.up.hold()),
       "delay-reply": () => this.until(ms, link.down.hold()),
       "lose-reply"() {},
       reset() {},

@@ -10,15 +10,15 @@ import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { Observed, Remarks, RunOrder } from "../../search/observed.ts";
 import {
   assertionAt,
-  ENDS,
+  findUserLocation,
   isAssertion,
   NO_CRASH,
-  placeIn,
+  RUNS_TO_END,
   type Violation,
   violationOf,
 } from "../../search/properties.ts";
 import { findOwnPlace, listFrames } from "../../traffic/places/places.ts";
-import { type RecordedEntry, Timeline, withTitles } from "../../traffic/timeline.ts";
+import { type RecordedEntry, Timeline, withScriptTitles } from "../../traffic/timeline.ts";
 import type { Support } from "../../verdict/evidence.ts";
 import { covers, nameFaults } from "../../verdict/finding-key.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
@@ -60,7 +60,7 @@ export class Scene {
   readonly exits: ProcessExit[] = [];
   readonly invariants: Invariant[] = [];
   readonly situations: { name: string; isReached: () => unknown; wasReached: boolean }[] = [];
-  readonly checked = new Set([ENDS]);
+  readonly checked = new Set([RUNS_TO_END]);
   /** The evidence of this run, by the name of its property. */
   readonly support = new Map<string, Support>();
   readonly timeoutsMs = new Set<number>();
@@ -195,8 +195,8 @@ export class Scene {
     if (error instanceof UsageError) this.fail(error);
     else if (error instanceof HarnessError) this.giveUp(error.message);
     if (this.isOver) return;
-    const violation = violationOf(error, ENDS, this.stage.nowMs());
-    const place = isAssertion(error) && placeIn(readStack(error));
+    const violation = violationOf(error, RUNS_TO_END, this.stage.nowMs());
+    const place = isAssertion(error) && findUserLocation(readStack(error));
     if (place) this.violate({ ...violation, property: assertionAt(place) });
     else this.violate(violation, TEST, error);
   }
@@ -309,7 +309,7 @@ export class Scene {
       timeline: timeline && {
         entries: blankSeenSecretsIn(timeline.entries).map((entry) => ({
           ...entry,
-          text: withTitles(entry.text),
+          text: withScriptTitles(entry.text),
           ...(this.output.wasRead && { isUnread: false }),
         })),
         hashes: timeline.hashes,

@@ -9,8 +9,8 @@ import { messageOf, UsageError } from "../../core/errors.ts";
 import { learnSecrets } from "../../core/secrets.ts";
 import { POSTGRES_ENVIRONMENT } from "../../postgres/address.ts";
 import { DEFAULT_REDIS_VARIABLES, REDIS_ADDRESS } from "../../redis/default-address.ts";
-import { ENDS } from "../../search/properties.ts";
-import { answerWith } from "../../search/stub-listener.ts";
+import { RUNS_TO_END } from "../../search/properties.ts";
+import { toRequestListener } from "../../search/stub-listener.ts";
 import { Actor, type ActorOptions } from "./actor.ts";
 import { resolveFile } from "./resolve.ts";
 import type { Scene } from "./scene.ts";
@@ -48,7 +48,7 @@ export async function perform(scene: Scene, file: string, definition: Simulation
     cancelDeadline = stage.after(ms + PATIENCE_MS, () => {
       const message =
         "The simulation has waited for 10 minutes for something that does not happen. To let time pass, use sim.sleep.";
-      scene.violate({ property: ENDS, message, atMs: stage.nowMs() });
+      scene.violate({ property: RUNS_TO_END, message, atMs: stage.nowMs() });
     });
   };
   const sleep = (ms: number) => {
@@ -74,7 +74,7 @@ export async function perform(scene: Scene, file: string, definition: Simulation
     service(host, handler) {
       if (!/^[\w.-]+(:\d+)?$/.test(host))
         throw mistake(`sim.service takes a host such as "pay.example", not "${host}".`);
-      const server = createServer(answerWith(handler, (error) => scene.threw(error))).listen(0);
+      const server = createServer(toRequestListener(handler, (error) => scene.threw(error))).listen(0);
       const accept = () => switchboard.ownPorts.get((server.address() as AddressInfo).port)!;
       switchboard.addStub(host, (client) => accept()(client));
     },

@@ -1,4 +1,4 @@
-import { LOCAL, nameAddress } from "../../core/host-names.ts";
+import { LOOPBACK_HOST, nameAddress } from "../../core/host-names.ts";
 import { remembered } from "../../core/remembered.ts";
 import type { Accept, Wire } from "../../core/wire.ts";
 import { POSTGRES_PORT } from "../../postgres/address.ts";
@@ -89,7 +89,7 @@ export class Switchboard {
     }
     const named = this.actors.filter(({ name, group }) => name === host || group === host);
     if (named.length > 0) return to(this.inTurn(host, named, port));
-    const isLocal = LOCAL.test(host);
+    const isLocal = LOOPBACK_HOST.test(host);
     const local = isLocal ? this.listenerAt(port, from) : undefined;
     if (local || (isLocal && isNoRedis))
       return to(local, { isToItself: from?.ports.has(port) === true, isToReceiver: this.receiverPorts.has(port) });

@@ -13,7 +13,7 @@ import { canFail } from "../../postgres/faults.ts";
 import { isWrite, readTtlMs } from "../../redis/commands.ts";
 import type { TimelineEntry } from "../../results/simulation-schema.ts";
 import type { TimedCommand } from "../../search/observed.ts";
-import { canStrike, type SeenCommand } from "../../search/strategy.ts";
+import { faultAppliesTo, type SeenCommand } from "../../search/strategy.ts";
 import type { Link, LinkWatcher } from "../../traffic/link.ts";
 import { RequestLog } from "../../traffic/request-log.ts";
 import { MAX_ENTRIES, type RecordedEntry, type Timeline } from "../../traffic/timeline.ts";
@@ -143,7 +143,7 @@ export class Traffic implements LinkWatcher<Actor> {
       (one) => isDue(one) && one.at.process === at.process && isCommand(one.at.command, command),
     );
     // The shrinker tries other faults at a command without knowing its traits.
-    if (!fault || (link.isToReceiver && !canStrike(fault, { traits: OF_AN_EFFECT }))) return undefined;
+    if (!fault || (link.isToReceiver && !faultAppliesTo(fault, { traits: OF_AN_EFFECT }))) return undefined;
     use.last = { kind: command, wasStruck: true };
     this.strike(fault, link, actor);
     return fault;

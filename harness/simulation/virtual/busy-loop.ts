@@ -3,7 +3,7 @@ import { NO_BUSY_LOOP } from "../../contracts/command-fault.ts";
 import { remembered } from "../../core/remembered.ts";
 import { takeStack } from "../../traffic/places/caller.ts";
 import { findOwnPlace, isHoldfastFile } from "../../traffic/places/places.ts";
-import { withTitles } from "../../traffic/timeline.ts";
+import { withScriptTitles } from "../../traffic/timeline.ts";
 import type { Scene } from "../scene/scene.ts";
 import type { VirtualProcess, VirtualTime } from "../time/virtual-time.ts";
 
@@ -34,7 +34,7 @@ export function violateBusyLoop(scene: Scene, process: string, what: string, sta
     .countCommands(process)
     .filter(({ count }) => count >= LEAST_REPEATS)
     .slice(0, MOST_COMMANDS)
-    .map(({ command, count }) => `It sent ${withTitles(command)} ${count.toLocaleString("en")} times.`);
+    .map(({ command, count }) => `It sent ${withScriptTitles(command)} ${count.toLocaleString("en")} times.`);
   const message = [`${process} ${what}`, ...repeated, ...frames].join("\n");
   scene.violate({ property: NO_BUSY_LOOP, message, place, atMs: scene.stage.nowMs() }, process);
 }
@@ -46,7 +46,7 @@ export function describeBusiest({ stage, switchboard, traffic }: Scene, events: 
     .sort((a, b) => b.count - a.count);
   const what =
     most && most.count >= LEAST_REPEATS
-      ? `${most.name} sent ${withTitles(most.command)} ${most.count.toLocaleString("en")} times`
+      ? `${most.name} sent ${withScriptTitles(most.command)} ${most.count.toLocaleString("en")} times`
       : `${events.toLocaleString("en")} timers and other events`;
   return `${what} in ${Math.round(stage.nowMs() / 1_000)} s`;
 }

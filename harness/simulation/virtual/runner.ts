@@ -4,7 +4,7 @@ import { backendCpu } from "../../postgres/backend.ts";
 import { NEEDS_POSTGRES, type PostgresSetup } from "../../postgres/setup.ts";
 import type { Observed, RunOrder } from "../../search/observed.ts";
 import { withCpuMs } from "../../search/pool.ts";
-import { Calls } from "../../traffic/places/calls.ts";
+import { CallSiteTracker } from "../../traffic/places/calls.ts";
 import { debuggee, stopAt } from "../node/debugger.ts";
 import { Cluster } from "../postgres/cluster.ts";
 import { neededAddons } from "../scene/addons.ts";
@@ -112,7 +112,7 @@ async function attempt(setup: Setup, simulation: SimulationRef, order: RunOrder,
   const replicas = hasReplicas ? await import("./replicas.ts") : undefined;
   const stage = new VirtualStage(order, simulation.file, setup);
   const { scene } = stage;
-  const calls = order.findsPlaces ? new Calls(stage.time, stage.network) : undefined;
+  const calls = order.findsPlaces ? new CallSiteTracker(stage.time, stage.network) : undefined;
   if (order.stopsAt) stopAt(order.stopsAt, stage.time);
   let options: CheckedOptions | undefined;
   let isLoaded = false;

@@ -5,7 +5,7 @@ import type { Accept, Wire } from "../../core/wire.ts";
 import { sourceAddress } from "../../faults/proxy/sources.ts";
 import { enterTunnel, leaveTunnel } from "../../postgres/tunnel.ts";
 import type { RunOrder } from "../../search/observed.ts";
-import { withTitles } from "../../traffic/timeline.ts";
+import { withScriptTitles } from "../../traffic/timeline.ts";
 import { type Listener, type Side, VirtualNetwork } from "../net/network.ts";
 import type { Cluster } from "../postgres/cluster.ts";
 import { Lockstep } from "../postgres/lockstep.ts";
@@ -244,7 +244,7 @@ export class VirtualStage implements SimulationStage {
       const { user, system } = process.cpuUsage(since);
       if (scene.isOver || (user + system) / 1e3 <= mostCpuMs) return;
       this.isOutOfTime = true;
-      const faults = scene.traffic.struck.map((fault) => ` Fault: ${withTitles(describeFault(fault))}`).join("");
+      const faults = scene.traffic.struck.map((fault) => ` Fault: ${withScriptTitles(describeFault(fault))}`).join("");
       scene.giveUp(
         `One schedule used up the whole search time, at ${(this.nowMs() / 1_000).toFixed(1)} s of the simulation. Give the search more --time, or shorten the simulation.${faults} So far: ${describeBusiest(scene, this.counter.events)}.`,
       );

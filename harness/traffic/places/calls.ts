@@ -1,8 +1,14 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import http from "node:http";
 import { promiseHooks } from "node:v8";
-import { matchRequests, type Receipt, type SentRequest, type Waiter, type Write } from "./match-requests.ts";
-import { type Origin, OriginReader } from "./origins.ts";
+import {
+  matchRequests,
+  type SentRequest,
+  type SocketRead,
+  type SocketWrite,
+  type TrackedPromise,
+} from "./match-requests.ts";
+import { type CallOrigin, OriginReader } from "./origins.ts";
 
 /** Observes the socket traffic of simulated processes. */
 export interface SocketWatcher {
@@ -20,7 +26,7 @@ export interface SocketWatcher {
 const MAX_IN_AN_EVENT = 20_000;
 const MAX_IN_A_RUN = 500_000;
 
-const writes = new WeakMap<Buffer, { write: Write; requests: SentRequest[] }>();
+const writes = new WeakMap<Buffer, { write: SocketWrite; requests: SentRequest[] }>();
 
 /**
  * Registers a request contained in a packet. Call it for every request in order, including handshakes.
@@ -44,21 +50,21 @@ interface Events {
 type OnPacket = (socket: object, packet: Buffer) => void;
 
 /** Traces each request of a run back to its call site, from construction until `finish`. */
-export class Calls implements SocketWatcher {
+export class CallSiteTracker implements SocketWatcher {
   /** Called with each packet that a socket receives. */
   onReply: OnPacket | undefined;
   private readonly reader = new OriginReader();
   private readonly time: Events;
   private readonly onPacket: OnPacket | undefined;
   private readonly requests: SentRequest[] = [];
-  private readonly waiters = new Map<Promise<unknown>, Waiter>();
+  private readonly waiters = new Map<Promise<unknown>, TrackedPromise>();
   /** The call sites of promises, HTTP requests, and the sockets on which `fetch` is about to send. */
-  private readonly origins = new WeakMap<object, Origin>();
+  private readonly origins = new WeakMap<object, CallOrigin>();
   private readonly stops: (() => unknown)[];
-  private running: Origin | undefined;
+  private running: CallOrigin | undefined;
   private isInPromiseJob = false;
-  private received: Receipt | undefined;
-  private readonly lastReceipts = new WeakMap<object, Receipt>();
+  private received: SocketRead | undefined;
+  private readonly lastReceipts = new WeakMap<object, SocketRead>();
   private inEvent = { event: 0, captures: 0 };
   /** A sequence number that orders the recorded writes, reads and promise events. */
   private tick = 0;
@@ -105,7 +111,7 @@ export class Calls implements SocketWatcher {
     this.lastReceipts.set(socket, this.received);
   }
 
-  private captureOrigin(): Origin | undefined {
+  private captureOrigin(): CallOrigin | undefined {
     const { eventsRun: event, current } = this.time;
     if (current.name === "loader") return undefined;
     if (this.inEvent.event !== event) this.inEvent = { event, captures: 0 };
@@ -113,7 +119,7 @@ export class Calls implements SocketWatcher {
     return this.reader.read(event, this.running);
   }
 
-  private noteOrigin(work: object): Origin | undefined {
+  private noteOrigin(work: object): CallOrigin | undefined {
     const origin = this.captureOrigin();
     if (origin) this.origins.set(work, origin);
     return origin;

@@ -1,9 +1,9 @@
 import { groupBy } from "../../core/collections.ts";
-import type { Origin } from "./origins.ts";
+import type { CallOrigin } from "./origins.ts";
 import { readLine } from "./places.ts";
 
 /** A packet that a process received on a socket. */
-export interface Receipt {
+export interface SocketRead {
   socket: object;
   tick: number;
   event: number;
@@ -11,48 +11,49 @@ export interface Receipt {
 }
 
 /** A packet that a process sent. */
-export interface Write {
+export interface SocketWrite {
   socket: object;
   process: object;
   tick: number;
-  origin: Origin;
+  origin: CallOrigin;
   /** True if Node's HTTP hooks identified the call site, so no heuristic matching is needed. */
   isExact: boolean;
   /** The last packet received on the same socket before this write. */
-  after: Receipt | undefined;
+  after: SocketRead | undefined;
   /** The number of requests in the packet. */
   requests: number;
 }
 
 /** A promise created with `new Promise`, which may be waiting for a request's reply. */
-export interface Waiter {
+export interface TrackedPromise {
   process: object;
-  origin: Origin;
+  origin: CallOrigin;
   tick: number;
   settledTick: number;
   /** The received packet that was being processed when the promise settled. */
-  settledBy?: Receipt | undefined;
+  settledBy?: SocketRead | undefined;
 }
 
 /** A command, a statement or an HTTP request. */
 export interface SentRequest {
-  write: Write;
+  write: SocketWrite;
   /** The command name, SQL verb or HTTP method. */
   name: string;
   /** The request's first bytes, as text. */
   text: string;
   /** The timeline entries that receive this request's source line and caller. */
   shownBy: { place?: string | undefined; caller?: string | undefined }[];
-  origin?: Origin | undefined;
+  origin?: CallOrigin | undefined;
 }
 
 /** The maximum number of pending promises, oldest first, to compare with one request. */
 const MAX_CANDIDATES = 200;
 
-const waitsAt = (waiter: Waiter, { tick }: Write): boolean => waiter.tick < tick && tick < waiter.settledTick;
+const waitsAt = (waiter: TrackedPromise, { tick }: SocketWrite): boolean =>
+  waiter.tick < tick && tick < waiter.settledTick;
 
 /** Assigns each request a call site: that of its matching promise, or else that of the socket write. */
-export function matchRequests(requests: readonly SentRequest[], waiters: readonly Waiter[]): void {
+export function matchRequests(requests: readonly SentRequest[], waiters: readonly TrackedPromise[]): void {
   const inOrder = requests.toSorted((a, b) => a.write.tick - b.write.tick);
   const open = inOrder.filter(({ write }) => !write.isExact);
   const matched = matchAnswered(open, waiters);
@@ -77,10 +78,10 @@ export function matchRequests(requests: readonly SentRequest[], waiters: readonl
   }
 }
 
-type Matched = Map<SentRequest, Waiter>;
+type Matched = Map<SentRequest, TrackedPromise>;
 
 /** Matches requests to promises by order: on one connection, replies settle promises in the order in which the requests were sent. */
-function matchAnswered(requests: readonly SentRequest[], waiters: readonly Waiter[]): Matched {
+function matchAnswered(requests: readonly SentRequest[], waiters: readonly TrackedPromise[]): Matched {
   const matched: Matched = new Map();
   const answered = waiters.filter(({ settledBy }) => settledBy).sort((a, b) => a.settledTick - b.settledTick);
   const bySocket = groupBy(answered, ({ settledBy }) => settledBy!.socket);
@@ -115,7 +116,7 @@ function matchResent(requests: readonly SentRequest[], matched: Matched): void {
 
 interface Unmatched {
   /** The process's promises that are not yet matched to a request, oldest first. */
-  free: Waiter[];
+  free: TrackedPromise[];
   /** The source locations at which client libraries create their request promises. */
   makers: ReadonlySet<string | undefined>;
 }
@@ -125,7 +126,7 @@ interface Unmatched {
  * The oldest wins a tie.
  */
 function matchByWords(requests: readonly SentRequest[], matched: Matched, { free, makers }: Unmatched): void {
-  let waiting: Waiter[] = [];
+  let waiting: TrackedPromise[] = [];
   let next = 0;
   for (const request of requests) {
     const known = matched.get(request);
@@ -133,7 +134,7 @@ function matchByWords(requests: readonly SentRequest[], matched: Matched, { free
     while (next < free.length && free[next]!.tick < request.write.tick) waiting.push(free[next++]!);
     waiting = waiting.filter((waiter) => waitsAt(waiter, request.write));
     const words = new Set(splitWords(request.text));
-    let [best, most]: [Waiter | undefined, number] = [undefined, 0];
+    let [best, most]: [TrackedPromise | undefined, number] = [undefined, 0];
     for (const waiter of waiting.slice(0, MAX_CANDIDATES)) {
       const { call, maker, isDirect } = waiter.origin;
       const written = new Set(call === undefined ? [] : splitWords(readLine(call)));

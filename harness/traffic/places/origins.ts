@@ -8,7 +8,7 @@ const MAX_FRAMES = 40;
  * A debugger breakpoint: a position in the executed code, and the event in which it is reached. Both are deterministic for a
  * schedule.
  */
-export interface Stop {
+export interface Breakpoint {
   file: string;
   line: number;
   column: number;
@@ -16,7 +16,7 @@ export interface Stop {
 }
 
 /** The call site that triggered the running code, directly or asynchronously. */
-export interface Origin {
+export interface CallOrigin {
   /** The `file:line` of the call in the user's code. */
   call: string | undefined;
   /** The next user frame above `call`, which is useful if `call` is inside a wrapper function. */
@@ -26,7 +26,7 @@ export interface Origin {
   /** True for a constructor call. The object's later background work is not attributed to that call. */
   isConstruction: boolean;
   /** The breakpoint at which a debugger can observe the call. */
-  stop: Stop | undefined;
+  stop: Breakpoint | undefined;
   /** The fallback source location: in the library that calls the database client, or else in the client itself. */
   library: string | undefined;
   /** For `new Promise`: the source location that created the promise. */
@@ -35,7 +35,7 @@ export interface Origin {
 
 interface Frame {
   place: string;
-  position: Omit<Stop, "event">;
+  position: Omit<Breakpoint, "event">;
   /** The frame's npm package. Undefined for the user's own code. */
   package: string | undefined;
 }
@@ -56,8 +56,8 @@ export class OriginReader {
   private readonly frames = new Map<string, Map<number, Frame> | undefined>();
 
   /** Finds the call site of the running code. @param before the call site of the promise whose continuation is running */
-  read(event: number, before: Origin | undefined): Origin {
-    const origin: Origin = {
+  read(event: number, before: CallOrigin | undefined): CallOrigin {
+    const origin: CallOrigin = {
       call: undefined,
       caller: undefined,
       isDirect: false,

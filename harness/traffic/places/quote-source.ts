@@ -10,27 +10,27 @@ const LINES_AROUND = 3;
 const MAX_LINE = 200;
 
 /** A source location to quote in a report. */
-export interface Mention {
+export interface SourceAnnotation {
   place?: string | undefined;
   /** A sentence that explains the problem at this source location. */
   note?: string | undefined;
 }
 
 /** A line of code, and the line that called its function. */
-export interface Call {
+export interface CallLocation {
   place?: string | undefined;
   caller?: string | undefined;
 }
 
 /** Formats a call site, such as `api.ts:6 (called from line 10)`. */
-export function nameCall({ place, caller }: Call, cwd: string): string | undefined {
+export function nameCall({ place, caller }: CallLocation, cwd: string): string | undefined {
   if (place === undefined || caller === undefined) return place && relative(cwd, place);
   const { file, line } = splitPlace(caller);
   const from = file === splitPlace(place).file ? `line ${line}` : relative(cwd, caller);
   return `${relative(cwd, place)} (called from ${from})`;
 }
 
-export const mentionCall = ({ place, caller }: Call, note: string, cwd: string): Mention[] =>
+export const mentionCall = ({ place, caller }: CallLocation, note: string, cwd: string): SourceAnnotation[] =>
   place === undefined
     ? []
     : [
@@ -39,7 +39,7 @@ export const mentionCall = ({ place, caller }: Call, note: string, cwd: string):
       ];
 
 /** Quotes the source lines around each location, with secrets redacted. */
-export function quoteSource(mentions: readonly Mention[], cwd: string): SourceExcerpt[] {
+export function quoteSource(mentions: readonly SourceAnnotation[], cwd: string): SourceExcerpt[] {
   return [...groupBy(mentions, ({ place }) => place)].flatMap(([place, own]) => {
     if (place === undefined) return [];
     const { file, line } = splitPlace(place);

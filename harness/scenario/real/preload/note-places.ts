@@ -4,7 +4,7 @@ import { createInterface } from "node:readline";
 import type { Wire } from "../../../core/wire.ts";
 import { isPostgres } from "../../../postgres/protocol.ts";
 import { isHttp, isResp, Link, type LinkWatcher } from "../../../traffic/link.ts";
-import { Calls } from "../../../traffic/places/calls.ts";
+import { CallSiteTracker } from "../../../traffic/places/calls.ts";
 import type { CommandSourceLine } from "./settings.ts";
 
 const NO_OP_CONNECTION: Wire = { receive() {}, finished() {}, lost() {} };
@@ -15,7 +15,7 @@ export function recordSourceLines(port: number): void {
   const time = { eventsRun: 0, current: { name: "service" } };
   /** A protocol parser for each socket. Undefined for sockets that are not Redis, PostgreSQL or HTTP clients. */
   const links = new WeakMap<object, Link | undefined>();
-  let calls: Calls | undefined;
+  let calls: CallSiteTracker | undefined;
   let placed: CommandSourceLine[] = [];
   let control: net.Socket | undefined;
 
@@ -37,7 +37,7 @@ export function recordSourceLines(port: number): void {
     calls?.finish();
     control!.write(`${JSON.stringify(placed)}\n`);
     placed = [];
-    calls = line === "begin" ? new Calls(time, {}) : undefined;
+    calls = line === "begin" ? new CallSiteTracker(time, {}) : undefined;
   }
 
   function openLink(first: Buffer): Link | undefined {

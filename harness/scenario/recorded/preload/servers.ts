@@ -2,7 +2,7 @@
 import { subscribe } from "node:diagnostics_channel";
 import http, { type IncomingMessage, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import { LOCAL } from "../../../core/host-names.ts";
+import { LOOPBACK_HOST } from "../../../core/host-names.ts";
 import { forward, logForwarding } from "./forward.ts";
 import { ServerClassifier } from "./origins.ts";
 import type { ForwardSettings } from "./settings.ts";
@@ -35,7 +35,8 @@ function trackClientSockets(settings: ForwardSettings): ReadonlySet<Socket> {
       // If a host name has several addresses, Node reports one error for each. Use the first.
       const error = Object(socket.errored);
       const { code, address = "", port } = error.errors?.[0] ?? error;
-      if (code === "ECONNREFUSED" && LOCAL.test(address)) logForwarding(settings, "refused", `localhost:${port}`);
+      if (code === "ECONNREFUSED" && LOOPBACK_HOST.test(address))
+        logForwarding(settings, "refused", `localhost:${port}`);
     });
   });
   return clients;

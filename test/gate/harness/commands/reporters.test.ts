@@ -3,7 +3,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { CommandIo } from "../../../../harness/commands/io.ts";
-import { loadReporters, type NamedReporter, runReporters, tellBegin } from "../../../../harness/commands/reporters.ts";
+import {
+  loadReporters,
+  type NamedReporter,
+  notifyRunBegin,
+  runReporters,
+} from "../../../../harness/commands/reporters.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
 let folder: string;
@@ -81,7 +86,7 @@ test("reporters' onBegin hooks are called at the start of a run, and not awaited
   const never: NamedReporter = { name: "never", reporter: { onBegin: () => new Promise(() => {}) } };
   const { io, out } = fakeIo();
   const begin = { kind: "lock", id: "lock-1", seed: 7, argv: ["lock"] } as const;
-  tellBegin(begin, { reporters: [never, broken, ...mine], folder, json: false, io });
+  notifyRunBegin(begin, { reporters: [never, broken, ...mine], folder, json: false, io });
   await vi.waitFor(() => expect(out.stdout).toBe("lock lock-1 7\n"));
   expect(readFileSync(join(folder, "begun"), "utf8")).toBe("lock-1");
   expect(out.stderr).toBe("The reporter broken failed at the start of the run: no line.\n");

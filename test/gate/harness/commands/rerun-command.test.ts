@@ -13,7 +13,7 @@ import { makeMatrixRequest } from "../../../../harness/commands/matrix/matrix.ts
 import { decidePlan } from "../../../../harness/converge/plan.ts";
 import { formatRerunOfPlan } from "../../../../harness/converge/threads/failures.ts";
 import { flagName, variableName } from "../../../../harness/core/config/option.ts";
-import { aboutOutput, replayCommand } from "../../../../harness/core/config/rerun-command.ts";
+import { OUTPUT_OPTION_KEYS, replayCommand } from "../../../../harness/core/config/rerun-command.ts";
 import { folderForTest } from "../../../support/run-harness.ts";
 
 const loadCommand = (name) => commandIndex.find((entry) => entry.name === name).load();
@@ -107,7 +107,7 @@ test.each(["lock", "converge", "compare", "explore", "matrix", "app", "bench"])(
     const command = await loadCommand(name);
     const context = { environment: {}, cwd: folderForTest() };
     const choices = Object.entries(command.options)
-      .filter(([key]) => !aboutOutput.has(key) && key !== "config")
+      .filter(([key]) => !OUTPUT_OPTION_KEYS.has(key) && key !== "config")
       .map(([key, option]) => [key, option.boolean ? [true, false] : listValidTexts(option)])
       .filter(([, values]) => values.length > 0);
     const program = name === "app" ? ["--", "node"] : [];

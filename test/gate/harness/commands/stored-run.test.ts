@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { findResult, findRunFolder, lastingPath } from "../../../../harness/commands/stored-run.ts";
+import { findResult, findRunFolder, resolveStablePath } from "../../../../harness/commands/stored-run.ts";
 import { renderBundleHtml } from "../../../../reports/html/page.ts";
 import { reported } from "../../../fixtures/results/context.ts";
 import { convergeResult } from "../../../fixtures/results/converge-result.ts";
@@ -15,10 +15,10 @@ test("a path through the latest link resolves to the run's relative path", () =>
   mkdirSync(join(cwd, "results/converge-1"), { recursive: true });
   writeFileSync(join(cwd, "results/converge-1/plan.json"), "{}");
   symlinkSync("converge-1", join(cwd, "results/latest"));
-  expect(lastingPath("results/latest/plan.json", cwd)).toBe("results/converge-1/plan.json");
-  expect(lastingPath("./results/converge-1/plan.json", cwd)).toBe("./results/converge-1/plan.json");
-  expect(lastingPath("../results/latest/plan.json", join(cwd, "results"))).toBe("converge-1/plan.json");
-  expect(lastingPath("results/latest/none.json", cwd)).toBe("results/latest/none.json");
+  expect(resolveStablePath("results/latest/plan.json", cwd)).toBe("results/converge-1/plan.json");
+  expect(resolveStablePath("./results/converge-1/plan.json", cwd)).toBe("./results/converge-1/plan.json");
+  expect(resolveStablePath("../results/latest/plan.json", join(cwd, "results"))).toBe("converge-1/plan.json");
+  expect(resolveStablePath("results/latest/none.json", cwd)).toBe("results/latest/none.json");
 });
 
 test("a run is found by its path, or by the name that it has in the folder for results", () => {

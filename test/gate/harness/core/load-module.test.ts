@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeEach, expect, test, vi } from "vitest";
-import { loadModule, placeOfError } from "../../../../harness/core/load-module.ts";
+import { findErrorLocation, loadModule } from "../../../../harness/core/load-module.ts";
 
 let folder: string;
 beforeEach(() => {
@@ -68,11 +68,11 @@ test("an error in a required file is located in that file", async () => {
 test("a syntax error in an ES module is reported with its line number", () => {
   const path = join(placeFolder, "wrong.mjs");
   writeFileSync(path, wrong);
-  expect(placeOfError(new SyntaxError("Unexpected token ')'"), path)).toBe("line 2");
+  expect(findErrorLocation(new SyntaxError("Unexpected token ')'"), path)).toBe("line 2");
 });
 
 test("an error thrown outside the module has no source location", () => {
-  expect(placeOfError(new Error("here"), join(placeFolder, "wrong.mjs"))).toBeUndefined();
+  expect(findErrorLocation(new Error("here"), join(placeFolder, "wrong.mjs"))).toBeUndefined();
 });
 
 test("TC39 decorators are rejected, because they would be compiled as legacy decorators", async () => {

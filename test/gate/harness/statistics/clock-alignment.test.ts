@@ -1,10 +1,10 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  align,
-  boundOver,
+  alignClocks,
+  clockErrorBoundNs,
+  fastestRoundTrip,
   MAX_DRIFT,
-  quickest,
   type RoundTrip,
 } from "../../../../harness/statistics/clock-alignment.ts";
 
@@ -64,9 +64,12 @@ describe("aligning two clocks through one server", () => {
         const mine = tripsOf(own, { count, delays: ownDelays, step, firstNs: 37e6 });
         const theirs = tripsOf(other, { count, delays: otherDelays, step });
         const begin = 10;
-        const alignment = align(theirs.slice(0, begin), mine.slice(0, begin))!;
+        const alignment = alignClocks(theirs.slice(0, begin), mine.slice(0, begin))!;
         const [fromNs, toNs] = [begin * EVERY_NS, (count - 2) * EVERY_NS];
-        const boundNs = boundOver(theirs, mine, alignment, { fromNs: read(own, fromNs), toNs: read(own, toNs) });
+        const boundNs = clockErrorBoundNs(theirs, mine, alignment, {
+          fromNs: read(own, fromNs),
+          toNs: read(own, toNs),
+        });
         for (let trueNs = fromNs; trueNs <= toNs; trueNs += 50e6) {
           const laid = read(other, trueNs) + alignment.offsetNs;
           // Two ns: what doubles lose at 1e14.
@@ -91,27 +94,27 @@ describe("aligning two clocks through one server", () => {
       ],
       step: NEVER,
     });
-    const { offsetNs, boundNs } = align(theirs, mine)!;
+    const { offsetNs, boundNs } = alignClocks(theirs, mine)!;
     expect(Math.abs(offsetNs + 5e12)).toBeLessThanOrEqual(boundNs);
     expect(boundNs).toBeLessThan(230_000 + 500_000);
   });
 
   test("clocks cannot be aligned until both sides have a round trip", () => {
     const trip = { sentNs: 0, serverNs: 1, receivedNs: 2 };
-    expect(align([], [trip])).toBeUndefined();
-    expect(align([trip], [])).toBeUndefined();
+    expect(alignClocks([], [trip])).toBeUndefined();
+    expect(alignClocks([trip], [])).toBeUndefined();
   });
 
   test("the error bound allows for drift during a gap between round trips", () => {
     const trips = tripsOf({ zeroNs: 0, drift: 0 }, { count: 5, delays: [[1_000, 1_000]], step: NEVER });
-    const alignment = align(trips, trips)!;
-    const bound = (toNs: number) => boundOver(trips, trips, alignment, { fromNs: 0, toNs });
+    const alignment = alignClocks(trips, trips)!;
+    const bound = (toNs: number) => clockErrorBoundNs(trips, trips, alignment, { fromNs: 0, toNs });
     expect(bound(100e9) - bound(1e9)).toBeGreaterThan(95e9 * MAX_DRIFT);
   });
 });
 
 test("the fastest round trip of a burst is used", () => {
   const trip = (sentNs: number, receivedNs: number) => ({ sentNs, receivedNs, serverNs: 0 });
-  expect(quickest([trip(0, 9), trip(10, 12), trip(20, 25)])).toEqual(trip(10, 12));
-  expect(quickest([])).toBeUndefined();
+  expect(fastestRoundTrip([trip(0, 9), trip(10, 12), trip(20, 25)])).toEqual(trip(10, 12));
+  expect(fastestRoundTrip([])).toBeUndefined();
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { searchLine } from "../../../../harness/commands/search-progress.ts";
+import { toSearchProgressState } from "../../../../harness/commands/search-progress.ts";
 import { formatProgress } from "../../../../harness/commands/terminal.ts";
 
 test.each([
@@ -8,5 +8,5 @@ test.each([
   ["searching", { timeMs: 5_000 }, "searching · 300 schedules · 0:06"],
   ["measuring margins", { timeMs: 20_000 }, "measuring margins · 300 schedules · 0:06"],
 ])("%s with the budget %j shows wall-clock time, not CPU time", (phase, budget, line) => {
-  expect(formatProgress(searchLine({ phase, schedules: 300, cpuMs: 10_000, budget }, 6_000))).toBe(line);
+  expect(formatProgress(toSearchProgressState({ phase, schedules: 300, cpuMs: 10_000, budget }, 6_000))).toBe(line);
 });

@@ -8,7 +8,7 @@ import {
   findOwnAddresses,
   redirectAddresses,
 } from "../../../../harness/core/own-servers/own-servers.ts";
-import { explainRefusal } from "../../../../harness/core/own-servers/private-network.ts";
+import { explainNamespaceFailure } from "../../../../harness/core/own-servers/private-network.ts";
 import { describeUnguarded } from "../../../../harness/core/own-servers/unguarded.ts";
 import { blankSecrets } from "../../../../harness/core/secrets.ts";
 
@@ -140,5 +140,5 @@ test.each([
   ["Operation not permitted", { "/proc/sys/kernel/apparmor_restrict_unprivileged_userns": "0" }, "security policy"],
   ["No space left on device", { "/proc/sys/user/max_user_namespaces": "0" }, "user.max_user_namespaces="],
 ])("a private network that fails with `%s` under %j is explained", (failure, files, advice) => {
-  expect(explainRefusal(failure, (path) => files[path])).toContain(advice);
+  expect(explainNamespaceFailure(failure, (path) => files[path])).toContain(advice);
 });

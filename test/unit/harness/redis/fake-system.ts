@@ -1,8 +1,11 @@
 import { basename, dirname } from "node:path";
-import type { Ran } from "../../../../harness/core/run-command.ts";
+import type { ProcessResult } from "../../../../harness/core/run-command.ts";
 import type { FindSystem } from "../../../../harness/redis/find-system.ts";
 
-type Program = (args: readonly string[], options: { cwd?: string; env?: NodeJS.ProcessEnv }) => Partial<Ran> | string;
+type Program = (
+  args: readonly string[],
+  options: { cwd?: string; env?: NodeJS.ProcessEnv },
+) => Partial<ProcessResult> | string;
 
 /** A machine with exactly these programs, by path. A program gives its output, or how it ended. */
 export function fakeSystem(programs: Record<string, Program>, overrides: Partial<FindSystem> = {}) {

@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { AHEAD, runInOrder, withCpuMs } from "../../../../harness/search/pool.ts";
-import { onceEach, shrink, smallerFaults } from "../../../../harness/search/shrink.ts";
+import { runInOrder, SCHEDULE_LOOKAHEAD, withCpuMs } from "../../../../harness/search/pool.ts";
+import { memoizeBySchedule, shrink, smallerFaults } from "../../../../harness/search/shrink.ts";
 
 const after = async (turns) => {
   for (let turn = 0; turn < turns; turn++) await null;
@@ -72,7 +72,7 @@ test("queued schedules do not run after the search ends", async () => {
   let [drawn, ran] = [0, 0];
   await runInOrder([() => after(10).then(() => ++ran)], { next: () => ++drawn, consume: () => true });
   await after(1_000);
-  expect(drawn).toBe(AHEAD);
+  expect(drawn).toBe(SCHEDULE_LOOKAHEAD);
   expect(ran).toBeLessThan(6);
 });
 
@@ -95,6 +95,6 @@ test("a step of a clock keeps its direction when it shrinks", () => {
 
 test("equal schedules run once", async () => {
   let runs = 0;
-  const run = onceEach(async () => ++runs);
+  const run = memoizeBySchedule(async () => ++runs);
   expect([await run({ seed: 1 }), await run({ seed: 2 }), await run({ seed: 1 })]).toEqual([1, 2, 1]);
 });

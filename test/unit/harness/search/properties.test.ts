@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import {
   assertionAt,
+  findUserLocation,
   isAssertion,
-  placeIn,
   violationOf,
   watchedAssert,
 } from "../../../../harness/search/properties.ts";
@@ -29,7 +29,7 @@ test.each([
   ["failed at /app/pay.ts:12:3", "/app/outer.ts:9"],
   ["    at /app/pay.ts:12:3 it failed", "/app/outer.ts:9"],
 ])("an error's location is its innermost stack frame in user code: %s", (line, place) => {
-  expect(placeIn(`Error: no\n${line}\n    at main (/app/outer.ts:9:1)`)).toBe(place);
+  expect(findUserLocation(`Error: no\n${line}\n    at main (/app/outer.ts:9:1)`)).toBe(place);
 });
 
 test.each([

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { countShare } from "../../../../harness/search/split.ts";
+import { countShardSchedules } from "../../../../harness/search/split.ts";
 import { Strategy } from "../../../../harness/search/strategy.ts";
 import { commandsNamed } from "./fake-runs.ts";
 
@@ -39,6 +39,6 @@ test("once all shards finish, every command has been tested with every fault", (
 });
 
 test("the shards' schedule counts add up, and each shard runs the fault-free schedule", () => {
-  expect(shardsOf(4).map((shard) => countShare(10, shard))).toEqual([3, 3, 2, 2]);
-  expect(shardsOf(3).map((shard) => countShare(1, shard))).toEqual([1, 1, 1]);
+  expect(shardsOf(4).map((shard) => countShardSchedules(10, shard))).toEqual([3, 3, 2, 2]);
+  expect(shardsOf(3).map((shard) => countShardSchedules(1, shard))).toEqual([1, 1, 1]);
 });

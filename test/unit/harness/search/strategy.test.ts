@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { randomStream } from "../../../../harness/core/random-stream.ts";
 import { drawOvertaking } from "../../../../harness/search/overtaking.ts";
-import { lengthsOf, Strategy, variantsOf } from "../../../../harness/search/strategy.ts";
+import { chooseFaultDurationsMs, Strategy, variantsOf } from "../../../../harness/search/strategy.ts";
 import { commandsNamed } from "./fake-runs.ts";
 
 const times = (over) => ({ ttlsMs: [], timeoutsMs: [], windowMs: 60_000, ...over });
@@ -18,7 +18,7 @@ const drawn = (strategy, count, reveals = () => []) =>
 
 test.each([100, 1_000, 30_000])("a pause ends just past a TTL or a timeout of %i ms", (ms) => {
   for (const set of [{ ttlsMs: [ms] }, { timeoutsMs: [ms] }])
-    expect(lengthsOf(times(set)).filter((length) => length > ms && length < 1.2 * ms)).toHaveLength(1);
+    expect(chooseFaultDurationsMs(times(set)).filter((length) => length > ms && length < 1.2 * ms)).toHaveLength(1);
 });
 
 test.each([
@@ -31,7 +31,7 @@ test.each([
   ["none for a time past the window", { ttlsMs: [1_000], windowMs: 500 }, [500, 30]],
   ["none for an empty window", { windowMs: 0 }, [30]],
 ])("fault durations: %s", (_, over, lengths) => {
-  expect(lengthsOf(times(over))).toEqual(lengths);
+  expect(chooseFaultDurationsMs(times(over))).toEqual(lengths);
 });
 
 test("every fault appears once before any repeats, and only lasting faults have durations", () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ENDS, NO_CRASH } from "../../../../harness/search/properties.ts";
+import { NO_CRASH, RUNS_TO_END } from "../../../../harness/search/properties.ts";
 import { Tally } from "../../../../harness/search/tally.ts";
 import { observed } from "./fake-runs.ts";
 
@@ -14,20 +14,20 @@ const violation = { property: "paid once", message: "Twice.\n \n+ 2\n- 1", atMs:
 const violated = { name: "paid once", state: "violated", message: "Twice.", evidence: ["+ 2", "- 1"] };
 
 test("a property counts each run that checked it, and built-in properties are listed last", () => {
-  const tally = tallied({ checked: [NO_CRASH, ENDS, "paid once"] }, {}, { checked: [ENDS] });
-  expect(tally.properties()).toEqual([held("paid once", 2), held(NO_CRASH, 1), held(ENDS, 3)]);
+  const tally = tallied({ checked: [NO_CRASH, RUNS_TO_END, "paid once"] }, {}, { checked: [RUNS_TO_END] });
+  expect(tally.properties()).toEqual([held("paid once", 2), held(NO_CRASH, 1), held(RUNS_TO_END, 3)]);
 });
 
 test("a run that stops at a violation counts neither as a pass nor as completed", () => {
   const tally = tallied(
-    { checked: ["other", "paid once", ENDS] },
-    { checked: ["other", "paid once", ENDS], violation },
+    { checked: ["other", "paid once", RUNS_TO_END] },
+    { checked: ["other", "paid once", RUNS_TO_END], violation },
   );
-  expect(tally.properties()).toEqual([held("other", 2), held("paid once", 1), held(ENDS, 1)]);
+  expect(tally.properties()).toEqual([held("other", 2), held("paid once", 1), held(RUNS_TO_END, 1)]);
 });
 
 test("after a violation no property passes, and the user's others are listed as not tested", () => {
-  const tally = tallied({ checked: ["other", "paid once", ENDS], situations: { retry: true } }, { violation });
+  const tally = tallied({ checked: ["other", "paid once", RUNS_TO_END], situations: { retry: true } }, { violation });
   expect(tally.properties(violation)).toEqual([violated]);
   expect(tally.nameUnfinished(violation)).toEqual([expect.stringContaining('the other properties ("other", "retry")')]);
 });
@@ -40,7 +40,7 @@ test("schedules are counted by the number of injected faults", () => {
 test("a run that needs an unsimulated feature passes no property, and the first reason is kept", () => {
   expect(tallied({}, { gap: "No UDP." }, { gap: "No TLS." }, {}).properties()).toEqual([
     held("paid once", 2),
-    { name: ENDS, state: "not tested", message: "No UDP." },
+    { name: RUNS_TO_END, state: "not tested", message: "No UDP." },
   ]);
 });
 
@@ -58,7 +58,9 @@ test("a violated property stays violated even if it was marked as not tested", (
 });
 
 test("a simulation that ran to its end and asserted nothing gets a warning", () => {
-  expect(tallied({ checked: [ENDS, NO_CRASH] }).warnings()).toEqual([expect.stringContaining("neither sim.always")]);
+  expect(tallied({ checked: [RUNS_TO_END, NO_CRASH] }).warnings()).toEqual([
+    expect.stringContaining("neither sim.always"),
+  ]);
   expect(tallied({}).warnings()).toEqual([]);
   expect(tallied({ gap: "No UDP." }).warnings()).toEqual([]);
 });

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { lockWorthIt, ttlAdvice } from "../../../../harness/lock/result/advice.ts";
 import { mean, quantile, sorted, tailQuantile } from "../../../../harness/statistics/quantiles.ts";
 import { gatedMetrics, roundsForComparison } from "../../../../harness/statistics/significance.ts";
-import { startFigures } from "../../../../harness/statistics/starts.ts";
+import { summarizeEnqueueLag } from "../../../../harness/statistics/starts.ts";
 
 test("quantiles are sample values, without interpolation", () => {
   const values = sorted([5, 1, 3, 2, 4]);
@@ -23,9 +23,22 @@ test("a job is late after more than 1 ms, and dropped after more than 1 s or if 
     ...(byMs === undefined ? {} : { addedNs: 1e9 + byMs * 1e6 }),
     inFault,
   });
-  const figures = startFigures([start(0.3), start(1), start(1.1), start(1000), start(1000.1, true), start(undefined)]);
+  const figures = summarizeEnqueueLag([
+    start(0.3),
+    start(1),
+    start(1.1),
+    start(1000),
+    start(1000.1, true),
+    start(undefined),
+  ]);
   expect(figures).toMatchObject({ late: 2, dropped: 2, droppedInFaults: 1, lateP50Ms: 1.1 });
-  expect(startFigures([])).toEqual({ late: 0, dropped: 0, droppedInFaults: 0, lateP50Ms: null, lateP99Ms: null });
+  expect(summarizeEnqueueLag([])).toEqual({
+    late: 0,
+    dropped: 0,
+    droppedInFaults: 0,
+    lateP50Ms: null,
+    lateP99Ms: null,
+  });
 });
 
 describe("is a lock worth it", () => {

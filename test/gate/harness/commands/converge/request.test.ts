@@ -3,11 +3,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { convergeTable, makeConvergeRequest } from "../../../../../harness/commands/converge/request.ts";
-import { fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/option.ts";
+import { fromFlags, type OptionSource, resolveOptions } from "../../../../../harness/core/config/option.ts";
 
 /** A run with these flags, beside a configuration file. */
-function request(flags: Given["texts"], inFile: Given["texts"] = {}) {
-  const file: Given = { kind: "file", nameOf: (key) => `harness.config.ts: converge.${key}`, texts: inFile };
+function request(flags: OptionSource["texts"], inFile: OptionSource["texts"] = {}) {
+  const file: OptionSource = { kind: "file", nameOf: (key) => `harness.config.ts: converge.${key}`, texts: inFile };
   const options = resolveOptions(convergeTable, [fromFlags({ seed: ["1"], ...flags }), file]);
   return makeConvergeRequest(options, { cwd: tmpdir(), argv: [], file: undefined });
 }

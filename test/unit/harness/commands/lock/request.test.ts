@@ -1,10 +1,10 @@
 import { tmpdir } from "node:os";
 import { expect, test } from "vitest";
 import { lockTable, makeLockRequest } from "../../../../../harness/commands/lock/request.ts";
-import { fromFlags, type Given, resolveOptions } from "../../../../../harness/core/config/option.ts";
+import { fromFlags, type OptionSource, resolveOptions } from "../../../../../harness/core/config/option.ts";
 import { orderArmRounds } from "../../../../../harness/lock/run/planned-rounds.ts";
 
-const request = (flags: Given["texts"] = {}) =>
+const request = (flags: OptionSource["texts"] = {}) =>
   makeLockRequest(resolveOptions(lockTable, [fromFlags({ seed: ["1"], ...flags })]), {
     cwd: tmpdir(),
     argv: ["lock"],
@@ -50,7 +50,7 @@ test("a sweep of the rate has one baseline and no faults, and begins at the give
   ]);
 });
 
-const faultsOf = async (flags: Given["texts"]) =>
+const faultsOf = async (flags: OptionSource["texts"]) =>
   (await request(flags)).plan.rounds.map(({ faults }) => faults.map(({ id: _, ...fault }) => fault));
 
 test("--jitter, --pause and --clock-offset resize their faults, and keep the rest of the plan", async () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { aboutDefect, outcomeOf } from "../../../../../harness/commands/replay/defect.ts";
+import { focusOnDefect, outcomeOf } from "../../../../../harness/commands/replay/defect.ts";
 import type { LockPlan } from "../../../../../harness/contracts/lock-plan.ts";
 import { NO_CONTROL } from "../../../../../harness/lock/result/status.ts";
 import type { LockResult } from "../../../../../harness/results/lock-schema.ts";
@@ -11,12 +11,12 @@ const unknown: LockResult = { ...lockResult(), status: "unknown", statusReason: 
 
 test("a replay's headline names the replayed defect", () => {
   const findings = ["extended", "deleted"].map((kind) => ({ ...overlapFinding(), check: "ownership", class: kind }));
-  expect(headline(aboutDefect({ ...unknown, status: "failed", findings }, defect))).toMatch(/^A worker deleted/);
+  expect(headline(focusOnDefect({ ...unknown, status: "failed", findings }, defect))).toMatch(/^A worker deleted/);
 });
 
 test("a replay's verdict does not ask for a baseline, but keeps other reasons for UNKNOWN", () => {
-  expect(aboutDefect(unknown, defect).statusReason).not.toContain("baseline");
-  expect(aboutDefect({ ...unknown, statusReason: "Redis died." }, defect).statusReason).toBe("Redis died.");
+  expect(focusOnDefect(unknown, defect).statusReason).not.toContain("baseline");
+  expect(focusOnDefect({ ...unknown, statusReason: "Redis died." }, defect).statusReason).toBe("Redis died.");
 });
 
 test("a rerun is not suggested if the lock never sent the fault's trigger command", () => {

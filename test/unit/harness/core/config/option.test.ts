@@ -5,8 +5,8 @@ import {
   flagText,
   fromEnvironment,
   fromFlags,
-  type Given,
   listOption,
+  type OptionSource,
   oneOf,
   option,
   resolveOptions,
@@ -27,7 +27,7 @@ const table = {
   color: flag({ group, summary: "Colour", default: "true" }),
 } as const;
 
-const file: Given = {
+const file: OptionSource = {
   kind: "file",
   nameOf: (key) => `harness.config.ts: lock.${key}`,
   texts: { workers: ["6"], commandTimeout: ["1s"], ack: ["after"] },
@@ -74,8 +74,8 @@ test.each([
   [{ ...file, texts: { commandTimeout: ["0s"] } }, "harness.config.ts: lock.commandTimeout 0s: 0s is too short"],
   [fromEnvironment(table, { HARNESS_QUIET: "perhaps" }), '"perhaps" is neither true nor false'],
 ])("the error for an invalid option value names its source", (source, message) => {
-  expect(() => resolveOptions(table, [source as Given])).toThrow(message as string);
-  expect(() => resolveOptions(table, [source as Given])).toThrow(UsageError);
+  expect(() => resolveOptions(table, [source as OptionSource])).toThrow(message as string);
+  expect(() => resolveOptions(table, [source as OptionSource])).toThrow(UsageError);
 });
 
 test("flag and environment variable names are derived from the option's key", () => {

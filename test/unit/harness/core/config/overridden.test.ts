@@ -3,7 +3,7 @@ import {
   duration,
   fromEnvironment,
   fromFlags,
-  type Given,
+  type OptionSource,
   option,
   resolveOptions,
   whole,
@@ -18,8 +18,12 @@ const table = {
 } as const;
 const overrides = { schedules: ["time"], time: ["schedules"] } as const;
 
-const file = (texts: Given["texts"]): Given => ({ kind: "file", nameOf: (key) => `harness.config.ts: ${key}`, texts });
-const resolve = (...sources: Given[]) => withoutOverridden(table, resolveOptions(table, sources), overrides);
+const file = (texts: OptionSource["texts"]): OptionSource => ({
+  kind: "file",
+  nameOf: (key) => `harness.config.ts: ${key}`,
+  texts,
+});
+const resolve = (...sources: OptionSource[]) => withoutOverridden(table, resolveOptions(table, sources), overrides);
 
 test("a search limit resets a conflicting limit from a source of lower precedence", () => {
   const { values, texts, origins } = resolve(fromFlags({ schedules: ["64"] }), file({ time: ["10s"], regions: ["4"] }));

@@ -5,12 +5,12 @@ import {
   identify,
   isAlive,
   killGroupOf,
-  marked,
   markedProcesses,
   parseProcStat,
   parsePs,
   RUN_ID_VARIABLE,
   signalProcess,
+  withProcessMarker,
 } from "../../../../../harness/core/supervisor/process-identity.ts";
 
 describe("parseProcStat", () => {
@@ -81,7 +81,7 @@ const canMark = spawnSync("prlimit", ["--version"]).status === 0;
 it.runIf(canMark)("finds a daemon without environment whose parent is gone", async () => {
   const runId = `daemon-test-${process.pid}`;
   const script = "env -i setsid sleep 60 >/dev/null 2>&1 & echo $!";
-  const shell = marked(runId, () => spawn("sh", ["-c", script], { stdio: ["ignore", "pipe", "ignore"] }));
+  const shell = withProcessMarker(runId, () => spawn("sh", ["-c", script], { stdio: ["ignore", "pipe", "ignore"] }));
   const [line] = await once(shell.stdout, "data");
   const later = spawn("sleep", ["60"]);
   try {

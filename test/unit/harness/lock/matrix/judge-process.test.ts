@@ -2,7 +2,7 @@ import type { ChildProcess } from "node:child_process";
 import { EventEmitter } from "node:events";
 import { describe, expect, test } from "vitest";
 import { childProcessPort } from "../../../../../harness/core/channel.ts";
-import { STORAGE, StorageError } from "../../../../../harness/core/storage-error.ts";
+import { STORAGE_ERROR_CODE, StorageError } from "../../../../../harness/core/storage-error.ts";
 import type { Supervisor } from "../../../../../harness/core/supervisor/parent.ts";
 import { createJudge, type JudgeOrder } from "../../../../../harness/lock/matrix/judge-process.ts";
 
@@ -65,7 +65,7 @@ describe("the process that judges matrix cells", () => {
     const { judge, children } = judgeUnderTest();
     const [first, second] = [judge.judge(order), judge.judge(order)];
     children[0]!.fail(0, { message: "no plan" });
-    children[0]!.fail(1, { message: "no space", code: STORAGE, exitCode: 69 });
+    children[0]!.fail(1, { message: "no space", code: STORAGE_ERROR_CODE, exitCode: 69 });
     await expect(first).rejects.toThrow("no plan");
     await expect(first).rejects.not.toBeInstanceOf(StorageError);
     await expect(second).rejects.toBeInstanceOf(StorageError);
