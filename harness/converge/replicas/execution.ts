@@ -84,6 +84,7 @@ export class ScheduleExecution {
 
   moveClocks(ms: number): void {
     moveWallClocks(this.world, ms);
+    this.devices.latency?.beginMillisecond();
   }
 
   /** Calls `view()` on every replica again. After a clock change, time-dependent data can differ even though no replica code has run. */

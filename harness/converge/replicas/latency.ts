@@ -31,6 +31,11 @@ export class Latency {
 
   private tick(): void {
     moveWallClocks(this.world, 1);
+    this.beginMillisecond();
+  }
+
+  /** Call it after the wall clocks have advanced. */
+  beginMillisecond(): void {
     this.firstMessage = this.world.mail.count;
     this.activeDevices.clear();
   }

@@ -16,7 +16,7 @@ type Interruption = "loss" | "edit" | "rival" | "restart";
 
 type Experiment =
   | { kind: Interruption; message: number }
-  | { kind: "lagging clock" | "absence" | "offline edits"; action: string };
+  | { kind: "lagging clock" | "absence" | "offline edits" | "tie"; action: string };
 
 /** The experiments repeat with other actions and data, until either limit is reached. Each runs at least once. */
 const MAX_OPENING_SCHEDULES = 75;
@@ -41,6 +41,9 @@ function listExperiments(application: Application): Experiment[] {
     ...(canRestartReplicas(application) ? atEachMessage("restart") : []),
     ...withEachAction("absence", definition.maxOfflineMs),
     ...(canGoOffline(application) ? actions.map((action): Experiment => ({ kind: "offline edits", action })) : []),
+    ...(definition.environment && profile?.readsClock
+      ? actions.map((action): Experiment => ({ kind: "tie", action }))
+      : []),
   ];
 }
 
@@ -79,6 +82,7 @@ export class OpeningPlanner {
     if ("message" in experiment) yield* this.interruptSync(experiment.kind, experiment.message, repetition);
     else if (experiment.kind === "absence") yield* this.stayOffline(experiment.action, repetition);
     else if (experiment.kind === "offline edits") yield* this.editTwiceOffline(experiment.action, repetition);
+    else if (experiment.kind === "tie") yield* this.editInSameMillisecond(experiment.action, repetition);
     else yield* this.overwriteWithLaggingClock(experiment.action, repetition);
   }
 
@@ -154,6 +158,12 @@ export class OpeningPlanner {
       hasPunctualDay: repetition < 2,
     };
     yield* this.sync(subject, DELIVER_ALL_MESSAGES);
+  }
+
+  private *editInSameMillisecond(action: string, repetition: number): Generator<RecordedStep, void> {
+    yield this.act(this.subject, action);
+    const picks = pickAnotherValue(this.execution.history.records.at(-1)?.choices, repetition);
+    yield { ...this.act(this.other, action), picks };
   }
 
   private *editTwiceOffline(action: string, repetition: number): Generator<RecordedStep, void> {

@@ -147,6 +147,16 @@ test("fetch fails offline, so a queue that holds only one failed edit is found",
   expect(causes).toContainEqual(expect.objectContaining({ oracle: "DIVERGED", needs: ["offline", "tag()"] }));
 });
 
+test("the opening has two edits with the same timestamp", async () => {
+  const text = defineTags(
+    `environment: "node", maxClockSkewMs: 0, maxOfflineMs: 0, view: (app) => app.text ?? "",
+    merge: (app, theirs) => theirs.ms > (app.ms ?? 0) && Object.assign(app, theirs),
+    actions: { write: (app, pick) => Object.assign(app, { text: pick.fresh(), ms: Date.now() }) }`,
+  );
+  const { causes } = await searchFiles({ "replicas.mjs": text }, { index: 0 });
+  expect(causes).toMatchObject([{ oracle: "DIVERGED", needs: ["write()"] }]);
+});
+
 test("a definition without environment can import TypeScript through an alias", async () => {
   const run = await searchFiles(
     {
