@@ -13,8 +13,8 @@ import type {
 } from "./lock-schema.ts";
 
 /**
- * The figures of several rounds, of one run or of several. Distributions and counts are exact. How late jobs started is left out, because a round
- * has only percentiles of it.
+ * Merges the figures of several rounds, from one run or several. Distributions and counts are exact. Start delays are omitted,
+ * because a round stores only their percentiles.
  */
 export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
   const valuesOf = <Key extends keyof ArmFigures>(key: Key) => rounds.map((round) => round[key]);
@@ -64,7 +64,7 @@ function addUsages(rounds: readonly RedisUsage[]): RedisUsage {
   return { ...sumsOf(rounds, "commands"), cpuMs: cpuMs && sum(cpuMs, (ms) => ms) };
 }
 
-/** Each round has new workers. So its fairness is of that round alone, and the mean of the rounds is taken. */
+/** Merges hot-key figures. Fairness is averaged over the rounds, because each round has new workers. */
 function addHotKeys(rounds: readonly HotKeyFigures[]): HotKeyFigures {
   return {
     meanHoldMs: mean(rounds.flatMap(({ meanHoldMs }) => meanHoldMs ?? [])),
@@ -84,18 +84,18 @@ function addMachineUsages(rounds: readonly MachineUsage[]): MachineUsage {
   };
 }
 
-/** A total for each job that was done. With `--rate max`: for each acquire, and if workers compete for keys, for each grant. */
+/** Divides a total by the executed jobs. With `--rate max`, divides by the acquires, or by the grants if workers compete for keys. */
 export function perJob(total: number | undefined, { jobs, acquire, grant, hotKeys }: ArmFigures): number | undefined {
   const cycles = hotKeys ? (grant?.count ?? 0) : acquire.count;
   const done = jobs.offered > 0 ? jobs.executed : cycles;
   return total === undefined || done === 0 ? undefined : total / done;
 }
 
-/** The lock's commands, as `perJob` divides them. Undefined: they were not counted. */
+/** The lock's Redis commands per job, or undefined if they were not counted. */
 export const commandsPerJob = (figures: ArmFigures): number | undefined =>
   perJob(figures.redisUsage?.commands, figures);
 
-/** Less than this may be chance: so many jobs, and this share of the jobs that arrived. */
+/** The smallest backlog growth that is not noise, in jobs and as a share of the arrivals. */
 const GROWING = { jobs: 5, share: 0.05 } as const;
 
 /** Whether jobs arrived faster than the workers began them. */
@@ -139,10 +139,10 @@ function addJobs(rounds: readonly JobCounts[]): JobCounts {
   };
 }
 
-/** What the control must show. 0 cases with a lock and 5 without one have a one-sided p of 0.03. */
+/** The minimum evidence from the no-lock baseline. 0 duplicates with a lock against 5 without one give a one-sided p of 0.03. */
 export const ENOUGH = { concurrentDuplicates: 5, faultWindows: 2 } as const;
 
-/** Whether the control had enough duplicates. If it had not, a lock that does nothing would have passed too. */
+/** Decides whether the baseline had enough duplicates. With too few, even a no-op lock would pass. */
 export function powerOfCounts(counts: Omit<Power, "enough">): Power {
   const { concurrentDuplicatesInControl, faultWindows } = counts;
   return {

@@ -6,28 +6,28 @@ import { oneSimulationSchema } from "./simulation-schema.ts";
 /** What the program did during one fault, and how soon it worked again. */
 const faultOutcomeSchema = z.object({
   round: z.int(),
-  /** As in `faults`. */
+  /** The fault's id in the result's `faults`. */
   id: z.string(),
   name: z.string(),
   target: z.string(),
   did: z.enum(["went on", "returned errors", "hung", "crashed"]),
-  /** That of its trial. */
+  /** The recovery time of this fault's trial. */
   recoveredAfterMs: z.number().nullable().optional(),
-  /** The requests that were sent in this time: how many had each status ("0": no answer), and how long those took that succeeded. */
+  /** The requests sent during the fault: counts by HTTP status ("0": no response), and the latency of the successful ones. */
   requests: z.object({ statuses: z.record(z.string(), z.int()), p50Ms: z.number(), p99Ms: z.number() }).optional(),
 });
 
 export type FaultOutcome = z.infer<typeof faultOutcomeSchema>;
 
-/** One fault, and what became of the work around it. */
+/** A trial: one injected fault, and the outcome of the jobs or requests around it. */
 const trialRowSchema = z.object({
   id: z.int(),
   round: z.int(),
-  /** As `--only-faults` names it, or the name of a fault of `--faults`. null: the trial without faults. */
+  /** The fault's name in `--only-faults` or `--faults`. null for the fault-free trial. */
   fault: z.string().nullable(),
-  /** The role at which it was aimed. */
+  /** The process role that the fault targeted. */
   role: z.string().optional(),
-  /** False: it tests nothing, and `missed` says why. */
+  /** False if the fault missed its target, so that the trial tested nothing. `missed` gives the reason. */
   struck: z.boolean(),
   missed: z.string().optional(),
   /** Trials whose faults overlapped have `offered`, `refused` and `recoveredAfterMs` in common with the trial of this id. */
@@ -36,7 +36,10 @@ const trialRowSchema = z.object({
   refused: z.int(),
   lost: z.int(),
   twice: z.int(),
-  /** From the healing until the probe was served, without the time of older work. null: never. Absent: there was no probe. */
+  /**
+   * Time from the fault's end until a probe was served, excluding time spent on older work. null: never served. Absent: no probe was
+   * sent.
+   */
   recoveredAfterMs: z.number().nullable().optional(),
   harm: z.enum(["violation", "limit"]).optional(),
 });
@@ -53,7 +56,7 @@ const crashStepSchema = z.object({
   changed: z.array(z.string()),
   /** `late`: done only after `--recover-within`. `unknown`: still stored, and its redelivery could not be observed at normal speed. */
   outcome: z.enum(["safe", "lost", "half-done", "repeated", "late", "blocks the queue", "unknown"]),
-  /** An upper bound of the time until a new worker did the job, by the moved clock. */
+  /** An upper bound on the time until a new worker ran the job, measured by the fast-forwarded clock. */
   backAfterMs: z.number().optional(),
   /** The effects and writes that are missing or repeated. */
   affected: z.array(z.string()).optional(),
@@ -82,7 +85,7 @@ const crashStepsSchema = z.object({
   /** The columns and keys that differed after a crash without failing the run, and why. */
   ignored: z.array(z.object({ field: z.string(), reason: z.string() })).optional(),
   library: z.string().optional(),
-  /** Why the clocks could not be moved. Absent: they were. */
+  /** Why the program's clocks could not be fast-forwarded, if they could not. */
   fixedClockReason: z.string().optional(),
   /** The commands of a loop, of which only the first iterations were tested. */
   sampledCommands: z.array(z.string()),
@@ -104,7 +107,7 @@ export const appResultSchema = z.object({
   program: z.array(z.string()),
   workers: z.int(),
   roles: z.array(z.object({ name: z.string(), program: z.array(z.string()), processes: z.int() })).optional(),
-  /** `replay` without the choice among the default faults. Absent: the user gave the faults. */
+  /** The rerun command with all default faults enabled. Absent if the user specified the faults. */
   replayAll: z.string().optional(),
   /** Absent in older results, as are `property`, `trial`, `fault` and `replay` of a finding. */
   trials: z.array(trialRowSchema).optional(),
@@ -113,7 +116,10 @@ export const appResultSchema = z.object({
     findingSchema.extend({
       trial: z.int().optional(),
       fault: z.string().nullable().optional(),
-      /** True: the faults of several trials overlapped, and the events do not tell which did it. `trial` is the first of them. */
+      /**
+       * True if several trials overlapped and the history cannot attribute the finding to one fault. `trial` is then the first of
+       * them.
+       */
       isOfOverlap: z.boolean().optional(),
       replay: z.string().optional(),
     }),
@@ -126,23 +132,26 @@ export const appResultSchema = z.object({
     twice: z.int(),
     /** The greatest number of effects of one job. */
     most: z.int(),
-    /** Effects that came again, and that their receiver recognised. */
+    /** Repeated effects that their receiver deduplicated. */
     harmless: z.int(),
     /** Jobs that were never done, and are no longer in the queue. */
     lost: z.int(),
     /** Jobs that were not done yet when the run ended. */
     unfinished: z.int(),
   }),
-  /** The search in which one job came twice, before the trials. Its files are in the folder `redeliver`. Its property and limits also stand in this result. */
+  /**
+   * The redelivery search, which runs before the trials and writes to the folder `redeliver`. Its property and limits are copied
+   * into this result.
+   */
   redelivery: oneSimulationSchema.optional(),
   /** `worker-kill` at every step of one job. Its findings, and its row in `trials`, are part of this result. */
   crashSteps: crashStepsSchema.optional(),
-  /** What helps against the worst finding. */
+  /** The suggested fix for the worst finding. */
   help: z.string().nullable(),
   /** The locks of the program, recognised by its Redis commands. */
   locks: z.array(
     z.object({
-      /** The common pattern of their keys: `bull:mail:*:lock`. */
+      /** The lock's key pattern, such as `bull:mail:*:lock`. */
       name: z.string(),
       /** The library or queue whose locks have such names. null: not known. */
       of: z.string().nullable(),
@@ -152,7 +161,7 @@ export const appResultSchema = z.object({
       refused: z.int(),
       extended: z.int(),
       released: z.int(),
-      /** True: a worker holds it while it does a job. */
+      /** True if a worker holds this lock while it runs a job. */
       ofJobs: z.boolean(),
     }),
   ),

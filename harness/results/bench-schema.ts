@@ -3,9 +3,9 @@ import { envelopeShape } from "./common-schema.ts";
 
 const benchmarkSchema = z.object({
   name: z.string(),
-  /** Such as `lock`, `crdt`, `clock`, `proxy`. */
+  /** The benchmark's group, such as `lock`, `crdt`, `clock` or `proxy`. */
   group: z.string(),
-  /** Such as `µs`, `ops/s`. */
+  /** The unit of the samples, such as `µs` or `ops/s`. */
   unit: z.string(),
   /** Whether a lower or a higher value is better. */
   better: z.enum(["lower", "higher"]),

@@ -6,20 +6,20 @@ export type ShownFinding = Omit<Finding, "evidence" | "inherent"> & {
   evidence: readonly { atNs: number; round: number }[];
 };
 
-/** One event, which several checks may have found: what happened, why, and what helps. Reports show one card for each. */
+/** A root cause with its findings, explanation and fix. Several checks may detect the same cause. Reports show one card for each. */
 export interface Cause {
-  /** The lock or program that it happened to. */
+  /** The affected lock or program. */
   arm: string;
   /** What happened, without a full stop: `The same job ran twice at the same time`. */
   title: string;
   /** The finding that the title describes. Its count says how often it happened. */
   told: ShownFinding;
   why: string;
-  /** `why` without the title of the root, for a sentence that has named it already. */
+  /** The text of `why` without the root finding's title, for sentences that already include that title. */
   explanation: string;
-  /** Undefined: no cause is known, or it is a limit, so there is nothing to advise. */
+  /** The suggested fix. Undefined if the cause is unknown or the failure is tolerated. */
   fix: string | undefined;
-  /** True: no lock can prevent it, so it does not fail the run. */
+  /** True if no lock can prevent this failure, so it does not fail the run. */
   inherent: boolean;
   /** The finding from which the other findings follow. */
   root: ShownFinding;
@@ -36,13 +36,13 @@ export const HARM: readonly string[] = ["duplicates: concurrent", "lost work: lo
 /** The cause of a lock that fails open. */
 export const GRANT_WITHOUT_KEY = "validity: no key";
 
-/** These findings show one mistake, and differ only in what else was in Redis at the time. */
+/** Tags for a grant without a matching Redis key. They describe one defect, and differ only in what else Redis held at the time. */
 export const WITHOUT_KEY: readonly string[] = [GRANT_WITHOUT_KEY, "validity: no majority", "validity: another's key"];
 
 /** The titles of these findings also say why two workers held one lock. */
 const WITH_REASON = ["exclusion: same holder", "exclusion: released early", "exclusion: worker's clock"];
 
-/** If a cause has one of these findings, the title describes the first of them, because it says best what happened. */
+/** The findings that can supply a cause's title, most descriptive first. */
 const titleOrder = [...WITH_REASON, ...HARM, "exclusion"];
 
 /** Returns what is known about a class of findings. Undefined: only an older version has this class. */
@@ -60,11 +60,11 @@ export function groupByCause(findings: readonly ShownFinding[], classOf: ClassOf
 }
 
 function rootOf(finding: ShownFinding, all: readonly ShownFinding[], classOf: ClassOf): ShownFinding {
-  // The judge says what a finding follows from. In older results, only its class does.
+  // Findings record their cause in `causedBy`. Older results lack it, so the finding's class supplies the possible causes.
   const reasons = finding.kind ? [finding.causedBy ?? ""] : (classOf(finding)?.followsFrom ?? []);
-  // A limit of all locks and a mistake of this lock never have the same cause.
+  // A failure inherent to all locks never shares a cause with a defect of this lock.
   const isAlike = (other: ShownFinding) => other.arm === finding.arm && !other.inherent === !finding.inherent;
-  // The findings of different schedules may name each other.
+  // Findings from different schedules can name each other as causes. Dropping visited ones prevents a cycle.
   const others = all.filter((other) => other !== finding);
   const [root] = others
     .filter((other) => isAlike(other) && reasons.some((reason) => isOf(other, reason)))
@@ -78,10 +78,10 @@ function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: Cl
   const find = (name: string) => group.find((finding) => isOf(finding, name));
   const told = titleOrder.map(find).find((finding) => finding !== undefined) ?? root;
   const text = classOf(root);
-  // If two workers held one lock, their evidence explains more than the evidence of the reason, which may be a single command.
+  // Prefer the evidence of a mutual exclusion violation: the root finding's evidence may be a single command.
   const shown = find("exclusion") ?? root;
   const reason = told === root || root.check === "exclusion" ? "" : `${text?.title ?? tagOf(root)}. `;
-  // The example of a harm may come from another incident than the overlap that is shown, and have another cause.
+  // A duplicate or lost update may come from a different incident than the displayed overlap, so use the overlap's diagnosis.
   const diagnosis = (HARM.includes(tagOf(told)) ? shown : told).diagnosis ?? told.diagnosis ?? root.diagnosis;
   const hedge = diagnosis?.certainty === "likely" ? "Likely cause: " : "";
   const why = diagnosis?.cause ?? text?.why;
@@ -98,7 +98,7 @@ function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: Cl
   };
 }
 
-/** How often it happened, for a place after the title: ` (121 times)`. "" if it happened once. */
+/** The occurrence count as a title suffix, such as ` (121 times)`. Empty for a single occurrence. */
 export function timesText({ told: { count } }: Cause): string {
   return count === 1 ? "" : ` (${count.toLocaleString("en-US")} times)`;
 }

@@ -35,9 +35,9 @@ export const findingSchema = z.object({
 
 export const stackFrameSchema = z.object({ name: z.string().optional(), place: z.string() });
 
-/** The code around a place. */
+/** The source lines around a reported location. */
 export const sourceExcerptSchema = z.object({
-  /** `file:line`, from the folder of the run's command. */
+  /** `file:line`, relative to the run's working directory. */
   place: z.string(),
   /** Absent: the file is outside the repository, or in a package. */
   pathInRepository: z.string().optional(),
@@ -76,7 +76,7 @@ export const envelopeShape = {
   argv: z.array(z.string()),
   /** The values of all options, without passwords. */
   config: z.record(z.string(), z.unknown()),
-  /** The command that runs the same again. */
+  /** The command that repeats this run. */
   replay: z.string(),
   tool: toolSchema,
   environment: environmentSchema,

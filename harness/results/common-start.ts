@@ -1,9 +1,9 @@
-/** So many characters before the first difference stay, so that a reader finds the place. */
+/** Characters of context to show before the first difference. */
 const CONTEXT = 24;
 
 /**
- * Prepares two texts of values that are going to be cut at `limit`. If the cut would hide where they differ, their common start gives
- * way to `…`. Words before a value stay, as in `fra shows […3, 4]`.
+ * Replaces the common prefix of two printed values with `…` if truncation at `limit` would hide their difference. Words before a
+ * value are kept, as in `fra shows […3, 4]`.
  */
 export function skipCommonStart(one: string, other: string, limit: number): [string, string] {
   if (Math.max(one.length, other.length) <= limit) return [one, other];

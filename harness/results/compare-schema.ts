@@ -5,7 +5,7 @@ import { fullLoadSchema, latencySchema, referenceSchema, sweepSchema } from "./l
 /** One of the two compared results. */
 const comparedSideSchema = z.object({
   id: z.string(),
-  /** Its name in reports: a folder, a branch, a build. */
+  /** The side's name in reports, such as a folder, branch or build. */
   label: z.string(),
   startedAt: z.string(),
   status: statusSchema,
@@ -44,19 +44,19 @@ const comparedMetricSchema = z.object({
   /** Medians over the rounds. For stored runs of `converge`: the rate of the whole run. */
   base: z.number().nullable(),
   head: z.number().nullable(),
-  /** For each round, or for each pair of rounds. */
+  /** The metric's value in each round or pair of rounds. */
   baseRounds: z.array(z.number()),
   headRounds: z.array(z.number()),
   /** head / base - 1, with its 95 % interval. null: there are too few rounds for an interval. */
   effect: z.number().nullable(),
   lo: z.number().nullable(),
   hi: z.number().nullable(),
-  /** True: `lo` and `hi` are no interval, but the lowest and the highest change between two rounds. */
+  /** True if `lo` and `hi` are the extreme changes between two rounds, rather than a confidence interval. */
   isRange: z.boolean().optional(),
   p: z.number().nullable(),
   /** The p-value after Holm's correction over all metrics that can fail the comparison. */
   pAdjusted: z.number().nullable(),
-  /** The relative size from which a change counts. It is greater for small values, because a change must also have an absolute size. */
+  /** The smallest relative change that counts. It is higher for small values, because a change must also exceed an absolute floor. */
   threshold: z.number(),
   verdict: metricVerdictSchema,
   note: z.string().nullable(),
@@ -65,8 +65,8 @@ const comparedMetricSchema = z.object({
   /** True: the metric looks worse, but it was not judged, or the difference is not significant. */
   looksWorse: z.boolean().optional(),
   /**
-   * Only between stored runs of locks. `reference`: `effect` is the change that the references of both runs do not explain. `factor`: there is
-   * no reference, so only a slowdown fails that no machine explains.
+   * How a timing of two stored lock runs was judged. `reference`: `effect` is the change left after adjusting for each run's
+   * reference timing. `factor`: there is no reference, so only a slowdown too large for any machine difference fails.
    */
   judgedBy: z.enum(["reference", "factor"]).optional(),
   /** Only for the metrics of a lock that are judged as a whole, and not round by round. Absent before 0.7. */
@@ -75,7 +75,7 @@ const comparedMetricSchema = z.object({
   reference: z.object({ base: z.number(), head: z.number() }).optional(),
   /** Set if `effect` compares ratios: each value is divided by its number of calls or jobs, or by its run's reference. */
   divisors: z.object({ base: z.number(), head: z.number() }).optional(),
-  /** True: its interval includes the threshold, but it shows no sign of a regression. It does not make the comparison inconclusive. */
+  /** True if the metric's interval includes the threshold without suggesting a regression. The comparison can still be conclusive. */
   isImprecise: z.boolean().optional(),
   /** The smallest slowdown that would have failed: from the best value that unchanged code may have in the head, to the value that fails. */
   smallestSeen: z.object({ from: z.number(), to: z.number() }).optional(),
@@ -83,13 +83,13 @@ const comparedMetricSchema = z.object({
 
 const duplicatesSchema = z.object({ executed: z.int(), duplicated: z.int() });
 
-/** The first figures of one lock on one side. The fields mean what they do in the result of a lock run. */
+/** A lock's headline figures on one side of a comparison. The fields have the same meaning as in a lock result. */
 const lockCardSchema = z.object({
   name: z.string(),
   withLock: duplicatesSchema,
   withoutLock: duplicatesSchema.optional(),
   acquireOutsideFaults: latencySchema,
-  /** True: some calls of acquire met a pause, and are left out. */
+  /** True if some acquires overlapped a pause and were excluded. */
   hasPausedCalls: z.boolean(),
   release: latencySchema.optional(),
   reference: referenceSchema.optional(),
@@ -107,10 +107,10 @@ const correctnessSchema = z.object({
   change: z.enum(["appeared", "vanished", "unknown", "remained", "worsened", "improved"]),
   group: z.string(),
   what: z.string(),
-  /** How it is in each result: a count, a verdict, or a time. */
+  /** The value in the base and in the head: a count, a verdict or a time. */
   base: z.string(),
   head: z.string(),
-  /** True: the comparison fails because of it. */
+  /** True if this change fails the comparison. */
   fails: z.boolean(),
   /** True: the head lacks evidence that it must have, so the comparison cannot pass. */
   blocks: z.boolean().optional(),
@@ -125,7 +125,7 @@ export const compareResultSchema = z.object({
   head: comparedSideSchema,
   comparable: z.boolean(),
   differences: z.array(differenceSchema),
-  /** True: base and head ran in turns, so their rounds form pairs. */
+  /** True if base and head ran interleaved, so that their rounds form pairs. */
   paired: z.boolean(),
   /** True: both sides ran in virtual time with one seed, so the machine plays no part. */
   simulated: z.boolean().optional(),

@@ -2,36 +2,36 @@ import { z } from "zod";
 import { envelopeShape, sourceExcerptSchema } from "./common-schema.ts";
 import { cellFaultSchema } from "./matrix-schema.ts";
 
-/** A mistake of the lock, with the smallest schedule that shows it. */
+/** A lock defect, with the smallest schedule that reproduces it. */
 const defectSchema = z.object({
-  /** The finding from which its other findings follow: `exclusion: broken promise`. */
+  /** The tag of the defect's root finding, such as `exclusion: broken promise`. */
   tag: z.string(),
-  /** True: no lock can prevent it, so it does not fail the run. */
+  /** True if no lock can prevent this failure, so it does not fail the run. */
   inherent: z.boolean(),
-  /** Its findings, as indexes into the findings of the result. */
+  /** The defect's findings, as indexes into the result's `findings`. */
   findings: z.array(z.int()),
-  /** What else the same mistake did in other schedules, as such indexes. */
+  /** The defect's symptoms in other schedules, as indexes into the result's `findings`. */
   consequences: z.array(z.int()).optional(),
-  /** What had to go wrong before the mistake happened, one sentence each. */
+  /** The faults that trigger the defect, one sentence each. */
   steps: z.array(z.string()),
-  /** The code of the commands that met these faults, and of those in the evidence. Only a lock of the user has it. */
+  /** Source excerpts for the commands that faults hit or that the evidence lists. Only for a user's own lock. */
   sources: z.array(sourceExcerptSchema).optional(),
-  /** When these faults lasted, for the picture. */
+  /** The faults' time spans, for the timeline chart. */
   faults: z.array(cellFaultSchema).optional(),
-  /** How many faults the first schedule with this mistake had. */
+  /** The number of faults in the failing schedule before shrinking. */
   faultsBefore: z.int(),
-  /** The number of this schedule, and the time since the start of the search, in ms. */
+  /** The number of the first failing schedule. `foundAfterMs` is the search time until then. */
   foundAfter: z.int(),
   foundAfterMs: z.number(),
-  /** The processor time that it took to remove what the mistake does not need. */
+  /** Processor time spent on shrinking the schedule. */
   shrunkInMs: z.number().optional(),
-  /** True: with slightly other timing, the mistake did not always happen. So a real run may miss it. */
+  /** True if small timing changes can hide the defect, so that a real run may miss it. */
   needsExactTiming: z.boolean().optional(),
-  /** The file name of its plan in the run folder. */
+  /** The name of the defect's plan file in the run folder. */
   file: z.string(),
-  /** The file name of a test that plays its schedule. A limit of all locks has none. */
+  /** The file name of the defect's regression test. Absent for a failure that no lock can prevent. */
   test: z.string().optional(),
-  /** The command that runs it again. */
+  /** The command that reproduces the defect. */
   replay: z.string(),
 });
 
@@ -43,7 +43,7 @@ const suspicionSchema = defectSchema
 /** How much of one fault the lock tolerates if nothing else goes wrong. */
 const marginSchema = z.object({
   fault: z.string(),
-  /** `A worker may pause for up to 0.9 s.` */
+  /** The safety margin as a sentence: `A worker may pause for up to 0.9 s.` */
   told: z.string(),
   /** Nothing breaks if the fault lasts this long, or a clock steps this far, in ms. */
   standsMs: z.number(),
@@ -65,7 +65,7 @@ export const exploreResultSchema = z.object({
     schedules: z.int(),
     /** In how many different orders the workers got the key. */
     takeOverOrders: z.int(),
-    /** The number of the schedule that had the last new order. */
+    /** The number of the last schedule that produced a new order of lock holders. */
     lastNewOrder: z.int(),
   }),
   defects: z.array(defectSchema),

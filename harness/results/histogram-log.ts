@@ -12,7 +12,7 @@ export const histogramLog = {
 
 /** One round or benchmark of one arm. */
 interface Interval {
-  /** The beginning of its tags. */
+  /** The prefix of this interval's tags in the log. */
   name: string;
   startMs: number;
   lengthMs: number;
@@ -49,7 +49,7 @@ function listLatencies(figures: ArmFigures): Record<string, Latency | undefined>
   return { acquire, grant, response, service, "hand-over": hotKeys?.handOver };
 }
 
-/** In the order of time. The steps of a sweep have no common clock, so its rounds follow each other without a gap. */
+/** Lists the rounds chronologically. A sweep's steps share no clock, so their rounds are placed back to back. */
 function listIntervals({ arms, plan, sweep }: LockResult): Interval[] {
   const intervals: Interval[] = [];
   for (const arm of sweep?.points ?? arms) {

@@ -3,9 +3,12 @@ import { messageOf, UsageError } from "../core/errors.ts";
 import { blankSecretsIn } from "../core/secrets.ts";
 import { parseResult, type Result } from "./result-schema.ts";
 
-// A page has the result of each of its runs, so that `harness compare` needs no other file.
+// An HTML report embeds the result of each run, so that `harness compare` needs no other file.
 
-/** The element that carries a result: its JSON, compressed with gzip, in base64. Secrets go first, because nothing could find them later. */
+/**
+ * Embeds a result in an HTML element as gzipped, base64-encoded JSON. Secrets are redacted first, because compression would hide
+ * them from later redaction.
+ */
 export function embedResult(result: Result): string {
   return `<template data-result="${gzipSync(JSON.stringify(blankSecretsIn(result))).toString("base64")}"></template>`;
 }

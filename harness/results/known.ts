@@ -20,7 +20,10 @@ export interface AcceptedFinding extends SubjectKey {
   reason?: string | undefined;
 }
 
-/** The entries that are about a subject. The file has no secrets, and the command of a program may have some. */
+/**
+ * Selects the accepted findings for these subjects. A program's command may contain secrets, so subjects are redacted as in the
+ * file.
+ */
 export const selectAccepted = (
   accepted: readonly AcceptedFinding[],
   command: KeyedCommand,
@@ -28,7 +31,7 @@ export const selectAccepted = (
 ): AcceptedFinding[] =>
   accepted.filter((entry) => entry.command === command && blankSecretsIn(subjects).includes(entry.subject));
 
-/** The entries that a stored run had. Its merge, or a second check of it, needs no file. */
+/** Recovers the accepted findings from a stored result, so that merging or rechecking needs no known-findings file. */
 export function recallAccepted(result: Result): AcceptedFinding[] {
   const command = readFindingsAndCoverage(result)?.command;
   return command ? (result.known ?? []).map((entry) => ({ ...entry, command })) : [];
@@ -37,13 +40,13 @@ export function recallAccepted(result: Result): AcceptedFinding[] {
 export const isCoveredBy = (entries: readonly SubjectKey[], found: SubjectKey): boolean =>
   entries.some((entry) => entry.subject === found.subject && covers(entry, found) && !hasGrown(entry, found));
 
-/** An entry without a size accepts any. */
+/** Whether a finding affects significantly more jobs than were accepted. An entry without a size accepts any number. */
 const hasGrown = ({ size: accepted }: SubjectKey, { size }: SubjectKey): boolean =>
   accepted !== undefined && size !== undefined && rateRatio95(accepted, size)[0] > 1 + COUNT_THRESHOLD;
 
 export const describeSize = ({ size }: SubjectKey): string | undefined => size && `${size.seen} of ${size.n}`;
 
-/** The findings of a run that no entry covers. */
+/** The run's findings that have not been accepted as known. */
 export const listNewFindings = (result: Result): KeyedFinding[] =>
   readFindingsAndCoverage(result)?.found.filter((found) => !isCoveredBy(result.known ?? [], found)) ?? [];
 
@@ -106,13 +109,13 @@ export function toEntries(found: readonly KeyedFinding[]): KeyedFinding[] {
   const all = found
     .toSorted((a, b) => (a.cause && b.cause ? isCause(b) - isCause(a) : 0))
     .map((one) => (one.cause === undefined ? one : { ...one, kind: undefined, causes: undefined }));
-  // Of equal entries, the first stays.
+  // Keep the first of several equivalent entries.
   return all.filter(
     (one, index) => !all.some((other, at) => isCoveredBy([other], one) && (at < index || !isCoveredBy([one], other))),
   );
 }
 
-/** The reason of a verdict if each violation is known. */
+/** The verdict's explanation when every violation is a known finding. */
 export function explainKnownOnly({ properties = [] }: Pick<Result, "properties">): string {
   const names = [...new Set(properties.flatMap(({ name, state }) => (state === "violated" ? `"${name}"` : [])))];
   const untestedReasons = new Set(properties.flatMap((row) => (row.state === "not tested" ? row.message : [])));
@@ -120,7 +123,7 @@ export function explainKnownOnly({ properties = [] }: Pick<Result, "properties">
   return [`No new finding. Known violations remain: ${which}.`, ...untestedReasons].join(" ");
 }
 
-/** Reports show the evidence of the first finding. */
+/** Sorts new findings before known ones, because reports show the first finding's evidence. */
 function putNewFirst<Judged extends Result>(marked: Judged): Judged {
   const result: Result = marked;
   const { known = [] } = result;

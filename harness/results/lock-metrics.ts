@@ -5,7 +5,7 @@ import { hasGrowingBacklog } from "./add-figures.ts";
 import { capital } from "./causes.ts";
 import type { ArmResult, FullLoad, Latency, LatencyBenchmark, LockCosts, LockResult } from "./lock-schema.ts";
 
-/** The phases that measure. Reports group the metrics by them, in this order. */
+/** The measurement phases of a lock run. Reports group the metrics by phase, in this order. */
 export const PHASES = ["rounds", "latency", "pause", "saturation", "virtual time"] as const;
 export type Phase = (typeof PHASES)[number];
 
@@ -33,36 +33,39 @@ export function measurementsOf(result: LockResult, arm: ArmResult): Measurements
 }
 
 interface Metric<Value> {
-  /** Its name in `--threshold` and in a stored comparison. A latency adds its percentile: `acquire.p99`. */
+  /** The metric's name in `--threshold` and in stored comparisons. Latencies append a percentile: `acquire.p99`. */
   name: string;
   label: string;
   phase: Phase;
-  /** Undefined: it was not measured. */
+  /** Returns the metric's value, or undefined if it was not measured. */
   read(from: Measurements): Value | undefined;
-  /** The relative change from which a rate or an exact cost fails, if that is not the usual one. */
+  /** Overrides the default relative change at which this metric fails a comparison. */
   threshold?: number;
-  /** True: even a complete run may lack it, so a comparison can pass without it. */
+  /** True if even a complete run may lack this metric, so that a comparison can pass without it. */
   isOptional?: boolean;
-  /** Whether a passing run prints it. The report always has it. */
+  /** Whether a passing run prints this metric in the terminal. The report always includes it. */
   isOnScreen?(from: Measurements): boolean;
 }
 
 /** Failed jobs or calls. A significant rise fails a comparison. */
 export interface CountMetric extends Metric<Proportion> {
   kind: "count";
-  /** How many of them a stall of the machine can explain. */
+  /** The number of failures that a machine stall can explain. */
   readStalled?(from: Measurements): number | undefined;
 }
 
 export interface LatencyMetric extends Metric<Latency> {
   kind: "latency";
-  /** A call: judged against the PINGs that followed it. `median`: judged without a reference. Absent: only `compare --run` tests it. */
+  /**
+   * How stored latencies are compared. `acquire`, `release`: against the PINGs sent after that call. `median`: without a reference.
+   * Absent: only `compare --run` tests the metric.
+   */
   rule?: "acquire" | "release" | "median";
   /** True: every job should have a value. */
   isPerJob?: boolean;
   /** True: reports show its maximum instead of a percentile, because a single call can matter. */
   showsMaximum?: boolean;
-  /** Its name in `benchmark.json` and in a histogram log. These formats have the rounds' latencies for each round instead. */
+  /** The metric's name in `benchmark.json` and histogram logs. Absent for the rounds' latencies, which are exported per round. */
   exportName?: string;
 }
 
@@ -78,7 +81,7 @@ export interface ExactMetric extends Metric<number> {
   unit: "ms" | "";
   /** A smaller rise is ignored, in the metric's unit. */
   floor: number;
-  /** The timing that it explains. A user who raises that threshold accepts this cost too. */
+  /** The timing metric that this cost affects. Raising that metric's threshold accepts this cost too. */
   explains?: string;
   describeChange(head: string, base: string): string;
 }
@@ -354,7 +357,7 @@ export const lockThresholdNames: readonly string[] = allLockMetrics.flatMap((met
     : metric.name,
 );
 
-/** The distributions that the exports add to those of the rounds. */
+/** The benchmark latency distributions, which are exported in addition to the per-round ones. */
 export function listExportedLatencies(result: LockResult): { arm: string; name: string; latency: Latency }[] {
   return result.arms.flatMap((arm) =>
     allLockMetrics.flatMap((metric) => {

@@ -14,7 +14,7 @@ export const latencySchema = z.object({
   hdr: z.string(),
 });
 
-/** The causes of a duplicate that are no fault. */
+/** Causes of a duplicate job other than an injected fault. */
 export const LONG_JOB = "long job";
 export const UNKNOWN_CAUSE = "unknown";
 
@@ -35,8 +35,8 @@ const jobCountsSchema = z.object({
   /** duplicated / executed, 0 to 1. */
   duplicateRate: z.number(),
   /**
-   * The 95 % interval of the rate, from the spread of the rounds. One round has no spread, nor have rounds without a duplicate. There, it holds
-   * only if jobs are independent, and without a duplicate it goes from 0 to the one-sided upper bound.
+   * The duplicate rate's 95% interval, from the variance between rounds. With one round or no duplicates, it assumes independent
+   * jobs. With no duplicates, it runs from 0 to the one-sided upper bound.
    */
   duplicateRate95: z.tuple([z.number(), z.number()]),
   /** Greatest number of effects of one job. */
@@ -79,17 +79,20 @@ const contentionSchema = z.object({
   longestOrphanMs: z.number().nullable(),
 });
 
-/** By how many the jobs that had not begun grew in half of the load, and how many arrived in that time. */
+/** The growth in waiting jobs over half of the load period, and the number of arrivals in that time. */
 const backlogSchema = z.object({ grewBy: z.int(), arrived: z.int() });
 
 const redisUsageSchema = z.object({
   /** The lock's commands on all its servers, with those that its scripts call. */
   commands: z.int(),
-  /** The processor time of these servers. Absent in virtual time, with faults, and if the queue is there, too. */
+  /** The lock servers' processor time. Absent in virtual time, with faults, or if they also host the queue. */
   cpuMs: z.number().optional(),
 });
 
-/** What workers got that competed for a few keys. `grant` has their waits, and `cyclesPerSecond` their grants. */
+/**
+ * Figures for workers that compete for a few hot keys. Their wait times are in `grant`, and their grant rate is in
+ * `cyclesPerSecond`.
+ */
 const hotKeyFiguresSchema = z.object({
   /** The mean time from a grant to the call of release. Timers are late, so it is longer than planned. null: no hold ended in the load. */
   meanHoldMs: z.number().nullable(),
@@ -107,9 +110,9 @@ const hotKeyFiguresSchema = z.object({
 
 /** How busy the machine was in a real round without faults. Shares go from 0 to 1. */
 const machineUsageSchema = z.object({
-  /** Of all its processors during the load, with the work of other programs. Absent: the system does not say. */
+  /** Utilization of all processors during the load, including other programs. Absent if the OS does not report it. */
   busyShare: z.number().optional(),
-  /** Of the event loop of the busiest worker. */
+  /** The busiest worker's event loop utilization. */
   workerBusyShare: z.number(),
   /** The processor time of all workers. */
   workerCpuMs: z.number(),
@@ -117,7 +120,7 @@ const machineUsageSchema = z.object({
 
 /** Plain round trips of the workers to the lock's server, each sent just after a call of the lock. */
 export const referenceSchema = z.object({
-  /** Those that met neither a pause nor the burst after it, as the calls of `acquireOutsideFaults`. */
+  /** Round trips outside pauses and the bursts that follow them, filtered like `acquireOutsideFaults`. */
   besideAcquire: latencySchema,
   besideRelease: latencySchema,
 });
@@ -133,9 +136,9 @@ const armFiguresSchema = z.object({
   /** Absent if the lock's commands cannot be told from others. */
   redisUsage: redisUsageSchema.optional(),
   acquire: latencySchema,
-  /** The calls that met neither a pause nor the burst after it. Where `acquireInBursts` is absent, the bursts are among them. */
+  /** Acquires outside pauses and the bursts that follow them. If `acquireInBursts` is absent, bursts are included here. */
   acquireOutsideFaults: latencySchema,
-  /** The other calls. A burst lasts until each job that arrived in the pause has asked for its lock. */
+  /** Acquires during a pause or the following burst, which lasts until every job that arrived in the pause has requested its lock. */
   acquireInBursts: latencySchema.optional(),
   /** The calls of release that have returned. Absent before 0.4. */
   release: latencySchema.optional(),
@@ -146,7 +149,7 @@ const armFiguresSchema = z.object({
   /** The time from the delivery of a job to its acknowledgement. */
   service: latencySchema,
   starts: startsSchema,
-  /** Deliveries that a worker left, because the queue had already given the job to another worker. */
+  /** Deliveries that a worker skipped because the queue had already reassigned the job. */
   refusedDeliveries: z.int(),
   crashes: z.int(),
   cyclesPerSecond: z.number().nullable(),
@@ -230,11 +233,11 @@ const kneeSchema = z.object({
 
 export const sweepSchema = z.object({
   of: z.enum(SWEPT_OPTIONS),
-  /** In the order of their values. */
+  /** The sweep's points, sorted by the swept value. */
   points: z.array(sweepPointSchema),
   /** Only in a sweep of the rate. */
   knees: z.array(kneeSchema).optional(),
-  /** The value that plan, history and `arms` of the result belong to. */
+  /** The swept value whose plan, history and `arms` are stored. */
   stored: z.number().optional(),
 });
 
@@ -247,7 +250,7 @@ export const faultRecordSchema = z.object({
   params: z.record(z.string(), z.union([z.number(), z.string()])),
   /** In ms since the start of the round's load. null: the fault waits for an event. */
   plannedAtMs: z.number().nullable(),
-  /** How long it was to last. Absent: it has no length, did not happen, or is from before 0.5. */
+  /** The fault's planned duration. Absent if the fault has no duration, was not injected, or was recorded before 0.5. */
   plannedForMs: z.number().optional(),
   injectedAtMs: z.number().nullable(),
   healedAtMs: z.number().nullable(),
@@ -281,24 +284,24 @@ const boundsSchema = z.object({
 const adviceSchema = z.object({
   /** The P99.9 of the time from a grant to its release. A pause makes it longer than the job. */
   jobTimeP999Ms: z.number().nullable(),
-  /** 1.5 times this time. */
+  /** The suggested TTL: 1.5 times the p99.9 hold time. */
   suggestedTtlMs: z.number().nullable(),
   lockWorthIt: z.object({
     /** The mean job time in seconds, multiplied by the jobs per second. It estimates how often different jobs overlap. */
     product: z.number().nullable(),
-    /** The same per key. */
+    /** The mean job time in seconds, multiplied by the jobs per second on one key. */
     productPerKey: z.number().nullable(),
     threshold: z.number(),
     meanJobMs: z.number().nullable(),
     worthIt: z.boolean().nullable(),
   }),
-  /** Sentences, each with the reason that was measured. */
+  /** Recommendations, each with the measurement that supports it. */
   notes: z.array(z.object({ topic: z.string(), text: z.string() })),
   /** How many rounds a comparison of this result needs to be able to find a regression. */
   roundsForComparison: z.int(),
 });
 
-/** A scenario that a lock went through after the comparison. If the lock failed, this is among the findings. */
+/** A trial: an extra round that tests a lock in a harder failure case. Its failures are listed in the result's findings. */
 const trialSchema = z.object({
   scenario: z.string(),
   /** The defect that a search in virtual time found with this plan. The verdict `broke` means that it also happened on real processes. */
@@ -306,20 +309,20 @@ const trialSchema = z.object({
   arm: z.string(),
   round: z.int(),
   roundMs: z.number(),
-  /** Start of its load, ns since the run's start. */
+  /** The start of the trial's load, in ns since the run started. */
   loadStartNs: z.int(),
   /** The lease that the lock was asked for. */
   ttlMs: z.number(),
-  /** The lease that the lock gave Redis, if it is another one. */
+  /** The TTL that the lock sent to Redis, if it differs from the requested one. */
   givenTtlMs: z.number().optional(),
   verdict: z.enum(["held", "broke", "unknown"]),
-  /** Why it is unknown: a sentence. */
+  /** A sentence that explains an `unknown` verdict. */
   doubt: z.string().optional(),
   /** How often a worker got a key that another worker had held before. */
   takeOvers: z.int(),
   /** How often a worker went on after its lease had ended, while another worker held the key. No lock can prevent this. */
   outlivedLeases: z.int(),
-  /** Jobs that ran twice for this reason. */
+  /** Jobs that ran twice because a worker outlived its lease. */
   ranTwice: z.int(),
   /** Writes carry a fencing token, and old ones are refused. */
   fenced: z.boolean(),
@@ -332,11 +335,11 @@ const trialSchema = z.object({
 const exploredLockSchema = z.object({
   arm: z.string(),
   schedules: z.int(),
-  /** The mistakes of the lock, the worst first. Limits that every lock has are left out. */
+  /** The lock's defects, worst first, excluding failures that no lock can prevent. */
   mistakes: z.array(z.string()),
   /** What looked wrong without breaking a check. Absent if nothing did, and before 0.6. */
   harmless: z.string().optional(),
-  /** What the search says of each property. It is part of the result's table. */
+  /** The search's verdict on each property. These rows are merged into the result's property table. */
   properties: z.array(propertySchema).optional(),
   /** The violations, and one example of each limit. Their events have the round 0. */
   findings: z.array(findingSchema).optional(),
@@ -344,7 +347,7 @@ const exploredLockSchema = z.object({
   command: z.string(),
 });
 
-/** Jobs a second in short slices that the same workers ran in turns. Slices with the same index ran one right after the other. */
+/** Jobs per second in short, interleaved slices on the same workers. Slices with the same index ran back to back. */
 const fullLoadSlicesSchema = z.object({ withLock: z.array(z.number()), withoutLock: z.array(z.number()) });
 
 /** How Redis's counters differed from what a lock's grants in a benchmark should have caused. */
@@ -384,7 +387,7 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
   lastingFailure: z.string().optional(),
   /** Only if Redis did not confirm every grant and release. */
   audit: benchmarkAuditSchema.optional(),
-  /** The same calls in consecutive parts of equal length. Their spread shows how noisy the machine was. */
+  /** The benchmark's calls, split into consecutive slices of equal length. Their spread shows how noisy the machine was. */
   slices: z.array(timedCallsSchema),
   /** A separate phase with one Redis pause. Latency counts from each request's scheduled time, so it includes queueing. */
   underPause: z
@@ -399,13 +402,13 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
       unfinished: z.int().optional(),
     })
     .optional(),
-  /** How many of the unsuccessful calls above a stall of the machine can explain. Absent before 0.8. */
+  /** The number of unsuccessful calls that a machine stall can explain. Absent before 0.8. */
   stalledCalls: z.object({ failures: z.int(), errors: z.int().optional(), unfinished: z.int().optional() }).optional(),
   /** A worker's processor time for one acquire and release. Absent for a lock in another language, and before 0.8. */
   cpu: z
     .object({
       cycleMs: z.number(),
-      /** The same for two PINGs, in a process without the lock. */
+      /** Processor time for two PINGs, in a process without the lock. */
       referenceMs: z.number(),
       /** The 95% interval of `cycleMs / referenceMs`. */
       interval: z.tuple([z.number(), z.number()]),
@@ -418,7 +421,7 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
     .object({
       /** The share of the calls that a stall of the machine may have delayed. */
       disturbedShare: z.number(),
-      /** True: the distributions above omit those calls. False: too few would have remained. */
+      /** True if the latency distributions omit stalled calls. False if too few calls would have remained. */
       isFiltered: z.boolean(),
       /** Every granted acquire. */
       unfiltered: latencySchema,
@@ -495,7 +498,7 @@ export const lockResultSchema = z.object({
   }),
   /** Names of the checks that ran over the history. */
   checks: z.array(z.string()).optional(),
-  /** All planned faults, also those that did not happen. */
+  /** All planned faults, including those that were never injected. */
   faults: z.array(faultRecordSchema),
   arms: z.array(armSchema),
   power: powerSchema.nullable(),
@@ -509,7 +512,7 @@ export const lockResultSchema = z.object({
   /** Absent: the run had no trials, for example because the user chose the faults. */
   trials: z.array(trialSchema).optional(),
   explored: z.array(exploredLockSchema).optional(),
-  /** How many jobs a second each arm did with a queue that never ran dry, jobs that take no time, and no faults. */
+  /** Each arm's peak jobs per second, with a saturated queue, empty jobs and no faults. */
   fullLoad: z.array(fullLoadSchema).optional(),
   /** One entry for each lock. Absent if the run had no benchmark phase, and before 0.6. */
   latency: z.array(latencyBenchmarkSchema).optional(),
@@ -517,7 +520,7 @@ export const lockResultSchema = z.object({
   costs: z.array(lockCostsSchema).optional(),
   /** Workers that crashed in a benchmark. The history does not record them. */
   benchmarkCrashes: z.array(benchmarkCrashSchema).optional(),
-  /** What looks wrong, and did no harm. */
+  /** Suspicious lock behavior that caused no violation. */
   suspicions: z.array(findingSchema).optional(),
   warnings: z.array(z.string()),
   /** Reasons to doubt the run, as sentences. If there is one, the run cannot pass. */

@@ -1,4 +1,4 @@
-// Results of version 0.1 have checks and findings, but no table of properties. They get one here, so that reports know only one kind.
+// Adds a property table to results from version 0.1, which stored only checks and findings, so that reports handle one format.
 import type { Limit, Property } from "../verdict/property.ts";
 import type { AppResult } from "./app-schema.ts";
 import { type ShownFinding, tagOf } from "./causes.ts";
@@ -8,7 +8,7 @@ import type { LockResult } from "./lock-schema.ts";
 
 type Result = LockResult | ExploreResult | AppResult | ConvergeResult;
 
-/** A result with its table. Each check that the run had is a property. The verdict stays as it was stored. */
+/** Adds a missing property table, with one row for each check that ran. The stored verdict is unchanged. */
 export function withTable<Stored extends { kind: string; properties?: unknown }>(result: Stored): Stored {
   return isWithoutTable(result) ? { ...result, ...makeTable(result) } : result;
 }
@@ -45,7 +45,7 @@ function makeTable(result: Result): Table {
   }
 }
 
-/** Every version had these. */
+/** The lock checks that every version of Holdfast ran. */
 const LOCK_CHECKS = ["exclusion", "duplicates", "lost work"];
 
 interface Subject {
@@ -53,7 +53,7 @@ interface Subject {
   arm?: string;
   checks: readonly string[];
   tested: Record<string, number>;
-  /** Why a check without a finding says nothing, although the run has a verdict. */
+  /** Why a check without findings counts as not tested, even though the run has a verdict. */
   doubt?: string | undefined;
 }
 

@@ -11,16 +11,16 @@ export const shardSchema = z.object({ index: z.int().nonnegative(), count: z.int
 
 /** One part of a merged result. */
 export const mergedShardSchema = z.object({
-  /** `2/5`. */
+  /** The shard's position, such as `2/5`. */
   shard: z.string(),
-  /** The id of its result, or of the agent that ran it. */
+  /** The id of the shard's result, or of the agent that ran the shard. */
   id: z.string(),
   startedAt: z.iso.datetime().optional(),
   durationMs: z.number(),
   /** The machine: its processor and its number of cores. */
   cpu: z.string(),
   cores: z.int(),
-  /** How many agents started it, also those that died. Absent: the run used no agents. */
+  /** How many agents started this shard, including those that died. Absent if the run used no agents. */
   attempts: z.int().optional(),
 });
 
@@ -30,8 +30,8 @@ export type MergedShard = z.infer<typeof mergedShardSchema>;
 export const shardText = ({ index, count }: Shard): string => `${index + 1}/${count}`;
 
 /**
- * Returns the parts in their order.
- * @throws UsageError if a part is missing or there twice, or if the parts come from runs with another number of parts
+ * Checks that the set of shards is complete, and sorts it by index.
+ * @throws UsageError if a shard is missing or duplicated, or if the shard counts differ
  */
 export function completeShards<Part extends { shard: Shard; source: string }>(parts: readonly Part[]): Part[] {
   const [first] = parts;

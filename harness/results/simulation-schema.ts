@@ -8,15 +8,15 @@ const timelineEntrySchema = z.object({
   atMs: z.number(),
   /** The lane: the name of a process, or `test` for the simulation's own code. */
   process: z.string(),
-  /** `command`: the server carries it out. `reply`: the process reads it. `life`: a start or an end. */
+  /** `command`: the server executes a command. `reply`: the process reads the reply. `life`: a process starts or exits. */
   kind: z.enum(["command", "reply", "output", "fault", "life", "violation"]),
   text: z.string(),
   reply: z.string().optional(),
   /** `file:line` of the call that sent the command, or of the error. */
   place: z.string().optional(),
-  /** What the fault did that this command met. */
+  /** Describes the fault that hit this command. */
   fault: z.string().optional(),
-  /** Of an error that nobody caught, the innermost frame first. */
+  /** The stack of an uncaught error, innermost frame first. */
   stack: z.array(stackFrameSchema).optional(),
   /** True: the process repeats a command whose reply was lost. */
   isSentAgain: z.boolean().optional(),
@@ -24,7 +24,7 @@ const timelineEntrySchema = z.object({
   skipped: z.int().optional(),
 });
 
-/** What decides a run of a simulation. */
+/** The inputs that determine one run of a simulation. */
 export const faultScheduleSchema = z.strictObject({
   /** Determines the packet delays, and the random numbers of the code under test. */
   seed: z.int().nonnegative(),
@@ -35,9 +35,9 @@ export const faultScheduleSchema = z.strictObject({
   bookkeeping: z.array(z.string()).optional(),
   /** The wall clock at the start, ms since the Unix epoch, with a fraction. Absent: the simulation's own start. */
   startMs: z.number().nonnegative().max(8e15).optional(),
-  /** How much a process may do before it is in a busy loop. Without it, a replay does not count. */
+  /** The event budget beyond which a process counts as stuck in a busy loop. If absent, a replay does not count events. */
   budget: z.strictObject({ events: z.number().positive(), eventsPerSecond: z.number().positive() }).optional(),
-  /** True: `group.fetch` waits for a starting process whose turn it is. Without it, a replay passes such a process over. */
+  /** True if `group.fetch` waits when the next process in rotation is still starting. If absent, a replay skips that process. */
   waitsForStarts: z.boolean().optional(),
   /** True: HTTP clients keep their connections, as in Node. Without it, a replay makes one for each request. */
   keepsHttpAlive: z.boolean().optional(),
@@ -55,17 +55,17 @@ const counterexampleSchema = z.object({
   /** `file:line` of the assertion or the error. */
   place: z.string().optional(),
   schedule: faultScheduleSchema,
-  /** Its faults, one sentence each. */
+  /** The schedule's faults, one sentence each. */
   steps: z.array(z.string()),
-  /** The entries that explain most. `timeline.txt` in the run folder has all. */
+  /** The most relevant timeline entries. The full timeline is in the run folder's `timeline.txt`. */
   timeline: z.array(timelineEntrySchema),
   /** The code at the faults, at the violation, and at the other entries of `timeline`. */
   sources: z.array(sourceExcerptSchema).optional(),
-  /** The number of the schedule that first showed it. Absent: it was given. */
+  /** The number of the first failing schedule. Absent if the schedule was supplied rather than found. */
   foundAfter: z.int().optional(),
-  /** True: with packets as slow as real ones, it did not happen. So a real run may miss it. */
+  /** True if the violation disappears with realistic network delays, so that a real run may miss it. */
   needsExactTiming: z.boolean().optional(),
-  /** The command that runs it again. */
+  /** The command that replays the counterexample. */
   replay: z.string(),
   /** The file name of its regression test in the run folder. */
   test: z
@@ -74,11 +74,11 @@ const counterexampleSchema = z.object({
     .optional(),
 });
 
-/** What a merge needs to know of the search of one shard. */
+/** One shard's search progress, which is needed to merge shards. */
 const shareSchema = z.object({
   /** A hash of the run without faults and of the faults to try. Only shards that agree in it have split the same first pass. */
   fingerprint: z.string(),
-  /** The numbers of the kinds of commands, and of the commands, at which this shard has not finished its part. */
+  /** Indexes of the command kinds, and of the commands, at which this shard still has faults to inject. */
   kindsLeft: z.array(z.int()),
   commandsLeft: z.array(z.int()),
   /** The situations of `sim.sometimes` that this shard did not reach. Another one may. */
@@ -87,7 +87,7 @@ const shareSchema = z.object({
   leftOut: z.array(z.string()),
 });
 
-/** The gravest comes first. */
+/** A route's possible outcomes, most severe first. */
 const ROUTE_GRADES = ["wrong data", "wrong answers", "only an error", "left out", "held"] as const;
 
 const routeRowSchema = z.object({
@@ -104,25 +104,25 @@ export const sortRoutes = (routes: readonly RouteRow[]): RouteRow[] =>
 export const oneSimulationSchema = z.object({
   ...envelopeShape,
   kind: z.literal("simulation"),
-  /** Its name, or the path of its file. */
+  /** The simulation's name or file path. */
   simulation: z.string(),
   /** True: it is a run of `harness app --virtual`, and `simulation` is the command of the program. */
   isApp: z.boolean().optional(),
-  /** True: it is a scenario on real, warm processes. */
+  /** True for a scenario that ran on real, reused processes. */
   isWarm: z.boolean().optional(),
-  /** Only `harness app --tests` has them. */
+  /** The outcome for each HTTP route. Only with `harness app --tests`. */
   routes: z.array(routeRowSchema).optional(),
   mode: z.enum(["search", "replay", "real"]),
   schedules: z.int(),
-  /** Only a scenario has it: the median time of a schedule, as `--time` counts it. */
+  /** A schedule's median duration, as `--time` counts it. Only for scenarios. */
   scheduleMs: z.number().optional(),
-  /** How deep a search looked: at each index, the schedules in which so many of its faults struck. */
+  /** The search depth: entry n counts the schedules in which n faults were injected. */
   schedulesByFaults: z.array(z.int()).optional(),
   /** What the search covered. The commands are those of the run without faults. */
   covered: z
     .object({
       faults: z.array(z.string()).optional(),
-      /** The kinds of faults, each with all its lengths. */
+      /** The number of fault variants: each kind of fault with each of its durations. */
       variants: z.int(),
       commands: z.int(),
       /** How many commands have had every variant. */
@@ -134,11 +134,11 @@ export const oneSimulationSchema = z.object({
       branches: z.int(),
     })
     .optional(),
-  /** The sets of up to three kinds of faults that struck in one schedule. Each schedule counts that ran to its end. */
+  /** The combinations of up to three fault kinds that were injected together in a completed schedule. */
   struck: z.array(z.array(z.string())).optional(),
-  /** The known findings that the search met, and went on past. */
+  /** The known findings that the search hit and skipped. */
   passedOver: z.array(findingKeySchema.extend({ message: z.string(), foundAfter: z.int() })).optional(),
-  /** What the search was given. `harness accept` goes on with it. */
+  /** The search's options, which `harness accept` uses to continue it. */
   search: z
     .object({
       timeMs: z.number(),

@@ -4,7 +4,7 @@ import type { Property } from "../verdict/property.ts";
 import type { Status } from "./common-schema.ts";
 import type { SimulationResult, SuiteMember } from "./simulation-schema.ts";
 
-/** The status of a whole is the first of these that one of its parts has. */
+/** Statuses by severity. A combined result takes the most severe status of its parts. */
 const GRAVEST_FIRST: readonly Status[] = ["failed", "interrupted", "unknown", "passed"];
 
 export const findGravest = (parts: readonly { status: Status }[]): Status =>
@@ -17,8 +17,8 @@ export function addDepths(parts: readonly Pick<SimulationResult, "schedulesByFau
 }
 
 /**
- * One result of several simulations.
- * @param whole has the fields that do not depend on what they found
+ * Merges the results of several simulations.
+ * @param whole supplies the run's metadata, such as its id and seed
  * @param interruption why the run ended early, as a sentence
  */
 export function uniteSimulations(

@@ -26,9 +26,9 @@ export interface RunFolder {
    * folder.
    */
   writeResult(result: Result): void;
-  /** Writes a file with this name in the same way. */
+  /** Atomically writes a file in the run folder, with secrets redacted. */
   writeFile(name: string, text: string): void;
-  /** Removes the folder of a run that did not begin. `latest` is a link to the run before it again. */
+  /** Removes the folder of a run that never started, and points `latest` back to the previous run. */
   discard(): void;
 }
 
@@ -145,7 +145,7 @@ interface LatestLink {
   pointBack(): void;
 }
 
-/** If the link cannot be made, nothing happens, because runs do not need it. */
+/** Manages the `latest` symlink. Failures are ignored, because runs do not depend on the link. */
 function pointLatestTo(out: string, id: string): LatestLink {
   const link = join(out, "latest");
   let before: string | undefined;

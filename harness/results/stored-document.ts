@@ -3,7 +3,7 @@ import { dirname, join, resolve } from "node:path";
 import { messageOf, UsageError } from "../core/errors.ts";
 import { parseJson, peekJson, readTextFile } from "../core/text-file.ts";
 
-/** For each kind of plan, the kind of run. */
+/** How error messages name the run that each kind of plan belongs to. */
 const plans = {
   lock: "a lock run",
   converge: "a convergence run",
@@ -138,7 +138,7 @@ function readText(file: string): string {
   }
 }
 
-/** If a folder has the folders of runs, but is not one itself: says what to name instead. */
+/** A hint for a user who passed the parent of several run folders instead of one run. */
 export function hintOfRuns(folder: string): string | undefined {
   const latest = join(folder, "latest");
   if (!existsSync(latest)) return undefined;

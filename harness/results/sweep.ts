@@ -23,8 +23,8 @@ export function assembleSweep(of: Sweep["of"], parts: readonly SweepPoint[]): Sw
 }
 
 /**
- * The lowest rate at which the backlog grew, and the highest rate below it.
- * Example: it grew at 400/s, and not at 250/s, 350/s and 450/s. Then 350/s was held, and 450/s was luck.
+ * Finds the knee of a rate sweep: the lowest rate at which the backlog grew, and the highest rate below that.
+ * If the backlog grew at 400/s but not at 350/s or 450/s, the sustained rate is 350/s: 450/s was luck.
  */
 export function findKnee(points: readonly (Pick<ArmFigures, "backlog"> & { value: number })[]): Omit<Knee, "arm"> {
   const failed = points.filter(hasGrowingBacklog).map(({ value }) => value);

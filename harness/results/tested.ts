@@ -13,7 +13,7 @@ import type { LockResult } from "./lock-schema.ts";
 import type { Result } from "./result-schema.ts";
 import type { SimulationResult } from "./simulation-schema.ts";
 
-/** The commands whose findings have keys. Each has faults of its own, so a finding of one says nothing of another. */
+/** The commands whose findings can be matched across runs. Each injects different faults, so findings never match across commands. */
 export const KEYED_COMMANDS = ["app", "app --virtual", "explore", "lock", "converge"] as const;
 export type KeyedCommand = (typeof KEYED_COMMANDS)[number];
 
@@ -26,23 +26,23 @@ export interface SubjectKey extends FindingKey {
 
 export interface KeyedFinding extends SubjectKey {
   message: string;
-  /** The number of the schedule that first showed it. */
+  /** The number of the first schedule that produced this finding. */
   foundAfter?: number | undefined;
 }
 
-/** What a run has found, and what it has tested. Known findings and comparisons both stand on this. */
+/** A run's findings and test coverage, as used by known findings and comparisons. */
 export interface FindingsAndCoverage {
   command: KeyedCommand;
   subjects: readonly string[];
   found: readonly KeyedFinding[];
   /**
-   * Whether the faults of a finding struck, and its property was judged. If the run does not have this finding, they did no harm.
-   * @param origin the run that has found it
+   * Whether this run injected a finding's faults and checked its property. Only then is the finding's absence meaningful.
+   * @param origin the run that produced the finding
    */
   hasTried(finding: SubjectKey & Pick<KeyedFinding, "foundAfter">, origin?: Result): boolean;
 }
 
-/** Undefined: this kind of result has no such findings. */
+/** Extracts a result's findings and coverage. Undefined for result kinds whose findings cannot be matched across runs. */
 export function readFindingsAndCoverage(result: Result): FindingsAndCoverage | undefined {
   switch (result.kind) {
     case "simulation":
@@ -68,8 +68,8 @@ function readSimulation(result: SimulationResult): FindingsAndCoverage {
   const found: KeyedFinding[] = passedOver.map((one) => ({ ...one, subject }));
   for (const one of counterexample ? [counterexample, ...(result.further ?? [])].reverse() : []) {
     const { property, alike = [], schedule, message, foundAfter } = one;
-    // On warm processes, a finding is known by its actions or its route, whichever fault shows it first.
-    // One without such a name, such as a crash, is known by its faults, or its entry would cover the whole service.
+    // On reused processes, a finding is identified by its actions or route, whichever fault exposes it first. A finding with
+    // neither, such as a crash, is identified by its faults, or accepting it would cover the whole service.
     const faults = result.isWarm && one.kind !== undefined ? undefined : nameFaults(schedule.faults);
     found.unshift(...[one.kind, ...alike].map((kind) => ({ subject, property, kind, faults, message, foundAfter })));
   }
@@ -88,11 +88,12 @@ function readSimulation(result: SimulationResult): FindingsAndCoverage {
           (kind?.split(" + ") ?? []).every(isTested)
         );
       }
-      // A search ends at its first new violation. An assertion has a new name when its code changes, so no row is asked for.
+      // A search stops at its first new violation. No matching property is required, because editing an assertion renames it.
       if (status !== "passed" || result.mode !== "search") return false;
       const isEnough = (together: readonly string[] | undefined) => faults.every((name) => together?.includes(name));
       if (faults.length > 0 && !(struck ?? [covered?.faults]).some(isEnough)) return false;
-      // A fault does harm only at some commands. So the search must get as far as the other one, or reach each kind of command.
+      // A fault causes failures only at some commands, so this search must get as far as the original one, or cover every command
+      // kind.
       const others = origin?.kind === "simulation" ? (origin.simulations ?? [origin]) : [];
       const other = others.find((one) => others.length === 1 || one.simulation === subject);
       // Shards number their schedules in their own way.
@@ -123,7 +124,7 @@ export const nameProgram = (command: readonly string[], roles: unknown = []): st
 /** The checks that tell apart the two ways in which a delivery guarantee breaks. */
 const GUARANTEE_KINDS: Readonly<Record<string, string>> = { lost: "lost work", twice: "duplicates" };
 
-/** @param kind of a harm, as the judge of `harness app` names it */
+/** Maps a violation kind of `harness app` (`lost`, `twice`) to the name of its check. */
 export const nameHarmKind = (kind: string): string | undefined => GUARANTEE_KINDS[kind];
 
 export const keyAppFinding = ({ check, property = check, fault }: AppResult["findings"][number]): FindingKey => ({
@@ -149,7 +150,7 @@ function readApp(result: AppResult): FindingsAndCoverage {
       const mayBeExcused = limits.some((limit) => limit.property === property);
       const hasStruck = (name: string) => {
         const own = trials.filter(({ fault }) => fault === name);
-        // A fault is aimed at each role, and again if it has missed.
+        // Each fault targets every role, and is retried if it misses.
         const isHit = ({ role }: (typeof own)[number]) => own.some((one) => one.struck && one.role === role);
         return own.length > 0 && own.every((trial) => isHit(trial) && !(mayBeExcused && trial.harm === "limit"));
       };
@@ -193,7 +194,7 @@ function readLock(result: LockResult | ExploreResult): FindingsAndCoverage {
   };
 }
 
-/** Any defect of a lock that does not lose jobs shows in its duplicates. */
+/** Adds the number of affected jobs to a lock finding: lost jobs for lost work, and duplicates for every other defect. */
 function withSize(found: KeyedFinding, result: LockResult): KeyedFinding {
   const arm = result.arms.find(({ name }) => name === found.subject);
   const { read } = found.kind?.startsWith("lost work") ? lockMetrics.lost : lockMetrics.duplicates;

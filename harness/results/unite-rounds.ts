@@ -117,8 +117,8 @@ function statusOf(runs: readonly [RunResult, ...RunResult[]]): { status: Status;
 }
 
 /**
- * Makes one result from several lock runs of one configuration with different seeds. Distributions and counts are exact. How late jobs started
- * is left out, because results have only percentiles of it.
+ * Merges lock runs that differ only in their seeds. Distributions and counts are exact. Start delays are omitted, because results
+ * store only their percentiles.
  */
 function uniteLock(runs: readonly [LockResult, ...LockResult[]]): LockResult {
   const [first] = runs;
@@ -145,7 +145,7 @@ const numberedPoints = ({ sweep }: LockResult, index: number): SweepPoint[] =>
     rounds: point.rounds.map((round) => ({ ...round, round: index + 1 })),
   }));
 
-/** What several lock runs of one configuration show together. */
+/** Combines the duplicate counts, bounds and statistical power of lock runs with the same configuration. */
 export function addCounts(
   runs: readonly LockResult[],
 ): Pick<LockResult, "power" | "bounds" | "removed" | "plainHandler"> {
