@@ -103,7 +103,7 @@ function convergeEntries(result: ConvergeResult): BenchmarkEntry[] {
     });
 }
 
-/** The benchmarks as they are; rates become times, since smaller is better. */
+/** Exports microbenchmark results. Rates are converted to times, because the format treats smaller as better. */
 function benchEntries({ benchmarks, environment }: BenchResult): BenchmarkEntry[] {
   return benchmarks.flatMap((one) => {
     const { unit, of } = smaller(one);
@@ -129,7 +129,7 @@ function smaller({ better, unit }: Benchmark): { unit: string; of: (value: numbe
   return { unit: `µs/${thing}`, of: (value) => 1e6 / value };
 }
 
-/** One figure for the usual benchmark actions, "custom smaller is better". */
+/** One metric in the "custom smaller is better" format of GitHub benchmark actions. */
 interface BenchmarkEntry {
   name: string;
   unit: string;

@@ -5,11 +5,11 @@ import type { Result } from "../harness/results/result-schema.ts";
 import type { FaultSpan } from "./evidence/lanes.ts";
 import type { Markup } from "./html/markup.ts";
 
-/** What a report says. The terminal, Markdown and the page show the same document, each in its own way. */
+/** A report's content, independent of its format. The terminal, Markdown and HTML reporters all render it. */
 export interface ReportDocument {
-  /** Beside the name of the product on the page: `lock report`. */
+  /** The report type in the HTML header, such as `lock report`. */
   kind: string;
-  /** Beside the verdict on the page: the two sides of a comparison. */
+  /** A subtitle beside the HTML verdict, such as the two sides of a comparison. */
   about?: string;
   /** One line on what was run. */
   setting: string;
@@ -17,17 +17,17 @@ export interface ReportDocument {
   evidence: readonly Block[];
   /** The failures after the first. The terminal gives each a line, and a section of the report has the details. */
   furtherCauses?: readonly ShownCause[];
-  /** Sums up long evidence, so it stands on the side of the verdict: above on a page, and below in the terminal. */
+  /** A summary of long evidence, placed nearest the verdict: above the evidence in HTML, and below it in the terminal. */
   overview?: Table | undefined;
   /** True: `evidence` has the lines of each new violation, so the table of properties does not repeat them. */
   hasOwnEvidence?: boolean;
-  /** The page shows these instead of the table of `figures`. */
+  /** Charts that replace the `figures` table in the HTML report. */
   charts?: (() => Markup) | undefined;
-  /** The few figures that a reader wants first. They stand above the table of properties. */
+  /** The headline figures, shown above the property table. */
   figures?: Table | undefined;
-  /** Sentences below these figures. */
+  /** Notes shown below the headline figures. */
   figureNotes?: readonly string[];
-  /** The causes that the rows of violated properties open to. Default: those of the result's findings. */
+  /** The causes shown when a violated property's row is expanded. By default, they come from the result's findings. */
   causes?: readonly ShownCause[];
   /** The lines of code that annotations point to. */
   sources?: readonly SourceExcerpt[] | undefined;
@@ -56,7 +56,7 @@ export interface Section {
   id: string;
   title: string;
   lead?: string | undefined;
-  /** True: only the page and Markdown have it, so that the verdict fits on one screen. */
+  /** True to omit this section from the terminal, so that the verdict fits on one screen. */
   notInTerminal?: boolean;
   blocks: readonly Block[];
 }
@@ -69,28 +69,28 @@ export type Block =
   | { causes: readonly ShownCause[] }
   /** A command, or another text to copy. */
   | { code: string }
-  /** Folded on the page and in Markdown. The terminal leaves it out. */
+  /** A collapsible block in HTML and Markdown. The terminal omits it. */
   | { details: string; blocks: readonly Block[] }
-  /** Only for the page. The other reports show `instead`, if it is set. */
+  /** An HTML-only chart. Other formats show `instead`, if it is set. */
   | { picture: () => Markup; instead?: Block | undefined };
 
-/** A cause with what this report adds to it. */
+/** A failure's root cause, with the details that a report displays. */
 export interface ShownCause extends Cause {
   /** The anchor on the page, if something refers to it. */
   id?: string;
-  /** The faults of that time, which the page draws beside the workers. */
+  /** The faults active during the failure, drawn beside the workers in the HTML timeline. */
   faults?: readonly FaultSpan[];
   /** The steps that lead to the failure, as sentences. */
   steps?: readonly string[];
-  /** The code of these steps and of the evidence. */
+  /** Source excerpts for the failure's steps and evidence. */
   sources?: readonly SourceExcerpt[] | undefined;
-  /** What the same mistake did in other schedules of a search. */
+  /** The same defect's symptoms in other schedules of a search. */
   consequences?: readonly ShownFinding[];
   /** A counterexample, which is shown instead of the events. */
   example?: { picture: () => Markup; lines: (paint: Paint, width: number) => readonly string[] };
   /** The command that reproduces the failure. */
   replay?: string;
-  /** The file of a test that runs the same steps. */
+  /** The regression test file that reproduces the failure. */
   test?: string | undefined;
 }
 
@@ -100,7 +100,7 @@ export interface Table {
   align: string;
   /** A row with a single cell, in a table with more columns, is the heading of the rows below it. */
   rows: readonly (readonly Cell[])[];
-  /** The same with fewer columns, for a terminal on which these do not stand side by side. */
+  /** A fallback table with fewer columns, for narrow terminals. */
   narrow?: Table;
 }
 
@@ -125,12 +125,12 @@ export const cellText = (cell: Cell = ""): string => (typeof cell === "string" ?
 /** Whether a text already contains a sentence, ignoring case. */
 export const says = (text: string, sentence: string): boolean => text.toLowerCase().includes(sentence.toLowerCase());
 
-/** A reporter as it is built in: a pure function. */
+/** A built-in reporter, whose output is a pure function of the result. */
 export interface BuiltInReporter extends Reporter<Result> {
   name: string;
   /** One sentence, without a full stop at the end. */
   summary: string;
-  /** What it writes: file names within the run folder, or `stdout`. */
+  /** The reporter's output: file names within the run folder, or `stdout`. */
   writes: string;
   onResult(result: Result, context: ReporterContext): ReporterOutput;
 }
@@ -143,13 +143,13 @@ export interface Paint {
   status(status: Status): string;
 }
 
-/** The verdict as every report says it. */
+/** The verdict's wording, shared by all report formats. */
 export interface SpokenVerdict {
   /** Replaces the status where the status would mislead. */
   word: string | undefined;
   headline: string;
   /** The reason of the verdict. Undefined if the headline already has it. */
   reason: string | undefined;
-  /** What helps against what was found. */
+  /** The suggested fix. */
   fix?: string | undefined;
 }

@@ -14,10 +14,10 @@ export function formatNumber(value: number | null | undefined, digits = 0): stri
   return formats[digits].format(value);
 }
 
-/** By their digits. A search formats its count after each schedule, and a new format takes far longer than its use. */
+/** Number formatters, cached by decimal places. Creating one is slow, and a search formats its count after every schedule. */
 const formats: Intl.NumberFormat[] = [];
 
-/** With its unit, to three significant digits: "0.125 ms", "21,000 ops/s". */
+/** Formats a value with its unit and about three significant digits: "0.125 ms", "21,000 ops/s". */
 export function formatFigure(value: number | null, unit: string): string {
   if (value === null || !Number.isFinite(value)) return nothing;
   const size = Math.abs(value);
@@ -66,7 +66,7 @@ export function formatLength(durationMs: number): string {
   return durationMs === 0 ? "of unknown length" : `${formatDuration(durationMs)} in all`;
 }
 
-/** A share from 0 to 1 as per cent: 0.117 -> "11.7 %"; tiny ones keep two significant digits: "0.0058 %". */
+/** Formats a fraction as a percentage: 0.117 -> "11.7%". Tiny values keep two significant digits: "0.0058%". */
 export function formatShare(share: number | null | undefined): string {
   if (share === null || share === undefined || !Number.isFinite(share)) return nothing;
   const percent = share * 100;
@@ -81,7 +81,7 @@ export function formatChange(ratioMinusOne: number): string {
   const ratio = 1 + ratioMinusOne;
   const rounded = (factor: number) => formatNumber(Number(factor.toPrecision(2)));
   if (ratio >= 10) return `${rounded(ratio)} times`;
-  // Nothing at all has no ratio. Comparisons count it as a tiny value.
+  // Comparisons represent zero as a tiny value, which should print as −100% rather than as a fraction.
   if (ratio <= 0.1 && ratio > 1e-6) return `1/${rounded(1 / ratio)}`;
   const percent = Math.abs(ratioMinusOne * 100);
   const text = `${percent >= 99.95 ? formatNumber(percent, 0) : percent.toFixed(1)}%`;

@@ -22,14 +22,14 @@ export const github: BuiltInReporter = {
   },
 };
 
-/** An error at each line of the repository that met a fault, or at which a property broke. */
+/** Annotates each source line where a fault was injected or a property was violated. */
 function annotateSources(result: Result): Annotation[] {
   if (result.kind === "simulation" && result.simulations) return result.simulations.flatMap(annotateSources);
   return (documentOf(result).sources ?? []).flatMap((source): Annotation[] => {
     const { pathInRepository: file, notes } = source;
     if (file === undefined || notes.length === 0) return [];
     const message = [...notes, `Run it again: ${result.replay}`].join(" ");
-    // A run that does not fail has only the lines of known findings.
+    // If the run did not fail, these lines belong to known findings, so they get notices.
     const level = result.known?.length && result.status !== "failed" ? "notice" : "error";
     return [{ level, title: spokenVerdict(result).headline, message, at: { file, line: readLineNumber(source) } }];
   });
@@ -62,7 +62,7 @@ function annotationsOf(result: Result): Annotation[] {
   ];
 }
 
-/** For the kinds of results that have no properties. */
+/** Annotations for result kinds without a property table. */
 function annotationsByKind(result: Result): Annotation[] {
   if (result.kind === "matrix") return matrixAnnotations(result);
   return result.kind === "compare" ? compareAnnotations(result) : [];

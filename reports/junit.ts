@@ -52,7 +52,7 @@ function propertyCase({ name, state, detail, causes, evidence, limits }: Propert
   return { name, outcome: { kind: state === "violated" ? "failure" : "error", type: state, message: detail, text } };
 }
 
-/** For the kinds of results that have no properties. */
+/** JUnit suites for result kinds without a property table. */
 function suitesByKind(result: Result): TestSuite[] {
   switch (result.kind) {
     case "compare":
@@ -175,7 +175,7 @@ function verdictCase(result: Result): TestCase {
 interface TestCase {
   name: string;
   seconds?: number;
-  /** What was seen without being a failure. */
+  /** Informational output, written to `<system-out>`. */
   output?: string;
   /** What went wrong; absent: it passed. */
   outcome?: { kind: "failure" | "error" | "skipped"; type: string; message: string; text?: string };

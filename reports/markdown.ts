@@ -59,7 +59,7 @@ function renderProperties({ groups, leftOut = "", limits, assumptions, known }: 
   const rows = groups.flatMap(({ arm, rows }) =>
     rows.map((row) => ({ ...row, name: arm ? `${arm}: ${row.name}` : row.name })),
   );
-  // A long table is cut. So what did not hold comes first.
+  // Long tables are truncated, so list the properties that did not pass first.
   const shown =
     rows.length > maxRows ? rows.toSorted((a, b) => Number(a.state === "held") - Number(b.state === "held")) : rows;
   const cells = shown.map(({ name, state, detail }) => {
@@ -87,7 +87,7 @@ function renderSection({ title, lead, blocks }: Section): string {
   return [`### ${inline(title)}`, ...(lead === undefined ? [] : [inline(lead, 600)]), ...shown].join("\n\n");
 }
 
-/** @param isInVerdict true: the verdict already says why it happened and what helps */
+/** @param isInVerdict true if the verdict already gives the cause and the fix */
 function renderBlock(block: Block, isInVerdict = false): string {
   if (typeof block === "string") return inline(block, 1500);
   if ("list" in block) return renderList(block.list);
@@ -171,7 +171,7 @@ const titleOf = (cause: ShownCause) => `${visible(cause.arm, 60)}: ${cause.title
 const renderList = (sentences: readonly string[]): string =>
   sentences.map((sentence) => `- ${inline(sentence, 1500)}`).join("\n");
 
-/** Text from outside within a line of Markdown. */
+/** Escapes and truncates untrusted text for inline Markdown. */
 function inline(text: string, limit = 300): string {
   return escapeMarkdown(visible(text, limit));
 }

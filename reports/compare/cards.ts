@@ -4,7 +4,7 @@ import { mainControl } from "../summary/lock.ts";
 import { matchLocks } from "./losses.ts";
 import { findBenchmarks, hasSameThroughputMethod } from "./stored-speed.ts";
 
-/** The first figures of each lock that both sides ran. A sweep has its plots in their place. */
+/** The headline figures of each lock that both sides ran. Sweeps show plots instead. */
 export function listLockCards(base: LockResult, head: LockResult): ComparedLock[] {
   return matchLocks(base, head).map(([{ arm }, { arm: other }]) => {
     const [before, after] = findBenchmarks([base, arm], [head, other]);

@@ -138,7 +138,7 @@ function judgeUnpaired(
   return base.seed === head.seed ? judged : leaveOutDrawn(judged);
 }
 
-/** Another version may make other jobs and faults from the same seed and profile. Such rounds can be compared, but form no pairs. */
+/** Whether two Holdfast versions generated different jobs or faults from the same seed and profile. Such rounds cannot be paired. */
 function isPlannedAnew(base: RunResult, head: RunResult): boolean {
   if (base.kind !== "lock" || head.kind !== "lock" || isSameTool(base, head)) return false;
   if (base.plan.faultsText !== head.plan.faultsText)
@@ -256,9 +256,9 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
   for (const key of new Set([...Object.keys(base.config), ...Object.keys(head.config)])) {
     const [ours, theirs] = [base.config[key], head.config[key]];
     if (notCompared.has(key) || sameOption(base.kind, key, ours, theirs)) continue;
-    // A sweep does not use the value of its option, and the sweeps themselves are compared.
+    // A sweep overrides the swept option, so that option's configured value is irrelevant.
     if ([base, head].some((result) => result.kind === "lock" && result.sweep?.of === key)) continue;
-    // Another part of a campaign is another piece of work.
+    // Different shards of a fuzzing campaign run different schedules, so they are not comparable.
     const isOfSchedules = key === "shard" && base.kind === "converge";
     const isOldDefault =
       (key === "regions" && [base, head].every(hasDefaultRegions)) ||

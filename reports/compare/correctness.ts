@@ -142,7 +142,7 @@ function olderAppFailures(result: AppResult): Map<string, Failure<AppResult>> {
   );
 }
 
-/** Where no finding names its fault, the other run must have had each kind of fault. */
+/** Whether `other` injected every kind of fault that `result` did. Used when findings do not record their fault. */
 function hadFaultsOf<Result extends AppResult | LockResult>(result: Result, other: Result): boolean {
   const listStruck = ({ faults }: Result) =>
     faults.flatMap(({ name, injectedAtMs }) => (injectedAtMs === null ? [] : name));
@@ -161,7 +161,7 @@ export function exploreFailures(result: ExploreResult): Map<string, Failure<Expl
         group: result.lock,
         what: textOfFinding(causeOfDefect(result, defect).root)?.title ?? defect.tag,
         shown: "found",
-        // A search does not list a defect by itself if it has seen it as a part of another one.
+        // A search may report this defect only as a symptom of another, so check its findings too.
         isReachedBy: ({ tried, findings, config, seed }) =>
           seed === result.seed &&
           listSkipped(config).every((name) => listSkipped(result.config).includes(name)) &&
@@ -177,7 +177,7 @@ function convergeFailures({ crdts, seed }: ConvergeResult): Map<string, Failure<
   for (const crdt of crdts) {
     const { name, failed, failures, mutant } = crdt;
     const played = (schedules: number) => (other: ConvergeResult) =>
-      // Another seed has other schedules.
+      // A different seed generates different schedules.
       (other.seed === seed || schedules === 0) &&
       other.crdts.some((one) => one.name === name && one.schedules >= schedules);
     if (mutant !== undefined) {

@@ -9,17 +9,17 @@ import { covers, describeKey } from "../../harness/verdict/finding-key.ts";
 
 export const NOT_TESTED = "not tested there";
 
-/** A rare failure of the base does not excuse one that the head has all the time. */
+/** Whether a failure that needed a fault in the base now occurs without one, which makes it a new finding. */
 const needsNoFaultNow = (found: KeyedFinding, old: KeyedFinding): boolean =>
   found.faults?.length === 0 && (old.faults?.length ?? 0) > 0;
 
-/** Matches the findings of two runs by property and fault. One side lacks a finding only if its faults struck there without harm. */
+/** Matches two runs' findings by property and fault. A finding counts as absent only if its faults were injected without causing it. */
 export function compareFindings<Result extends AppResult | SimulationResult>(
   base: Result,
   head: Result,
 ): Correctness[] {
   const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
-  // Two checkouts have other paths.
+  // If each run has one subject, ignore its name: paths differ between checkouts.
   const sole = before.subjects.length === 1 && after.subjects.length === 1;
   const isSame = (one: KeyedFinding, other: KeyedFinding) =>
     (sole || one.subject === other.subject) && (covers(one, other) || covers(other, one));
@@ -39,7 +39,8 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
     .map((found): Correctness => {
       const wasTried = before.hasTried(sole ? { ...found, subject: before.subjects[0]! } : found, head);
       const row = { ...name(found), base: wasTried ? "none" : NOT_TESTED, head: "violated" };
-      // A search without known findings ends at the first one. So the change that accepts them all must not fail for the others.
+      // Without known findings, the base's search stopped at its first one. Accepted findings that it never reached must not count
+      // as new.
       const isExcused = !wasTried && isCoveredBy(head.known ?? [], found);
       return { ...row, change: isExcused ? "unknown" : "appeared", fails: !isExcused };
     });

@@ -32,7 +32,7 @@ type LogRange = readonly [lowest: number, highest: number];
 
 interface Measured {
   pair: MetricPair;
-  /** How it is judged: by a rank test, as a count that needs no statistics, or only if it is far worse. */
+  /** How the metric is judged: by a rank test, or as an exact count. If undefined, only a drastic regression can fail it. */
   by: "test" | "count" | undefined;
   base: number[];
   head: number[];
@@ -69,7 +69,7 @@ export function judgeMetrics(pairs: readonly MetricPair[], options: CompareOptio
 
 const tendsToHarm = (one: Measured): boolean => harmOf(one, [one.shift.estimate, one.shift.estimate])[0] > 0;
 
-/** If a judged metric of a lock shows a slowdown, the other metrics of this lock do not show it again. */
+/** Clears `looksWorse` on a lock's ungated metrics if a gated metric already reports a slowdown. */
 function withoutEchoes(metrics: readonly ComparedMetric[]): ComparedMetric[] {
   const shown = metrics.filter(({ gated, verdict, looksWorse }) => gated && (verdict === "regressed" || looksWorse));
   const groups = new Set(shown.map(({ group }) => group));
@@ -120,7 +120,7 @@ function measure(pair: MetricPair, options: CompareOptions): Measured | undefine
   };
 }
 
-/** The base alone decides. Otherwise a head could escape by serving fewer requests, or by a count that varies. */
+/** Chooses how to judge a metric from the base alone. Otherwise the head could evade the test with fewer requests or a varying count. */
 function chooseMethod(base: MetricSeries, rounds: readonly number[], threshold: number): Measured["by"] {
   if (!base.gated) return undefined;
   if (!base.isCount) return "test";
@@ -128,20 +128,20 @@ function chooseMethod(base: MetricSeries, rounds: readonly number[], threshold: 
 }
 
 /**
- * Whether a count is the same in all rounds, within the threshold. A lock that polls sends more commands on a slower machine.
- * One round shows this only by a count that is not whole.
+ * Whether a count is constant across rounds, within the threshold. A polling lock sends more commands on a slower machine. With only
+ * one round, a fractional count is the only sign of that.
  */
 function isSteady(rounds: readonly number[], threshold: number): boolean {
   if (rounds.length === 1) return Number.isInteger(rounds[0]);
   return Math.max(...rounds) <= Math.min(...rounds) * (1 + threshold);
 }
 
-/** Ranks give an interval from so many pairs on. */
+/** The minimum number of pairs for a rank-based confidence interval. */
 const LEAST_FOR_INTERVAL = 6;
 
 /**
- * Virtual time has no outliers from the machine, so fewer pairs are judged by their range there.
- * Student's interval would not do: one far worse round widens it, until it hides that all rounds are worse.
+ * Estimates the shift between paired rounds. Virtual time has no machine noise, so with few pairs their range serves as the
+ * interval. A t-interval would be wrong: one extreme round can widen it enough to hide that every round is worse.
  */
 function shiftOfPairs(differences: readonly number[], simulated: boolean): ShiftEstimate {
   const ranked = hodgesLehmann(differences, level);
@@ -176,7 +176,7 @@ function judge(
   const shown = (series: MetricSeries, rounds: number[]) =>
     series.hasTooFewSamples ? null : ((options.paired ? undefined : series.overall) ?? medianOf(rounds));
   const [before, after] = [shown(pair.base, base), shown(pair.head, head)];
-  // Only pairs of timings need an estimate. Any other change follows from the two values beside it.
+  // Only paired timings use the estimated shift. Other changes are computed from the two displayed values.
   const isOfPairs = by !== "count" && (options.paired || options.simulated);
   const effect = !isOfPairs && before && after ? after / before - 1 : Math.expm1(shift.estimate);
   return {
@@ -213,11 +213,11 @@ function judgeByMethod(one: Measured, pAdjusted: number, testedMetrics: number, 
   return { verdict: "inconclusive", note: "not enough rounds" };
 }
 
-/** By how much the head is worse at least and at most, as logarithms. Below zero, it is better. */
+/** Orients a log-ratio interval so that positive means that the head is worse, and negative that it is better. */
 const harmOf = ({ pair }: Measured, [lowest, highest]: LogRange): LogRange =>
   pair.base.better === "lower" ? [lowest, highest] : [-highest, -lowest];
 
-/** Downwards, the threshold is the same factor: for +10 % it is -9.1 %. */
+/** Judges an interval against a threshold that is symmetric as a factor: +10% corresponds to -9.1%. */
 function judgeByEnds(one: Measured, ends: LogRange): Judged {
   const [least, most] = harmOf(one, ends);
   const limit = Math.log1p(one.threshold);
@@ -241,13 +241,13 @@ function judgeByTest(one: Measured, pAdjusted: number, options: CompareOptions):
 export const mayFailOnSpeed = ({ paired, simulated, gateUnpaired }: CompareOptions): boolean =>
   paired || simulated === true || gateUnpaired === true;
 
-/** How many times as bad as its threshold allows a metric must be to fail without the usual test. */
+/** A metric that exceeds its allowed ratio by this factor fails without the significance test. */
 const FAR_FACTOR = 2;
 const FAR_WORSE: Judged = { verdict: "regressed", note: "far beyond the threshold" };
 
 /**
- * Whether the whole interval lies far beyond the threshold. This needs neither the requests nor the pairs that a small change needs.
- * In virtual time, it is enough that each round does, or the middle of the rounds of a metric that is judged.
+ * Whether a metric's whole interval lies far beyond the threshold, which waives the minimum numbers of requests and pairs. In
+ * virtual time, it suffices that every round is that far out, or the estimated shift of a rank-tested metric.
  */
 function isFarWorse(one: Measured, options: CompareOptions): boolean {
   const { pair, by, shift, range, threshold } = one;
@@ -320,7 +320,7 @@ const defaultThresholds: Thresholds = {
   benchmark: 0.05,
 };
 
-/** What a threshold may be set for. */
+/** The metric names that `--threshold` accepts. */
 export const thresholdNames: readonly string[] = [
   ...Object.keys(defaultThresholds),
   "grant.p99",
@@ -337,6 +337,6 @@ export function thresholdOf(metric: string, own: Thresholds = {}): number {
   return ownThresholdOf(metric, own) ?? ownThresholdOf(metric, defaultThresholds) ?? 0.05;
 }
 
-/** The threshold that this table has for a metric. */
+/** Looks up a metric's threshold by its full name and then by its last part, without applying defaults. */
 export const ownThresholdOf = (metric: string, own: Thresholds = {}): number | undefined =>
   own[metric] ?? own[metric.split(".").at(-1) ?? metric];

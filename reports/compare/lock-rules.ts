@@ -22,7 +22,7 @@ import { hasSameNetwork } from "./seeds.ts";
 import { compareQuantile, listBenchmarkSlices } from "./stored-tail.ts";
 
 export const DEFAULT_THRESHOLD = 0.15;
-/** The limit of a timing is multiplied by one of these. */
+/** Factors that widen a timing's regression limit on a different or disturbed machine. */
 export const MARGINS = { otherMachine: 1.5, disturbed: 2.5 } as const;
 export const DISTURBED = "the machine disturbed a latency benchmark";
 
@@ -50,7 +50,7 @@ export function judgeTimings(sides: Sides, thresholds: Thresholds = {}): LockRow
     if (metric.kind === "latency") return compareLatency(metric, sides).map(judge);
     if (metric.kind !== "rate") return [];
     const rows = compareRate(metric, sides).map(judge);
-    // A lock that burdens its workers also slows the slices without it. Those then cannot show that its throughput is the same.
+    // A lock that overloads its workers also slows the no-lock slices, so compare its absolute throughput instead of the ratio.
     return burdensWorkers && rows[0]?.verdict !== "regressed" ? comparePlainRate(metric, sides).map(judge) : rows;
   });
   return [...others, ...cpu];
@@ -273,7 +273,7 @@ function compareRate(metric: RateMetric, sides: Sides): Change[] {
   });
 }
 
-/** A share of zero has no relative error, so it counts as this. */
+/** The floor for a throughput ratio, because zero has no relative error. */
 const SMALLEST_SHARE = 0.001;
 
 function estimateShare({ fullLoad }: Measurements): (Estimate & { withoutLock: number }) | undefined {

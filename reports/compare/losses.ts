@@ -1,4 +1,4 @@
-// What the base has and the head lacks. If only what both have were compared, a head could pass by doing nothing.
+// Finds measurements and properties that the base run has and the head run lacks. Otherwise a head could pass by doing nothing.
 
 import { hasGrowingBacklog } from "../../harness/results/add-figures.ts";
 import type { Correctness } from "../../harness/results/compare-schema.ts";
@@ -14,7 +14,7 @@ import { NOT_TESTED } from "./findings.ts";
 import { type CompareOptions, type MetricPair, mayFailOnSpeed, thresholdOf } from "./judge.ts";
 import { comparedArms, type MetricSeries, seriesOf } from "./series.ts";
 
-/** The locks, data types or groups of benchmarks of a result, also those without a figure. */
+/** A result's locks, data types or benchmark groups, including those without measurements. */
 function listGroups(result: RunResult): string[] {
   if (result.kind === "lock") return comparedArms(result).map(({ name }) => name);
   if (result.kind === "converge") return result.crdts.map(({ name }) => name);
@@ -61,7 +61,7 @@ interface Match {
   head: MetricSeries | undefined;
 }
 
-/** Each metric of the base whose group the head ran, with that of the head. */
+/** Pairs each base metric with its head counterpart, skipping groups that the head did not run. */
 export function matchMetrics(base: RunResult, head: RunResult): Match[] {
   const after = seriesOf(head, "head");
   return seriesOf(base).flatMap((one) => {
@@ -73,7 +73,7 @@ export function matchMetrics(base: RunResult, head: RunResult): Match[] {
 
 export const isPair = (match: Match): match is MetricPair => match.head !== undefined;
 
-/** Each call, job or schedule that ends adds to these. Another metric may be missing because a version or a lock does not count it. */
+/** Metrics that any completed call, job or schedule produces. Others may be missing because a version or lock does not record them. */
 const ALWAYS_MEASURED = /^((acquire|response)\.p50|achieved|cycles|fairness|schedules|benchmark)$/;
 
 /** The figures that the base has in more rounds than the head. */
@@ -81,7 +81,7 @@ export function listLostFigures(matches: readonly Match[], base: RunResult, head
   if (head.status === "interrupted") return [];
   const hasSameRounds =
     base.kind === "lock" && head.kind === "lock" && base.arms[0]?.rounds.length === head.arms[0]?.rounds.length;
-  // Two searches for the knee may take other steps.
+  // Two rate sweeps may test different rates while they search for the knee.
   const steps = new Set(matches.filter(isPair).map(({ base: { group, step } }) => `${group}\n${step}`));
   return matches.flatMap(({ base: { group, step, metric, name, rounds }, head: other }) => {
     const kept = other?.rounds.size ?? 0;
@@ -99,7 +99,7 @@ export function listLostFigures(matches: readonly Match[], base: RunResult, head
 /** Between two real runs, the machine alone may move the highest rate by this factor. */
 const DRIFT_FACTOR = 2;
 
-/** The loads with which the workers of the base kept up, and those of the head did not. */
+/** The loads that the base run sustained and the head run did not. */
 export function listLostSteps(base: LockResult, head: LockResult, options: CompareOptions): Correctness[] {
   const loadsOf = (result: LockResult): (ArmResult | SweepPoint)[] =>
     result.sweep?.points.filter(({ role }) => role === "lock") ?? comparedArms(result);
@@ -120,14 +120,14 @@ export function listLostSteps(base: LockResult, head: LockResult, options: Compa
   });
 }
 
-/** A rate above the knee was held only by luck. */
+/** Whether the workers sustained a load. A success above the sweep's knee counts as luck. */
 function wasHeld(load: ArmResult | SweepPoint, { sweep }: LockResult): boolean {
   const knee = sweep?.knees?.find(({ arm }) => arm === load.name);
   if (knee && "value" in load) return load.value <= (knee.heldPerSecond ?? 0);
   return load.backlog !== undefined && !hasGrowingBacklog(load);
 }
 
-/** The routes that the tests of the base could use, and those of the head could not. A route that always fails is not even recorded. */
+/** The routes that were tested in the base run but not in the head run. A route that always fails is not even recorded. */
 export function listLostRoutes(base: RunResult, head: RunResult): Correctness[] {
   if (base.kind !== "simulation" || head.kind !== "simulation") return [];
   return (base.routes ?? []).flatMap(({ route, grade }): Correctness[] => {
@@ -137,7 +137,7 @@ export function listLostRoutes(base: RunResult, head: RunResult): Correctness[] 
   });
 }
 
-/** A lock run without enough duplicates in its control says nothing about its jobs. That is a matter of its options, and not of the lock. */
+/** Whether the `jobs` property is untested only because the baseline had too few duplicates. The options cause that, not the lock. */
 const lacksOnlyControl = (row: Property, result: RunResult): boolean =>
   result.kind === "lock" &&
   row.name === "jobs" &&
@@ -145,8 +145,8 @@ const lacksOnlyControl = (row: Property, result: RunResult): boolean =>
   result.arms.some(({ name, jobs }) => name === row.arm && jobs.executed > 0);
 
 /**
- * The properties that the head did not test, and those that held only in the base.
- * @param found the rows of the findings. A new one among them already tells of a violation
+ * Lists the properties that the head did not test, and those that passed only in the base.
+ * @param found the compared findings. If one is new, it already reports the violation
  */
 export function listLostProperties(
   base: RunResult,
@@ -169,7 +169,7 @@ export function listLostProperties(
     if (isNewViolation(row) && old?.state === "held")
       return [{ ...describe(row, old), change: "appeared", head: "violated", fails: true }];
     if (row.state !== "not tested" || lacksOnlyControl(row, head)) return [];
-    // Rounds in turns are short, and in a run that failed, the failure may hide the rest. Neither is excused where the base did better.
+    // Short interleaved rounds or an earlier failure can excuse an untested property, unless the base did better.
     const isExcused = paired
       ? old?.state === "not tested" && row.name !== "progress" && head.kind === "lock"
       : head.status === "failed";
@@ -184,7 +184,7 @@ export function listLostProperties(
 export const isSameTool = ({ tool: one }: RunResult, { tool: other }: RunResult): boolean =>
   one.version === other.version && one.commit === other.commit;
 
-/** Another version or another lock has other properties, and an assertion has a new name when its code changes. */
+/** Whether the head should have a property of the same name. Names change with the version, the lock or an assertion's code. */
 function keepsName({ arm = "" }: Property, base: RunResult, head: RunResult): boolean {
   if (!isSameTool(base, head) || !listGroups(head).includes(arm)) return false;
   return head.kind !== "simulation" || head.isApp === true || head.status === "failed";

@@ -2,7 +2,7 @@ import type { Correctness } from "../../harness/results/compare-schema.ts";
 import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import { enumerate, formatNumber, plural } from "../format.ts";
 
-/** A margin, as it is compared. */
+/** A lock's safety margin for one fault, normalized for comparison. */
 interface Margin {
   what: string;
   shown: string;
@@ -24,7 +24,7 @@ export function compareMargins(base: ExploreResult, head: ExploreResult): Correc
   });
 }
 
-/** The margin of this fault says how long the key of a dead worker stays. So less is better. */
+/** The `worker-kill` margin is how long a dead worker's key remains, so lower is better. */
 const KILL = "worker-kill";
 
 const seconds = (ms: number): string => `${formatNumber(ms / 1e3, 2)} s`;
@@ -42,7 +42,7 @@ function marginsOf({ margins, ttlMs }: ExploreResult): Map<string, Margin> {
   return all.set(KILL, { what: `wait after ${KILL}`, shown, rankMs: -(leaseMs ?? ttlMs) });
 }
 
-/** Says what only one of the two searches has looked at. */
+/** Warns about margins and defects that only one of the two searches covered. */
 export function searchWarnings(base: ExploreResult, head: ExploreResult): string[] {
   return [...lacks("base", base, head), ...lacks("head", head, base)];
 }

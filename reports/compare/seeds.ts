@@ -7,8 +7,8 @@ import type { RunResult } from "../../harness/results/result-schema.ts";
 const withoutTargets = ({ plan }: LockResult): string => plan.faultsText.replaceAll(/target=[^,)]*/g, "");
 
 /**
- * Whether the faults of two runs differ only in what their seeds drew. A file of faults may have changed under its name, so there
- * only the targets may differ.
+ * Whether two runs' faults differ only in their random choices. A fault file may have been edited, so with one only the targets may
+ * differ.
  */
 export function differsOnlyByDraw(base: LockResult, head: LockResult): boolean {
   const [asked, askedNow] = [base, head].map(({ config }) => [config.faults ?? []].flat().join("\n"));
@@ -17,14 +17,14 @@ export function differsOnlyByDraw(base: LockResult, head: LockResult): boolean {
   return withoutTargets(base) === withoutTargets(head) || (asked !== "" && !namesFile);
 }
 
-/** Whether the calls of both runs met the same kinds and sizes of faults, on the same servers. */
+/** Whether both runs injected the same kinds and sizes of faults, with the same server layout. */
 export const hasSameNetwork = (base: LockResult, head: LockResult): boolean =>
   withoutTargets(base) === withoutTargets(head) && base.config.queueOn === head.config.queueOn;
 
-/** The seed draws how long each job takes, and which key it wants. */
+/** Metrics that depend on the seed, which determines each job's duration and key. */
 const DRAWN = /^(response|grant)\./;
 
-/** Keeps the metrics that follow from the drawn jobs out of the verdict. */
+/** Excludes seed-dependent metrics from the verdict. */
 export const leaveOutDrawn = (metrics: readonly ComparedMetric[]): ComparedMetric[] =>
   metrics.map((metric) => {
     if (!DRAWN.test(metric.metric)) return metric;
@@ -40,7 +40,7 @@ const LEFT_OUT: Partial<Record<RunResult["kind"], string>> = {
   simulation: "individual schedules",
 };
 
-/** Says what different seeds keep from being compared. For a program they decide almost nothing, because its faults wait for the jobs. */
+/** Lists what cannot be compared across seeds. `harness app` is barely affected, because its faults are triggered by jobs. */
 export function listSeedDependent(base: RunResult, head: RunResult): string[] {
   const leftOut = LEFT_OUT[base.kind];
   if (base.seed === head.seed || leftOut === undefined) return [];

@@ -32,15 +32,15 @@ export interface MetricSeries {
   step?: string | undefined;
   unit: string;
   better: "lower" | "higher";
-  /** False: shown, but never a reason to fail. */
+  /** Whether the metric can fail the comparison. Ungated metrics are still shown. */
   gated: boolean;
-  /** True: it does not even make a comparison inconclusive. */
+  /** True if the metric can neither fail a comparison nor make it inconclusive. */
   isInformational?: boolean;
   /** The median number of requests per round, and the number that this percentile needs. */
   requests?: { perRound: number; needed: number } | undefined;
   /** True: fewer than ten samples of all rounds lie beyond this percentile, so it is neither shown nor tested. */
   hasTooFewSamples?: boolean;
-  /** True: it depends on one event, so it fails only if it is far worse. */
+  /** True if a single event determines the metric, so that only a drastic regression fails. */
   isExtreme?: boolean;
   /** Changes smaller than this do not count, in the unit. */
   floor: number;
@@ -112,8 +112,8 @@ const waitSeries = (arm: ArmResult | SweepPoint, step?: string): MetricSeries[] 
 const WAIT = "grant.p99";
 
 /**
- * The knee of each lock, and its figures at each value. Above the knee, a latency only says how long the round was.
- * So the steps that the base held are compared, whatever the head did there.
+ * Each lock's knee, and its metrics at each sweep step. Above the knee, latency only reflects the round's length, so only steps that
+ * the base sustained are compared, even if the head did not sustain them.
  */
 function sweepSeries({ of, points, knees = [] }: Sweep, side: Side): MetricSeries[] {
   const locks = points.filter(({ role }) => role === "lock");
@@ -131,8 +131,8 @@ function sweepSeries({ of, points, knees = [] }: Sweep, side: Side): MetricSerie
 }
 
 /**
- * Each round has a knee of its own, from the rates that it held. The knee of the whole run is not shown, because it
- * moves in steps and can stay the same while the rounds change.
+ * The highest sustained rate in each round. The overall knee is omitted, because it moves in steps and can hide changes in the
+ * rounds.
  */
 function kneeSeries({ arm }: Knee, points: readonly SweepPoint[]): MetricSeries[] {
   if (points.length === 0) return [];
@@ -154,7 +154,7 @@ function kneeSeries({ arm }: Knee, points: readonly SweepPoint[]): MetricSeries[
   ];
 }
 
-/** The figures of a benchmark that can fail a comparison. The others follow from these, or hang on one event. */
+/** The benchmark metrics that can fail a comparison. The others derive from these, or depend on a single event. */
 const GATED_FIGURES = new Set(["cycles", "fairness", "commands", "acquire.p50", "response.p50"]);
 
 function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[] {
@@ -165,7 +165,7 @@ function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[
       const value = read(round) ?? undefined;
       return value === undefined ? [] : [[round.round, value] as const];
     });
-    // Figures are compared as ratios, and there is none to zero. Only a gated figure that falls to zero must still count.
+    // Ratios to zero are undefined, so skip metrics with a zero value. A gated metric that drops to zero must still count.
     if (!GATED_FIGURES.has(metric) && values.some(([, value]) => value === 0)) return [];
     return {
       group: arm.name,

@@ -36,9 +36,9 @@ function listTimedCalls({ arm, result, benchmark }: LockRun, call: LockCall): Ti
 /** A round, a benchmark slice, or a pair of slices at full load. For a throughput, the times are those for each job. */
 interface Reading {
   ms: number;
-  /** The same for the plain round trips, or for the slice without the lock. */
+  /** The reference time: a plain round trip, or a job in the no-lock slice. */
   referenceMs: number;
-  /** The number of values behind the less certain of the two times. */
+  /** The sample count of the timing or of its reference, whichever is smaller. */
   count: number;
 }
 
@@ -47,7 +47,7 @@ interface ReferencedFigure {
   metric: string;
   name: string;
   isThroughput: boolean;
-  /** As a factor, about the square of the worst that pairs of unchanged code showed. */
+  /** The relative slowdown that fails. As a factor, it is about the square of the worst ratio seen between runs of unchanged code. */
   threshold: number;
   /** Whether this many samples, over all of the base's readings, are enough. */
   isEnough(count: number): boolean;
@@ -81,7 +81,7 @@ const latencyFigure = (call: LockCall, percentile: Percentile, threshold: number
   read: (run) =>
     listTimedCalls(run, call).flatMap(({ calls, reference }) => {
       const ms = readMs(calls, percentile);
-      // Virtual time is the same machine everywhere. So its reference is a constant, and too small to explain anything.
+      // Virtual time does not depend on the machine, so its reference is a constant too small to excuse any slowdown.
       const referenceMs = run.result.simulated ? VIRTUAL_REFERENCE_MS : readMs(reference, percentile);
       if (!ms || !referenceMs) return [];
       return { ms, referenceMs, count: Math.min(calls.count, reference?.count ?? calls.count) };
@@ -91,7 +91,7 @@ const latencyFigure = (call: LockCall, percentile: Percentile, threshold: number
 
 const VIRTUAL_REFERENCE_MS = 0.1;
 
-/** Other processes only ever add time to a call. So the fastest tenth is the least disturbed, and shows a cost of each call best. */
+/** The compared timings and their thresholds. Noise only adds time, so p10 is the least disturbed and best reveals a per-call cost. */
 const FIGURES: readonly ReferencedFigure[] = [
   latencyFigure("acquire", "p10", 0.5),
   latencyFigure("release", "p10", 0.6),
@@ -120,8 +120,9 @@ const FIGURES: readonly ReferencedFigure[] = [
 ];
 
 /**
- * Judges the speed of two stored runs of locks. Where both have references, these decide. Otherwise only a slowdown fails that no machine explains.
- * @param metrics the metrics as they are judged by their own values
+ * Compares the speed of two stored lock runs, relative to their reference timings if both have them. Otherwise, only a slowdown too
+ * large for any machine difference fails.
+ * @param metrics the metrics as judged by their raw values
  */
 export function judgeStoredSpeed(
   metrics: readonly ComparedMetric[],
@@ -137,7 +138,7 @@ export function judgeStoredSpeed(
   });
   const isSame = (one: ComparedMetric, other: ComparedMetric) =>
     one.group === other.group && one.metric.replace("OutsideFaults", "") === other.metric;
-  // With --gate-unpaired, the user vouches for the machine. So what the plain values prove still counts.
+  // With --gate-unpaired, the user vouches for the machine, so regressions in the raw values still count.
   const proven = metrics.filter(({ verdict }) => verdict === "regressed");
   const standing = referenced.filter(
     (one) => one.verdict === "regressed" || !proven.some((other) => isSame(other, one)),
@@ -199,8 +200,8 @@ export function hasSameThroughputMethod(base: LockResult, head: LockResult): boo
 }
 
 /**
- * Saturated workers slow their round trips as much as their lock does, so those of `--rate max` would hide a slower lock. The steps of
- * a sweep lead up to such a load.
+ * Whether reference round trips can normalize both runs. Under `--rate max` or a sweep, saturated workers slow the reference as much
+ * as the lock, which would hide a regression.
  */
 function canUseReference(base: LockResult, head: LockResult): boolean {
   if (![base, head].every(hasSteadyLoad) || base.simulated !== head.simulated) return false;
@@ -263,7 +264,7 @@ function judgeFigure(
   { thresholds }: CompareOptions,
 ): JudgedFigure | undefined {
   const { metric, isThroughput } = figure;
-  // The base alone decides. Otherwise a head could widen its threshold by serving fewer requests.
+  // Use the base's sample count. Otherwise the head could widen its threshold by serving fewer requests.
   const count = sum(base, (reading) => reading.count);
   if (base.length === 0 || head.length === 0 || !figure.isEnough(count)) return undefined;
   const measured = (1 + figure.threshold) ** Math.sqrt(Math.max(1, MEASURED_COUNT / count)) - 1;
@@ -273,7 +274,7 @@ function judgeFigure(
   const harms = head.map(({ ms, referenceMs }) => harmOf(ms, expectedAt(referenceMs)));
   const harm = medianOf(harms);
   const limit = Math.log1p(threshold);
-  // Unchanged code has reached half of the limit only in its worst pair. A head that is beyond that in each round is not the same.
+  // Unchanged code reached half of the limit only in its worst pair of runs, so exceeding that in every round is suspicious.
   const looksWorse = harm <= limit && Math.min(...harms) > limit / 2;
   const clearVerdict = harm > limit ? "regressed" : harm < -limit ? "improved" : "unchanged";
   const shown = (ms: number) => (isThroughput ? 1_000 / ms : ms);
@@ -310,9 +311,9 @@ interface Expected {
 }
 
 /**
- * Gives a function that says what the base would take beside another reference. A part of its time grows with the reference, as a round
- * trip does. Another part may be fixed, as a sleep is. One run cannot tell them apart, so the result spans both. A call has at least one
- * round trip. A throughput may depend on a fixed time alone.
+ * Returns a function that predicts the base's timing from another machine's reference time. A timing may scale with the reference
+ * (round trips) or be fixed (sleeps). One run cannot tell which, so the predicted range spans both. A call includes at least one
+ * round trip, but a throughput may depend on a fixed time alone.
  */
 function expectation(base: readonly Reading[], isThroughput: boolean): (referenceMs: number) => Expected {
   const multiple = medianOf(base.map(({ ms, referenceMs }) => ms / referenceMs));
@@ -328,11 +329,11 @@ function expectation(base: readonly Reading[], isThroughput: boolean): (referenc
 const harmOf = (ms: number, { leastMs, mostMs }: Expected): number =>
   Math.log(ms / Math.min(Math.max(ms, leastMs), mostMs));
 
-/** A metric without a reference, of a lock whose other metrics have one. */
+/** Judges a metric that has no reference timing, when the lock's other metrics have one. */
 function besideReferences(metric: ComparedMetric): ComparedMetric {
   const { verdict, gated, effect, threshold, better } = metric;
   if (verdict === "regressed") return metric;
-  // Counts need no reference. Under faults they differ a little from round to round, so their middle decides whether they stayed.
+  // Counts need no reference timing. Faults make them vary slightly between rounds, so the median decides whether they changed.
   if (metric.metric === "commands" || metric.metric === "achieved") {
     const harm = (better === "lower" ? 1 : -1) * Math.log1p(effect ?? 0);
     const hasStayed = gated && verdict === "inconclusive" && harm < Math.log1p(threshold);

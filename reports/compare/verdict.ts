@@ -51,7 +51,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     );
   if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head run was interrupted.");
   const blocking = correctness.filter(({ blocks }) => blocks);
-  // A lock run may lack only its control, and a comparison needs none. Its properties tell.
+  // A lock run may be UNKNOWN only for lack of a baseline, which a comparison does not need, so its properties decide instead.
   if (blocking.some(({ change }) => change === "unknown") || (head.status === "unknown" && of !== "lock"))
     return outcome("inconclusive", "unknown", NO_VERDICT);
   if (blocking.length > 0)
@@ -117,7 +117,7 @@ const NO_VERDICT = "Some properties were not tested in the head run, so it may h
 
 const sentences = (all: readonly string[]): string => all.filter((one) => one !== "").join(" ");
 
-/** Metrics without their lock or data type, each once. */
+/** The distinct metric names, without their lock or data type prefix. */
 const labelsOf = (metrics: readonly ComparedMetric[]): string[] => [
   ...new Set(metrics.map(({ name }) => name.slice(name.lastIndexOf(": ") + 1).trim())),
 ];

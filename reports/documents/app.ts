@@ -25,7 +25,7 @@ import { namesIn } from "../summary/properties.ts";
 import { causeBlocks, faultDetails } from "./lock.ts";
 import { showFindings } from "./simulation.ts";
 
-/** The report on a program of the user. */
+/** The report of `harness app`. */
 export function appDocument(result: AppResult): ReportDocument {
   const { status, program, workers, roles, trials, seed, durationMs, locks, faults, faultsReason } = result;
   const causes = causesWithTrials(result);
@@ -138,7 +138,7 @@ function trialTable({ outcomes = [] }: AppResult, trials: readonly TrialRow[]): 
   return [{ table: { head, align: "lrrrrrl", rows } }, ...overlap, ...(outcomes.length > 0 ? [details] : [])];
 }
 
-/** A long plan has more faults than a reader wants to see. All are in result.json. */
+/** The maximum number of rows in the fault table. result.json lists every fault. */
 const MAX_ROWS = 30;
 
 /** What the program did during each fault, and how soon it worked again. */
@@ -202,7 +202,7 @@ export function appHeadline(result: AppResult): string {
     return `All checks passed ${under}${except}.`;
   }
   const has = (check: string) => findings.some((finding) => finding.check === check);
-  // Other trials may have lost or repeated jobs within their limits.
+  // Count only the jobs in findings: other trials may have tolerated losses or duplicates.
   const share = (check: string, total: number) => {
     const own = findings.filter((finding) => finding.check === check);
     const jobs = result.trials ? own.reduce((sum, { count }) => sum + count, 0) : total;

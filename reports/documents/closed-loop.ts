@@ -29,7 +29,7 @@ export function closedLoopTable({ arms }: LockResult): Table {
   };
 }
 
-/** What a reader needs beside these figures. */
+/** The explanatory notes below the `--rate max` table. */
 export function explainClosedLoop(result: LockResult): string[] {
   const { arms, plan } = result;
   if (!plan.hotKeys) return [...describeTerms(result), ...nameBottlenecks(result)];
@@ -42,9 +42,9 @@ export function explainClosedLoop(result: LockResult): string[] {
   ];
 }
 
-/** What was the same for all locks, and what was not. */
+/** Describes the benchmark conditions: command batching, and which locks ran through a wrapper. */
 export function describeTerms({ arms }: LockResult): string[] {
-  // Older results have no usage of the machine, and only their shipped locks were batched.
+  // Results without machine usage come from older versions, which batched only the built-in locks.
   if (arms.some(({ machine }) => machine === undefined)) return [];
   const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(nameColumn);
   const wrapper = ` Holdfast calls ${enumerate(wrapped)} through a wrapper (--call or using), whose overhead is included in "Worker CPU".`;
@@ -63,7 +63,7 @@ function describeCeiling({ arms, plan }: LockResult): string {
   return `The ceiling is the theoretical maximum acquisition rate, with no delay between one holder and the next.${measured}`;
 }
 
-/** Says which locks the workers had to ask again, and by which rule. */
+/** Describes the workers' retry policy, if any lock needed retries. */
 export function describeRetries(
   arms: readonly Pick<ArmResult, "name" | "role" | "lock" | "hotKeys">[],
   afterMs: number,
@@ -76,7 +76,7 @@ export function describeRetries(
   ];
 }
 
-/** Below this index, it is as if a fifth of the workers had got nothing. */
+/** The Jain index below which a lock is reported as unfair. It is equivalent to starving a fifth of the workers. */
 const UNFAIR = 0.8;
 
 function nameUnfair(arms: readonly ArmResult[]): string[] {
@@ -89,7 +89,7 @@ function nameUnfair(arms: readonly ArmResult[]): string[] {
   });
 }
 
-/** Workers can block each other so that nobody gets the key. The mean of the rounds would hide that. */
+/** Reports rounds in which the workers blocked each other completely, which the mean over all rounds would hide. */
 function nameEmptyRounds(arms: readonly ArmResult[]): string[] {
   return arms.flatMap((arm) => {
     const empty = arm.rounds.filter(({ cyclesPerSecond }) => cyclesPerSecond === 0).length;

@@ -1,4 +1,4 @@
-// The first figures of a comparison of locks: duplicates, acquire and throughput, base beside head.
+// The headline charts of a lock comparison: duplicates, acquire latency and throughput, for base and head.
 
 import type { ComparedLock, CompareResult, LockCard } from "../../harness/results/compare-schema.ts";
 import { lockMetrics } from "../../harness/results/lock-metrics.ts";
@@ -55,7 +55,7 @@ function histogram(lock: ComparedLock, index: number): Markup {
 const hasFullLoad = ({ base, head }: ComparedLock): boolean =>
   base.fullLoad !== undefined && head.fullLoad !== undefined;
 
-/** A run without a measurement at full load has the rate at its own load. */
+/** The throughput at the configured load, shown if a run did not measure peak throughput. */
 function ownRate({ base }: ComparedLock): { title: string; read(card: LockCard): number } {
   return base.cyclesPerSecond === null
     ? { title: "Done during the load, jobs/min", read: ({ throughputPerMin }) => throughputPerMin }
@@ -86,7 +86,7 @@ function describeCall(card: LockCard, call: LockCall): string {
   return `${formatMs(latency?.p50Ms)}${multiple === undefined ? "" : ` (${formatMultiple(multiple)})`}`;
 }
 
-/** The same figures for Markdown. */
+/** The headline charts' figures as a table, for Markdown. */
 function cardTable(lock: ComparedLock, title: string): Table {
   const cards = [lock.base, lock.head];
   const row = (label: string, cell: (card: LockCard) => string | undefined): string[][] => {

@@ -77,7 +77,7 @@ export function changeTable(result: CompareResult, maxRows?: number): Block[] {
 function failureRow({ change, group, what, base, head, fails, blocks }: Correctness): Cell[] {
   const isGood = change === "vanished" || change === "improved";
   const tone: Tone = fails ? "bad" : blocks ? "strong" : isGood ? "good" : "plain";
-  // Only a load is stored as "not held".
+  // The stored value "not held" always refers to a load that was not sustained.
   const values =
     head === "not held" ? ["sustained", "not sustained"] : [base, head].map((one) => visible(stateLabel(one), 40));
   return [`${visible(group, 60)}: ${visible(what, 120)}`, ...values, "", { text: failureWords[change], tone }];

@@ -27,7 +27,7 @@ import { lockCards, SIDES } from "./compare-cards.ts";
 import { changeTable, summariseComparison } from "./compare-summary.ts";
 import { plotSection } from "./sweep.ts";
 
-/** The report of `harness compare`: the first figures of both sides, what changed, worst first, and then the details. */
+/** The report of `harness compare`: both sides' headline figures, the changes (worst first), and then the details. */
 export function compareDocument(result: CompareResult): ReportDocument {
   const { findings, base, head, calibration = [] } = result;
   return {
@@ -249,7 +249,7 @@ function drawForest(size: Size, title: string, metrics: readonly ComparedMetric[
       ratio === null ? [] : [Math.abs(harm(metric, ratio))],
     ),
   );
-  // The scale ends at ten thousand times: a rate of zero has no logarithm.
+  // Cap the log scale at a factor of 10,000, because a rate of zero would make it infinite.
   const reach = Math.min(Math.max(...values, 0.02) * 1.15, Math.log(10_000));
   const scale = scaleLinear().domain([-reach, reach]).range([left, right]).clamp(true);
   const ticks = percentTicks(reach, scale);

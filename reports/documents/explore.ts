@@ -79,7 +79,7 @@ function causesOfDefects(result: ExploreResult): ShownCause[] {
   const { defects, findings } = result;
   return defects.flatMap((defect) => {
     const cause = causeOfDefect(result, defect);
-    // A consequence has the evidence of its own schedule.
+    // Each secondary symptom keeps the evidence from the schedule in which it occurred.
     const consequences = (defect.consequences ?? []).flatMap((place) => causesOf([findings[place]!]));
     const why = `It follows from another violation. ${titleOfFinding(cause.root)}.`;
     return [cause, ...consequences.map((one) => ({ ...one, why, explanation: why, fix: cause.fix }))];
@@ -108,7 +108,7 @@ export const failuresOfSearch = (result: ExploreResult): ShownCause[] =>
 export const worstDefect = ({ defects }: ExploreResult): ExploredDefect | undefined =>
   defects.find(({ inherent }) => !inherent);
 
-/** Says how much was tried. Without this, "nothing found" has no meaning. */
+/** Describes the search's coverage, so that a reader can judge what a pass is worth. */
 function triedSentence({ tried, realTrials }: ExploreResult): string {
   if (realTrials) return `These trials ran on real processes: ${visible(realTrials.join(", "), 600)}.`;
   const { schedules, takeOverOrders, lastNewOrder } = tried;
@@ -120,7 +120,7 @@ function triedSentence({ tried, realTrials }: ExploreResult): string {
 
 const SEARCH_AGAIN = "Then search again, because one defect can hide another.";
 
-/** The one cause that the findings of a defect have. */
+/** The root cause shared by a defect's findings, with its steps and rerun command. */
 export function causeOfDefect(result: ExploreResult, defect: ExploredDefect): ShownCause {
   const cause = causeInSchedule(defect.findings.map((place) => result.findings[place] as Finding));
   const { inherent, steps, faults = [], replay, test } = defect;

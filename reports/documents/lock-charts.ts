@@ -15,7 +15,10 @@ import { chooseAcquire, chooseTail, nameSide, TAIL_NAMES } from "./lock-metric-t
 
 type DrawnArms = readonly TimedArm<ArmResult>[];
 
-/** The top of the page. A failed run shows its finding instead of the example of a duplicate. Undefined: the run had no jobs. */
+/**
+ * The charts at the top of a lock report, or undefined if the run had no jobs. A failed run shows its finding instead of the example
+ * duplicate.
+ */
 export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocument["charts"] {
   const arms = timed.filter(({ arm }) => firstArms(result).includes(arm));
   const locks = arms.filter(({ arm }) => arm.role === "lock");
@@ -74,7 +77,7 @@ function drawFullLoad(result: LockResult, locks: DrawnArms): Markup {
   return throughputBars(bars, { label: "no lock", series: "s-control" });
 }
 
-/** Stands for the throughput of a run that did not measure it at full load. */
+/** Charts the sustained job rate, for runs that did not measure peak throughput. */
 function drawRate(result: LockResult, arms: DrawnArms): Markup {
   const { label: title, read } = lockMetrics.rate;
   const bars = arms.map(({ arm, series }): Bar => {

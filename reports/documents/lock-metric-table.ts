@@ -147,7 +147,10 @@ function latencyRows(metric: LatencyMetric, columns: readonly Measurements[]): R
   return [[`${metric.label}${describeMissingJobs(metric, columns)} p50 / ${TAIL_NAMES[key]}`, ...cells]];
 }
 
-/** A job that never got so far has no such time. These are the slowest jobs, so the label says if there are any. */
+/**
+ * A label suffix that counts jobs without a latency sample. They are the slowest jobs, so omitting them silently would flatter the
+ * percentiles.
+ */
 function describeMissingJobs({ read, isPerJob }: LatencyMetric, columns: readonly Measurements[]): string {
   const missing = Math.max(
     ...columns.map((from) => from.arm.jobs.offered - (read(from)?.count ?? from.arm.jobs.offered)),

@@ -53,7 +53,10 @@ function describeParts(parts: LockResult["parts"]): string {
   return ` The run ${ran}. Only part ${shown} is stored, so the per-round details cover only that part.`;
 }
 
-/** @param causes the worst first */
+/**
+ * The one-screen terminal summary of a lock run.
+ * @param causes sorted worst first
+ */
 export function summariseForTerminal(result: LockResult, causes: readonly ShownCause[]): TerminalSummary {
   const table = headlineTable(result);
   const figures = table ? [{ table }] : [];
@@ -100,7 +103,7 @@ function listNotTested({ power, config, plan, leftOut = [] }: LockResult): strin
   // Checks of a feature that the lock does not have are listed only in the report.
   const skipped = leftOut.filter((line) => !/^(renewal|fencing): the lock/.test(line));
   const lines = skipped.map((line) => `Not tested: ${line}.`);
-  // With a marker, the advice on the handler is the next step.
+  // With a "done" marker, the handler advice already gives the user a next step.
   if (plan.handler === "done marker") return lines;
   return [
     ...lines,

@@ -11,12 +11,12 @@ interface Measure {
   label: string;
   /** An explanation of the label. */
   hint?: string;
-  /** True: part of the row above. */
+  /** True for a sub-row, which is indented below the row that it breaks down. */
   part?: boolean;
   /** True: the central figure of the run, shown in bold. */
   key?: boolean;
   cell(arm: ArmResult): Cell;
-  /** The row is left out when this holds for no arm. */
+  /** Whether the row applies to an arm. Rows that apply to no arm are omitted. */
   shown?(arm: ArmResult): boolean;
 }
 
@@ -46,7 +46,6 @@ function tableOf(arms: readonly ArmResult[], all: readonly Measure[]): Table {
     head: ["In the rounds", ...arms.map((arm) => ({ text: armTitle(arm).name, small: armTitle(arm).role }))],
     align: `l${"r".repeat(arms.length)}`,
     rows: rows.map(({ label, hint, part, key, cell }) => [
-      // Indent a row that is a part of the row above.
       { text: part ? `\u00a0\u00a0${label}` : label, small: hint, tone: key ? "strong" : "plain" },
       ...arms.map(cell),
     ]),

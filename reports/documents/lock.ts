@@ -49,7 +49,7 @@ export function lockDocument(result: LockResult): ReportDocument {
         }),
     causes,
     warnings: [
-      // A command that did no harm in the rounds may have failed the run in a trial or in the search.
+      // Skip warnings about a check that also failed the run, for example in a trial or the search.
       ...causesOf(
         suspicions.filter(
           (warning) =>
@@ -62,7 +62,7 @@ export function lockDocument(result: LockResult): ReportDocument {
     evidence: worst,
     furtherCauses: causes.slice(worst.length).filter(({ inherent }) => !inherent),
     sections: [
-      // The table of properties says in a line what these two sections say in full.
+      // The terminal omits the other findings, because the property table already summarizes them.
       { ...others, notInTerminal: true },
       ...(isClosedLoop(result) ? [closedLoopSection(result)] : []),
       {
@@ -158,7 +158,7 @@ function planned(result: LockResult): Block[] {
   ];
 }
 
-/** One chart, and a choice of what it shows. */
+/** The percentile charts, with a tab for each kind of latency. */
 function latencies(result: LockResult, arms: readonly TimedArm<ArmResult>[]): Markup {
   const locks = arms.filter(({ arm }) => arm.role === "lock");
   const spectrum = (
@@ -202,7 +202,7 @@ function timedArms({ arms }: LockResult): TimedArm<ArmResult>[] {
 
 const maxFaults = 200;
 
-/** Every fault of a run, folded. */
+/** A collapsible table of the run's faults. */
 export function faultDetails(faults: readonly FaultRecord[]): Block[] {
   if (faults.length === 0) return [];
   const left = faults.length - maxFaults;

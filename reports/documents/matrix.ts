@@ -70,7 +70,7 @@ const gridTable = (result: MatrixResult, locks: readonly Lock[]): Table => ({
   ]),
 });
 
-/** What broke the locks that should hold, the most frequent first. Each cause is shown by one cell. */
+/** The failure causes, most frequent first, each illustrated by one cell. Deliberately broken locks are excluded. */
 function causesOfCells(result: MatrixResult): ShownCause[] {
   const onPurpose = onPurposeOf(result);
   const groups = new Map<string, { cell: MatrixCell; cause: Cause }[]>();

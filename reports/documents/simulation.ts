@@ -51,7 +51,7 @@ const GRADE_TONES: Record<RouteRow["grade"], Tone> = {
   held: "good",
 };
 
-/** A route stays on one line where there is room. So the second route of a pair stands in the reason. */
+/** The table of route outcomes. A racing pair's second route goes in the reason column, so that route names fit on one line. */
 function showRoutes(routes: readonly RouteRow[]): Table {
   const head = ["route", "result", "why"];
   const rows = routes.map(({ route, grade, detail = "", isPending }) => {
@@ -65,10 +65,10 @@ function showRoutes(routes: readonly RouteRow[]): Table {
   return { head, rows, align: "llt", narrow: { head, rows, align: "tlt" } };
 }
 
-/** A suite of tests may have many findings. The terminal shows the rows of each, and the statements of the first ones. */
+/** How many findings show their full timeline. Later timelines are collapsed, which hides them in the terminal. */
 const MOST_OPEN_TIMELINES = 3;
 
-/** Several findings get numbers. A timeline is shown once, also if it breaks several properties. */
+/** Renders a numbered list of findings. Each timeline appears once, even if it violates several properties. */
 export function showFindings(findings: readonly SimulationCounterexample[], isApp?: boolean): Block[] {
   const beginsWithHarm = isOfScenario(findings[0], isApp);
   if (findings.length === 1 && !beginsWithHarm) return counterexampleBlocks(findings[0]!, isApp);
@@ -134,13 +134,16 @@ export function counterexampleBlocks(
   ];
 }
 
-/** @param property that of `harness app` */
+/**
+ * Describes the faults or command order that trigger a failure.
+ * @param property the violated property, only for `harness app`
+ */
 function describeSteps(
   steps: readonly string[],
   { faults, trial }: SimulationCounterexample["schedule"],
   property: string | undefined,
 ): string[] {
-  // The error of an outside service is a fault that is no step. The finding's message names it.
+  // An injected error from an external service has no step of its own. The finding's message describes it.
   if (property === ATOMIC && steps.length === 0) return [];
   if (property === IDEMPOTENT)
     return ["Fault: the queue delivered the job a second time.", ...steps.map((step) => `Order: ${step}`)];
@@ -154,7 +157,7 @@ function describeSteps(
     : steps.map((step) => `Fault: ${step}`);
 }
 
-/** A process that crashes at each start has one stack. */
+/** Lists each distinct stack trace once, so that a crash loop does not repeat it. */
 function showStacks(timeline: readonly TimelineEntry[]): Block[] {
   const crashes = new Map(timeline.map((entry) => [JSON.stringify(entry.stack ?? []), entry]));
   return [...crashes.values()].flatMap(({ kind, process, text, stack = [] }): Block[] => {
@@ -199,7 +202,10 @@ function textOf(entry: TimelineEntry): string {
 
 const timeOf = ({ atMs }: TimelineEntry): string => `${(atMs / 1_000).toFixed(3)} s`;
 
-/** A lane for each process. A violation that the simulation's own code sees needs no lane, and stands in that of the last process. */
+/**
+ * The timeline as a table with a column per process. A violation detected by the simulation's own code goes in the last active
+ * process's column.
+ */
 function lanesOf(timeline: readonly TimelineEntry[], place: string | undefined): Table {
   const acting = timeline.filter(({ kind }) => kind !== "violation");
   const lanes = [...new Set((acting.length > 0 ? acting : timeline).map(({ process }) => process))];
@@ -214,7 +220,7 @@ function lanesOf(timeline: readonly TimelineEntry[], place: string | undefined):
       line: showPlace(isViolation ? place : entry.place),
     };
   });
-  // A service in another language than JavaScript may have no lines.
+  // A service that is not written in JavaScript may have no source locations.
   const lineHead = timeline.some((entry) => entry.place) || place ? "line" : "";
   return {
     head: ["", ...lanes.map((name) => visible(name, 40)), lineHead],

@@ -49,7 +49,7 @@ export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument 
   };
 }
 
-/** Each figure against the swept value. */
+/** Plots each metric against the swept option. */
 export function plotSection(of: Sweep["of"], arms: readonly Omit<SweepLine, "series">[]): Section {
   let locks = 0;
   const lines = arms.map((arm) => ({
@@ -102,7 +102,7 @@ function kneeTable(sweep: Sweep): Table | undefined {
     : { head: ["", "Sustained", "Not sustained", "Bottleneck"], align: "lrrl", rows };
 }
 
-/** At a given rate, workers do not wait for a key. The wait of a job is then that of the queue, and the lock must not be blamed for it. */
+/** Explains that at a fixed rate, a refused job waits for the queue's redelivery, so that the lock is not blamed for the delay. */
 function describeRedelivery({ config }: LockResult, { points }: Sweep): string[] {
   const isRedelivered = ({ jobs }: SweepPoint) => jobs.offered > 0 && jobs.skipped > jobs.dropped;
   if (!points.some(isRedelivered)) return [];

@@ -17,17 +17,17 @@ export function causesOf(findings: readonly ShownFinding[]): Cause[] {
   });
 }
 
-/** What a finding means, why it happens and what helps. Undefined if only an older version has this kind of finding. */
+/** A finding's title, explanation and fix. Undefined if only older versions produce this kind of finding. */
 export function textOfFinding(finding: Classified): FindingClass | undefined {
   const text = classOf(finding);
-  // A class without a proven cause has no fix, and then a cause has none.
+  // The class of an app finding has no `fix` unless its cause is proven.
   return text ? { ...text, ...olderTextOf(finding) } : (appFindingTexts[finding.class] as FindingClass | undefined);
 }
 
 export const titleOfFinding = (finding: ShownFinding): string =>
   finding.title ?? textOfFinding(finding)?.title ?? tagOf(finding);
 
-/** The first finding of a cause, and below it those that the judge found to follow from it, a line each. Empty if nothing follows. */
+/** Lists a cause's root finding and then its consequences, one per line. Empty if there are no consequences. */
 export function listConsequences({ root, findings }: Cause, ofOtherSchedules: readonly ShownFinding[] = []): string[] {
   const countLinks = (finding: ShownFinding, left = findings.length): number => {
     const reason = findings.find((other) => tagOf(other) === finding.causedBy);
@@ -62,7 +62,7 @@ interface DescribedEvent {
   sinceFirstMs: number;
   actor: string;
   what: string;
-  /** Facts that belong to it, `name value`. */
+  /** The event's attributes, each formatted as `name value`. */
   facts: string[];
   note: string | undefined;
 }
@@ -95,7 +95,7 @@ export function describeEvidence(evidence: readonly Evidence[]): DescribedEviden
     note: event.note === undefined ? undefined : brief(visible(event.note, 400)),
   }));
   const named = Object.entries(common).flatMap(([name, value]) =>
-    // The round 0 is a schedule of a search.
+    // Round 0 marks events from a virtual-time search, so it is not shown.
     value === undefined || value === 0 || (name === "job" && value === common.key)
       ? []
       : [`${name} ${visible(String(value), 80)}`],
@@ -126,7 +126,7 @@ function actorOf(event: Evidence): string {
   return `${nameOfWorker(event)}${incarnation}`;
 }
 
-/** The events of a service with roles name them. */
+/** Labels a worker by its role and number, or as "worker N" if it has no role. */
 const nameOfWorker = ({ worker, role = "worker" }: { worker: number; role?: unknown }): string =>
   `${visible(String(role), 40)} ${worker}`;
 

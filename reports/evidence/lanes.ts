@@ -43,11 +43,11 @@ interface LaneDiagram {
   endMs: number;
   lanes: Lane[];
   faults: FaultSpan[];
-  /** Where two holds of one key overlap; only of holds whose ends are known. */
+  /** The spans in which two holds of one key overlap. Holds with an unknown end are excluded. */
   overlaps: Span[];
 }
 
-/** What the workers of an excerpt did and believed, side by side. Times in ms since the first event. */
+/** Lays out a history excerpt as one lane per job execution, with its lock holds and events. Times are ms since the first event. */
 export function laneDiagram(evidence: readonly Evidence[]): LaneDiagram {
   const first = Math.min(...evidence.map(({ atNs }) => atNs));
   const ms = (event: Evidence) => (event.atNs - first) / 1e6;

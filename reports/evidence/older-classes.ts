@@ -1,7 +1,7 @@
 import type { FindingClass } from "../../harness/contracts/check.ts";
 import { tagOf } from "../../harness/results/causes.ts";
 
-/** As much of a finding as is at hand. */
+/** The finding fields needed to look up its title and explanation. */
 export interface Classified {
   check: string;
   class: string;
@@ -22,7 +22,7 @@ const unchecked = (verb: string, act: string, step: string) => ({
   fix: `Compare the token and ${act} the key in one Lua script.`,
 });
 
-/** Older versions did not record who sent a command. These classes claimed less then, or had other causes. */
+/** Finding texts for results from versions that did not record a command's sender, and so proved less or had other causes. */
 const OLDER: Readonly<Record<string, Partial<FindingClass>>> = {
   "ownership: deleted": unchecked("deleted", "delete", "deletion"),
   "ownership: extended": unchecked("extended", "extend", "extension"),

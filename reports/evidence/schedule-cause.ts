@@ -4,7 +4,7 @@ import { textOfFinding } from "./describe.ts";
 
 const HELD = "Two jobs of one worker held the same lock";
 
-/** The texts of the checks speak of two workers. These take their place if both holders were jobs of one worker. */
+/** Replacement finding texts for when both lock holders were jobs of one worker. The default texts assume two workers. */
 const ONE_WORKER: Readonly<Record<string, Partial<FindingText>>> = {
   "exclusion: broken promise": {
     title: `${HELD} at the same time`,
@@ -25,7 +25,7 @@ const ONE_WORKER: Readonly<Record<string, Partial<FindingText>>> = {
   "duplicates: concurrent": { why: "The queue delivered the job twice, and the lock did not keep the second job out." },
 };
 
-/** The findings of a schedule are about one event. So its title can say more than a title for all events of a run. */
+/** The root cause of one schedule's findings. They all describe one incident, so the title can be more specific than for a whole run. */
 export function causeInSchedule(findings: readonly Finding[]): Cause {
   const isOneWorker = isWithinOneWorker(findings);
   const wording = (finding: ShownFinding) => {
@@ -60,7 +60,7 @@ function isWithinOneWorker(findings: readonly Finding[]): boolean {
   return second !== undefined && second.worker === first?.worker;
 }
 
-/** A diagnosis can be the explanation of one of the classes. */
+/** Rewords the diagnoses that quote a two-worker explanation, for an incident within one worker. */
 function withDiagnosesOfOneWorker(findings: readonly Finding[]): Finding[] {
   const explanations = new Map(findings.map((one) => [textOfFinding(one)?.why, ONE_WORKER[tagOf(one)]?.why]));
   return findings.map((finding) => {
@@ -70,7 +70,7 @@ function withDiagnosesOfOneWorker(findings: readonly Finding[]): Finding[] {
   });
 }
 
-/** A title begins with an article or with a name, such as Redis. */
+/** Turns a title into a clause by lowercasing a leading article. Names such as Redis keep their capital. */
 function asClause(title: string): string {
   const [first = "", ...rest] = title.split(" ");
   return ["The", "A", "An"].includes(first) ? [first.toLowerCase(), ...rest].join(" ") : title;

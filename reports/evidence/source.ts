@@ -2,9 +2,9 @@ import type { SourceExcerpt, StackFrame } from "../../harness/results/common-sch
 import type { Cell } from "../document.ts";
 import { visible } from "../format.ts";
 
-/** A place in a narrow column: `api.ts:12`, or only the name of its package. */
+/** Shortens a source location to `api.ts:12`, or to the package name for a dependency. */
 export function showPlace(place = ""): Cell {
-  // Without their anchors, these patterns would begin again at each character of a long place.
+  // The `^` anchors prevent quadratic matching time on long paths.
   const name = /^.*node_modules[/\\](?!holdfast[/\\])((?:@[^/\\]+[/\\])?[^/\\]+)/m.exec(place)?.[1];
   return { text: visible(name ?? place.replace(/^.*[/\\]/m, ""), 60), tone: "quiet" };
 }

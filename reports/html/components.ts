@@ -20,11 +20,11 @@ interface Verdict extends SpokenVerdict {
   tables?: Fragment;
   /** A drawing of the worst finding. */
   picture?: Fragment;
-  /** The command that does it again; absent on a page of several results. */
+  /** The rerun command. Absent on a page with several results. */
   replay?: string;
 }
 
-/** What a reader must know within ten seconds: what happened, why, how it looks, what helps, and how to see it again. */
+/** The banner at the top of a report: the verdict, its reason, the evidence, the fix and the rerun command. */
 export function verdictBanner(verdict: Verdict): Markup {
   const { status, word, headline, reason, fix, setting, about, tables, picture, replay } = verdict;
   const say = html`<div class="verdict-say"><span class="badge">${word === undefined && signs[status]}${word ?? status}</span>${about !== undefined && html`<span class="about">${about}</span>`}<h1>${wholeWords(unbroken(headline))}</h1>${reason !== undefined && html`<p class="why">${withCode(unbroken(reason))}</p>`}</div>`;
@@ -62,8 +62,8 @@ const maxCauses = 40;
 const maxEvents = 60;
 
 /**
- * A card for each cause: what happened, why, how it looks, what helps. The evidence of the first one is unfolded.
- * @param id what the anchors of the cards begin with
+ * Renders a card for each cause, with its explanation, evidence and fix. The first card's evidence is expanded.
+ * @param id the prefix of the cards' anchors
  */
 export function causeCards(causes: readonly ShownCause[], id: string): Markup {
   const left = causes.length - maxCauses;
@@ -146,7 +146,7 @@ export function disclosure(summary: Fragment, content: Fragment, open = false): 
   return html`<details${open && html` open`}><summary>${summary}</summary>${content}</details>`;
 }
 
-/** Tabs, at most six. In print, all contents are shown. */
+/** A group of at most twelve tabs. Printing shows the content of every tab. */
 export function choice(id: string, all: readonly { title: string; content: Fragment }[]): Markup {
   const options = all.map(
     ({ title }, index) =>
@@ -164,7 +164,7 @@ export function warnings(list: readonly string[]): Markup {
   return html`${list.map((text) => html`<p class="warning"><strong>Warning.</strong> ${withCode(text)}</p>`)}`;
 }
 
-/** Names and their values. */
+/** Renders name-value pairs as a definition list. */
 export function facts(entries: readonly (readonly [string, Fragment])[]): Markup {
   return html`<dl class="facts">${entries.map(([term, value]) => html`<div><dt>${term}</dt><dd>${value}</dd></div>`)}</dl>`;
 }
@@ -214,6 +214,6 @@ function renderRow({ name, state, detail, causes, evidence, limits }: PropertyRo
   const lines =
     evidence.length > 0 && html`<pre class="scroll pad" tabindex="0">${evidence.map((line) => html`${line}\n`)}</pre>`;
   const content = html`<p>${withCode(said)}</p>${lines}${causes.map((cause) => causeInRow(cause, detail))}${limits.map((limit) => html`<p class="small">Not guaranteed: ${limit}</p>`)}`;
-  // The reason why a property was not tested is what the reader needs next.
+  // Expand untested properties by default, so that the reason is visible.
   return html`<li>${disclosure(summary, content, state === "not tested")}</li>`;
 }

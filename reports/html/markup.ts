@@ -35,7 +35,7 @@ export function render(fragment: Fragment): string {
   return fragment.map(render).join("");
 }
 
-/** Data of a path or a list of places: numbers and commands only, of any length. */
+/** Validates SVG path data or a coordinate list, and marks it as safe without the usual length limit. */
 export function numeric(data: string | null): Markup {
   if (data !== null && !/^[MLHVCSQTAZmlhvcsqtaz0-9.,\s-]*$/.test(data))
     throw new Error(`Not path data: ${visible(data)}`);
@@ -48,7 +48,7 @@ export function clip(text: string, most: number): string {
   return shown.length > most ? `${shown.slice(0, Math.max(1, most - 1))}…` : shown;
 }
 
-/** A name from outside, made visible and cut to a short length. */
+/** Escapes the control characters in an untrusted name, and truncates it. */
 export function name(text: string, limit = 60): string {
   return visible(text, limit);
 }

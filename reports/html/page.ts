@@ -136,7 +136,7 @@ function renderCell(cell: Cell): Markup {
 
 interface PageSection {
   id: string;
-  /** In the navigation. */
+  /** The section's label in the navigation bar. */
   title: string;
   content: Fragment;
 }
@@ -144,7 +144,7 @@ interface PageSection {
 interface Page {
   /** The title that the browser's tab shows. */
   title: string;
-  /** Beside the product's name: "lock report". */
+  /** The report type in the page header, such as "lock report". */
   kind: string;
   verdict: Fragment;
   sections: readonly PageSection[];
@@ -166,8 +166,8 @@ const policyOf = (style: string, script: string) =>
   ].join("; ");
 
 /**
- * Keeps only the style rules for what is on a page, or is added to it by its script. Each rule stands on a line of
- * its own, and begins with its classes. A line that also ends a group of rules stays.
+ * Drops the CSS rules whose classes appear in neither the page nor its script. Each rule must be on its own line and start with its
+ * classes. Lines that also close a group of rules are kept.
  */
 function styleFor(page: string): string {
   const isWhole = (rule: string) => rule.startsWith(".") && rule.split("{").length === rule.split("}").length;

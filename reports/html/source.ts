@@ -2,7 +2,7 @@ import type { SourceExcerpt } from "../../harness/results/common-schema.ts";
 import { readLineNumber } from "../evidence/source.ts";
 import { html, type Markup } from "./markup.ts";
 
-/** The code of a finding. That of its faults and its violation is unfolded. */
+/** Renders a finding's source excerpts. Those at a fault or the violation are expanded, and the rest are collapsed. */
 export function drawSources(sources: readonly SourceExcerpt[] = []): Markup {
   const quoted = sources.filter(({ lines }) => lines.length > 0);
   const noted = quoted.filter(({ notes }) => notes.length > 0).map(drawSource);

@@ -141,7 +141,7 @@ details::details-content{content-visibility:visible;block-size:auto;opacity:1}
 }
 `;
 
-/** A choice can have so many options. */
+/** The tab positions that get a CSS rule, which limits a tab group to twelve tabs. */
 const choicePlaces = Array.from({ length: 12 }, (_, index) => index + 1);
 
 const statuses = ["passed", "failed", "unknown", "interrupted"];

@@ -8,18 +8,18 @@ export interface Bottleneck {
   why: string;
 }
 
-/** From this share on, work waits for a processor or an event loop most of the time. */
+/** The utilization at which a processor or event loop counts as saturated, because work then mostly waits. */
 const SATURATED = 0.9;
 /** If half of the jobs reach the queue later than this, the load is not the planned one. */
 const LATE_JOBS_MS = 20;
-/** A timer of Node is up to 1 ms late on any machine. */
+/** The tolerance for late timers. Node's timers fire up to 1 ms late on any machine. */
 const LATE_TIMER_MS = 2;
 
 const percent = (share: number): string => `${formatNumber(100 * share)}%`;
 
 /**
- * Undefined: nothing shows a limit besides the lock. In virtual time, nothing ever does.
- * @param holdMs the planned time of a hold, if workers competed for keys
+ * Finds a bottleneck other than the lock. Undefined if there is no sign of one, as is always the case in virtual time.
+ * @param holdMs the planned hold time, if workers competed for keys
  */
 export function findBottleneck(
   { machine, hotKeys, rounds }: ArmFigures & { rounds: readonly ArmFigures[] },

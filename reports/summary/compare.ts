@@ -128,7 +128,7 @@ export function thresholdFlags({ calibration = [] }: CompareResult): string[] {
     .map(([metric, threshold]) => `--threshold ${metric}=${Math.round(threshold * 100)}`);
 }
 
-/** Who is compared, and how: `old.html → new.html, 8 pairs of rounds in turns on one machine.` */
+/** Describes the two sides and the method: `old.html → new.html, 8 pairs of rounds interleaved on one machine.` */
 export function compareSetting(result: CompareResult): string {
   const { paired, simulated, rounds, confirmed } = result;
   const [base, head] = sideNames(result);
@@ -154,7 +154,7 @@ export function sideNames({ base, head }: Pick<CompareResult, "base" | "head">):
   return [nameOf(base), nameOf(head)];
 }
 
-/** Where to look for the reason: between the two commits of the user's project, if these are known. */
+/** Suggests a `git diff` between the two runs' commits, if they are known and differ. */
 export function whatChanged({ base, head }: Pick<CompareResult, "base" | "head">): string | undefined {
   const [before, after] = [base, head].map(commitOf);
   if (before == null || after == null || before === after) return undefined;
@@ -220,18 +220,18 @@ const sizeOf = ({ effect, rule }: ComparedMetric): number =>
   rule === "count" ? Number.MAX_VALUE : Math.abs(Math.log1p(effect ?? 0));
 export const largestFirst = (a: ComparedMetric, b: ComparedMetric): number => sizeOf(b) - sizeOf(a);
 
-/** What stands in brackets after each change. */
+/** The label for the spread shown after each change: "95% CI" or "range". */
 export const spreadName = ({ paired, simulated, metrics }: CompareResult): string =>
   metrics.some(({ rule }) => rule === "timing") ||
   !metrics.some(({ isRange, metric }) => isRange && (metric !== "commands" || !(paired || simulated)))
     ? "95% CI"
     : "range";
 
-/** Whether the medians of all rounds change in the opposite direction to the paired effect. They would then confuse. */
+/** Whether the overall medians move in the opposite direction to the paired effect, in which case showing them would mislead. */
 export const isContrary = ({ base, head, effect, judgedBy, rule }: ComparedMetric): boolean =>
   !rule && judgedBy !== "reference" && base !== null && head !== null && effect !== null && (head - base) * effect < 0;
 
-/** A longer comparison is not suggested. */
+/** The longest comparison that a report will suggest running. */
 const LONGEST_MS = 6 * 3_600_000;
 
 /** Estimates how many pairs would give a clear result. The interval shrinks with the square root of their number. */
@@ -257,7 +257,7 @@ function looksWorse({ metrics }: CompareResult): ComparedMetric[] {
   return metrics.filter((metric) => metric.looksWorse);
 }
 
-/** What a reader must see: the metrics that were judged, and whatever else looks worse. */
+/** The metrics to display: the gated ones, and any others that look worse. */
 export function metricsToShow(metrics: readonly ComparedMetric[]): ComparedMetric[] {
   return metrics.filter(({ gated, looksWorse: worse }) => gated || worse);
 }
@@ -302,7 +302,7 @@ export function effectText({ metric, effect, lo, hi, isRange, rule }: ComparedMe
   if (rule === "exact") return `${formatChange(effect)} (exact)`;
   if (rule && (lo === hi || hi === null)) return formatChange(effect);
   if (lo === null || hi === null) return `${formatChange(effect)} (no interval: too few rounds)`;
-  // A count stands among intervals, and needs none.
+  // A command count needs no confidence interval.
   if (isRange && metric === "commands")
     return lo === hi ? `${formatChange(effect)} (exact count)` : formatChange(effect);
   const [from, to] = [formatChange(lo), formatChange(hi)];

@@ -1,4 +1,4 @@
-// How much the search of a simulation has tried. Without this, "nothing found" has no meaning.
+// Describes a simulation search's coverage, so that a reader can judge what a pass is worth.
 import { COMMAND_FAULTS, nameFault, SEARCH_FAULTS } from "../../harness/contracts/command-fault.ts";
 import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
 import type { Section } from "../document.ts";
@@ -16,7 +16,7 @@ export function describeCoverage(result: SimulationResult): string[] {
   return [describeDepth(result), describeCommands(result)].filter((sentence) => sentence !== undefined);
 }
 
-/** What a pass must say on the terminal, too: the search ended within its first pass, or before faults that come together. */
+/** A caveat for a passing search that did not finish its single-fault pass, or never combined faults. The terminal shows it too. */
 export function describeShallowSearch({
   schedulesByFaults = [],
   covered,
@@ -32,7 +32,7 @@ export function describeShallowSearch({
   return "No schedule had more than one fault.";
 }
 
-/** How deep a search looked. It also names a depth that no schedule had. */
+/** Counts the schedules by their number of faults, including depths that the search never reached. */
 export function describeDepth({ schedulesByFaults = [] }: SimulationResult): string | undefined {
   if (schedulesByFaults.length < 2) return undefined;
   const [none = 0, one = 0, two = 0, three = 0, ...deeper] = schedulesByFaults;

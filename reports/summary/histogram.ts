@@ -3,19 +3,19 @@ import { latencyAtPercentiles } from "../../harness/statistics/histogram.ts";
 
 /** Several latency distributions in the same bins. The bins have equal widths on a logarithmic axis. */
 export interface LatencyBins {
-  /** One more than there are bins. */
+  /** The bin edges, so one more entry than there are bins. */
   edgesMs: number[];
   /** For each distribution: the share of its values in each bin. */
   shares: number[][];
 }
 
-/** A distribution with more values is read at this many evenly spaced ranks. So a share is exact to 0.1 %. */
+/** Larger distributions are sampled at this many evenly spaced ranks, which makes each bin's share accurate to 0.1%. */
 const MOST_RANKS = 1_000;
 /** The bins span at least this factor, so that nearly equal values do not look far apart. */
 const LEAST_SPAN = 4;
 const SHORTEST_MS = 0.001;
 
-/** Undefined: no distribution has a value that can be read. */
+/** Sorts latency distributions into shared logarithmic bins. Undefined if none has readable values. */
 export function binLatencies(latencies: readonly Latency[], bins: number): LatencyBins | undefined {
   const values = latencies.map(readValuesMs);
   const all = values.flat();

@@ -20,7 +20,7 @@ export function describeConditions(result: LockResult): string {
   return `With ${named.slice(0, MOST_KINDS).join(", ") || "no faults"}${more}`;
 }
 
-/** "TTL 15 s". Undefined: the result does not have it. */
+/** Describes the locks' TTLs, such as "TTL 15 s". Undefined if the result records none. */
 export function describeTtl(result: LockResult): string | undefined {
   const ttlsMs = new Set(
     lockArms(result).flatMap(({ givenTtlMs, ttlMs = result.plan.ttlMs }) =>
@@ -39,7 +39,7 @@ const byPlace = (a: FaultRecord, b: FaultRecord): number => placeOf(a) - placeOf
 const listInjected = ({ faults }: LockResult): FaultRecord[] =>
   faults.filter(({ name, injectedAtMs }) => injectedAtMs !== null && name !== "failover");
 
-/** Older results have only the measured length, which is a little off. */
+/** A fault's planned duration. Older results store only the measured duration, which is rounded to hide its timing error. */
 export function lengthOfFaultMs({ plannedForMs, injectedAtMs, healedAtMs }: FaultRecord): number | undefined {
   if (plannedForMs !== undefined || injectedAtMs === null || healedAtMs === null) return plannedForMs;
   return Number((healedAtMs - injectedAtMs).toPrecision(2));
@@ -48,7 +48,7 @@ export function lengthOfFaultMs({ plannedForMs, injectedAtMs, healedAtMs }: Faul
 interface DescribedFault {
   kind: string;
   sizeMs: number | undefined;
-  /** Follows the kind. */
+  /** A suffix after the fault's name, such as "(p99)". */
   unit?: string;
   write?(ms: number): string;
 }

@@ -5,15 +5,15 @@ import { formatMs, formatNumber, formatShare, nothing } from "../format.ts";
 
 /** One figure of a benchmark. Tables, plots and comparisons all read it from here. */
 export interface LoadFigure {
-  /** Its name for `--threshold`. */
+  /** The metric's name in `--threshold`. */
   metric: string;
   /** The two lines of a heading. Together they are its label. */
   name: readonly [string, string];
   unit: "ms" | "share" | "index" | "count";
   better: "lower" | "higher";
-  /** True: it means nothing for the baseline. */
+  /** True if the metric does not apply to the no-lock baseline. */
   needsLock?: boolean;
-  /** Undefined or null: it was not measured, or from too few values. */
+  /** Returns the metric's value, or undefined or null if it was not measured or has too few samples. */
   read(figures: ArmFigures): number | null | undefined;
 }
 
@@ -76,7 +76,7 @@ const cycles = (name: string): LoadFigure => ({
   read: ({ cyclesPerSecond }) => cyclesPerSecond,
 });
 
-/** Of workers that compete for a few keys. */
+/** The metrics for workers that compete for a few hot keys. */
 export const hotKeyFigures = {
   grants: cycles("Grants/s"),
   share: {
@@ -117,7 +117,7 @@ export const hotKeyFigures = {
 
 const acquire = percentiles("acquire", "Acquire", ({ acquire }) => acquire);
 
-/** Of `--rate max` with a key for each cycle. */
+/** The metrics for `--rate max` with a separate key for each cycle. */
 export const cycleFigures = {
   cycles: cycles("Cycles/s"),
   acquireP50: acquire.p50,
@@ -135,7 +135,7 @@ export const cycleFigures = {
 
 const response = percentiles("response", "Response", ({ response }) => response);
 
-/** Of jobs that arrive at a rate. */
+/** The metrics for jobs that arrive at a fixed rate. */
 export const jobFigures = {
   responseP50: response.p50,
   responseP99: response.p99,

@@ -53,8 +53,8 @@ export const describeDuplicates = (jobs: Duplicates): string =>
   `${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.executed)}${jobs.duplicated > 0 ? ` (${formatShare(shareOfDuplicates(jobs))})` : ""}`;
 
 /**
- * True: calls of acquire came in the burst after a pause, and none of them waited in the pause itself. A queue that pauses with Redis
- * hands out no job, so only a call that is under way can be caught, and it then waits for the whole pause.
+ * Whether acquires hit the burst after a pause, but never the pause itself. A queue that pauses with Redis delivers no jobs, so only
+ * an in-flight acquire can be caught, and it would wait for the whole pause.
  */
 function hasOnlyBursts(result: LockResult): boolean {
   const slowestMs = lockArms(result).flatMap(({ acquireInBursts }) => acquireInBursts?.maxMs ?? []);
@@ -93,7 +93,7 @@ function explainRedeliveryCheck(result: LockResult): string[] {
 
 function nameHarmlessFaults(result: LockResult): string[] {
   const { arms, faults } = result;
-  // Without a baseline, no duplicate may be the merit of the lock.
+  // Without a baseline, a fault may look harmless only because the lock prevented its duplicates.
   if (mainControl(result)?.jobs.duplicatesByCause === undefined) return [];
   const causes = listCauses(arms);
   const injected = new Set(faults.filter(({ injectedAtMs }) => injectedAtMs !== null).map(({ name }) => name));

@@ -97,7 +97,7 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
   };
 }
 
-/** As the command line takes it, in whole tenths of a second: `5.7s`. */
+/** Formats a `--ttl` value, rounded up to a tenth of a second: `5.7s`. */
 const ttlOption = (ms: number): string => `${Math.ceil(ms / 100) / 10}s`;
 
 /** The text below the headline of a run without a violation. A pass under faults needs none. */
@@ -179,7 +179,7 @@ function twice({ ranTwice, fenced }: TrialResult): string {
   return `. As a result, ${plural(ranTwice, "job")} ran twice, which the duplicate counts exclude${fenced ? "" : ". Only fencing tokens prevent this"}`;
 }
 
-/** What the redelivery check removed and what the lock removed, in jobs. */
+/** Reports how many duplicates the redelivery check and each lock prevented. */
 export function removedSentences(result: LockResult): string[] {
   const control = mainControl(result);
   const literal = result.arms.find(isLiteral);
@@ -253,7 +253,7 @@ export function adviceSentences(result: LockResult): { topic: string; text: stri
   ];
 }
 
-/** Two things call for a lock: a job that is delivered again, and different jobs that meet. The rule of thumb knows only the second. */
+/** Advises whether the jobs need a lock, because of redelivery or because different jobs race. The rule of thumb covers only races. */
 function describeWorth(result: LockResult): string {
   const { product, productPerKey, threshold } = result.advice.lockWorthIt;
   const duplicated = mainControl(result)?.jobs.duplicated ?? 0;
@@ -274,7 +274,7 @@ function topicName(topic: string): string {
   return topic === "ttl" ? "TTL" : topic.charAt(0).toUpperCase() + topic.slice(1);
 }
 
-/** What a reader must know before quoting a figure. */
+/** Caveats on the figures: jobs enqueued late, idempotent jobs and non-default library options. */
 export function footnotes(result: LockResult): string[] {
   const notes: string[] = [];
   const late = lockArms(result).filter(({ starts }) => starts.dropped > starts.droppedInFaults);
@@ -346,7 +346,7 @@ export function lockArms(result: LockResult): ArmResult[] {
   return result.arms.filter((arm) => arm.role === "lock");
 }
 
-/** The second control. It does not check whether its delivery is still the latest. */
+/** Whether an arm is the second baseline, which has neither a lock nor a redelivery check. */
 export function isLiteral(arm: NamedArm): boolean {
   return arm.role === "control" && (arm.lock === "none-literal" || arm.name === "none-literal");
 }

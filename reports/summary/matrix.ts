@@ -19,7 +19,7 @@ export function cellOf({ cells }: MatrixResult, lock: string, scenario: string):
   return cells.find((cell) => cell.lock === lock && cell.scenario === scenario);
 }
 
-/** Replaces "passed" where it would mislead: the run is complete, but not every lock was seen to hold. */
+/** Replaces "passed" with "finished" if the matrix completed but not every lock passed. */
 export function matrixWord(result: MatrixResult): string | undefined {
   const open = result.cells.some(({ verdict }) => verdict !== "held" && verdict !== "not-applicable");
   return result.status === "passed" && (open || unjudgedLocks(result).length > 0) ? "finished" : undefined;
@@ -46,7 +46,7 @@ export function matrixSentences(result: MatrixResult): string[] {
   return sentences;
 }
 
-/** Causes that sound locks have, too, in some scenarios: limits of a lease, and defaults of the Redis client. */
+/** Failures that even correct locks have in some scenarios, because of lease expiry or Redis client defaults. */
 const COMMON_LIMITS = [
   "exclusion: expired hold",
   "exclusion: broken assumption",
@@ -58,7 +58,7 @@ const COMMON_LIMITS = [
   "hang",
 ];
 
-/** 0: a mistake of this lock, with its reason. 1: a mistake whose reason is not known. 2: a limit that sound locks have, too. */
+/** A cause's priority. 0: a defect with a known reason. 1: a defect with an unknown reason. 2: a failure that correct locks have too. */
 function rankOf({ root }: Cause): number {
   if (COMMON_LIMITS.includes(root.check) || COMMON_LIMITS.includes(tagOf(root))) return 2;
   return tagOf(root) === "exclusion: broken promise" ? 1 : 0;
@@ -95,7 +95,7 @@ function foundOut(result: MatrixResult): { found: number; judged: number } {
   return { found: breaks((cell) => isBad(cell) || isExpected(cell) === true), judged: breaks(isJudged) };
 }
 
-/** Says which locks held, and how often the others failed. Locks that are broken on purpose are left out. */
+/** Says which locks passed, and how often the others failed. Deliberately broken locks are excluded. */
 function honestSentences(result: MatrixResult): string[] {
   const { cells, locks } = result;
   const onPurpose = onPurposeOf(result);

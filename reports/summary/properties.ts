@@ -11,13 +11,13 @@ import { enumerate, plural, visible } from "../format.ts";
 /** The table of properties, as every report shows it. */
 export interface PropertyTable {
   groups: readonly PropertyGroup[];
-  /** What is not in the table, as a sentence. */
+  /** A sentence that lists what the run did not cover. */
   leftOut: string | undefined;
-  /** One line each. */
+  /** The failures reported as "not guaranteed", one line each. */
   limits: readonly string[];
   /** The guesses that changed a verdict, one line each. */
   assumptions: readonly string[];
-  /** The known findings, one line for those that have the same to say. */
+  /** The known findings. Those that differ only in their faults share a line. */
   known: readonly KnownLine[];
 }
 
@@ -29,21 +29,21 @@ export interface KnownLine {
 
 /** The properties of one lock or data type. */
 export interface PropertyGroup {
-  /** Undefined: the run has one subject. */
+  /** The lock or data type, or undefined if the run tested only one. */
   arm: string | undefined;
   rows: readonly PropertyRow[];
-  /** How much testing stands behind the properties that held: `179 hand-overs, 1,311 schedules`. */
+  /** The test coverage of the properties that passed: `179 hand-overs, 1,311 schedules`. */
   tested: string;
 }
 
 export interface PropertyRow {
   name: string;
   state: Property["state"] | "known violation";
-  /** How often it was tested, what broke, or why the run could not tell. */
+  /** The property's test count, its violation, or the reason why it was not tested. */
   detail: string;
   /** The causes of a violation, each with the events that prove this property's finding. */
   causes: readonly ShownCause[];
-  /** Proof that is no event of a history. */
+  /** Lines of evidence other than history events. */
   evidence: readonly string[];
   limits: readonly string[];
 }
@@ -62,7 +62,7 @@ export const stateLabel = (state: string): string => (state === "held" ? "passed
 /** Results store the sequential baseline of replicas as "calm run", a name that must stay the same for scripts. */
 export const nameLabel = (name: string): string => name.replace(/^calm run(?=s?$)/, "sequential baseline");
 
-/** Without this row, the table of an interrupted run could be that of a pass. */
+/** An extra "not tested" row, so that an interrupted run's table does not look like a pass. */
 const REST_OF_RUN: PropertyRow = {
   name: "the rest of the run",
   state: "not tested",
@@ -77,7 +77,7 @@ function addRestOfRun(groups: readonly PropertyGroup[]): PropertyGroup[] {
   return groups.map((group) => ({ ...group, rows: [...group.rows, REST_OF_RUN] }));
 }
 
-/** Undefined: this kind of result has no properties, such as a comparison. */
+/** Builds the property table. Undefined for results without properties, such as comparisons. */
 export function propertyTableOf(
   result: Pick<Result, "status" | "properties" | "leftOut" | "limits" | "assumptions" | "findings" | "known">,
   { causes, hasOwnEvidence }: Pick<ReportDocument, "causes" | "hasOwnEvidence"> = {},
@@ -140,7 +140,7 @@ function listKnown(known: readonly KnownFinding[], namesSubjects: boolean): Know
 }
 
 const MAX_UNITS = 3;
-/** Of one property, so that a page stays small. */
+/** The maximum number of causes shown per property, to keep the page small. */
 const MAX_CAUSES = 20;
 
 /** For each unit, the highest count: the properties were tested by the same events. */

@@ -3,13 +3,13 @@ import { groupByArm } from "../../harness/results/sweep.ts";
 import { enumerate, formatNumber, plural } from "../format.ts";
 import { type Bottleneck, findBottleneck } from "./bottleneck.ts";
 
-/** `1,000/s`, `4 workers`, `1 key`. */
+/** Formats a swept value with its unit: `1,000/s`, `4 workers`, `1 key`. */
 export function nameValue(of: SweptOption, value: number): string {
   if (of === "rate") return `${formatNumber(value, 2)}/s`;
   return plural(value, of === "keys" ? "key" : "worker");
 }
 
-/** The highest rate that was held, in words. */
+/** Describes the highest sustained rate. */
 export function nameKnee({ heldPerSecond, failedPerSecond }: Knee): string {
   if (heldPerSecond === null) return `less than ${nameValue("rate", failedPerSecond ?? 0)}`;
   return `${failedPerSecond === null ? "at least " : ""}${nameValue("rate", heldPerSecond)}`;
@@ -19,7 +19,10 @@ export function nameKnee({ heldPerSecond, failedPerSecond }: Knee): string {
 export const listArms = ({ points }: Sweep): SweepPoint[][] =>
   [...groupByArm(points).values()].sort((a, b) => Number(a[0]!.role === "lock") - Number(b[0]!.role === "lock"));
 
-/** @param nameArm the name of an arm for a reader */
+/**
+ * A sweep's one-line result.
+ * @param nameArm returns an arm's display name
+ */
 export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => string): string {
   const arms = listArms(sweep).map(([first]) => first!);
   const locks = arms.filter(({ role }) => role === "lock");
@@ -40,7 +43,7 @@ export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => stri
 /** A knee this close to that of the baseline is the same, because the rates of a sweep are up to this factor apart. */
 const SAME_KNEE = 1.1;
 
-/** What kept an arm from holding the next rate, if it was not the lock. */
+/** The bottleneck at the first unsustained rate, unless it was the lock itself. */
 export function findLimitOfKnee({ points, knees = [] }: Sweep, { arm, failedPerSecond }: Knee): Bottleneck | undefined {
   const failed = points.find(({ name, value }) => name === arm && value === failedPerSecond);
   if (failed === undefined) return undefined;

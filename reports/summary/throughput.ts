@@ -3,7 +3,7 @@ import { ratioMargin95 } from "../../harness/statistics/intervals.ts";
 import { mean } from "../../harness/statistics/quantiles.ts";
 import { formatNumber } from "../format.ts";
 
-/** Jobs a second at full load, and what the lock changes. */
+/** Peak jobs per second with and without the lock, and the relative change. */
 export interface Throughput {
   withLock: number;
   withoutLock: number;
@@ -13,7 +13,7 @@ export interface Throughput {
   interval: readonly [low: number, high: number] | undefined;
 }
 
-/** Undefined: no job was done without the lock. */
+/** Averages the throughput slices. Undefined if no job completed without the lock. */
 export function summariseThroughput(slices: FullLoadSlices): Throughput | undefined {
   const [withLock, withoutLock] = [mean(slices.withLock), mean(slices.withoutLock)];
   if (withLock === null || !withoutLock) return undefined;

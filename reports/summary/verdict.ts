@@ -20,7 +20,10 @@ export function spokenVerdict(result: Result): SpokenVerdict {
   return { ...spoken, headline: `${spoken.headline} This run was in virtual time, because no Redis was found.` };
 }
 
-/** Many locks fail open by design. The command accepts all of a run's findings, so it is offered only if there is no other. */
+/**
+ * Suggests `harness accept` for a lock that fails open, as many do by design. That command accepts all of a run's findings, so it is
+ * suggested only if there are no others.
+ */
 function offerAccept(spoken: SpokenVerdict, result: Result): SpokenVerdict {
   const found = result.status === "failed" ? listNewFindings(result) : [];
   const failsOpen = found.every(
@@ -35,7 +38,7 @@ function offerAccept(spoken: SpokenVerdict, result: Result): SpokenVerdict {
 
 function speakOfFindings(result: Result): SpokenVerdict {
   const hasKnown = result.known?.some(({ outcome }) => outcome === "occurred");
-  // The words of a search of a simulation are about its new finding anyway.
+  // A simulation's verdict already describes only its new finding.
   if (!hasKnown || result.kind === "simulation" || result.status === "interrupted") return speakByKind(result);
   if (result.status !== "failed")
     return { word: undefined, headline: visible(result.statusReason, 1000), reason: undefined };
@@ -115,7 +118,7 @@ function speakByKind(result: Result): SpokenVerdict {
   }
 }
 
-/** A word such as "inconclusive" does not tell what CI made of a comparison. */
+/** States a comparison's exit code, which a verdict such as "inconclusive" does not reveal. */
 const checkOutcomes = {
   passed: "This check passes (exit code 0). ",
   failed: "This check fails (exit code 1). ",
@@ -126,7 +129,7 @@ const checkOutcomes = {
 const NEXT_AFTER_BASELINE =
   "Next: `npx harness init` writes my-replicas.ts, a template for testing your own sync code.";
 
-/** Readers might take exit code 0 to mean that all locks held. */
+/** Readers might take exit code 0 to mean that all locks passed. */
 const exitCodeSentence = "This does not fail the command. Use `--fail-on` to change that.";
 
 /** Whether the reason adds anything to the headline. It does not if replicas failed, or if the zoo has a verdict. */

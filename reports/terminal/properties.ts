@@ -6,15 +6,15 @@ import { columns, paragraph } from "./text.ts";
 const maxEvidenceLines = 12;
 
 /**
- * The properties that held share a line. Each of the others has a line with its reason.
- * @param alreadySaid a reason in this text is not repeated
+ * Prints the passed properties on a shared line, and each other property on its own line with the reason.
+ * @param alreadySaid text shown elsewhere, whose reasons are not repeated
  */
 export function renderProperties(table: PropertyTable, paint: Paint, width: number, alreadySaid = ""): string {
   const signed = ({ state, name }: PropertyRow) =>
     `${paint.tone(stateMarks[state].tone, stateMarks[state].sign)} ${name}`;
   const renderGroup = ({ arm, rows, tested }: PropertyGroup) => {
     const held = rows.filter(({ state }) => state === "held");
-    // Properties that are not tested mostly have one reason.
+    // Untested properties usually share one reason, so group them.
     const others = groupBy(
       rows.filter(({ state }) => state !== "held"),
       ({ state, detail, evidence }) => [state, detail, ...evidence].join("\n"),
@@ -46,7 +46,7 @@ export function renderProperties(table: PropertyTable, paint: Paint, width: numb
 
 const unbreakable = (text: string): string => (text.length > 30 ? text : text.replaceAll(" ", "\u00a0"));
 
-/** Subjects for which the same properties all held are one group, so that many of them fit on a screen. */
+/** Merges the locks or data types that passed the same properties into one group, so that many fit on a screen. */
 function joinAlike(groups: readonly PropertyGroup[]): PropertyGroup[] {
   const alike = groupBy(groups, ({ arm, rows }) =>
     rows.every(({ state }) => state === "held") ? rows.map(({ name }) => name).join("\n") : `\n${arm}`,

@@ -147,9 +147,9 @@ const maxEvents = 40;
 const maxCauses = 10;
 
 interface Shown {
-  /** What the verdict says. It is not repeated. */
+  /** The verdict's text, which a cause's description does not repeat. */
   verdictText?: string | undefined;
-  /** Without the events that prove it. */
+  /** True to omit the history events that prove the cause. */
   brief?: boolean;
 }
 
@@ -199,7 +199,7 @@ function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictTe
   ].join("\n");
 }
 
-/** These notes label events in the page's picture. In a list, the event's own line says the same. */
+/** Matches notes that only restate their event. They label the HTML timeline, but are redundant in a list. */
 const RESTATES_EVENT =
   /^worker \d+( (asks for|is granted) \S+| ends its hold \(release\)| holds the lock from here|'s key is expired)$|^(a fault begins|and it is granted)$/;
 

@@ -68,8 +68,8 @@ const gap = 3;
 const narrowestText = 16;
 
 /**
- * In a table that is wider than the terminal, the longer texts take several lines. Columns for which there is still no room follow below,
- * again beside the first one.
+ * Renders a table for the terminal. If it is too wide, text columns wrap, and columns that still do not fit continue below with the
+ * first column repeated.
  */
 export function renderTable({ head, align, rows, narrow }: Table, paint: Paint, width: number): string {
   // Some headings have a second line above them.
@@ -105,7 +105,7 @@ function shrinkTexts(widths: number[], align: string, width: number): void {
   }
 }
 
-/** Which columns stand side by side. */
+/** Splits the columns into groups that fit the terminal's width. Each group repeats the first column. */
 function splitColumns([first = 0, ...others]: readonly number[], width: number): number[][] {
   let part = [0];
   let used = first;

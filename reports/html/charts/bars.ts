@@ -12,7 +12,7 @@ interface DuplicateBar extends Pick<Bar, "label" | "series" | "isBaseline" | "ra
   jobs: Duplicates;
 }
 
-/** Which share of the jobs ran twice. A range is that of the rounds. */
+/** A bar chart of duplicate rates. Each range spans the lowest and highest round. */
 export function duplicateBars(all: readonly DuplicateBar[]): Markup {
   return valueBars({
     title: lockMetrics.duplicates.label,
@@ -30,7 +30,7 @@ export interface Bar {
   value: number;
   range?: readonly [low: number, high: number] | undefined;
   series: SeriesName;
-  /** True: the bar above it is measured against this one, so it is drawn faint. */
+  /** True for a baseline bar, which is drawn faintly below the bar that it is compared with. */
   isBaseline?: boolean;
 }
 
@@ -43,7 +43,7 @@ interface Bars {
   formatTick(value: number): string;
 }
 
-/** A few labelled bars on one axis. They take the width that they get. */
+/** A horizontal bar chart that fills the available width. */
 export function valueBars({ title, note, bars, leastEnd, formatTick }: Bars): Markup {
   const bottom = bars.length * rowHeight;
   const most = Math.max(leastEnd, ...bars.map(({ value, range }) => range?.[1] ?? value));
@@ -67,8 +67,8 @@ interface LockThroughput {
 }
 
 /**
- * Jobs a second at full load, with each lock and without it. The line on a bar is the interval of what the lock changes.
- * @param withoutRecheck how the bars without a lock look. Default: faint, in the colour of their lock
+ * Charts peak throughput with and without each lock. The line on a bar is the confidence interval of the lock's effect.
+ * @param withoutRecheck the style of the no-lock bars. By default, they are faint and use their lock's colour
  */
 export function throughputBars(
   locks: readonly LockThroughput[],
@@ -134,8 +134,7 @@ interface Dots {
 
 /** A row for each value, with a line for its range. */
 export function dotsWithRanges({ title, label = title, note, format, formatTick = format, rows }: Dots): Markup {
-  // One disturbed round must not press all other dots together. So a line that reaches further than this is cut off
-  // at the edge.
+  // Cap the axis, so that one outlier round cannot squeeze all the dots together. Longer range lines are clipped.
   const widest = Math.max(...rows.map(({ value, range }) => Math.max(value, range?.[1] ?? 0)));
   const most = Math.min(widest, 1.6 * Math.max(...rows.map(({ value }) => value)));
   const bottom = rows.length * rowHeight;

@@ -50,12 +50,12 @@ export function legendList(legend: readonly LegendEntry[]): Markup {
   return html`<ul class="legend">${legend.map(({ label, swatch }) => html`<li>${swatch}${label}</li>`)}</ul>`;
 }
 
-/** The numbers of a chart, folded away. */
+/** A chart's data as a collapsible table. */
 export function numbers(id: string, title: string, { head, rows, atMs }: ChartTable): Markup {
   return html`<details><summary>Numbers<span class="sr"> of ${title}</span></summary><div class="scroll" tabindex="0" role="region" aria-label="Numbers of ${title}"><table class="dense" id="${id}-numbers"><thead><tr>${head.map((cell, index) => html`<th scope="col"${index > 0 && html` class="num"`}>${cell}</th>`)}</tr></thead><tbody>${rows.map((row, place) => html`<tr${atMs !== undefined && html` data-ms="${atMs[place]}"`}>${row.map((cell, index) => (index === 0 ? html`<th scope="row">${cell}</th>` : html`<td class="num">${cell}</td>`))}</tr>`)}</tbody></table></div></details>`;
 }
 
-/** The SVG element itself. `xs`: the place of each row of the numbers, for the pointer. */
+/** A chart's SVG element. `xs` gives the x position of each data row, for the hover readout. */
 export function drawing(
   { width }: Size,
   height: number,
@@ -105,7 +105,7 @@ export function latencyScale(valuesMs: readonly number[], { top, bottom }: Plot)
   };
 }
 
-/** Counts and rates, from zero. */
+/** A linear scale from zero, for counts and rates. */
 export function countScale(highest: number, { top, bottom }: Plot, ticks = 4): ValueScale {
   const scale = scaleLinear()
     .domain([0, Math.max(1, highest)])

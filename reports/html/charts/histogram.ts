@@ -19,7 +19,7 @@ export interface HistogramSeries {
   label: string;
   series: SeriesName;
   latency: Latency;
-  /** Follows the P50 in the legend. */
+  /** Extra legend text, shown after the p50. */
   more?: string;
 }
 
@@ -30,7 +30,7 @@ const BINS = 28;
 const HEIGHT = 150;
 const TICKS_APART_PX = 52;
 
-/** Histograms of latencies over each other, on one logarithmic axis. Each shows shares, so their counts may differ. */
+/** Overlaid latency histograms on one logarithmic axis. Each is normalized, so their sample counts may differ. */
 export function latencyHistogram(
   { id, title, note, width = 1040 }: Pick<Figure, "id" | "title" | "note" | "width">,
   all: readonly HistogramSeries[],
@@ -63,7 +63,7 @@ export function latencyHistogram(
 
 function draw(size: Size, label: string, series: readonly HistogramSeries[], { edgesMs, shares }: LatencyBins): Markup {
   const plot: Plot = { left: 40, right: size.width - 16, top: 8, bottom: HEIGHT - 24 };
-  // The scale runs from `bottom` to `top`. Here it lies on its side.
+  // `latencyScale` is vertical, so pass the left and right edges as its bottom and top.
   const x = latencyScale(edgesMs, { ...plot, bottom: plot.left, top: plot.right });
   const percent = countScale(100 * Math.max(...shares.flat()), plot, 3);
   const y = { ...percent, ticks: percent.ticks.map(({ value }) => ({ value, label: `${value}%` })) };

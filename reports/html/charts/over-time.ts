@@ -17,7 +17,7 @@ import {
 } from "./figure.ts";
 import { type Place, timeScale } from "./timeline.ts";
 
-/** What the chart needs of an arm, or of a user's program. */
+/** The time-series data that the chart needs from an arm or a user's program. */
 type Timed = Pick<ArmResult, "name" | "series" | "seriesStepMs" | "role" | "acquires"> & {
   jobs: Pick<JobCounts, "offered" | "duplicated">;
 };
@@ -33,7 +33,7 @@ const lockHeight = 120;
 const controlHeight = 44;
 const rateHeight = 70;
 const bandHeight = 7;
-/** Kinds of faults that get a lane and an entry in the legend. */
+/** The maximum number of fault kinds that get a lane and a legend entry. */
 const maxKinds = 8;
 
 /**
@@ -139,7 +139,7 @@ function drawArm(
   };
 }
 
-/** Jobs done each second, the arms over each other. */
+/** Plots completed jobs per second, with one line for each arm. */
 function drawRates(arms: readonly TimedArm[], binned: readonly Binned[], time: RunTime, panel: Panel): Drawn {
   const perSecond = (value: number, index: number) => (value * 1000) / (binned[index]?.stepMs ?? 1000);
   const highest = Math.max(
@@ -213,7 +213,7 @@ function faultLegend(faults: readonly FaultRecord[]): LegendEntry[] {
   return [...entries.slice(0, maxKinds), { label: `${left} more kinds of faults are not drawn`, swatch: html`` }];
 }
 
-/** The numbers, by steps; the page's script goes from row to row. */
+/** The chart's data table, with a row per time step. The page's script uses the rows for navigation. */
 function tableOf(arms: readonly TimedArm[], binned: readonly Binned[], time: RunTime) {
   const found = binned.map(({ points }) => new Map(points.map((point) => [`${point.round}:${point.atMs}`, point])));
   const heads = arms.flatMap(({ arm, label }) => [
@@ -289,7 +289,7 @@ function median(values: number[]): number {
   return sorted[Math.floor((sorted.length - 1) / 2)] ?? 0;
 }
 
-/** 1, 2, 5, 10, 20, 50, ... */
+/** Rounds a factor up to the next of 1, 2, 5, 10, 20, 50 and so on. */
 function niceFactor(factor: number): number {
   for (let power = 1; ; power *= 10) {
     for (const step of [1, 2, 5]) if (step * power >= factor) return step * power;

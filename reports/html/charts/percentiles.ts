@@ -88,13 +88,13 @@ function summary(series: readonly SpectrumSeries[]): string {
     .join("; ");
 }
 
-/** log10 of 1 / (1 - share). */
+/** A quantile's position on the percentile axis: log10(1 / (1 - share)). */
 function rarity(share: number): number {
   return share >= 1 ? Number.POSITIVE_INFINITY : -Math.log10(1 - share);
 }
 
 interface CurvePoint {
-  /** 0 to 1. */
+  /** The quantile, from 0 to 1. */
   share: number;
   ms: number;
 }
@@ -121,7 +121,7 @@ function fromHistogram(hdr: string, shares: readonly number[]): CurvePoint[] | u
     if (values.length === 0) return undefined;
     return withoutRepeats(values.map(({ valueMs }, index) => ({ share: shares[index] ?? 0, ms: valueMs })));
   } catch {
-    // The histogram may be damaged or of another kind. The figures beside it are still right.
+    // The histogram may be damaged or in another format. The stored percentiles are still valid.
     return undefined;
   }
 }

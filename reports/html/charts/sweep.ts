@@ -21,7 +21,7 @@ import {
 export interface SweepLine {
   label: string;
   series: SeriesName;
-  /** In the order of their values. */
+  /** The line's points, sorted by the swept value. */
   points: readonly SweepPoint[];
 }
 
@@ -104,7 +104,7 @@ function draw(size: Size, { of, shown, curves, values }: Drawn): Markup {
   return drawing(size, height, label, html`${valueAxis(y, plot)}${ticks}${axis}${lines}`, values.map(x));
 }
 
-/** From zero. Shares and indices go up to one. */
+/** A linear scale from zero to at least one, the full range of a share or an index. */
 function linearScale({ unit }: LoadFigure, highest: number, { top, bottom }: Plot): ValueScale {
   const scale = scaleLinear()
     .domain([0, Math.max(1, highest)])

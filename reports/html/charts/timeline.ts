@@ -33,7 +33,7 @@ export function eventTimeline(evidence: readonly Evidence[], label: string, near
   if (!isWorthDrawing || diagram.endMs <= 0) return html``;
   const lanes = diagram.lanes.slice(0, maxLanes);
   const left = diagram.lanes.length - lanes.length;
-  // The run knows the whole fault. The evidence may hold only its end.
+  // Prefer the run's record of a fault, because the evidence may contain only its end.
   const isNear = (fault: FaultSpan) => near.some(({ name, target }) => name === fault.name && target === fault.target);
   const faults = [...near, ...diagram.faults.filter((fault) => !isNear(fault))];
   const place = timeScale(diagram.endMs);
@@ -104,7 +104,7 @@ const laneTitle = ({ worker, execution }: Pick<Lane, "worker" | "execution">, y:
 function drawLane(lane: Lane, index: number, place: Place, y: number): Markup {
   const colour = laneColours[index % laneColours.length] ?? "s1";
   let lastNumber = Number.NEGATIVE_INFINITY;
-  // The last command of a lane is often the one that did the harm. So it keeps its label.
+  // A lane's last command often caused the violation, so its label takes priority.
   const last = lane.marks.at(-1);
   const marks = lane.marks.map(({ kind, atMs, number, command }) => {
     const hidesLast = last?.command && number !== last.number && place.share(last.atMs) - place.share(atMs) <= 6;
@@ -139,7 +139,7 @@ function drawFault(fault: FaultSpan, place: Place, labelTop: number, { top, bott
   return html`<rect class="f-redis window" x="${place.at(fault.fromMs)}" y="${top}" width="${place.length(fault.fromMs, fault.toMs)}" height="${bottom - top}" fill="url(#p-redis-hatch)"/>${nameOf(fault, place, labelTop + 12, "f-redis window-label")}`;
 }
 
-/** A fault of one worker, in its lanes alone. */
+/** Draws a single worker's fault in that worker's lanes. */
 function drawStop(
   fault: FaultSpan,
   lanes: readonly Pick<Lane, "worker">[],
