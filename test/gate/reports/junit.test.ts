@@ -19,7 +19,7 @@ describe("JUnit of a lock run", () => {
     expect(reported("junit", lockResult({ status: "interrupted" }))).toContain('<error type="interrupted"');
   });
 
-  it("does not fail on what any lock has", () => {
+  it("does not fail for a finding that no lock can prevent", () => {
     const inherent = { ...overlapFinding(), check: "duplicates", inherent: true };
     expect(reported("junit", lockResult({ findings: [inherent] }))).toContain('failures="0"');
   });
@@ -35,7 +35,7 @@ describe("JUnit of a lock run", () => {
 const counts = (xml: string) => /<testsuites .*?(tests="\d+" failures="\d+" errors="\d+" skipped="\d+")/.exec(xml)?.[1];
 
 describe("JUnit of a matrix", () => {
-  it("has no failure where the command exits with 0: what broke is said in the output of its case", () => {
+  it("has no failure if the command exits with 0, and describes failed cells in system-out", () => {
     const xml = reported("junit", matrixResult());
     expect(counts(xml)).toBe('tests="25" failures="0" errors="0" skipped="4"');
     expect(xml).toMatch(
@@ -44,7 +44,7 @@ describe("JUnit of a matrix", () => {
     expect(xml).toMatch(/name="outage"[^>]*>\s*<skipped message="The scenario was not reached/);
   });
 
-  it("fails those cells that --fail-on names, but for locks that are broken on purpose", () => {
+  it("fails the cells that --fail-on selects, except for deliberately broken locks", () => {
     const xml = reported("junit", { ...matrixResult(), status: "failed", config: { failOn: ["broke"] } });
     // Three cells that broke, and the verdict of the run.
     expect(counts(xml)).toBe('tests="25" failures="4" errors="0" skipped="4"');

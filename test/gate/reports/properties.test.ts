@@ -15,7 +15,7 @@ test("the row of a violated property opens to its events", () => {
   expect(rows.find((row) => row.includes("mutual exclusion <span"))).toContain('<ol class="events">');
 });
 
-test("locks for which everything held share their lines on the terminal", () => {
+test("the terminal groups locks that passed all their properties", () => {
   const text = reported("terminal", {
     ...failedLocks(),
     status: "interrupted",

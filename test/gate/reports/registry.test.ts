@@ -23,7 +23,7 @@ const GOLDEN_PAGES = [
 ];
 
 describe("the registry of reporters", () => {
-  it("names each once, with a sentence", () => {
+  it("gives each reporter a unique name and a summary", () => {
     const names = builtInReporters.map(({ name }) => name);
     expect(new Set(names).size).toBe(names.length);
     for (const { summary } of builtInReporters) expect(summary).toMatch(/^[A-Z].*[^.]$/);
@@ -35,11 +35,11 @@ describe("the registry of reporters", () => {
 describe.each(examples)("a result: $name", ({ name, make }) => {
   const result = make();
 
-  it("is one that the schema takes", () => {
+  it("matches the result schema", () => {
     expect(resultSchema.parse(result)).toEqual(result);
   });
 
-  it.each(builtInReporters)("is reported by $name as the golden file says", async ({ name: reporter, writes }) => {
+  it.each(builtInReporters)("matches the golden file of the $name reporter", async ({ name: reporter, writes }) => {
     const output = await findReporter(reporter)?.onResult?.(result, context);
     expect(Object.keys(output?.files ?? {}).filter((file) => file !== writes)).toEqual([]);
     const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
@@ -55,7 +55,7 @@ describe.each(examples)("a result: $name", ({ name, make }) => {
 describe.each(hostile)("hostile texts in a result: $name", ({ make }) => {
   const result = make();
 
-  it.each(builtInReporters)("do no harm in $name", async ({ name: reporter }) => {
+  it.each(builtInReporters)("are escaped and truncated by the $name reporter", async ({ name: reporter }) => {
     const output = await findReporter(reporter)?.onResult?.(result, context);
     const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
     expect(text.length).toBeLessThan(700_000);

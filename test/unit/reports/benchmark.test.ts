@@ -9,7 +9,7 @@ describe("figures for benchmark actions", () => {
     expect(names).not.toContain("set-nx: acquire P99");
   });
 
-  it("turn cycles a second into time a cycle, since smaller is better", () => {
+  it("convert cycles per second to time per cycle, because smaller must be better", () => {
     const result = lockResult();
     const [, , lock] = result.arms;
     if (lock !== undefined) lock.cyclesPerSecond = 20_000;

@@ -17,7 +17,7 @@ import {
   visible,
 } from "../../../reports/format.ts";
 
-describe("numbers for people", () => {
+describe("number formatting", () => {
   it.each([
     [0.00044, "0.4 µs"],
     [0.044, "44 µs"],
@@ -54,11 +54,11 @@ describe("numbers for people", () => {
     expect(formatShare(share)).toBe(text);
   });
 
-  it("signs changes and rounds a change too small to show to none", () => {
+  it("prints changes with a sign, and tiny changes as ±0.0%", () => {
     expect([-0.017, 0.25, 0.0001, -0.0001].map(formatChange)).toEqual(["−1.7%", "+25.0%", "±0.0%", "±0.0%"]);
   });
 
-  it("counts in words", () => {
+  it("formats plurals, thousands and lists", () => {
     expect([plural(1, "job"), plural(1200, "job"), plural(2, "key", "keys"), formatNumber(1234.5, 1)]).toEqual([
       "1 job",
       "1,200 jobs",
@@ -69,11 +69,11 @@ describe("numbers for people", () => {
   });
 });
 
-test("a run that never said how long it took is of unknown length", () => {
+test("a run without a recorded duration is shown as of unknown length", () => {
   expect([0, 4_100].map(formatLength)).toEqual(["of unknown length", "4.1 s in all"]);
 });
 
-it("gives no percentile of fewer values than it takes to have ten beyond it", () => {
+it("hides a percentile with fewer than ten samples beyond it", () => {
   const latency = { p90Ms: 4, p99Ms: 9, p999Ms: 12 };
   expect(formatPercentile({ ...latency, count: 999 }, "p99Ms")).toBe("–");
   expect(formatPercentile({ ...latency, count: 1000 }, "p99Ms")).toBe("9.00 ms");
@@ -92,7 +92,7 @@ describe("escapeHtml", () => {
 });
 
 describe("visible", () => {
-  it("shows what would act: terminal escapes, line breaks, right-to-left overrides, lone surrogates", () => {
+  it("escapes terminal sequences, line breaks, right-to-left overrides and lone surrogates", () => {
     expect(visible("a\u001b[31mb\nc\u202ed\u200b\ud800")).toBe("a\\u001b[31mb\\nc\\u202ed\\u200b\\ud800");
   });
 
@@ -100,7 +100,7 @@ describe("visible", () => {
     expect(visible("Grüße 日本語 שלום 👍 café")).toBe("Grüße 日本語 שלום 👍 café");
   });
 
-  it("cuts and says how much there was", () => {
+  it("truncates long text and appends its original length", () => {
     expect(visible("x".repeat(10_240), 10)).toBe(`${"x".repeat(10)}… (10,240 characters)`);
   });
 
@@ -133,6 +133,6 @@ it.each([
   ["client:1-node:1 client:2-node:1 client:3-node:1", "3 connections"],
   ["worker:1 worker:2 worker:3", "3 workers"],
   ["worker:1 node:1 client:1-node:1", "3 targets"],
-])("%s is %s", (target, text) => {
+])("the fault target %s is shown as %s", (target, text) => {
   expect(targetText(target)).toBe(text);
 });

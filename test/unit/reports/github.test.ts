@@ -5,7 +5,7 @@ import { context, reported } from "../../fixtures/results/context.ts";
 import { lockResult, overlapFinding } from "../../fixtures/results/lock-result.ts";
 import { matrixResult } from "../../fixtures/results/matrix-result.ts";
 
-describe("annotations", () => {
+describe("GitHub annotations", () => {
   it("are an error for each violated property and none for a pass", () => {
     const other = { ...overlapFinding(), check: "hygiene", class: "leftovers" };
     const failed = lockResult({ status: "failed", findings: [overlapFinding(), other] });
@@ -31,13 +31,13 @@ describe("annotations", () => {
     expect(levels(failing)).toEqual(["::error", "::error", "::warning", "::warning", "::warning"]);
   });
 
-  it("cannot be ended or forged by an outside text", () => {
+  it("cannot be terminated or forged by untrusted text", () => {
     const text = renderAnnotations([{ level: "error", title: "a::b,c%", message: "x\n::set-output name=y::z\r100%" }]);
     expect(text.trimEnd().split("\n")).toHaveLength(1);
     expect(text).toMatch(/^::error title=a%3A%3Ab%2Cc%25::/);
   });
 
-  it("are at most ten of a level, and the last says how many more there are", () => {
+  it("are limited to ten per level, and the last counts the omitted ones", () => {
     const many = Array.from({ length: 25 }, (_, index) => ({
       level: "error" as const,
       title: "t",

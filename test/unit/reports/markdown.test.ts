@@ -11,7 +11,7 @@ describe("the Markdown report of a lock run", () => {
     expect(markdown.onResult(lockResult(), context).append).toBeUndefined();
   });
 
-  it("lets no markup, table border or fence of an outside text through", () => {
+  it("escapes markup, table borders and code fences in untrusted text", () => {
     const text = reported("markdown", hostileLockResult());
     const fences = text.match(/^```/gm)?.length;
     expect(fences).toBe(4);

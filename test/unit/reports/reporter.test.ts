@@ -44,7 +44,7 @@ it.each([
   ["/a/b/out/run", "/a/b/", "out/run"],
   ["/a/bc/run", "/a/b", "/a/bc/run"],
   ["/a/b", "/a/b", "/a/b"],
-])("%s, seen from %s, is %s", (folder, cwd, shown) => {
+])("the run folder %s, with the working directory %s, is shown as %s", (folder, cwd, shown) => {
   expect(shownFolder({ folder, cwd })).toBe(shown);
   expect(shownFolder({ folder })).toBe(folder);
 });

@@ -40,22 +40,22 @@ test.each([
   { kind: "lost work" },
   { subject: "node other.js" },
   { command: "app --virtual" },
-])("an entry with %j does not cover it", (change) => {
+])("a known-findings entry with %j does not cover the violation", (change) => {
   expect(judge(change).status).toBe("failed");
 });
 
-test("a violation that needs a further fault is a case of the known one, and not the other way round", () => {
+test("a known finding covers a violation that needs an extra fault, but not the reverse", () => {
   const [one, two] = [["a"], ["a", "b"]].map((faults) => ({ property: "p", faults }));
   expect([covers(one!, two!), covers(two!, one!)]).toEqual([true, false]);
 });
 
-test("beside a known violation, a doubt makes the run unknown", () => {
+test("an untested property makes a run UNKNOWN even if its violation is known", () => {
   const result = appResult();
   result.properties!.push({ name: "check", state: "not tested", message: "It did not end." });
   expect(judge({}, result)).toMatchObject({ status: "unknown", statusReason: expect.stringContaining("did not end") });
 });
 
-test("an entry is no longer seen only if its fault struck", () => {
+test("a known finding counts as no longer seen only if its fault was injected", () => {
   expect(judge({ property: "recovery", kind: undefined }).known).toMatchObject([{ outcome: "no harm" }]);
   expect(judge({ faults: ["reset"] }).known).toMatchObject([{ outcome: "not tested" }]);
 });
@@ -66,7 +66,7 @@ test.each([
   ["html", /known violation/],
   ["junit", /name="exactly once".*\n\s*<skipped message="Known violation/],
   ["github", /^::notice title=Known::"exactly once" \(duplicates\) with worker-stop/m],
-])("the report %s lists it with its reason, and says of nothing that all held", (name, shown) => {
+])("the %s report lists a known finding with its reason, and does not claim that all checks passed", (name, shown) => {
   const context = { colour: false, width: 120, environment: {}, folder: "/run", cwd: "/" };
   const { stdout = "", files = {} } = findReporter(name)!.onResult(judge(), context as never);
   const text = [stdout, ...Object.values(files)].join("");
@@ -76,19 +76,19 @@ test.each([
   if (name === "html" || name === "junit") expect(text).not.toContain("<b>rare");
 });
 
-test("a result stays as it is if no entry is about its command and subject", () => {
+test("a result is unchanged if no known finding matches its command and subject", () => {
   const result = appResult();
   expect(applyAccepted(result, [])).toBe(result);
   expect(judge({ subject: "node other.js" }, result)).toBe(result);
 });
 
-test("an entry names a program without its secrets", () => {
+test("a known finding matches a program by its redacted command", () => {
   const stored = { ...entry, subject: "node a.js redis://u:***@db" } as never;
   expect(selectAccepted([stored], "app", ["node a.js redis://u:Zq81kk@db"])).toEqual([stored]);
   expect(selectAccepted([stored], "app", ["node b.js redis://u:Zq81kk@db"])).toEqual([]);
 });
 
-test("a stored run recalls its entries, and has only the findings that they do not cover as new", () => {
+test("a stored run keeps its known findings, and lists only uncovered findings as new", () => {
   expect(recallAccepted(judge())).toMatchObject([entry]);
   expect(recallAccepted(appResult())).toEqual([]);
   expect(listNewFindings(judge())).toEqual([]);
@@ -120,7 +120,7 @@ test("up to three known violations are named, and more are counted", () => {
   expect(explain("abcd")).toBe("No new finding. Known violations remain: 4 properties.");
 });
 
-test("a search has judged its known findings itself, and each simulation of a suite gets its own entries", () => {
+test("known findings do not change a search's own verdict, and each simulation in a suite gets its own", () => {
   const search = simulationResult();
   const accepted = [{ command: "explore", subject: search.simulation, property: search.properties![0]!.name }] as never;
   const judged = applyAccepted(search, accepted);
@@ -151,7 +151,7 @@ test("a new defect of a lock comes before a known one, and before one that no lo
   expect(files).toEqual(["defect-2.json", "defect-3.json", "defect-1.json"]);
 });
 
-test("a result without properties, or without findings that have keys, is read", () => {
+test("known findings tolerate a result without properties or matchable findings", () => {
   expect(judge({}, { ...appResult(), properties: undefined }).known).toMatchObject([{ outcome: "occurred" }]);
   const bench = benchResult();
   expect(judge({}, bench)).toBe(bench);

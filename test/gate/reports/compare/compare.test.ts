@@ -33,7 +33,7 @@ describe("pairs of rounds", () => {
     expect(metric(result, "acquire.p50")).toMatchObject({ gated: true, verdict: "unchanged" });
   });
 
-  it("with 3 ms more are a regression of what it makes slower, with its size and interval", () => {
+  it("with 3 ms of added latency report a regression, with its size and interval", () => {
     const result = regressedComparison();
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
     const p50 = metric(result, "acquire.p50");
@@ -52,7 +52,7 @@ describe("pairs of rounds", () => {
     expect(result).toMatchObject({ verdict: "improved", status: "passed" });
   });
 
-  it("that are too few are not enough, and it says how many it takes", () => {
+  it("that are too few are inconclusive, and the reason gives the number required", () => {
     const result = compared(
       noisyLockResult({ seed: 1, rounds: 4 }),
       noisyLockResult({ seed: 2, rounds: 4, addedMs: 3 }),
@@ -109,7 +109,7 @@ describe("pairs of rounds", () => {
     expect(metric(few, "acquire.p90").gated).toBe(true);
   });
 
-  it("take thresholds of one's own, for one metric or a kind", () => {
+  it("accept custom thresholds for one metric or for a percentile", () => {
     const [base, head] = [
       noisyLockResult({ seed: 1, rounds: 11 }),
       noisyLockResult({ seed: 2, rounds: 11, change: 0.3 }),
@@ -121,7 +121,7 @@ describe("pairs of rounds", () => {
     expect(metric(loose, "response.p50").threshold).toBe(0.05);
   });
 
-  it("are unknown with --strict when they cannot be told", () => {
+  it("give UNKNOWN with --strict if they are too noisy", () => {
     const loud = (seed: number) => noisyLockResult({ seed, rounds: 11, noise: 0.5 });
     expect(compared(loud(1), loud(2))).toMatchObject({ verdict: "inconclusive", status: "passed" });
     expect(compared(loud(1), loud(2), { strict: true })).toMatchObject({ verdict: "inconclusive", status: "unknown" });
@@ -146,7 +146,7 @@ describe("rounds of 20 requests", () => {
     expect(compareHeadline(result)).toContain("acquire p50 110 times");
   });
 
-  it("are unchanged in what was judged, and it is said what was not, and what that takes", () => {
+  it("pass on the tested metrics, and list the untested ones with the samples that they need", () => {
     const result = compared(short(), short({ seed: 2 }));
     expect(result).toMatchObject({ verdict: "unchanged", status: "passed" });
     const shown = reported("terminal", result, { width: 1000 }).replace(/\s+/g, " ");
@@ -180,7 +180,7 @@ describe("rounds of 20 requests", () => {
     expect(compared(slowTail(10), short()).verdict).toBe("unchanged");
   });
 
-  it("name what is many times slower though there are too few of them to judge anything", () => {
+  it("report a drastic slowdown even if there are too few rounds for a verdict", () => {
     const result = compared(short({ rounds: 3 }), short({ rounds: 3, seed: 2, addedMs: 60 }));
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed" });
     expect(compareHeadline(result)).toContain("acquire p50 100 times");
@@ -189,7 +189,7 @@ describe("rounds of 20 requests", () => {
     );
   });
 
-  it("count by the middle one: a single round of few requests leaves nothing out", () => {
+  it("are gated by their median sample count, so one small round excludes no metric", () => {
     const uneven = short();
     const [first] = uneven.arms.find(({ role }) => role === "lock")?.rounds ?? [];
     if (first !== undefined) first.acquire.count = 3;
@@ -197,14 +197,14 @@ describe("rounds of 20 requests", () => {
   });
 });
 
-it("a round in which no job was done is a figure too", () => {
+it("a round without completed jobs still counts in a comparison", () => {
   const idle = noisyLockResult({ seed: 1, rounds: 11 });
   for (const { jobs } of idle.arms.find(({ role }) => role === "lock")?.rounds ?? []) jobs.executed = 0;
   expect(metric(compared(idle, idle), "achieved")).toMatchObject({ effect: 0, verdict: "unchanged" });
   expect(metric(compared(noisyLockResult({ seed: 1, rounds: 11 }), idle), "achieved").verdict).toBe("regressed");
 });
 describe("stored results", () => {
-  it("show a regression and are inconclusive, unless they may gate", () => {
+  it("are inconclusive about a slowdown without --gate-unpaired", () => {
     const result = storedComparison();
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed", paired: false });
     expect(metric(result, "acquire.p50").note).toContain("regressed");
@@ -219,7 +219,7 @@ describe("stored results", () => {
     expect(gating).toMatchObject({ verdict: "regressed", status: "failed" });
   });
 
-  it("are refused where one is a part of a campaign and the other is another part, or all of it", () => {
+  it("are refused if they cover different shards of a campaign", () => {
     const whole = convergeResult();
     const shard = (part: string) => ({ ...whole, config: { ...whole.config, shard: part } });
     const refused = (base: ConvergeResult, head: ConvergeResult) =>
@@ -263,7 +263,7 @@ describe("stored results", () => {
   });
 });
 
-describe("correctness", () => {
+describe("comparing correctness", () => {
   it("fails outright on a violation that the base did not have, whatever the metrics say", () => {
     const result = brokenComparison();
     expect(result).toMatchObject({ verdict: "broke", status: "failed" });
@@ -274,7 +274,7 @@ describe("correctness", () => {
     expect(result.findings).toHaveLength(1);
   });
 
-  it("says what vanished and does not fail on what both have", () => {
+  it("reports fixed failures, and does not fail for those in both runs", () => {
     const broken = lockResult({ status: "failed", findings: [overlapFinding()] });
     expect(compared(broken, lockResult(), { paired: false }).correctness).toMatchObject([
       { change: "vanished", fails: false },
@@ -284,7 +284,7 @@ describe("correctness", () => {
     expect(both.status).toBe("passed");
   });
 
-  it("fails on a lost job, of a control too", () => {
+  it("fails on a lost job, even in the baseline", () => {
     const head = lockResult();
     const [control] = head.arms;
     if (control !== undefined) control.jobs.lost = 2;
@@ -293,14 +293,14 @@ describe("correctness", () => {
     ]);
   });
 
-  it("compares one lock with another by its place", () => {
+  it("pairs differently named locks if each side has only one", () => {
     const other = lockResult({ locks: ["my-lock"], status: "failed", findings: [overlapFinding("my-lock")] });
     const result = compared(lockResult({ status: "failed", findings: [overlapFinding()] }), other, { paired: false });
     expect(result.correctness).toMatchObject([{ change: "remained" }]);
     expect(result.metrics[0]?.name).toMatch(/^set-nx → my-lock: /);
   });
 
-  it("names what appeared in a data type in plain words; found another way it is the same", () => {
+  it("describes a data type's new failure, and matches failures by oracle alone", () => {
     const found = (check: string, kind: string) => ({
       check,
       class: kind,
@@ -318,7 +318,7 @@ describe("correctness", () => {
     expect(shown).toContain("✗ row-lww: An update was lost (12 times)");
   });
 
-  it("fails on a divergence that appeared, and on a broken implementation that is no longer found out", () => {
+  it("fails on a new divergence, and on a mutant that is no longer detected", () => {
     const sameName = (result: ReturnType<typeof failedConvergeResult>) => ({ ...result, config: {} });
     const base = sameName(
       convergeResult(failedConvergeResult().crdts.map((crdt) => ({ ...crdt, failed: {}, failures: [] }))),
@@ -336,7 +336,7 @@ describe("correctness", () => {
     expect(result.correctness.filter(({ fails }) => fails)).toHaveLength(3);
   });
 
-  it("say what broke in the base and was not run again, and do not call it vanished", () => {
+  it("warns of a failed cell that the head did not rerun, and does not call it fixed", () => {
     const base = matrixResult();
     const broken = base.cells.find(({ verdict }) => verdict === "broke");
     const result = compared(base, { ...base, cells: base.cells.filter((cell) => cell !== broken) }, { paired: false });
@@ -364,7 +364,7 @@ describe("correctness", () => {
     ]);
   });
 
-  it("fails when a lock that is broken on purpose is no longer found out", () => {
+  it("fails if a deliberately broken lock is no longer detected", () => {
     const head = matrixResult();
     const blind = head.cells.map((cell) =>
       cell.lock.startsWith("broken/") ? { ...cell, verdict: "held" as const } : cell,
@@ -377,8 +377,8 @@ describe("correctness", () => {
   });
 });
 
-describe("a second batch", () => {
-  it("confirms a regression or takes it back", () => {
+describe("a comparison's second batch", () => {
+  it("confirms or withdraws a regression", () => {
     const first = regressedComparison();
     expect(needsConfirmation(first)).toBe(true);
     expect(confirmComparison(first, regressedComparison(), { paired: true })).toMatchObject({
@@ -391,14 +391,14 @@ describe("a second batch", () => {
     expect(metric(back, "acquire.p50").note).toContain("a second measurement did not confirm");
   });
 
-  it("does not take back what broke", () => {
+  it("never withdraws a correctness failure", () => {
     expect(needsConfirmation(brokenComparison())).toBe(false);
     expect(confirmComparison(unchangedComparison(), brokenComparison(), { paired: true }).verdict).toBe("broke");
   });
 });
 
 describe("calibration", () => {
-  it("gives this machine's noise and thresholds that stand above it", () => {
+  it("measures the machine's noise, and suggests thresholds above it", () => {
     const loud = (seed: number) => noisyLockResult({ seed, rounds: 12, noise: 0.2 });
     for (const { metric: name, noise, threshold } of calibrationOf(compared(loud(1), loud(2)))) {
       expect(threshold).toBeGreaterThanOrEqual(name.endsWith("p50") || name === "achieved" ? 0.05 : 0.1);
@@ -418,14 +418,14 @@ describe("a calibration", () => {
     return { ...result, calibration: calibrationOf(result) };
   };
 
-  it("of a quiet machine says that the defaults hold", () => {
+  it("on a quiet machine says that the default thresholds are sufficient", () => {
     expect(compareHeadline(calibrated(0.001))).toMatch(
       /^Calibrated: noise reaches ±.* the default thresholds are sufficient\.$/,
     );
     expect(thresholdFlags(calibrated(0.001))).toEqual([]);
   });
 
-  it("of a noisy one gives thresholds to paste, in every form of report", () => {
+  it("on a noisy machine suggests --threshold flags in the terminal, Markdown and HTML", () => {
     const result = calibrated(0.3);
     expect(thresholdFlags(result)).toContainEqual(expect.stringMatching(/^--threshold acquire\.p50=\d+$/));
     for (const reporter of ["terminal", "markdown", "html"])
@@ -462,14 +462,14 @@ describe("two stored runs", () => {
     expect(compared({ ...base, replay: `${base.replay} --queue-on own` }, head, stored).comparable).toBe(false);
   });
 
-  it("of a real machine show the range of their rounds by that name, and no 95%", () => {
+  it("on a real machine label their spread as a range, not as a 95% CI", () => {
     const result = compared(run({}), run({ change: 0.5 }), stored);
     expect(result.status).toBe("passed");
     expect(reported("terminal", result, { width: 200 })).toContain("Change (range)");
     expect(reported("markdown", result)).not.toContain("(95% CI)");
   });
 
-  it("fail for more Redis commands per job, unless that of the base differs from round to round", () => {
+  it("fail for more Redis commands per job, unless the base's count varies between rounds", () => {
     const more = compared(sending(4, 4, 4), sending(5, 5, 5), stored);
     expect(more.status).toBe("failed");
     expect(metric(more, "commands")).toMatchObject({ base: 4, head: 5, verdict: "regressed" });

@@ -147,7 +147,7 @@ test.each(compareResultSchema.shape.of.options)("a worse head of %s never gets a
   fc.assert(law, { seed: 1, numRuns: 25 * bases.length });
 });
 
-test.each(compareResultSchema.shape.of.options)("each great harm to %s takes the pass away", (kind) => {
+test.each(compareResultSchema.shape.of.options)("every severe regression in %s prevents a pass", (kind) => {
   const { bases, harms } = KINDS[kind];
   for (const [index, base] of bases.entries())
     for (const name of Object.keys(harms).filter((one) => one !== "fewer requests")) {
@@ -159,19 +159,19 @@ test.each(compareResultSchema.shape.of.options)("each great harm to %s takes the
     }
 });
 
-test("a property that the same lock no longer has takes the pass away", () => {
+test("a comparison is UNKNOWN if the head lacks one of the same lock's properties", () => {
   const [base] = KINDS.explore.bases;
   expect(compared(base, { ...base, properties: base.properties.slice(1) }).status).toBe("unknown");
 });
 
-test("another version of Holdfast is named, and its commits are not the user's", () => {
+test("a different Holdfast version causes a warning, and is not mistaken for a change in the user's code", () => {
   const [base] = KINDS.explore.bases;
   const result = compared(base, { ...base, tool: { version: "9.0.0", commit: "abcdef012345" } });
   expect(result.warnings).toEqual([expect.stringMatching(/^Holdfast versions differ .* vs. 9.0.0/)]);
   expect(whatChanged(result)).toBeUndefined();
 });
 
-test("a route that held, and is now left out or gone, takes the pass away", () => {
+test("a comparison is UNKNOWN if a route that passed is now untested or missing", () => {
   const withRoute = (...grades) => ({
     ...KINDS.simulation.bases[0],
     routes: grades.map((grade) => ({ route: "POST /a", grade })),

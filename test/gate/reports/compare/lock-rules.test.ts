@@ -108,7 +108,7 @@ test("stalls in the latency benchmark excuse neither the peak nor errors in the 
   expect(regressed(judge(busy, { ...busy, keptShare: 0.525, pauseErrors: 100 }))).toEqual(["pause.errors", "fullLoad"]);
 });
 
-test("a leak that slows the slices without the lock too does not leave the peak the same", () => {
+test("peak throughput looks worse if a leak also slows the no-lock slices", () => {
   const result = judge(measured(), { machine: 2, ...measured({ timers: 1 }) });
   expect(rowOf(result, "Peak jobs/s")).toEqual(["2,800 jobs/s", "1,400 jobs/s", "−50.0%", "Looks worse"]);
 });

@@ -21,11 +21,11 @@ test.each([
   ["a file that has changed", run(1, "./f.yaml", stop(1)), run(2, "./f.yaml", stop(1, "3s")), true],
   ["other faults", run(1, "article", stop(1)), run(2, "none", "none"), true],
   ["targets that the user chose", run(1, stop(1), stop(1)), run(2, stop(2), stop(2)), true],
-])("different seeds and %s", (_, base, head, isRefused) => {
+])("decides whether runs are comparable with different seeds and %s", (_, base, head, isRefused) => {
   expect(refusal(compared(base, head, stored).differences) !== undefined).toBe(isRefused);
 });
 
-test("what follows from the drawn jobs is left out by name, and only if the seeds differ", () => {
+test("seed-dependent metrics are listed as not tested only if the seeds differ", () => {
   const older = { hasReference: false };
   const [same, other] = [1, 2].map((seed) => compared(run(1, "none", "", older), run(seed, "none", "", older), stored));
   const isJudged = ({ metrics }) => metrics.find(({ metric }) => metric === "response.p50").gated;
@@ -48,7 +48,7 @@ test("in virtual time, a slower lock fails with another seed, unless that seed d
   expect(heads.map(statusOf)).toEqual(["passed", "failed", "passed"]);
 });
 
-test("a divergence that another seed does not show is not called mended, and a new one fails", () => {
+test("with a different seed, a missing divergence does not count as fixed, and a new one fails", () => {
   const broken = failedConvergeResult();
   const crdts = broken.crdts.map((crdt) => ({ ...crdt, failures: [], failed: {}, schedules: 1e6 }));
   const sound = { ...convergeResult(), crdts };
@@ -58,7 +58,7 @@ test("a divergence that another seed does not show is not called mended, and a n
   expect(compared({ ...sound, seed: broken.seed + 1 }, broken, stored).status).toBe("failed");
 });
 
-test("the margins of two searches are compared only with one seed", () => {
+test("two searches' safety margins are compared only if their seeds match", () => {
   const base = exploreResult();
   const head = { ...base, margins: base.margins.map((margin) => ({ ...margin, standsMs: margin.standsMs / 10 })) };
   const worsened = (seed) =>

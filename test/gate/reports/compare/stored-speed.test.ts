@@ -58,13 +58,13 @@ describe("two stored runs with references", () => {
     expect(warnings({})).toEqual([]);
   });
 
-  test("do not call a figure the same that is far worse in each round, though within its threshold", () => {
+  test("are inconclusive if a metric is much worse in every round, but within its threshold", () => {
     const { status, verdict, metrics } = judge({}, { tailSleepMs: 1.2 });
     expect([status, verdict]).toEqual(["passed", "inconclusive"]);
     expect(metrics.filter(({ looksWorse }) => looksWorse).map(({ metric }) => metric)).toEqual(["acquire.p90"]);
   });
 
-  test("fail for a lock so slow that each of its calls meets a pause", () => {
+  test("fail for a lock so slow that every call overlaps a pause", () => {
     const head = run({ sleepMs: 4_000 });
     const lock = head.arms.at(-1);
     for (const figures of [lock, ...lock.rounds]) figures.acquireOutsideFaults = latency([]);
@@ -75,12 +75,12 @@ describe("two stored runs with references", () => {
     expect(judge({ sleepMs: 2 }, {}).verdict).toBe("improved");
   });
 
-  test("need more with fewer calls in the base, but not with fewer in the head", () => {
+  test("widen the threshold if the base has few calls, but not if the head has", () => {
     const head = { roundTrips: 1.8, calls: 10 };
     expect([judge({ calls: 10 }, head).status, judge({}, head).status]).toEqual(["passed", "failed"]);
   });
 
-  test("take a wider threshold of the user, and no narrower one", () => {
+  test("let the user raise a threshold, but not lower it", () => {
     expect(judge({}, { roundTrips: 2.2 }, { thresholds: { p50: 2 } }).status).toBe("passed");
     expect(judge({}, { roundTrips: 1.3 }, { thresholds: { p50: 0.01 } }).status).toBe("passed");
   });
@@ -90,7 +90,7 @@ describe("two stored runs with references", () => {
     expect(verdicts).toEqual(["unchanged", "regressed"]);
   });
 
-  test("do not clear saturated workers, whose lock slows the round trips, too", () => {
+  test("are inconclusive for saturated workers, whose lock also slows the reference", () => {
     const saturated = (options) => {
       const result = run(options);
       return { ...result, arms: result.arms.map((arm) => ({ ...arm, cyclesPerSecond: 1_000 })) };

@@ -39,7 +39,7 @@ test("duplicates, a histogram and one throughput with its interval come first, w
   expect(rows).toContainEqual(["change with the lock", "–", "−20% (95% CI −100 to +107)"]);
 });
 
-test("each figure stands under the conditions of its own phase", () => {
+test("each metric is listed under the conditions in which it was measured", () => {
   expect(labelsOf(lockDocument(meteredResult()).figures).filter((label) => !label.startsWith("histogram"))).toEqual([
     expect.stringMatching(/^With 1.5 ms jitter.*Redis pause/),
     "Duplicate jobs",
@@ -56,7 +56,7 @@ test("each figure stands under the conditions of its own phase", () => {
   expect(labelsOf(lockDocument(meteredResult({ pauseErrors: 3 })).figures)).toContain("Failed acquires");
 });
 
-test("one label has one value, and the histogram log has the first screen's histogram", () => {
+test("a report gives one value for acquire p50, and the histogram log exports the same distribution", () => {
   const result = meteredResult();
   expect(new Set(reported("markdown", result).match(/^\|\s*Acquire p50.*/gm)).size).toBe(1);
   const line = histogramLog.write(result).match(/^Tag=set-nx\/acquire_benchmark,.*/m)[0];
@@ -90,7 +90,7 @@ test("a histogram in text shows a single call, and an empty bin", () => {
   expect(writeHistogram([0.666, 0.333, 0, 0.001])).toBe("█▄·▁");
 });
 
-test("the conditions have the faults that happened, each kind once, and the lease of each lock", () => {
+test("the conditions list each injected kind of fault once, and each lock's TTL", () => {
   const result = lockResult();
   result.plan.ttlMs = 15_000;
   const fault = (name, more = {}) => ({ ...result.faults[0], name, params: {}, healedAtMs: null, ...more });

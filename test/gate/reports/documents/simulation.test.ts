@@ -57,7 +57,7 @@ test.each([
   expect(simulationVerdict(passed).reason).toBe(reason);
 });
 
-test("each race begins with its harm and its rows, and the first three have their statements", () => {
+test("each race condition starts with its symptom and rows, and the first three show their statements", () => {
   const { counterexample, ...result } = simulationResult();
   const race = (action, place) => ({
     ...counterexample,

@@ -25,7 +25,7 @@ describe("the HTML report of a lock run", () => {
     expect(page).not.toMatch(/\s(src|href|srcset|data|action)="(?!#|data:,")/);
   });
 
-  it("lets nothing from outside become markup", () => {
+  it("escapes all untrusted text", () => {
     const page = reported("html", hostileLockResult());
     expect(page.match(/<script/g)).toHaveLength(1);
     expect(page).not.toContain("<img");
@@ -45,7 +45,7 @@ describe("the HTML report of a lock run", () => {
     expect(page).toContain("← the second effect of one job");
   });
 
-  it("gives every chart its numbers", () => {
+  it("gives every chart a data table", () => {
     const page = reported("html", lockResult());
     const charts = page.match(/data-rows="[^"]+"/g) ?? [];
     expect(charts.length).toBeGreaterThanOrEqual(4);

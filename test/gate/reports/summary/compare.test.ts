@@ -23,14 +23,14 @@ const empty = (status: CompareResult["status"]): CompareResult => ({
 });
 
 describe("a comparison that was interrupted before both sides had played a round", () => {
-  it("says that nothing was compared, and not that nothing appeared", () => {
+  it("says that nothing was compared, rather than that no failure appeared", () => {
     expect(compareHeadline(empty("interrupted"))).toBe("Nothing was compared.");
     const page = reported("html", empty("interrupted"));
     for (const claim of ["New failure", "What changed", "the same configuration"])
       expect(page.includes(claim), claim).toBe(false);
   });
 
-  it("is another than one without metrics, such as of two matrices", () => {
+  it("has a different headline from a finished comparison without metrics", () => {
     expect(compareHeadline(empty("passed"))).toBe("Inconclusive: no new failure, and no metric could be tested.");
   });
 });
@@ -64,7 +64,7 @@ describe("the sides of a comparison", () => {
     environment: { ...comparison.base.environment, code: { commit, branch, dirty: false } },
   });
 
-  it("keep their names, with branch and commit where they are of two commits", () => {
+  it("keep their labels, and add branch and commit if the commits differ", () => {
     const stored = storedComparison();
     const [base, head] = [side(stored, "a1b2c3d4e5f6", "main"), side(stored, "e4f5a6b7c8d9", "#42")];
     expect(sideNames({ base, head })).toEqual(["main (a1b2c3d)", "main (#42 e4f5a6b)"]);
@@ -73,7 +73,7 @@ describe("the sides of a comparison", () => {
 });
 
 describe("the changes of a comparison", () => {
-  it("stand in one list, worst first, each with its interval and verdict", () => {
+  it("are listed worst first, each with its interval and verdict", () => {
     const rows = changeRows(regressedComparison());
     expect(rows[0]).toMatchObject({
       word: "Worse",
@@ -112,7 +112,7 @@ describe("a comparison without a clear result", () => {
     return { ...rest, verdict: "inconclusive", metrics: [{ ...metric, name: "yjs: schedules per second" }] };
   };
 
-  it("names the metric, and says what is mended", () => {
+  it("names the unclear metric, and counts the failures that did not recur", () => {
     const gone = {
       change: "vanished" as const,
       group: "yjs",

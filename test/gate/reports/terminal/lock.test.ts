@@ -28,7 +28,7 @@ describe("the terminal report of a lock run", () => {
     expect(text).toContain("20 more findings are in the report");
   });
 
-  it("ends with what happened, why, what helps and the path of the report, within a window of 80 by 24", () => {
+  it("ends with the failure, its cause, the fix and the report's path, within 80 columns and 24 lines", () => {
     const failed = lockResult({ status: "failed", findings: [overlapFinding()] });
     const window = (result: typeof failed) =>
       reported("terminal", result, { ...options, width: 80 })
@@ -72,7 +72,7 @@ describe("the terminal report of a lock run", () => {
     expect(words(coloured)).toEqual(words(plain));
   });
 
-  it("lets no terminal escape of a name, an error or a note through", () => {
+  it("escapes terminal sequences in names, errors and notes", () => {
     const text = reported("terminal", hostileLockResult(), options);
     // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what must not be there
     expect(text).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u202a-\u202e]/);

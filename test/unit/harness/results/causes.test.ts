@@ -7,6 +7,6 @@ test.each([
   ["set-nx is gone", "set-nx is gone."],
   ["worker:1 died!", "worker:1 died!"],
   ["only", "Only."],
-])("%s: names stay as they are", (text, expected) => {
+])("turning %s into a sentence does not capitalize names", (text, expected) => {
   expect(sentence(text)).toBe(expected);
 });

@@ -24,7 +24,7 @@ function readBack(log: string) {
   return read;
 }
 
-test("the reader of hdr-histogram-js gets each round back, in the order of time", () => {
+test("hdr-histogram-js reads back every round of the log in chronological order", () => {
   const read = readBack(histogramLog.write(result));
   const sinceStart = (ms: number) => ms - Date.parse(result.startedAt);
   expect(
@@ -38,7 +38,7 @@ test("the reader of hdr-histogram-js gets each round back, in the order of time"
   expect(read[0]!.maxValue / 5e9).toBeCloseTo(1, 2);
 });
 
-test("each step of a sweep has tags of its own", () => {
+test("each sweep step has its own tags in the histogram log", () => {
   const points = [1, 8].map((value) => ({ ...arms[1]!, value, roundMs: 1_000 }));
   const log = histogramLog.write({ ...result, sweep: { of: "keys", points } } as unknown as LockResult);
   expect(listTags(log)).toEqual(["set-nx/keys=1/acquire", "set-nx/keys=8/acquire"]);

@@ -20,7 +20,7 @@ const failingOpen = (...more) => ({
 const accept = (result, command = result.kind) =>
   toEntries(listNewFindings(result)).map((entry) => ({ ...entry, command }));
 
-test("the symptoms of one cause share an entry", () => {
+test("accepting several symptoms of one cause creates one known finding", () => {
   expect(accept(failingOpen(overlap(["clock", DOWN])))).toMatchObject([
     { property: "valid grant", kind: undefined, cause: NO_KEY, faults: [DOWN] },
   ]);
@@ -32,7 +32,7 @@ test.each([
   ["another kind of fault", overlap(["worker-pause"]), "failed"],
   ["another cause", overlap([DOWN], "ownership: deleted"), "failed"],
   ["an untraced finding", violated("valid grant", NO_KEY), "failed"],
-])("an accepted cause and %s", (_, row, status) => {
+])("judges a run that has an accepted cause and %s", (_, row, status) => {
   const head = applyAccepted(failingOpen(row), accept(failingOpen()));
   expect(head.status).toBe(status);
   expect(compareCorrectness(failingOpen(), head).some(({ fails }) => fails)).toBe(status === "failed");

@@ -17,17 +17,17 @@ test.each([
   ["a program", () => ({ ...appResult(), properties: undefined })],
   ["replicas that converge", convergeResult],
   ["replicas that do not", failedConvergeResult],
-])("the table of %s has the verdict that was stored", (_, make) => {
+])("the migrated property table of %s agrees with the stored verdict", (_, make) => {
   const stored = make();
   expect(stored.properties).toBeUndefined();
   expect(verdictOf(withTable(stored).properties)).toBe(stored.status);
 });
 
-test("a result with a table, and a zoo, stay as they are", () => {
+test("migration skips zoo results and results that already have a property table", () => {
   for (const result of [passedLock(), zooResult()]) expect(withTable(result)).toBe(result);
 });
 
-test("a finding counts against its own lock, and another lock held only if the run had the power to tell", () => {
+test("a migrated finding fails only its own lock, and others pass only if the baseline had enough duplicates", () => {
   const states = (result) =>
     withTable(result).properties.flatMap(({ arm, name, state }) => (name === "exclusion" ? [`${arm} ${state}`] : []));
   const result = failedLock();
@@ -38,19 +38,19 @@ test("a finding counts against its own lock, and another lock held only if the r
   ]);
 });
 
-test("a finding that no lock can prevent is a limit", () => {
+test("a finding that no lock can prevent migrates to not guaranteed", () => {
   const { properties, limits } = withTable(lockResult({ findings: [{ ...overlapFinding(), inherent: true }] }));
   expect([verdictOf(properties), limits.length]).toEqual(["passed", 1]);
 });
 
-test("a lock without fencing has the limit of its lease", () => {
+test("migration adds the lease expiry caveat for a lock without fencing", () => {
   const limits = (change) => withTable({ ...lockResult(), trials: [{ ...shortLeaseTrial, ...change }] }).limits;
   expect(limits({})[0].message).toMatch(/Renew the lock while the job runs, and use fencing tokens\.$/);
   expect(limits({ renewed: true })[0].message).toMatch(/\. Use fencing tokens\.$/);
   expect(limits({ fenced: true })).toEqual([]);
 });
 
-test("a mistake in virtual time is a warning, unless real processes showed it", () => {
+test("a defect in virtual time migrates to a warning, unless real processes reproduced it", () => {
   const explored = [{ arm: "set-nx", schedules: 9, mistakes: ["It hung"], command: "npx harness explore" }];
   const warnings = (verdict) => {
     const trials = [{ ...shortLeaseTrial, verdict, defect: { tag: "", title: "It hung" } }];

@@ -3,8 +3,8 @@ import { completeShards, refuseDifferent } from "../../../../harness/results/sha
 
 const part = (index: number, count: number, source = `part-${index + 1}`) => ({ shard: { index, count }, source });
 
-describe("the parts of a whole", () => {
-  test("come in their order", () => {
+describe("shards to merge", () => {
+  test("are sorted by index", () => {
     expect(completeShards([part(2, 3), part(0, 3), part(1, 3)]).map(({ source }) => source)).toEqual([
       "part-1",
       "part-2",
@@ -23,7 +23,7 @@ describe("the parts of a whole", () => {
     expect(() => completeShards(parts)).toThrow(message);
   });
 
-  test("must agree, and the first difference is named", () => {
+  test("must have the same settings, and the error names the first difference", () => {
     const parts = [
       { source: "a", seed: 1, ops: undefined },
       { source: "b", seed: 2, ops: 60 },

@@ -38,7 +38,7 @@ describe("run folder", () => {
     expect(readdirSync(first.path)).toEqual([]);
   });
 
-  test("latest points to the newest that can be read, and a run that never began leaves nothing", () => {
+  test("latest points to the newest readable run, and a run that never started leaves no folder", () => {
     const latest = () => readlinkSync(join(out, "latest"));
     const first = createRunFolder({ out, kind: "lock", startedAt });
     expect(latest).toThrow(/ENOENT/);
@@ -54,7 +54,7 @@ describe("run folder", () => {
     expect(readdirSync(out)).toEqual([]);
   });
 
-  test("holds the plan, the same bytes for the same plan, and their hash", () => {
+  test("stores the plan deterministically, and returns its hash", () => {
     const folder = createRunFolder({ out, kind: "lock", startedAt });
     const { file, sha256: hash } = folder.writePlan(plan);
     const text = readFileSync(join(folder.path, file), "utf8");
@@ -62,7 +62,7 @@ describe("run folder", () => {
     expect(hash).toBe(sha256(text));
   });
 
-  test("holds the result of each phase, whole, and nothing half-written beside it", () => {
+  test("stores each phase's result atomically, leaving no partial file", () => {
     const folder = createRunFolder({ out, kind: "lock", startedAt });
     folder.writeResult(early);
     expect(readResult(folder.path)).toMatchObject({ status: "interrupted", statusReason: "Not yet run." });
@@ -94,7 +94,7 @@ describe("run folder", () => {
 });
 
 describe("reading results", () => {
-  test("nothing there, no JSON, no result, a broken one: each says what is wrong", () => {
+  test("a missing file, invalid JSON, another document and a damaged result each get a specific error", () => {
     expect(() => readResult(join(out, "nothing"))).toThrow(/There is no result at .*nothing/);
     expect(() => parseResult("{", "r.json")).toThrow(/r\.json cannot be read as a result/);
     expect(() => parseResult("{}", "r.json")).toThrow(/r\.json is not a result: it is a document without the "schema"/);
@@ -102,7 +102,7 @@ describe("reading results", () => {
     expect(() => parseResult(broken, "r.json")).toThrow(/r\.json cannot be read as a result: status: /);
   });
 
-  test("a newer one is refused with a message", () => {
+  test("a newer result format is refused, naming both versions", () => {
     const newer = JSON.stringify({ ...early, schema: "harness.result/2" });
     expect(() => parseResult(newer, "r.json")).toThrow(
       /version 2 of the result format. This version of Holdfast reads up to version 1/,
@@ -116,7 +116,7 @@ describe("checking a stored run again", () => {
     ...execution({ worker: 2, attempt: 2, acquire: [90, 100], release: [300] }),
   ];
 
-  test("of an interrupted run, from its journals: still interrupted, its findings found", async () => {
+  test("recovers an interrupted run's findings from its journals, and keeps it interrupted", async () => {
     const folder = createRunFolder({ out, kind: "lock", startedAt });
     folder.writePlan(plan);
     folder.writeResult(early);
@@ -166,7 +166,7 @@ describe("checking a stored run again", () => {
       return (await recheck(folder.path, [])).result;
     };
 
-    test("nothing is said of one that is whole", async () => {
+    test("a complete history causes no warning", async () => {
       expect((await checked(`${lines.join("\n")}\n`)).statusReason).not.toContain("history");
     });
 
@@ -176,7 +176,7 @@ describe("checking a stored run again", () => {
       [`${events.join("\n")}\n`, "its first line is missing"],
       [`${lines.join("\n")}\n{"atNs":7`, "its last line was cut off"],
       [`${lines.slice(0, -1).join("\n")}\n`, `it has only ${events.length - 1} of the run's ${events.length} events`],
-    ])("accuses nobody, and is unknown, with the reason: %#", async (text, reason) => {
+    ])("a damaged history gives UNKNOWN with a reason and no findings: %#", async (text, reason) => {
       const result = await checked(text);
       expect(result).toMatchObject({ status: "unknown", findings: [] });
       expect(result.statusReason).toContain(reason);

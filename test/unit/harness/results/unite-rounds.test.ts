@@ -15,7 +15,7 @@ describe("lock runs of one round each", () => {
   const runs = [oneRound(1), oneRound(2), oneRound(3)] as const;
   const united = uniteRounds([...runs]) as LockResult;
 
-  it("become rounds of one result, which is valid", () => {
+  it("merge into one valid result with a round for each run", () => {
     expect(resultSchema.safeParse(united).error).toBeUndefined();
     expect(united.plan.rounds).toBe(3);
     expect(armOf(united).rounds.map(({ round }) => round)).toEqual([1, 2, 3]);
@@ -25,13 +25,13 @@ describe("lock runs of one round each", () => {
     expect(new Set(united.faults.map(({ round }) => round))).toEqual(new Set([1, 2, 3]));
   });
 
-  it("are counted together, exactly", () => {
+  it("have their counts summed exactly", () => {
     const offered = runs.reduce((sum, run) => sum + armOf(run).jobs.offered, 0);
     expect(armOf(united).jobs.offered).toBe(offered);
     expect(armOf(united).acquire.count).toBe(runs.reduce((sum, run) => sum + armOf(run).acquire.count, 0));
   });
 
-  it("have one distribution: what recording all values at once would have given", () => {
+  it("merge into the same latency distribution as a single recording", () => {
     const withValues = (values: number[]): LockResult => {
       const run = oneRound(1);
       const arm = armOf(run);
@@ -46,7 +46,7 @@ describe("lock runs of one round each", () => {
     expect(latencyAtPercentiles(armOf(both).acquire.hdr, places)).toEqual(latencyAtPercentiles(whole.hdr, places));
   });
 
-  it("keep the gravest status, and count findings of one kind together", () => {
+  it("keep the worst status, and sum the findings of each kind", () => {
     const failed = (seed: number) => oneRound(seed, { status: "failed", findings: [overlapFinding()] });
     const result = uniteRounds([oneRound(1), failed(2), failed(3)]) as LockResult;
     expect(result).toMatchObject({ status: "failed", findings: [{ check: "exclusion", count: 8 }] });
@@ -55,7 +55,7 @@ describe("lock runs of one round each", () => {
 });
 
 describe("convergence runs", () => {
-  it("are a speed each, and every failure is kept once", () => {
+  it("merge with one speed sample per run, and without duplicate failures", () => {
     const united = uniteRounds([convergeResult(), convergeResult()]);
     expect(united.kind === "converge" && united.crdts[0]?.speeds).toHaveLength(2);
     const failed = failedConvergeResult();

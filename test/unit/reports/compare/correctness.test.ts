@@ -41,7 +41,7 @@ test.each<[string, string, RunResult, RunResult]>([
   if (word === "Not tested") expect(result.status).toBe("unknown");
 });
 
-test("a cell that never broke is not mended", () => {
+test("a matrix cell that never failed is not reported as fixed", () => {
   expect(compared(matrix("unknown"), matrix("held")).correctness).toEqual([]);
   expect(compared(matrix("held"), matrix("unknown")).correctness).toMatchObject([{ change: "unknown" }]);
 });
@@ -75,14 +75,14 @@ test.each([
   [withJobs({ lost: 2 }), ["appeared! set-nx: Jobs were lost: none → 2"]],
   [withJobs({ duplicated: 5, inherentDuplicates: 2 }), ["appeared! set-nx: Jobs ran more than once: none → 3"]],
   [withJobs({ duplicated: 2, inherentDuplicates: 2 }), []],
-])("what a lock newly does wrong: %#", (head, expected) => {
+])("lists a lock's new failures: %#", (head, expected) => {
   expect(rows(lock, head)).toEqual(expected);
 });
 
 test.each([
   [{ lost: 1 }, "lost work", "Jobs were lost"],
   [{ duplicated: 1 }, "duplicates", "Jobs ran more than once"],
-])("%j is a row of its own only if no finding of this lock says it", (jobs, check, what) => {
+])("the job count %j gets its own row only if none of the lock's findings reports it", (jobs, check, what) => {
   const hasRow = (...findings) => rows(lock, withJobs(jobs, findings)).some((row) => row.includes(`: ${what}:`));
   expect(hasRow(finding(), finding({ check }))).toBe(false);
   expect(hasRow(finding(), finding({ check, arm: "none" }))).toBe(true);
@@ -94,7 +94,7 @@ test("a duplicate that no lock can prevent does not hide others, and duplicates 
   expect(rows(baselines(0), baselines(9))).toEqual([]);
 });
 
-test("a failure has vanished only if each of its faults struck again", () => {
+test("a failure counts as fixed only if each of its faults was injected again", () => {
   const base = withFindings(finding());
   expect(rows(base, base)).toEqual(["remained set-nx: c: k: once → once"]);
   expect(rows(base, lock)).toEqual(["vanished set-nx: c: k: once → none"]);
@@ -122,7 +122,7 @@ test("results of programs without trials are compared by check and class", () =>
   ]);
 });
 
-test("a defect has vanished only if the search went as far, with as many faults", () => {
+test("a defect counts as fixed only if the head's search ran as far, with the same faults", () => {
   const base = { ...exploreResult(), config: { skipFaults: ["worker-kill"] } };
   const change = (schedules, skipFaults, findings = []) =>
     rows(base, { ...search(schedules), config: { skipFaults }, findings })[0]!.replace(/ .*: /, " ");
@@ -132,7 +132,7 @@ test("a defect has vanished only if the search went as far, with as many faults"
     expect(unsure).toBe("unknown found → not tested there");
 });
 
-test("a divergence has vanished only if the schedule that showed it ran again", () => {
+test("a divergence counts as fixed only if its schedule ran again", () => {
   const run = (...crdts) => ({ kind: "converge", status: "passed", crdts });
   const crdt = (schedules, more = {}) => ({ name: "a", schedules, failed: {}, failures: [], ...more });
   const failures = [
@@ -177,7 +177,7 @@ test.each([
   expect(rows(cells(onPurpose, was), cells(onPurpose, is))).toEqual(expected);
 });
 
-test("a cell names its checks", () => {
+test("a compared matrix cell lists its failed checks", () => {
   const head = cells(false, "broke");
   head.cells[0].checks = ["x", "y"];
   expect(rows(cells(false), head)[0]).toContain("a: s0 (x, y):");

@@ -54,11 +54,11 @@ test.each([
   ["CPU", lock, on({ cpu: "other" })],
   ["cores", lock, on({ cores: 99 })],
   [undefined, on({ node: "20.1.0", redis: { version: "7.2.0" } }), on({ node: "20.9.0", redis: { version: "7.4.1" } })],
-])("the difference %s", (expected, base, head) => {
+])("detects a difference between two runs: %s", (expected, base, head) => {
   expect(names(base, head)).toEqual(expected ? [expected] : []);
 });
 
-test("a difference shows both values, and only those that block are in the refusal", () => {
+test("a difference shows both values, and the refusal lists only blocking differences", () => {
   const base = { ...withOption(lock, "keys", null), tool: { version: "1" } };
   const head = { ...withOption(withOption(lock, "keys", [1]), "x", "y"), tool: { version: "2", commit: "c" } };
   const differences = differencesOf(base, head);
@@ -82,7 +82,7 @@ test.each([
   expect(names({ ...withOption(converge, "regions", 3), ...more }, head)).toContain(expected);
 });
 
-test("another machine is a warning, and not in virtual time", () => {
+test("different machines cause a warning, except in virtual time", () => {
   const head = on({ cpu: "other", cores: 99 });
   const warnings = (base, other) => compared(base, other, stored).warnings.map((text) => /\((\w+):/.exec(text)[1]);
   expect(warnings(lock, head)).toEqual(["CPU", "cores"]);
@@ -92,7 +92,7 @@ test("another machine is a warning, and not in virtual time", () => {
   expect(warnings(simulate(lock), { ...simulate(head), seed: 1 })).toEqual([]);
 });
 
-test("locks are paired by name, or by their place if each side has one", () => {
+test("locks are paired by name, unless each side has only one", () => {
   const run = (...locks) => lockResult({ rounds: 1, locks });
   const pairs = (base, head) => {
     const { metrics, spectra } = compared(base, head, stored);
@@ -149,7 +149,7 @@ test("the comparison carries the evidence of new findings only, and of at most 4
   }
 });
 
-test("the value of a swept option is no difference", () => {
+test("a swept option's configured value does not count as a difference", () => {
   const sweep = (workers) => ({ ...lock, config: { ...lock.config, workers }, sweep: { of: "workers", points: [] } });
   expect(compared(sweep(4), sweep(2), stored).differences).toEqual([]);
 });

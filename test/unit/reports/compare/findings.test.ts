@@ -24,11 +24,11 @@ test.each([
   ["the property was not tested", passedApp({}, "not tested"), ["Not tested"]],
   ["it has another class", appWith({ class: "other" }), ["In both"]],
   ["another fault did the harm", appWith({ fault: "reset" }), ["New failure", "Fixed"]],
-])("a finding of a program, if in the head %s", (_, head, expected) => {
+])("classifies an app finding of the base run if, in the head run, %s", (_, head, expected) => {
   expect([...new Set(words(app, head))]).toEqual(expected);
 });
 
-test("runs of a program with other choices of faults can be compared", () => {
+test("app runs with different fault selections are comparable", () => {
   const head = { ...passedApp({ fault: "reset" }), config: { ...app.config, onlyFaults: ["reset"] } };
   expect(compared(app, head, { paired: false })).toMatchObject({ comparable: true, verdict: "inconclusive" });
 });
@@ -49,7 +49,7 @@ test.each([
   ["an older result lacks the fault", passedSearch(["reset"], { struck: undefined }), "Not tested"],
   ["the fault struck at each kind of command", passedSearch(["worker-kill"]), "Fixed"],
   ["it struck at some", passedSearch(["worker-kill"], { covered: covered(["worker-kill"], 1) }), "Not tested"],
-])("a finding of a simulation, if in the head %s", (_, head, word) => {
+])("classifies a simulation finding of the base run if, in the head run, %s", (_, head, word) => {
   expect(words(search, head)).toEqual([word]);
 });
 
@@ -75,7 +75,7 @@ test("a row names the finding once, with its state on each side", () => {
   ]);
 });
 
-test("a finding that needs a further fault is the same one, unless the head needs no fault at all", () => {
+test("a finding that needs an extra fault is not new, but one that no longer needs any fault is", () => {
   const anyFault = appWith({ fault: null });
   expect(rows(anyFault, app)).toMatchObject([{ change: "remained" }]);
   expect(rows(app, anyFault)).toMatchObject([{ change: "remained" }, { change: "appeared" }]);

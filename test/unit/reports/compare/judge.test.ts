@@ -19,7 +19,7 @@ const flat = (rounds, value = 100) => Array.from({ length: rounds }, () => value
 /** Values that differ a little, so that no two have one rank. */
 const near = (rounds, value) => flat(rounds).map((_, index) => value * (1 + index / 1e4));
 
-describe("eight pairs", () => {
+describe("eight pairs of rounds", () => {
   test.each([
     [111, "lower", "regressed"],
     [109, "lower", "unchanged"],
@@ -89,7 +89,7 @@ test("six pairs are enough for one metric, and not for two", () => {
 });
 
 describe("stored runs of a real machine", () => {
-  test("show the range of their rounds, and the figure of their own report", () => {
+  test("show the range of their rounds, and each run's overall value", () => {
     const metric = judge(pair([100, 200], [300, 400], { overall: 7 }), stored);
     expect(metric).toMatchObject({ isRange: true, base: 7, head: 7 });
     expect([metric.lo, metric.hi]).toEqual([expect.closeTo(0.5), expect.closeTo(3)]);
@@ -99,7 +99,7 @@ describe("stored runs of a real machine", () => {
     [150, "regressed"],
     [900, "regressed"],
     [50, "improved"],
-  ])("100 against %d only looks %s, unless they may gate", (value, verdict) => {
+  ])("100 against %d only looks %s without --gate-unpaired", (value, verdict) => {
     const changed = pair(near(8, 100), near(8, value));
     expect(judge(changed, stored)).toMatchObject({
       verdict: "inconclusive",
@@ -142,7 +142,7 @@ test.each([
   });
 });
 
-test("in virtual time, few pairs get their range around their median, and many get the interval of their ranks", () => {
+test("in virtual time, few pairs use their median and range, and many use a rank-based interval", () => {
   const few = judge(pair(flat(3), [100, 100, 800]), simulated);
   expect(few).toMatchObject({ effect: 0, lo: 0, hi: expect.closeTo(7) });
   expect(judge(pair(flat(8), [...flat(7), 25_600]), simulated).effect).toBe(0);
@@ -151,7 +151,7 @@ test("in virtual time, few pairs get their range around their median, and many g
 describe("a metric that is not gated", () => {
   const few = { gated: false, requests: { perRound: 20, needed: 50 } };
 
-  test("says why, and only the base decides it", () => {
+  test("has a note with the reason, and only the base's sample count decides gating", () => {
     const many = { gated: true, requests: { perRound: 90, needed: 50 } };
     expect(judge(pair(flat(8), flat(8), many, few)).gated).toBe(true);
     expect(judge(pair(flat(8), flat(8), few, many))).toMatchObject({
@@ -176,10 +176,13 @@ describe("a metric that is not gated", () => {
     ["looks worse", pair(flat(2), near(2, 300)), false],
     ["is unchanged", pair(flat(8), flat(8)), true],
     ["of another lock regressed", pair(flat(8), near(8, 150), { group: "b" }), true],
-  ])("shows its slowdown unless a gated one of its lock does: that one %s", (name, gated, isShown) => {
-    const { metrics } = judgeMetrics([gated, pair(flat(8), near(8, 150), few)] as never, paired);
-    expect(metrics.map(({ looksWorse }) => looksWorse)).toEqual([name === "looks worse", isShown]);
-  });
+  ])(
+    "is flagged as worse unless a gated metric already reports the slowdown: the gated metric %s",
+    (name, gated, isShown) => {
+      const { metrics } = judgeMetrics([gated, pair(flat(8), near(8, 150), few)] as never, paired);
+      expect(metrics.map(({ looksWorse }) => looksWorse)).toEqual([name === "looks worse", isShown]);
+    },
+  );
 });
 
 test.each([
@@ -196,7 +199,7 @@ test.each([
   );
 });
 
-test("the user's threshold comes first, and that of a metric before that of its kind", () => {
+test("a user's threshold overrides the default, and acquire.p99 overrides p99", () => {
   const defaults = ["response.p50", "acquire.p99", "commands", "other"].map((metric) => thresholdOf(metric));
   expect(defaults).toEqual([0.05, 0.1, 0.1, 0.05]);
   const own = { p99: 0.3, "acquire.p99": 0.2 };

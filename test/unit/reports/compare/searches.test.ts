@@ -21,12 +21,12 @@ test.each([
   [{ "worker-stop": 0 }, stop, "passed", "Better: margin for worker-stop 0 s → 0.9 s."],
   [{ "worker-kill": 9_000 }, { "worker-kill": 5_000 }, "passed", "Better: wait after worker-kill 9 s → 5 s."],
   [stop, { ...stop, "worker-kill": 5_000 }, "failed", "Worse: wait after worker-kill about 1 s → 5 s."],
-])("margins %o against %o", (base, head, status, headline) => {
+])("compares the safety margins %o and %o", (base, head, status, headline) => {
   const result = compare(search(base), search(head));
   expect([result.status, compareHeadline(result)]).toEqual([status, headline]);
 });
 
-test("a margin that one side lacks is named, and does not fail", () => {
+test("a safety margin that only one search measured causes a warning, not a failure", () => {
   expect(compare(search({ ...stop, "redis-pause": 900 }), search(stop))).toMatchObject({
     status: "passed",
     warnings: ["Not compared: the head run did not measure the lock's tolerance for redis-pause."],
@@ -40,13 +40,13 @@ test("a new defect fails, but not one that no lock can prevent", () => {
   expect(compare(search(stop), { ...head, defects })).toMatchObject({ status: "passed", findings: [] });
 });
 
-test("a defect is the same under another name of the lock", () => {
+test("a defect is not new just because the lock was renamed", () => {
   const base = exploreResult();
   const head = { ...base, lock: "new", findings: base.findings.map((finding) => ({ ...finding, arm: "new" })) };
   expect(compare(base, head)).toMatchObject({ status: "passed", findings: [] });
 });
 
-test("a search that ended before the other one found a defect may have it, too", () => {
+test("warns that a shorter search may have missed the other search's defect", () => {
   const short = search(stop);
   short.tried.schedules = 50;
   expect(compare(short, exploreResult()).warnings[0]).toContain(
@@ -68,7 +68,7 @@ test.each([
   [72, [], 2],
   [73, [], 0],
   [72, exploreResult().defects.slice(0, 1), 1],
-])("after %d schedules, a search may still have the defects that it lacks: %#", (schedules, defects, warnings) => {
+])("warns only of defects that a search of %d schedules could have missed: %#", (schedules, defects, warnings) => {
   const short = { ...exploreResult(), defects };
   short.tried.schedules = schedules;
   expect(compare(short, exploreResult()).warnings).toHaveLength(warnings);

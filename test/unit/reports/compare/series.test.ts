@@ -82,7 +82,7 @@ test("a run of a program has no metrics", () => {
 const median = { ...none, count: 50, p50Ms: 6 };
 const redisUsage = { commands: 8 };
 
-test("under contention, commands are no exact count, and a figure that hangs on one event is not gated", () => {
+test("under contention, commands are not an exact count, and starvation is not gated", () => {
   const hotKeys = { fairness: 0.5, longestStarvationMs: 9 };
   const figures = { cyclesPerSecond: 7, hotKeys, redisUsage, grant: { ...none, count: 2 } };
   const result = lock([round(1, figures), round(2)]);
@@ -100,7 +100,7 @@ test("under contention, commands are no exact count, and a figure that hangs on 
   );
 });
 
-test("a sweep has the knee of each round, and the figures of each lock at the rates that it held", () => {
+test("a sweep's metrics are each round's knee and each lock's figures at its sustained rates", () => {
   const jobs = { ...template.jobs, offered: 2, executed: 2 };
   const figures = (grewBy) => ({ jobs, response: median, redisUsage, backlog: { grewBy, arrived: 100 } });
   const point = (name, role, value, ...growths) => ({

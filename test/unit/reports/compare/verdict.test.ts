@@ -64,7 +64,7 @@ test("stored runs get no advice about pairs", () => {
   );
 });
 
-test("percentiles with too few requests are named by what they need", () => {
+test("the verdict lists undersampled percentiles and the sample count that they need", () => {
   const few = (name, perRound, needed) => ({ name, gated: false, requests: { perRound, needed } });
   const enough = metric("unchanged", { requests: { perRound: 12, needed: 10 } });
   const metrics = [few("p99", 30, 500), few("p90", 20, 50), few("Q90", 25, 50), enough];
@@ -105,7 +105,7 @@ test("a second batch confirms only the same metric of the same lock", () => {
   expect(confirm(metric("inconclusive", { looksWorse: true })).metrics[0]).toMatchObject({ looksWorse: true });
 });
 
-test("a calibration doubles the noise of each gated metric that has an interval", () => {
+test("calibration suggests twice the noise as the threshold for each gated metric with an interval", () => {
   const noise = (lo, hi, more = {}) => metric("unchanged", { lo, hi, ...more });
   const without = [noise(null, 1), noise(1, null), noise(1, 1, { gated: false }), noise(1, 1, { isRange: true })];
   const metrics = [noise(-0.101, 0.02), noise(-0.01, 0.02), ...without];

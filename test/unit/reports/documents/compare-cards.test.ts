@@ -16,7 +16,7 @@ const withPaths = {
 };
 const page = htmlReporter.onResult(withPaths, {}).files["report.html"];
 
-test("the page has duplicates, two histograms and throughput before what changed", () => {
+test("a comparison page shows duplicates, histograms and throughput above the table of changes", () => {
   const places = [
     "Duplicate jobs",
     'class="histogram s-control" d=',
@@ -38,7 +38,7 @@ test("no legend is a path, no axis repeats a label, and a name keeps its comma",
   expect(page).toContain('<span class="whole">set-nx,</span>');
 });
 
-test("Markdown has the same figures as a table", () => {
+test("a Markdown comparison shows the headline charts' figures as a table", () => {
   const { rows } = compareDocument(slower).evidence[0].instead.blocks[0].table;
   expect(rows).toContainEqual(["Acquire p50", "0.44 ms (1.1 ×)", "2.44 ms (6.2 ×)"]);
   expect(rows).toContainEqual(["Peak jobs/s", "3,800", "3,800"]);
@@ -62,7 +62,7 @@ test("histograms share their bins, and each adds up to one", () => {
   expect(binLatencies([{ ...latency([1]), hdr: "damaged" }], 2)).toBeUndefined();
 });
 
-test("the cost in throughput has an interval, which a change of the machine during the slices does not widen", () => {
+test("machine drift between slices does not widen the interval of the lock's throughput cost", () => {
   const drifting = summariseThroughput({ withLock: [50, 500, 200], withoutLock: [100, 1_000, 400] });
   expect(drifting).toEqual({ withLock: 250, withoutLock: 500, change: -0.5, interval: [-0.5, -0.5] });
   // The residuals are ±10, so the standard error is 5.77 %, and t is 3.18.

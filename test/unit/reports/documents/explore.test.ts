@@ -17,7 +17,7 @@ test.each([
   expect(causeOfDefect(result, defect).steps?.at(-1)).toContain(sentence);
 });
 
-test("the picture of a defect has its faults, from the first event on", () => {
+test("a defect's timeline shows its faults relative to the first event", () => {
   const result = exploreResult();
   const firstNs = result.findings[0]!.evidence[0]!.atNs;
   const faults = [{ name: "worker-stop", target: "worker:2", fromNs: firstNs + 1e6, toNs: firstNs + 3e6 }];
@@ -48,7 +48,7 @@ const heldBy = (...workers: number[]) =>
     workers.map((worker) => ({ op: "acquire", phase: "ok", worker })),
   );
 
-test("a limit has no fix, with a fault or without", () => {
+test("a failure that no lock can prevent has no suggested fix, with or without a fault", () => {
   const result = { ...exploreResult(), findings: [{ ...finding("exclusion", "expired hold"), evidence: [] }] };
   const limit = { ...result.defects[0]!, findings: [0], inherent: true };
   const faults = [{ name: "worker-stop", target: "worker:2", fromNs: 0, toNs: 1 }];

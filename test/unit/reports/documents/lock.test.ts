@@ -18,11 +18,11 @@ describe("the table without / with lock", () => {
     expect(rows.every(({ length }) => length === 4)).toBe(true);
   });
 
-  it("marks duplicates of a lock arm as bad, those of a control not", () => {
+  it("marks a lock's duplicates as bad, but not a baseline's", () => {
     expect(tonesOf(row("Duplicate jobs", lockResult({ lockDuplicates: 1 })))).toEqual(["plain", "plain", "bad"]);
   });
 
-  it("does not mark duplicates that any lock has", () => {
+  it("does not mark duplicates that no lock can prevent", () => {
     const result = lockResult({ lockDuplicates: 1 });
     const lock = result.arms.find(({ role }) => role === "lock");
     if (lock === undefined) throw new Error("no lock arm");
@@ -31,7 +31,7 @@ describe("the table without / with lock", () => {
     expect(row("that no lock prevents", result)).toBeDefined();
   });
 
-  it("leaves out what did not happen", () => {
+  it("omits rows for events that did not occur", () => {
     expect(row("Dropped by policy")).toBeUndefined();
     expect(row("p50 outside pauses", lockResult({ faults: false }))).toBeUndefined();
   });

@@ -36,7 +36,7 @@ describe("an excerpt of the history in words", () => {
     expect(events[0]?.actor).toBe("worker 2.3");
   });
 
-  it("shows what a node did: its commands as people write them, with tokens and scripts in short", () => {
+  it("shows Redis commands in their usual syntax, with tokens and scripts abbreviated", () => {
     const on = (detail: Record<string, unknown>) =>
       describeEvidence([
         { atNs: 0, round: 1, arm: "a", op: "trace", phase: "info", worker: 0, detail: { node: 2, ...detail } },
@@ -67,7 +67,7 @@ describe("an excerpt of the history in words", () => {
   });
 });
 
-it("names a long key once in full", () => {
+it("evidence shows a long key in full once, and abbreviates it afterwards", () => {
   const key = "billing:eu-west:customer:1000427:invoice:k1";
   const asks = { atNs: 0, round: 1, arm: "a", worker: 1, op: "acquire", phase: "invoke", key, note: `asks for ${key}` };
   const { common, events } = describeEvidence([asks]);

@@ -13,7 +13,7 @@ const found = (check: string, kind: string, count = 1, more: Partial<ShownFindin
 });
 
 describe("the causes of findings", () => {
-  it("are one where several checks saw one event: the worst effect is what happened, the lease is why", () => {
+  it("merge one incident's findings, with the worst symptom as title and the expired lease as reason", () => {
     const causes = causesOf([
       found("exclusion", "expired hold", 101),
       found("duplicates", "concurrent", 92),
@@ -28,7 +28,7 @@ describe("the causes of findings", () => {
     expect(cause?.findings.map(({ check }) => check)).toEqual(["exclusion", "duplicates", "late effects"]);
   });
 
-  it("name the mistake of the lock where a check saw it", () => {
+  it("name the lock's defect if a check detected it", () => {
     const [cause, ...others] = causesOf([found("exclusion", "broken promise"), found("ownership", "deleted")]);
     expect(others).toEqual([]);
     expect(cause?.title).toBe("Two workers held the same lock at the same time");
@@ -36,7 +36,7 @@ describe("the causes of findings", () => {
     expect(cause?.fix).toBe("Compare the token and delete the key in one Lua script.");
   });
 
-  it("have no fix if they are a limit", () => {
+  it("have no fix if no lock can prevent the failure", () => {
     expect(causesOf([found("validity", "no majority")])[0]?.fix).toBeDefined();
     expect(causesOf([found("validity", "no majority", 1, { inherent: true })])[0]?.fix).toBeUndefined();
   });
@@ -47,7 +47,7 @@ describe("the causes of findings", () => {
     expect(causesOf([found("exclusion", "expired hold"), found("hygiene", "leftovers")])).toHaveLength(2);
   });
 
-  it("put what fails the run first, and keep the words of a check that is not known any more", () => {
+  it("list failures first, and keep the stored text of a check that no longer exists", () => {
     const causes = causesOf([found("duplicates", "inherent", 2, { inherent: true }), found("old check", "old kind")]);
     expect(causes.map(({ title }) => title)).toEqual([
       "old check: old kind",
@@ -64,7 +64,7 @@ test("a finding is explained by the check that reports it", () => {
   expect(textOfFinding({ check: "duplicates", class: "of an older version" })).toBeUndefined();
 });
 
-test("a job that was never done is told by what kept the lock: a renewal that went on after the release", () => {
+test("a lost job is attributed to its root cause, a renewal that continued after release", () => {
   const finding = (check: string, kind: string) => ({
     check,
     class: kind,

@@ -18,17 +18,17 @@ describe("the lanes of a finding", () => {
     expect(endMs).toBe(3120);
   });
 
-  it("finds the overlap", () => {
+  it("finds where two lock holds overlap", () => {
     expect(laneDiagram(evidence).overlaps).toEqual([{ fromMs: 1503.6, toMs: 3000.6 }]);
   });
 
-  it("knows when a worker was stopped", () => {
+  it("includes the span of a worker pause", () => {
     expect(laneDiagram(evidence).faults).toEqual([
       { name: "worker-stop", target: "worker:1", worker: 1, fromMs: 402, toMs: 1602 },
     ]);
   });
 
-  it("does not know the end of a hold that the excerpt does not show, and takes no overlap from it", () => {
+  it("leaves a hold open if the excerpt lacks its end, and infers no overlap from it", () => {
     const { lanes, overlaps } = laneDiagram(evidence.filter(({ op }) => op !== "release"));
     expect(lanes.map(({ holds: [hold] }) => hold)).toMatchObject([
       { open: true, toMs: 3000.4 },
@@ -53,7 +53,7 @@ describe("the lanes of a finding", () => {
     expect(laneDiagram(told).overlaps).toEqual([{ fromMs: 1503.6, toMs: expect.closeTo(2013.6, 6) }]);
   });
 
-  it("ends a hold at the lost signal; at the death of its worker, which is seen late, it only is over", () => {
+  it("ends a hold exactly at the lost signal, but treats a worker's crash only as an upper bound", () => {
     const grant = evidence[2] as Evidence;
     const end = (event: Partial<Evidence>) =>
       laneDiagram([grant, { ...grant, atNs: grant.atNs + 5e6, ...event }]).lanes[0]?.holds[0];
@@ -62,7 +62,7 @@ describe("the lanes of a finding", () => {
     expect(end({ op: "effect", phase: "invoke" })).toMatchObject({ open: true });
   });
 
-  it("takes the end of a promise from the check where the library names none", () => {
+  it("uses the check's lease end if the lock library reports none", () => {
     const { validUntilMs: _, ...grant } = evidence[2] as Evidence;
     const [hold] = laneDiagram([{ ...grant, promiseEndsAtNs: grant.atNs + 7e6 }]).lanes[0]?.holds ?? [];
     expect(hold?.claimEndsMs).toBe(7);
@@ -76,7 +76,7 @@ const finding = overlapFinding();
 const firstNs = finding.evidence[0]?.atNs ?? 0;
 
 describe("faults around a finding", () => {
-  it("are laid on the clock of the excerpt, cut to it, and are those of its arm and round", () => {
+  it("come from the finding's arm and round, and are clipped to the excerpt's time range", () => {
     if (round === undefined) throw new Error("the fixture has a second round");
     // The load began 1 s before the first event: the pause from 1.2 s to 3.2 s begins 0.2 s after it.
     round.loadStartNs = firstNs - 1e9;
@@ -90,7 +90,7 @@ describe("faults around a finding", () => {
     expect(near[1]?.toMs).toBe(3120);
   });
 
-  it("of a cell are laid on the clock of the excerpt and cut to it as well", () => {
+  it("are clipped to the excerpt's time range for a matrix cell too", () => {
     const at = (ms: number) => firstNs + ms * 1e6;
     const faults = [
       { name: "worker-stop", target: "worker:2", fromNs: at(-50), toNs: at(400) },
@@ -104,7 +104,7 @@ describe("faults around a finding", () => {
     expect(cellFaultsNear(faults, { evidence: [] })).toEqual([]);
   });
 
-  it("are none where the start of the load is not known", () => {
+  it("are omitted if the load's start time is unknown", () => {
     expect(faultsNear(lockResult(), finding)).toEqual([]);
   });
 });

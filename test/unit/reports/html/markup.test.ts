@@ -8,22 +8,22 @@ describe("building markup", () => {
     );
   });
 
-  it("writes lists, numbers and nothing", () => {
+  it("renders lists and numbers, and omits null, undefined and false", () => {
     expect(render(html`${["a", html`<br>`]}${1.23456}${null}${undefined}${false}${0}`)).toBe("a<br>1.230");
   });
 
-  it("takes no look-alike for markup", () => {
+  it("rejects a plain object that imitates Markup", () => {
     expect(render(JSON.parse('["<x>"]'))).toBe("&lt;x&gt;");
     expect(() => render(JSON.parse('{"text":"<x>"}'))).toThrow();
   });
 
-  it("bounds what is long and shows what is invisible", () => {
+  it("truncates long text and escapes invisible characters", () => {
     expect(render("x".repeat(10_000)).length).toBeLessThan(1600);
     expect(render("a\u202eb")).toBe("a\\u202eb");
     expect(name("n".repeat(100))).toBe(`${"n".repeat(60)}… (100 characters)`);
   });
 
-  it("trusts the project's own text", () => {
+  it("does not escape trusted markup", () => {
     expect(trusted("<style>")).toBeInstanceOf(Markup);
     expect(render(trusted("a<b"))).toBe("a<b");
   });

@@ -21,8 +21,8 @@ import {
   zooResult,
 } from "../../../fixtures/results/converge-result.ts";
 
-describe("the words of a convergence result", () => {
-  it("say what held, what broke and what was not found", () => {
+describe("a convergence report's sentences", () => {
+  it("say which data types converged or failed, and which mutants went undetected", () => {
     expect(convergeHeadline(convergeResult())).toBe("document converged in all 214,300 schedules.");
     expect(convergeHeadline(failedConvergeResult())).toContain(
       "row-lww: an update was lost (in 7,204 of 214,300 schedules).",
@@ -38,7 +38,7 @@ describe("the words of a convergence result", () => {
     expect(convergeHeadline({ ...result, status: "unknown", crdts })).toBe("No verdict.");
   });
 
-  it("say whom a write waits for, where that is the price of having no conflict", () => {
+  it("name the latency cost of a data type that avoids conflicts by waiting", () => {
     const result = convergeResult();
     const [crdt] = result.crdts;
     if (crdt === undefined) throw new Error("the fixture has a data type");
@@ -49,7 +49,7 @@ describe("the words of a convergence result", () => {
     ]);
   });
 
-  it("say once what no data type met", () => {
+  it("list a situation that never occurred once for all data types", () => {
     expect(neverMet(failedConvergeResult())).toEqual([
       "document and row-lww: not tested, because there was no schedule in which a collection ran during a partition.",
     ]);
@@ -114,14 +114,14 @@ describe("counterexamples", () => {
   });
 });
 
-describe("who ran a campaign", () => {
+describe("a campaign's resources", () => {
   const shard = { shard: "1/3", id: "one", durationMs: 1, cpu: "x", cores: 2 };
 
-  it("is said by threads where it was one process", () => {
+  it("are given as threads for a single process", () => {
     expect(convergeSetting(convergeResult())).toContain("2 threads");
   });
 
-  it("is said by shards and agents, and not by their threads", () => {
+  it("are given as shards and agents for a distributed run", () => {
     const merged = { ...convergeResult(), shards: [shard, { ...shard, id: "two" }, { ...shard, id: "three" }] };
     expect(convergeSetting(merged)).toContain("merged from 3 shards");
     expect(convergeSetting(merged)).not.toContain("thread");
@@ -130,7 +130,7 @@ describe("who ran a campaign", () => {
   });
 });
 
-it("a counterexample that was not shrunk to its end says so", () => {
+it("a counterexample says how far it was shrunk, and whether shrinking was cut short", () => {
   const failure = lostUpdate();
   expect(shrunkText(failure)).toBe("58 events shrunk to 6");
   expect(shrunkText({ ...failure, eventsBefore: 3, eventsAfter: 4 })).toBe("simplified to 4 events");
@@ -158,7 +158,7 @@ it.each([
   ["3", "4", [": 3 → 4"]],
   ["{a: 1, b", "{a: 1}", [": {a: 1, b → nothing", "a: nothing → 1"]],
   ["{a: 1}", "{a: 1}", []],
-])("from %s to %s", (before, after, expected) => {
+])("lists the fields that change from %s to %s", (before, after, expected) => {
   const shown = changesBetween(before, after).map(
     (change) => `${change.place}: ${change.before ?? "nothing"} → ${change.after ?? "nothing"}`,
   );
@@ -170,7 +170,7 @@ it("the first operation of a replica does not change its other, empty fields", (
   expect(changesOfStep({ steps }, 0)).toEqual([{ place: "map.a", before: undefined, after: "0" }]);
 });
 
-it("a data type is said to have held only in a run that has a verdict", () => {
+it("a data type is shown as passed only if the run has a verdict", () => {
   const shown = (status: "passed" | "interrupted" | "unknown") =>
     JSON.stringify(convergeDocument({ ...convergeResult(), status }).sections[0]);
   expect(shown("passed")).toContain("✓ passed");
@@ -178,7 +178,7 @@ it("a data type is said to have held only in a run that has a verdict", () => {
   expect(shown("unknown")).not.toContain("passed");
 });
 
-it("says that a counterexample on a page that passed is the baseline's", () => {
+it("a passing report attributes its counterexample to the baseline", () => {
   const faults = [{ fault: "partition", baseline: 3, subject: 0 }];
   const baseline = { name: "row-lww", schedules: 10, writes: 4, faults, example: lostUpdate() };
   const { sections } = convergeDocument({ ...convergeResult(), baseline });

@@ -3,14 +3,14 @@ import type { LockResult, TrialResult } from "../../../../harness/results/lock-s
 import { adviceSentences, footnotes, headline, trialSentences } from "../../../../reports/summary/lock.ts";
 import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
-describe("the headline", () => {
-  it("counts the jobs that ran twice or more", () => {
+describe("a lock report's headline", () => {
+  it("of a passing run says that there were no duplicates", () => {
     expect(headline(lockResult())).toMatch(
       /^No duplicates with set-nx plus the "already done\?" check\. All checks passed\.$/,
     );
   });
 
-  it("of the incident tells how often one job ran", () => {
+  it("of --preset incident says how often one job ran", () => {
     const incident = { ...lockResult(), config: { ...lockResult().config, preset: "incident" } };
     expect(headline(incident)).toContain("Without a lock, one job ran 3 times, and ");
   });
@@ -34,33 +34,33 @@ describe("the headline of a failure", () => {
     return { ...result, status: "failed" as const, arms: [...arms, other], findings: [finding(count)] };
   };
 
-  it("counts jobs of the comparison only", () => {
+  it("gives a share of the jobs only if all duplicates came from the rounds", () => {
     expect(headline(failed(2))).toMatch(/ \(2 of \d+ jobs\)\.$/);
     // One of the three was seen in a trial.
     expect(headline(failed(3))).toMatch(/ \(3 times\)\.$/);
   });
 });
 
-describe("the trials", () => {
+describe("a lock report's trial notes", () => {
   const tried = (change: Partial<TrialResult> = {}) => {
     const result = lockResult();
     return { ...result, plan: { ...result.plan, ttlMs: 15_000 }, trials: [{ ...trial, ...change }] };
   };
 
-  it("say that their duplicate was meant, and is no part of the figures", () => {
+  it("say that their duplicate was intended and is excluded from the counts", () => {
     expect(trialSentences(tried())[0]).toContain(
       "as this trial intends. As a result, 1 job ran twice, which the duplicate counts exclude",
     );
   });
 
-  it("do not say that nothing was found if nothing was played in virtual time", () => {
+  it("say that no schedule ran in virtual time, rather than that nothing was found", () => {
     const explored = [{ arm: "set-nx", schedules: 0, mistakes: [], command: "npx harness explore" }];
     expect(trialSentences({ ...lockResult(), explored })).toEqual([
       "Virtual time, set-nx: no schedule ran within the time limit. To search longer: npx harness explore",
     ]);
   });
 
-  it("do not call a mistake unseen that the same run shows on real processes", () => {
+  it("report a defect as reproduced if it occurred on real processes elsewhere in the run", () => {
     const found = { check: "exclusion", class: "broken promise", arm: "set-nx", count: 1, message: "", evidence: [] };
     const defect = { tag: "exclusion: broken promise", title: "Two workers held the same lock at the same time" };
     const said = (findings: LockResult["findings"]) => trialSentences({ ...tried({ defect }), findings })[0];
@@ -71,7 +71,7 @@ describe("the trials", () => {
   });
 });
 
-describe("the advice", () => {
+describe("a lock report's advice", () => {
   const advise = (topic: string, { duplicated = 45, productPerKey = 0 } = {}) => {
     const result = lockResult();
     result.arms.find(({ name }) => name === "none")!.jobs.duplicated = duplicated;
@@ -83,7 +83,7 @@ describe("the advice", () => {
     return adviceSentences(result).find((one) => one.topic === topic)?.text;
   };
 
-  it("argues from the duplicates of the run, and from shared keys only where there are some", () => {
+  it("cites the run's duplicates, and mentions key overlap only if jobs share keys", () => {
     expect(advise("Worth a lock")).toMatch(/^Without a lock, .* made 45 jobs run twice\. .* idempotent\.$/);
     expect(advise("Worth a lock", { productPerKey: 0.5 })).toMatch(
       /45 jobs.* overlaps 0.5 others .* need a lock if this overlap exceeds/,
@@ -94,18 +94,18 @@ describe("the advice", () => {
     );
   });
 
-  it("does not call the time of a hold that of a job", () => {
+  it("says that the lock hold time includes delays from faults", () => {
     expect(advise("TTL")).toContain("held the lock for up to 4.21 s, including delays from faults");
   });
 });
 
-describe("the footnotes", () => {
+describe("a lock report's footnotes", () => {
   const withArms = (change: (jobs: { duplicated: number }) => object) => {
     const result = lockResult();
     return { ...result, arms: result.arms.map((arm) => ({ ...arm, jobs: { ...arm.jobs, ...change(arm.jobs) } })) };
   };
 
-  it("say of an idempotent job that its duplicates did no harm, or how much they did", () => {
+  it("say how many rows an idempotent job's duplicates damaged", () => {
     expect(footnotes(lockResult()).join(" ")).not.toContain("idempotent");
     const unharmed = footnotes(withArms(() => ({ harmedRows: 0 }))).join(" ");
     expect(unharmed).toMatch(/is idempotent: \d+ jobs ran more than once .*, so this job needs no lock\./);
@@ -114,7 +114,7 @@ describe("the footnotes", () => {
     );
   });
 
-  it("name what an adapter changes of its library's defaults", () => {
+  it("list the library defaults that a lock adapter overrides", () => {
     const result = lockResult();
     const changedDefaults = [
       { option: "retryCount", libraryDefault: 10, used: 0, why: "one attempt" },
@@ -130,7 +130,7 @@ describe("the footnotes", () => {
   });
 });
 
-it("a lock that stays held because its own lease is longer is not said to have outlasted it", () => {
+it("a renewal trial reports a lock's own longer lease, rather than claiming renewal", () => {
   const trial = { scenario: "slow-network", verdict: "held", ttlMs: 1_900, givenTtlMs: 30_000, outlivedLeases: 0 };
   expect(trialSentences({ arms: [], trials: [trial] })).toEqual([
     "Renewal of a lease of 1.9 s: no renewal was seen, and the lock used its own lease of 30 s.",

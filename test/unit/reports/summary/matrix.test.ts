@@ -28,7 +28,7 @@ function matrixOf(rows: Record<string, readonly CellVerdict[]>, status: Status =
 const said = (result: MatrixResult) => matrixSentences(result).join(" ");
 const headline = (rows: Record<string, readonly CellVerdict[]>, status?: Status) => said(matrixOf(rows, status));
 
-describe("what is said of a matrix", () => {
+describe("a matrix's summary", () => {
   it.each([["not-applicable"], ["unknown"]] as const)("praises no lock whose cells are all %s", (verdict) => {
     expect(headline({ a: [verdict] }, "unknown")).toBe("Every test was inconclusive for every lock.");
     expect(headline({ a: ["broke"], b: [verdict] })).toMatch(/^a failed in 1 of 1 case\. No verdict for b\./);
@@ -37,24 +37,24 @@ describe("what is said of a matrix", () => {
     expect(spokenVerdict(held).word).toBe("finished");
   });
 
-  it("names how much of it was judged", () => {
+  it("says how many cells have no verdict", () => {
     expect(headline({ a: ["broke", "held"], b: ["held", "unknown"] })).toBe(
       "b passed every test that reached a verdict. a failed in 1 of 2 cases. 1 cell has no verdict.",
     );
   });
 
-  it("says which lock to take, and leaves out what is broken on purpose and was found", () => {
+  it("lists the best lock first, and omits deliberately broken locks that were detected", () => {
     const result = matrixOf({ a: ["broke", "hung", "held"], b: ["broke", "held"], "broken/x": ["broke", "held"] });
     expect(said(result)).toBe("No lock passed every case. b failed in 1 of 2 cases and a in 2 of 3.");
   });
 
-  it("says why most cells broke, and what helps", () => {
+  it("gives the most frequent cause of failure and its fix", () => {
     const { reason, fix } = spokenVerdict(matrixResult());
     expect(reason).toMatch(/Look at this first, in \S+: Two workers held the same lock/);
     expect(fix).toMatch(/^Renew the lock/);
   });
 
-  it("puts a mistake of the lock before what every lock has, however often that happened", () => {
+  it("ranks a lock's own defect above more frequent failures that all locks share", () => {
     const result = matrixOf({ a: ["broke", "broke", "broke"] });
     const kinds = [
       { check: "exclusion", class: "broken assumption" },
@@ -67,7 +67,7 @@ describe("what is said of a matrix", () => {
     expect(mainCause(result)?.root.class).toBe("no TTL");
   });
 
-  it("does not count as missed what is broken on purpose and was not judged", () => {
+  it("does not count a deliberately broken lock without a verdict as missed", () => {
     expect(headline({ "broken/x": ["unknown"], "broken/y": ["broke"] })).toBe(
       "The checks found 1 of 1 lock that is broken on purpose. No verdict for broken/x.",
     );
@@ -97,7 +97,7 @@ describe("what is said of a matrix", () => {
     }
   });
 
-  it("shows no legend of evidence where there is none", () => {
+  it("omits the timeline legend if there is no evidence", () => {
     const page = reported("html", matrixOf({ a: ["unknown"] }, "unknown"));
     expect(page.includes("two hold one lock</li>")).toBe(false);
     expect(reported("html", matrixResult()).includes("two hold one lock</li>")).toBe(true);

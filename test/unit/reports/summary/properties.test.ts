@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { propertyTableOf } from "../../../../reports/summary/properties.ts";
 
-test("the line under the properties counts all schedules, also those that did not test the first property", () => {
+test("the coverage line counts all schedules, including those that did not test the first property", () => {
   const properties = [
     { name: "mutual exclusion", state: "held", tested: { schedules: 78, "contested acquires": 1245 } },
     { name: "ownership", state: "held", tested: { schedules: 75, grants: 591 } },

@@ -6,24 +6,27 @@ import { exampleResults } from "../../../fixtures/results/all.ts";
 
 const spoken = (name: string) => spokenVerdict(exampleResults[name]?.() as Result);
 
-it.each(Object.keys(exampleResults))("the verdict of %s says nothing twice", (name) => {
-  const { word, headline, reason } = spoken(name);
-  expect(headline.toLowerCase().startsWith(`${word ?? "-"}:`)).toBe(false);
-  expect(reason === undefined || !headline.includes(reason)).toBe(true);
-});
+it.each(Object.keys(exampleResults))(
+  "the verdict of %s does not repeat its status or reason in the headline",
+  (name) => {
+    const { word, headline, reason } = spoken(name);
+    expect(headline.toLowerCase().startsWith(`${word ?? "-"}:`)).toBe(false);
+    expect(reason === undefined || !headline.includes(reason)).toBe(true);
+  },
+);
 
-it("gives the reason where the headline does not have it", () => {
+it("a verdict adds the reason if the headline lacks it", () => {
   expect(spoken("lock-failed").reason).toContain("The key expired while one worker was still working");
   expect(spoken("lock-failed").fix).toContain("Renew the lock while the job runs");
   expect(spoken("lock-unknown").reason).toBeDefined();
   expect(spoken("compare-regressed").reason).toBeDefined();
 });
 
-it("a matrix in which something broke is not called passed", () => {
+it("a matrix with a failed cell is reported as finished, not passed", () => {
   expect(spoken("matrix").word).toBe("finished");
 });
 
-it("a number stays with its unit and with what it counts", () => {
+it("no line break separates a number from its unit or noun", () => {
   expect(unbroken("39.3% of 6 windows (15 → 0), 794 (−21.3%)")).toBe(
     "39.3% of 6\u00a0windows (15\u00a0→\u00a00), 794 (−21.3%)",
   );

@@ -11,7 +11,7 @@ import {
 } from "../../../../reports/terminal/text.ts";
 
 describe("columns", () => {
-  it("counts wide characters twice, combining marks and colours not at all", () => {
+  it("counts wide characters as two columns, and ignores combining marks and colour codes", () => {
     expect([columns("abc"), columns("日本"), columns("e\u0301"), columns("\u001b[31mred\u001b[39m")]).toEqual([
       3, 4, 1, 3,
     ]);
@@ -19,7 +19,7 @@ describe("columns", () => {
 });
 
 describe("wrap", () => {
-  it("loses no word and exceeds no line", () => {
+  it("keeps every word and never exceeds the line width", () => {
     fc.assert(
       fc.property(fc.array(fc.string({ unit: fc.constantFrom("a", "b", "日") }), { maxLength: 30 }), (words) => {
         const lines = wrap(words.join(" "), 20);
@@ -34,11 +34,11 @@ it("pads by columns, not by characters", () => {
   expect([padEnd("日", 4), padStart("\u001b[1m1\u001b[22m", 3)]).toEqual(["日  ", "  \u001b[1m1\u001b[22m"]);
 });
 
-it("indents the lines after the first", () => {
+it("a wrapped paragraph indents every line after the first", () => {
   expect(paragraph("one two three four", 12, "  ", "- ")).toBe("- one two\n  three four");
 });
 
-describe("a table", () => {
+describe("a terminal table", () => {
   const table = {
     head: ["Lock", "Runs", "What happened"],
     align: "lrt",
@@ -46,7 +46,7 @@ describe("a table", () => {
   };
   const lines = (width: number) => renderTable(table, createPaint(false), width).split("\n");
 
-  it("breaks its longer texts where the terminal is narrow", () => {
+  it("wraps its text columns in a narrow terminal", () => {
     expect(lines(80)).toHaveLength(3);
     expect(lines(50).slice(2)).toEqual([
       "set-nx   1,200   a worker held the lock for longer",
@@ -54,11 +54,11 @@ describe("a table", () => {
     ]);
   });
 
-  it("goes on below, beside its first column, where that is not enough", () => {
+  it("continues below, repeating the first column, if wrapping is not enough", () => {
     expect(lines(20).filter((line) => line.startsWith("Lock"))).toEqual(["Lock      Runs", "Lock     What happened"]);
   });
 
-  it("gives way to its narrow form only there", () => {
+  it("uses its narrow form only if wrapping is not enough", () => {
     const both = { ...table, narrow: { head: ["Lock"], align: "l", rows: [["short"]] } };
     const render = (width: number) => renderTable(both, createPaint(false), width).split("\n");
     expect(render(50)).toEqual(lines(50));

@@ -2,11 +2,11 @@ import { describe, expect, it } from "vitest";
 import { rebin } from "../../../../../reports/html/charts/over-time.ts";
 import { lockResult } from "../../../../fixtures/results/lock-result.ts";
 
-describe("fewer steps over time", () => {
+describe("downsampling a time series", () => {
   const [, , lock] = lockResult({ rounds: 3, roundMs: 10_000 }).arms;
   if (lock === undefined) throw new Error("the fixture has a lock arm");
 
-  it("keeps every count and never looks better than it was", () => {
+  it("preserves the total counts and the worst p99", () => {
     const { points, stepMs } = rebin(lock, 30);
     const sum = (list: { offered: number }[]) => list.reduce((total, { offered }) => total + offered, 0);
     expect(points.length).toBeLessThanOrEqual(30);

@@ -7,7 +7,7 @@ const evidence = overlapFinding().evidence as Evidence[];
 const withoutFaults = evidence.filter(({ op }) => op !== "fault");
 const pause = { name: "redis-pause", target: "node:1", worker: undefined, fromMs: 100, toMs: 2000 };
 
-it("names the faults that hit everyone above the lanes, each in a row of its own", () => {
+it("a timeline labels each global fault in its own row above the lanes", () => {
   const { text } = eventTimeline(withoutFaults, "x", [pause, { ...pause, name: "failover" }]);
   const rows = [
     ...text.matchAll(/window-label" x="[\d.]+%" y="(\d+)" text-anchor="\w+">(redis-pause|failover) node:1/g),
@@ -15,7 +15,7 @@ it("names the faults that hit everyone above the lanes, each in a row of its own
   expect(rows.map(([, y, name]) => `${name} ${y}`)).toEqual(["redis-pause 30", "failover 46"]);
 });
 
-it("draws a stop for as long as the run knows that it lasted, and keeps its name in the drawing", () => {
+it("a timeline draws a worker pause once, from the run's record, with its label inside the chart", () => {
   const last = evidence.at(-1) as Evidence;
   const ends = {
     ...last,
@@ -30,14 +30,14 @@ it("draws a stop for as long as the run knows that it lasted, and keeps its name
   expect(text).toMatch(/text-anchor="end">paused by this test/);
 });
 
-it("labels the last command of a worker, also if another one comes just before it", () => {
+it("a timeline labels a worker's last command, even right after another command", () => {
   const sent = (atMs: number, command: string) =>
     ({ ...evidence[0], atNs: atMs * 1e6, op: "trace", detail: { kind: "command", worker: 1, command } }) as Evidence;
   const { text } = eventTimeline([sent(0, "GET"), sent(1299, "PEXPIRE"), sent(1300, "DEL")], "x");
   expect(text.match(/\d [A-Z]+(?=<)/g)).toEqual(["1 GET", "3 DEL"]);
 });
 
-it("names the job of a lane in words", () => {
+it("a timeline lane is labelled with its job and delivery number", () => {
   const { text } = eventTimeline(
     withoutFaults.map((event) => ({ ...event, execution: "j2/3@2.1" })),
     "x",
