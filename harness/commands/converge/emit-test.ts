@@ -18,7 +18,7 @@ import {
   type TestFile,
 } from "../regression-test.ts";
 
-/** What to do if tests cannot be written. */
+/** The alternative that the error message suggests if the test file cannot be written. */
 const ELSEWHERE = "another file with --emit-test";
 
 /**

@@ -91,10 +91,13 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
 }
 
 const CRDT_FLAG: Origin = { kind: "flag", detail: "--crdt" };
-/** These options choose and distribute schedules, and so do not apply to a single one. */
+/** Removes the options that select and distribute schedules from the command that reruns a single schedule. */
 const WITHOUT_CAMPAIGN_OPTIONS = { schedules: undefined, time: undefined, shard: undefined, threads: undefined };
 
-/** For example, a limit on the command line replaces the other limits of the configuration file. */
+/**
+ * The options that each option resets in lower-precedence sources. For example, `--schedules` resets the configuration file's
+ * `time`.
+ */
 const OVERRIDES: Overrides<typeof convergeTable> = {
   index: ["schedules", "time", "shard", "agents"],
   schedules: ["time"],

@@ -29,17 +29,17 @@ export interface ConvergeRequest extends ResolvedRequest {
   plan: ConvergePlan;
   /** The command that repeats one schedule of a data type, or all of them. Absent in the run of a stored plan. */
   rerunOf?(ref: CrdtRef, index: number | undefined): string;
-  /** The queue of the agents. Undefined: this machine runs everything. */
+  /** The queue that distributes shards to remote agents. Undefined for a local run. */
   agents?: Agents | undefined;
   /** The test file for the counterexamples. */
   emitTest?: string | undefined;
-  /** The type beside which the default CRDT is shown. */
+  /** The last-writer-wins data type that the default run's report uses as a baseline. */
   baseline?: CrdtRef | undefined;
 }
 
 /**
- * The run without its reports.
- * @param ownsProcess false: the run is part of a user's program, whose other child processes must not be ended
+ * Runs `harness converge` and stores the result, without generating reports.
+ * @param ownsProcess false: the run is embedded in a user's program, whose other child processes must not be killed
  */
 export async function recordConvergeRun(
   request: ConvergeRequest,
@@ -79,8 +79,8 @@ export async function recordConvergeRun(
 }
 
 /**
- * A user's adapter can start processes. They get the mark of the run until the returned function is called, so the supervisor ends them with
- * the run. Built-in adapters start no processes, and need no supervisor.
+ * Tags the processes that a user's adapter starts, until the returned function is called, so that the supervisor kills them when the
+ * run ends. Built-in adapters start no processes.
  */
 export async function superviseAdapters(run: Run<"converge">, refs: readonly CrdtRef[]): Promise<() => void> {
   if (refs.every((ref) => ownModule(ref) === undefined)) return () => {};
@@ -147,7 +147,7 @@ function resultOf(request: ConvergeRequest, found: ConvergeRun, run: Run<"conver
   };
 }
 
-/** Completes the command of each failure with what the search does not know: the run's options, and the path of its folder. */
+/** Adds the run's options or folder path to each failure's rerun command. */
 function withRerunCommands(
   crdt: ConvergeCrdt,
   { plan, rerunOf }: ConvergeRequest,
@@ -194,7 +194,7 @@ function progressOf(progress: ConvergeProgress, elapsedMs: number): ProgressStat
     elapsedMs,
     totalMs: timeMs === undefined || phase === "zoo" ? undefined : timeMs * of,
     rate: { perSecond: schedulesPerSecond, unit: "schedules" },
-    // In the zoo, failures are expected.
+    // `--zoo` tests deliberately broken CRDTs, so its failures are not shown as violations.
     violations: phase === "zoo" ? undefined : failed,
   };
 }
@@ -236,7 +236,7 @@ async function recordOnAgents(
       }),
     });
     const names = campaign.crdts.map(({ name }) => name);
-    // The two types differ only in how they declare absent fields.
+    // The cast is safe: the parsed answer differs from `ConvergeRun` only in how optional fields are declared.
     const parts = answered.map(({ shard, answer }) => ({ shard, run: answer.run as ConvergeRun }));
     const found =
       answered.length === 0
