@@ -1,4 +1,5 @@
-// Which counterexamples show the same mistake. A shrunk one needs each of its steps, so its faults and actions say much about the cause.
+// Groups counterexamples by defect. Every step of a shrunk counterexample is necessary, so its faults and actions indicate the
+// cause.
 import type { FindingKey } from "../verdict/finding-key.ts";
 import { type ConvergeFailure, type ConvergeStep, causeOf } from "./converge-schema.ts";
 
@@ -22,7 +23,7 @@ const listNeeds = ({ needs, steps }: ConvergeFailure): readonly string[] => need
 
 const isAction = (need: string): boolean => need.endsWith("()");
 
-/** Whether the shrunk counterexample of an application has only actions. Users meet such a failure on a healthy network. */
+/** Whether an application's shrunk counterexample has no faults, so that the failure can occur on a healthy network. */
 export const needsNoFault = ({ needs, shrinkingCutShort }: ConvergeFailure): boolean =>
   needs !== undefined && !shrinkingCutShort && needs.every(isAction);
 
@@ -39,7 +40,7 @@ export function keyByCause({ needs, steps, fieldType }: ConvergeFailure): Pick<F
 const needsAllOf = (failure: ConvergeFailure, other: ConvergeFailure): boolean =>
   listNeeds(other).every((need) => listNeeds(failure).includes(need));
 
-/** If so many fields of one type fail, the mistake is in code that they share. */
+/** When this many fields of one type fail, the defect is attributed to the type's shared code. */
 const SHARED_BY_FIELDS = 3;
 
 /** What is wrong: a field or its type, a line that throws, or the view of an application. */
@@ -51,7 +52,7 @@ function nameSubject(failure: ConvergeFailure, all: readonly ConvergeFailure[]):
   return fields.size >= SHARED_BY_FIELDS ? `each ${fieldType}` : about;
 }
 
-/** Whether a failure adds nothing to another of its subject: it needs the same, or it shows the same with more. */
+/** Whether a failure duplicates another: it needs the same actions and faults, or fails the same oracle with a superset of them. */
 function repeats(failure: ConvergeFailure, other: ConvergeFailure): boolean {
   if (failure.oracle === other.oracle && (failure.oracle === "CRASH" || !failure.needs || failure.shrinkingCutShort))
     return true;

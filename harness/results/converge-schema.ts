@@ -28,7 +28,7 @@ export const convergeStepSchema = z.object({
   sent: z.array(convergeMessageSchema).optional(),
   /** The message that the region receives in this step, or that is lost. */
   received: convergeMessageSchema.optional(),
-  /** What that message holds, as text. */
+  /** The received or lost message's content, as text. */
   content: z.string().optional(),
   /** True: the region receives a message while the call of this step is under way. */
   overlaps: z.boolean().optional(),
@@ -57,22 +57,22 @@ const convergeFailureSchema = z.object({
   /** For an application: the actions and faults in these steps, and those that the schedule lacked before it was shrunk. */
   needs: z.array(z.string()).optional(),
   lacks: z.array(z.string()).optional(),
-  /** For an application: the members of its definition by which a replica gets the changes of others. */
+  /** The members of an application's definition through which a replica receives remote changes. */
   syncsBy: z.array(z.string()).optional(),
   seed: z.int(),
   /** The number of the schedule. */
   index: z.int(),
-  /** How many events led to the failure, before and after the schedule was made shorter. */
+  /** The number of events in the failing schedule, before and after shrinking. */
   eventsBefore: z.int(),
   eventsAfter: z.int(),
-  /** True: the schedule could be shorter, but the time was over, or the run was interrupted. */
+  /** True if shrinking stopped early because of a timeout or an interruption. */
   shrinkingCutShort: z.boolean().optional(),
   steps: z.array(convergeStepSchema),
   /** The index of the step that failed. If the failure was found at the end, the number of steps. */
   failedAt: z.int(),
   /** The number of the region that failed. */
   region: z.int(),
-  /** The region that shows something else, if each of the two values could be right by itself. */
+  /** The region that disagrees with the failed one, if either value could be correct on its own. */
   comparedWith: z.int().optional(),
   expected: z.string(),
   actual: z.string(),
@@ -124,25 +124,25 @@ export const convergeCrdtSchema = z.object({
   /** How many schedules failed, for each oracle. `failures` has the first few of them. */
   failed: z.record(z.string(), z.int()),
   failures: z.array(convergeFailureSchema),
-  /** Kinds of operations that the type refused every time. So nothing is known of them. */
+  /** The kinds of operations that the data type always refused, and that are therefore untested. */
   alwaysRefused: z.array(z.string()).optional(),
   /** Schedules per second, for each round or part of the run, to compare runs. */
   speeds: z.array(z.number()).optional(),
-  /** For which other regions a write has to wait. Absent: for none. */
+  /** The regions that a write must wait for. Absent if writes are local. */
   writesWaitFor: z.string().optional(),
   /** What the type declares not to survive, such as `survivesOldBackups: false`. The run did not test it. */
   untested: z.array(z.string()).optional(),
-  /** The options that would have tested more of it. */
+  /** The disabled options that would have increased this data type's coverage. */
   switchedOff: z.array(z.enum(["copies", "overlap"])).optional(),
   /** The names of the properties that the type has. */
   offers: z.array(z.string()).optional(),
-  /** True: its server may forget a write that it has not acknowledged. */
+  /** True if the application's server may lose a write that it has not acknowledged. */
   writesLate: z.boolean().optional(),
-  /** What the subject did, by unit. Its properties hold only from this. Absent before generator 4. */
+  /** Counts of the activity that the run exercised, by unit. A property passes only with such evidence. Absent before generator 4. */
   evidence: z.record(z.string(), z.union([z.int(), z.boolean(), z.record(z.string(), z.boolean())])).optional(),
-  /** The most that one schedule had: operations, and keys of one field or rows of one view. */
+  /** The largest sizes in any schedule: operations, and keys in one field or rows in one view. */
   reached: z.object({ operations: z.int(), rows: z.int() }).optional(),
-  /** What an application gives no way to test. */
+  /** The checks that were skipped because the application's definition does not support them. */
   leftOut: z.array(z.string()).optional(),
   limits: z.array(convergeLimitSchema).optional(),
   agreement: agreementSchema.optional(),
@@ -196,7 +196,7 @@ export const convergeResultSchema = z.object({
       schedules: z.int(),
       /** How many writes each schedule has. */
       writes: z.int(),
-      /** In how many schedules each of the two showed a wrong value. */
+      /** For each fault, the number of schedules in which the baseline and the CRDT showed a wrong value. */
       faults: z.array(z.object({ fault: z.string(), baseline: z.int(), subject: z.int() })),
       example: convergeFailureSchema.optional(),
     })
@@ -214,8 +214,8 @@ export type ConvergeCrdt = z.infer<typeof convergeCrdtSchema>;
 export type ConvergeResult = z.infer<typeof convergeResultSchema>;
 
 /**
- * Migrates a result that does not name its generator. Generator 2 came with the oracle NOT-REPEATABLE. The commands of
- * generator 1 get its name, because their bare seed means other schedules now.
+ * Migrates a result that does not record its generator. The NOT-REPEATABLE oracle identifies generator 2. Older rerun commands get
+ * `--generator 1`, because the same seed now produces different schedules.
  */
 export function withGenerator(result: ConvergeResult): ConvergeResult {
   if (result.generator !== undefined) return result;
@@ -230,7 +230,7 @@ export function withGenerator(result: ConvergeResult): ConvergeResult {
 export const causeOf = ({ oracle, about = "" }: Pick<ConvergeFailure, "oracle" | "about">): string =>
   `${oracle}/${about}`;
 
-/** The evidence and the sizes of several parts of a campaign together. */
+/** Merges the coverage, schedule sizes, tolerated losses and convergence times of a campaign's parts. */
 export function uniteEvidence(
   parts: readonly ConvergeCrdt[],
 ): Pick<ConvergeCrdt, "evidence" | "reached" | "limits" | "agreement"> {

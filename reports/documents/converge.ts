@@ -127,7 +127,7 @@ function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[
 const folded = (details: string, examples: readonly Example[]): Block[] =>
   examples.length === 0 ? [] : [{ details, blocks: [{ causes: examples.map(exampleOf) }] }];
 
-/** A counterexample as a cause: it has steps in place of events. */
+/** Converts a counterexample to a displayable cause, with steps instead of history events. */
 export function exampleOf({ crdt, failure }: Example): ShownCause {
   const { oracle, index, seed, replay } = failure;
   // Schedules are counted by oracle. If an oracle has several causes, the count of each is not known.
@@ -159,7 +159,7 @@ export function exampleOf({ crdt, failure }: Example): ShownCause {
   };
 }
 
-/** One event can take several steps, and so does the sync at the end. A reader who counts the steps would otherwise doubt the figure. */
+/** Explains why a timeline has more steps than events: one event can take several steps, and the final sync adds more. */
 const describeStepCount = ({ steps, eventsAfter }: ConvergeFailure): string =>
   steps.length > eventsAfter
     ? ` Including message deliveries and the final sync, the timeline has ${formatNumber(steps.length)} steps.`
@@ -233,7 +233,7 @@ function coverage(result: ConvergeResult): Block[] {
   ];
 }
 
-/** Only the page has the counts. The other reports name what never happened. */
+/** Coverage charts for the HTML report. Other formats list only the situations that never occurred. */
 function countsOf({ name, sometimes, histogram }: Counted, index: number): Block[] {
   const met = Object.entries(sometimes);
   const kinds = Object.entries(histogram).map(([kind, count]) => [kindWords[kind] ?? kind, count] as const);

@@ -103,7 +103,7 @@ export function explainExample(example: Example): string {
   return failure.steps.length === 0 ? withCause(example) : `${replicasSentence(example)} ${withCause(example)}`;
 }
 
-/** What happened, and why if the steps prove it. */
+/** Describes a counterexample's failure, and adds the cause if its steps prove one. */
 export function withCause({ crdt, failure }: Example): string {
   const cause = diagnose(failure, crdt.regionIds)?.cause;
   const happened = exampleSentence(failure, crdt.regionIds);
@@ -153,7 +153,7 @@ export function exampleSentence(
 /** These oracles judge the view on which all replicas have agreed. */
 const JUDGES_AGREED_VIEW: readonly string[] = ["CALM-RUN", "CONCURRENT-LOSS", "REST-CHECK"];
 
-/** Says when a failure happened that belongs to no step, and where. The merge laws and the versions are checked before the final exchange. */
+/** Says when and where a failure occurred that no single step caused. Merge laws and versions are checked before the final exchange. */
 export function endText(
   { oracle, steps, region, comparedWith }: Pick<ConvergeFailure, "oracle" | "steps" | "region" | "comparedWith">,
   regionIds: readonly string[],
@@ -190,12 +190,12 @@ export interface ShownStep {
   index: number;
 }
 
-/** Fewer operations in a row are shown one by one. */
+/** The minimum number of similar consecutive operations that are collapsed into one step. */
 const FEWEST_FOLDED = 4;
 
 /**
- * The steps of a counterexample, in which many operations in a row become one step: some mistakes need hundreds of them. The last one stands
- * for all, because its value is the result.
+ * A counterexample's steps for display. Some defects need hundreds of similar operations, so each such sequence collapses into its
+ * last step, which has the resulting value.
  */
 export function shownSteps({ steps, failedAt }: Pick<ConvergeFailure, "steps" | "failedAt">): ShownStep[] {
   const shown: ShownStep[] = [];
@@ -317,7 +317,7 @@ export function shrunkText({ eventsBefore, eventsAfter, shrinkingCutShort }: Con
   return `${events} shrunk to ${formatNumber(eventsAfter)} before shrinking was cut short`;
 }
 
-/** How large the schedules became. A mistake that needs more was out of reach. */
+/** Reports the largest schedule sizes, because the search cannot find defects that need larger ones. */
 export function reachedSentences({ crdts, mode }: ConvergeResult): string[] {
   return crdts.flatMap(({ name, reached, evidence }) => {
     if (mode !== "fuzz" || !reached?.operations) return [];
@@ -358,8 +358,8 @@ export function neverMet(result: ConvergeResult): string[] {
 }
 
 /**
- * Some types avoid conflicts by waiting for other regions. Schedules do not show this cost, because nobody waits in
- * memory. So the report names it.
+ * Reports the latency cost of data types that avoid conflicts by waiting for other regions. In-memory schedules do not show that
+ * wait.
  */
 export function priceSentences(result: ConvergeResult): string[] {
   return result.crdts.flatMap(({ name, writesWaitFor }) =>
@@ -390,9 +390,9 @@ export function exhaustiveSentences(result: ConvergeResult): string[] {
 export interface Arrow {
   number: number;
   from: { region: number; step: number };
-  /** Where it arrived; absent: it stayed in flight. */
+  /** Where the message arrived or was lost. Undefined if it was still in flight. */
   to: { region: number; step: number; lost: boolean } | undefined;
-  /** The region it was meant for. */
+  /** The message's destination region. */
   target: number;
 }
 
@@ -421,7 +421,7 @@ export function arrowsOf({ steps }: ConvergeFailure): Arrow[] {
   return arrows;
 }
 
-/** "(l, c)"; the wall clock where there is no hybrid one, and only when it has moved. */
+/** A step's hybrid logical clock, as "(l, c)". Without one, shows the wall clock, and only for a clock jump. */
 export function clockLabel({ clock, kind }: ConvergeStep): string {
   if (clock === undefined) return "";
   if (clock.l === undefined) return kind === "clock" ? `it shows ${formatNumber(clock.wallMs)} ms` : "";
@@ -432,7 +432,7 @@ export function clockLabel({ clock, kind }: ConvergeStep): string {
 export const regionIdsOf = ({ regionIds }: ConvergeCrdt, { values }: ConvergeFailure): readonly string[] =>
   regionIds.slice(0, values?.length);
 
-/** A place within a value, with what stood there before and after; undefined: nothing. */
+/** A changed path within a value, with its old and new content. Undefined content means that the path is absent. */
 interface Change {
   /** `counters.a`; empty for the whole value. */
   place: string;
