@@ -24,8 +24,8 @@ import { parseDurationMs, UnitError } from "../core/config/units.ts";
 import { impossible, messageOf, UnavailableError, UsageError } from "../core/errors.ts";
 import { builtFile } from "../core/folders.ts";
 import { exportedFunction } from "../core/load-module.ts";
-import { GUIDE } from "../lock/bridge/languages.ts";
-import { callIn, WRAPPER_ENDING } from "../lock/call/call.ts";
+import { BRIDGE_GUIDE_PATH } from "../lock/bridge/languages.ts";
+import { readCallOption, WRAPPER_ENDING } from "../lock/call/call.ts";
 import { parseCall } from "../lock/call/parse-call.ts";
 import { loadWorkload } from "../lock/call/project.ts";
 import { type MatrixLock, type MatrixWorkloads, plainCapabilities } from "../lock/matrix/cells.ts";
@@ -154,9 +154,11 @@ export function addCall(
   const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
   if (!locks.some(({ isFile }) => isFile)) refuse("it needs the file of your lock. Add --lock ./my-lock.js");
   if (locks.every((lock) => !lock.isFile || isBridgedText(lock)))
-    refuse(`it applies only to JavaScript locks. A lock in another language must define with_lock (${GUIDE})`);
+    refuse(
+      `it applies only to JavaScript locks. A lock in another language must define with_lock (${BRIDGE_GUIDE_PATH})`,
+    );
   return locks.map(({ text, place, isFile, options }) => {
-    if (!isFile || isBridgedText({ place, options }) || callIn(options) !== undefined) return text;
+    if (!isFile || isBridgedText({ place, options }) || readCallOption(options) !== undefined) return text;
     if (Object.keys(options).length > 0) refuse(`only adapters accept options. Put the options of ${text} in the call`);
     return `${place}(call=${call})`;
   });
@@ -179,13 +181,13 @@ export function addRenewal(
 ): readonly string[] {
   if (!renews || (origins.renews?.kind === "file" && origins.lock?.kind !== "file")) return texts;
   const locks = texts.map((text) => ({ text, ...readText("lock", text) }));
-  if (!locks.some((lock) => callIn(lock.options) || isBridgedText(lock)))
+  if (!locks.some((lock) => readCallOption(lock.options) || isBridgedText(lock)))
     throw new UsageError(
       '--renews is for a lock with --call. An adapter declares renewal itself: capabilities: { renewal: "auto" }.',
       { code: "BAD_VALUE" },
     );
   return locks.map(({ text, place, options }) => {
-    if (callIn(options)) return `${place}(renews=true, call=${options.call})`;
+    if (readCallOption(options)) return `${place}(renews=true, call=${options.call})`;
     const pairs = Object.entries({ ...options, renews: true }).map((pair) => pair.join("="));
     return isBridgedText({ place, options }) ? `${place}(${pairs.join(", ")})` : text;
   });
@@ -245,7 +247,7 @@ async function refuseWithAdvice(
   const { advice, description } = await probeModule(ref.path, { lockOptions: {}, isVirtual: true, commandToAdvise });
   if (description?.refusal !== undefined) throw new UsageError(description.refusal, { code: "BAD_MODULE" });
   if (advice === undefined) return;
-  const problem = callIn(options) ? refusal : `--lock: ${ref.path} is not an adapter, so say how to call it.`;
+  const problem = readCallOption(options) ? refusal : `--lock: ${ref.path} is not an adapter, so say how to call it.`;
   throw new UsageError(`${problem} ${advice}`, { code: "BAD_MODULE" });
 }
 
@@ -261,7 +263,7 @@ function refuseOtherLanguage(found: FoundWorkload, isVirtual: boolean): void {
     );
   if (!isBridgedWorkload(found) && OTHER_SOURCE.test(path))
     throw new UsageError(
-      `--lock: ${path} is in a language for which Holdfast has no bridge (a small program that calls the lock). Port the bridge that \`npx harness init python\` writes, and pass your program: --lock './my-lock(bridge=true)' (${GUIDE}).`,
+      `--lock: ${path} is in a language for which Holdfast has no bridge (a small program that calls the lock). Port the bridge that \`npx harness init python\` writes, and pass your program: --lock './my-lock(bridge=true)' (${BRIDGE_GUIDE_PATH}).`,
       { code: "BAD_MODULE" },
     );
 }

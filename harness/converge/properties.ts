@@ -2,8 +2,8 @@ import type { OracleName } from "../contracts/crdt-adapter.ts";
 import { sentence, tagOf } from "../results/causes.ts";
 import type { ConvergeCrdt, ConvergeFailure } from "../results/converge-schema.ts";
 import { sum } from "../statistics/sums.ts";
-import { type Support, weighEvidence } from "../verdict/evidence.ts";
-import { type Claim, NEEDS } from "../verdict/needs.ts";
+import { type PropertyEvidence, weighEvidence } from "../verdict/evidence.ts";
+import { type PropertyKind, REQUIRED_EVIDENCE } from "../verdict/needs.ts";
 import type { Property } from "../verdict/property.ts";
 import { hasSequentialBaseline } from "./generator.ts";
 import type { Oracle } from "./oracles/oracle.ts";
@@ -22,7 +22,7 @@ interface ConvergeProperty {
   /** The oracles whose failures violate it. */
   oracles: readonly Oracle["name"][];
   /** What must have happened for it to hold. */
-  claim: Claim;
+  claim: PropertyKind;
   /** Whether a type has this property. Absent: every type has it. */
   isOffered?(world: World): boolean;
 }
@@ -205,10 +205,10 @@ export function propertiesOf(crdt: ConvergeCrdt, whyNotTested: (property: string
   });
 }
 
-function findSupport({ evidence, events }: ConvergeCrdt, property: string, schedules: number): Support {
+function findSupport({ evidence, events }: ConvergeCrdt, property: string, schedules: number): PropertyEvidence {
   // A shard of an earlier release has counted only its events.
   if (evidence === undefined) return { claim: "replicas: earlier release", evidence: { schedules, events } };
   const claim = PROPERTIES.find(({ name }) => name === property)?.claim ?? "replicas: right values";
-  const needed = Object.entries(evidence).filter(([unit]) => unit in NEEDS[claim]);
+  const needed = Object.entries(evidence).filter(([unit]) => unit in REQUIRED_EVIDENCE[claim]);
   return { claim, evidence: { schedules, ...Object.fromEntries(needed) } };
 }

@@ -11,10 +11,10 @@ import { mergeProperties } from "../verdict/verdict.ts";
 import { judgeBenchmarkCrashes } from "./benchmark/crashes.ts";
 import { judgeAudits, judgeLastingFailures } from "./benchmark/failures.ts";
 import { warnOfSharedModules } from "./bridge/shared-module.ts";
-import { withPlacesFrom } from "./checks/places.ts";
-import { checkRegistry, gravestFirst } from "./checks/registry.ts";
+import { withSourceLinesFrom } from "./checks/places.ts";
+import { checkRegistry, sortBySeverity } from "./checks/registry.ts";
 import { crossSlotWarnings } from "./cluster-warnings.ts";
-import { judgeLock, type LockCheckResults, limitLines } from "./judge.ts";
+import { judgeLock, type LockCheckResults, listNotGuaranteed } from "./judge.ts";
 import { judgeTrials, listUnsearched, roundsOfPlan } from "./judge-trials.ts";
 import { handlerOf } from "./plan/plain-handler.ts";
 import { adviceOf } from "./result/advice.ts";
@@ -22,7 +22,7 @@ import { armResultOf } from "./result/arm-figures.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
 import { chooseDuplicateExample, countPlainDuplicates } from "./result/plain-handler.ts";
 import { roundFactsOf } from "./result/round-facts.ts";
-import { boundsOf, conclude, costOnly, powerOf } from "./result/status.ts";
+import { decideRunStatus, duplicateRateBounds, isPerformanceOnly, statisticalPowerOf } from "./result/status.ts";
 
 /** The parts of a result that are neither in the plan nor in the history. */
 export interface LockRunMeta
@@ -89,7 +89,10 @@ export function judgeRun(
   const searched = explored.flatMap(({ findings = [] }) => findings as Finding[]);
   const isNew = (one: Finding) =>
     !one.inherent && !real.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
-  const findings = gravestFirst([...real.map((one) => withPlacesFrom(searched, one)), ...searched.filter(isNew)]);
+  const findings = sortBySeverity([
+    ...real.map((one) => withSourceLinesFrom(searched, one)),
+    ...searched.filter(isNew),
+  ]);
   const audits = { properties: judgeAudits(latency, fullLoad) };
   const properties = mergeProperties([...all, crashes, audits, ...explored].flatMap((one) => one.properties ?? []));
   const isExplained = (one: Finding) => findings.some((other) => other.arm === one.arm && tagOf(other) === tagOf(one));
@@ -123,8 +126,8 @@ export function assembleLockResult(
   const faults = faultRecordsOf(armRounds, plan);
   const control = plan.arms.find(({ role, look }) => role === "control" && look) ?? plan.arms.find(isControl);
   const roundsOf = (arm: PlannedArm) => factsOf(arm).map(({ index }) => index);
-  const power = control && !costOnly(plan) ? powerOf(roundsOf(control)) : null;
-  const bounds = plan.arms.filter((arm) => !isControl(arm)).map((arm) => boundsOf(arm.name, roundsOf(arm)));
+  const power = control && !isPerformanceOnly(plan) ? statisticalPowerOf(roundsOf(control)) : null;
+  const bounds = plan.arms.filter((arm) => !isControl(arm)).map((arm) => duplicateRateBounds(arm.name, roundsOf(arm)));
   const { id, startedAt, durationMs, argv, config, replay, tool, environment, warnings = [] } = meta;
   const { unknown = [], interrupted } = meta;
   const stored = (finding: Finding) => ({ ...finding, evidence: finding.evidence.map((event) => ({ ...event })) });
@@ -135,9 +138,9 @@ export function assembleLockResult(
     id,
     startedAt,
     durationMs,
-    ...conclude({ plan, arms, findings, power, bounds, properties, doubts: [...ofRun, ...doubts], interrupted }),
+    ...decideRunStatus({ plan, arms, findings, power, bounds, properties, doubts: [...ofRun, ...doubts], interrupted }),
     leftOut: outcome.leftOut && [...outcome.leftOut, ...listUnsearched(plan)],
-    limits: limitLines(limits),
+    limits: listNotGuaranteed(limits),
     seed: plan.seed,
     argv,
     config,

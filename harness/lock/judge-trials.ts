@@ -5,11 +5,11 @@ import { LONGEST_OUTAGE_MS, type Scenario } from "../contracts/scenario.ts";
 import { loadStartNs } from "../history/fault-windows.ts";
 import type { FaultRecord, TrialResult } from "../results/lock-schema.ts";
 import { sum } from "../statistics/sums.ts";
-import { unreached } from "./checks/as-planned.ts";
+import { whyScenarioNotReached } from "./checks/as-planned.ts";
 import { jobs } from "./checks/jobs.ts";
 import { lockRoundOf } from "./checks/round.ts";
 import { type InconclusiveReason, judgeLock, type LockCheckResults } from "./judge.ts";
-import { plainArmsOf } from "./plan/plain-handler.ts";
+import { plainHandlerArms } from "./plan/plain-handler.ts";
 import { faultRecordsOf } from "./result/fault-records.ts";
 
 interface JudgedTrial extends LockCheckResults {
@@ -70,7 +70,8 @@ function judgeTrial(
   const doubt =
     findings.length > 0
       ? undefined
-      : (doubts[0]?.message ?? (defect ? missingFault(faults) : unreached(options.scenario, [armRound], plan)));
+      : (doubts[0]?.message ??
+        (defect ? missingFault(faults) : whyScenarioNotReached(options.scenario, [armRound], plan)));
   const seen = defect
     ? [...(defect.steps ?? []), "Found in virtual time, and then reproduced with real processes."].join(" ")
     : `Found by the trial ${name}: ${options.scenario.summary}.`;
@@ -115,7 +116,7 @@ function missingFault(faults: readonly FaultRecord[]): string | undefined {
 
 /** Selects the recorded rounds that belong to a plan, excluding other trials and the unjudged plain handler. */
 export function roundsOfPlan(armRounds: readonly ArmRound[], plan: LockPlan): ArmRound[] {
-  const unjudged = plainArmsOf(plan).map(({ name }) => name);
+  const unjudged = plainHandlerArms(plan).map(({ name }) => name);
   return armRounds.filter(
     (each) => !unjudged.includes(each.arm) && plan.rounds.some(({ round }) => round === each.round),
   );

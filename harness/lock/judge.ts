@@ -5,14 +5,14 @@ import { tagOf } from "../results/causes.ts";
 import { LIMIT_LINES } from "../results/lock-limits.ts";
 import { addEvidence, weighEvidence } from "../verdict/evidence.ts";
 import type { Limit, Property } from "../verdict/property.ts";
-import { unreached, whyNotAsPlanned, whyTooLate } from "./checks/as-planned.ts";
+import { whyMachineTooBusy, whyNotAsPlanned, whyScenarioNotReached } from "./checks/as-planned.ts";
 import type { Checker } from "./checks/checker.ts";
-import { findingsOf, type SortedCase } from "./checks/findings.ts";
+import { type ClassifiedAnomaly, findingsOf } from "./checks/findings.ts";
 import { withIncidents } from "./checks/incidents.ts";
 import { jobs, lostJobs } from "./checks/jobs.ts";
-import { checkers, gravestFirst } from "./checks/registry.ts";
+import { checkers, sortBySeverity } from "./checks/registry.ts";
 import { type LockRound, lockRoundOf } from "./checks/round.ts";
-import { type SortOptions, sortCase } from "./checks/sort-case.ts";
+import { type ClassifyOptions, classifyAnomaly } from "./checks/sort-case.ts";
 
 export interface LockCheckResults {
   /** One row for each lock and property. */
@@ -43,7 +43,7 @@ export interface InconclusiveReason {
   message: string;
 }
 
-export interface JudgeOptions extends SortOptions {
+export interface JudgeOptions extends ClassifyOptions {
   /** The user's own checks. Each is a property. */
   checks?: readonly Check[] | undefined;
 }
@@ -72,19 +72,19 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
         const arm = round.isControl ? undefined : round.index.armRound.arm;
         doubts.push(...(checker.doubts?.(round) ?? []).map((message) => ({ arm, property, message })));
         return (round.isControl ? lostJobs(round) : checker.cases(round)).flatMap((found) =>
-          sortCase(found, round, checker, options),
+          classifyAnomaly(found, round, checker, options),
         );
       }),
     ),
   );
   if (scenario) {
     // Timing-dependent violations are inconclusive if the machine was too busy.
-    const late = whyTooLate(armRounds, plan);
-    const isInconclusive = (one: SortedCase) =>
+    const late = whyMachineTooBusy(armRounds, plan);
+    const isInconclusive = (one: ClassifiedAnomaly) =>
       late !== undefined && one.kind === "violation" && one.text.timed === true;
     doubts.push(...judged.filter(isInconclusive).map(({ property }) => ({ property, message: late! })));
     judged = judged.filter((one) => !isInconclusive(one));
-    const missed = whyNotAsPlanned(armRounds) ?? unreached(scenario, armRounds, plan);
+    const missed = whyNotAsPlanned(armRounds) ?? whyScenarioNotReached(scenario, armRounds, plan);
     if (missed !== undefined) doubts.unshift({ message: missed });
   }
   const { findings, warnings, limits } = findingsOf(judged);
@@ -98,7 +98,7 @@ export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockChec
   return {
     properties: markInconclusive(withIncidents(withViolations(rows, findings), judged), doubts),
     leftOut,
-    findings: gravestFirst(findings),
+    findings: sortBySeverity(findings),
     warnings,
     limits,
     broke: findings.length > 0 || limits.some(({ limit }) => limit !== "redelivery"),
@@ -176,7 +176,7 @@ function hasNoOccasion(row: Property, rounds: readonly LockRound[], { claim }: C
 
 function withViolations(rows: readonly Property[], findings: readonly Finding[]): Property[] {
   const table = new Map(rows.map((row) => [`${row.arm}\n${row.name}`, row]));
-  const violations = gravestFirst(findings.filter(({ kind }) => kind === "violation"));
+  const violations = sortBySeverity(findings.filter(({ kind }) => kind === "violation"));
   for (const [id, own] of groupBy(violations, ({ arm, property }) => `${arm}\n${property}`)) {
     const { arm, property: name = "", message } = own[0]!;
     table.set(id, { arm, name, state: "violated", message, findings: own.map(tagOf) });
@@ -194,7 +194,7 @@ export function markInconclusive(properties: readonly Property[], doubts: readon
 }
 
 /** Builds one "Not guaranteed" line for each lock and kind of tolerated failure. */
-export function limitLines(limits: readonly Pick<Finding, "arm" | "limit" | "property" | "message">[]): Limit[] {
+export function listNotGuaranteed(limits: readonly Pick<Finding, "arm" | "limit" | "property" | "message">[]): Limit[] {
   return [...groupBy(limits, ({ arm, limit, property }) => `${arm}\n${limit ?? property}`).values()].map(([first]) => {
     const { arm, limit, property, message } = first!;
     return {

@@ -80,7 +80,7 @@ const FROM_OUTSIDE = new Set(["SIGKILL", "SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT
  * The error for a worker that neither a fault nor the lock's own code ended: a person or the system killed it, or it ran out of
  * memory. This is no failure of the lock, and the run cannot go on as planned.
  */
-export function endFromOutside(worker: number, { signal, stderr }: WorkerExit): UnavailableError | undefined {
+export function externalKillError(worker: number, { signal, stderr }: WorkerExit): UnavailableError | undefined {
   if (/heap out of memory/.test(stderr)) {
     return new UnavailableError(
       `Worker ${worker} ran out of memory: its Node heap was full. The cause may be the lock, the job or the number of ` +

@@ -386,7 +386,7 @@ export const hasHotKeys = ({ rate, keys }: Pick<LockValues, "rate" | "keys">): b
 const HOLDS_A_ROUND = 10;
 
 /** Options without a meaning where servers, network and workers are simulated. */
-export const onlyReal = ["redis", "redisBin", "runtime", "toxiproxy", "remoteWorkers"] as const;
+export const realRunOnlyOptions = ["redis", "redisBin", "runtime", "toxiproxy", "remoteWorkers"] as const;
 
 /** Options that exclude each other. */
 const rules: readonly Rule[] = [
@@ -510,7 +510,7 @@ const rules: readonly Rule[] = [
       ? "Redis Cluster redirects clients to local addresses, which remote workers cannot reach: remove --remote-workers, or use another topology."
       : undefined,
   ({ virtual }, given) => {
-    const real = onlyReal.find(given);
+    const real = realRunOnlyOptions.find(given);
     return virtual && real !== undefined
       ? `--virtual simulates servers, network and workers: remove --${flagName(real)}, or --virtual.`
       : undefined;
@@ -555,7 +555,7 @@ export function atSweptValue<Values extends LockValues>(values: Values, value: n
 }
 
 /** Refuses options that exclude each other, before anything is started. Throws `UsageError`. */
-export function refuseImpossible(values: LockValues, origins: Origins): void {
+export function rejectConflictingOptions(values: LockValues, origins: Origins): void {
   const given = (key: keyof LockValues) => isGiven(origins[key]);
   const { of, values: swept } = values.sweep ?? {};
   if (of && swept && origins[of]?.kind === "flag")

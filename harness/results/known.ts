@@ -1,7 +1,7 @@
 import { blankSecretsIn } from "../core/secrets.ts";
 import { count } from "../core/words.ts";
 import { COUNT_THRESHOLD, rateRatio95 } from "../statistics/intervals.ts";
-import { covers, describeKey, type KnownFinding } from "../verdict/finding-key.ts";
+import { coversFinding, describeFindingKey, type KnownFinding } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import { verdictOf } from "../verdict/verdict.ts";
 import { tagOf } from "./causes.ts";
@@ -38,7 +38,7 @@ export function recallAccepted(result: Result): AcceptedFinding[] {
 }
 
 export const isCoveredBy = (entries: readonly SubjectKey[], found: SubjectKey): boolean =>
-  entries.some((entry) => entry.subject === found.subject && covers(entry, found) && !hasGrown(entry, found));
+  entries.some((entry) => entry.subject === found.subject && coversFinding(entry, found) && !hasGrown(entry, found));
 
 /** Whether a finding affects significantly more jobs than were accepted. An entry without a size accepts any number. */
 const hasGrown = ({ size: accepted }: SubjectKey, { size }: SubjectKey): boolean =>
@@ -99,7 +99,7 @@ function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly 
   const wide = entries.filter((entry) => hidden.some((one) => isCoveredBy([entry], one)));
   if (wide.length === 0) return [];
   return [
-    `Known findings that list no faults hide violations that occur without any fault: ${wide.map(describeKey).join(", ")}. To narrow these entries, delete them, rerun the test on a version that you trust, and run \`npx harness accept\`. To keep them, add \`faults: [none]\` to each.`,
+    `Known findings that list no faults hide violations that occur without any fault: ${wide.map(describeFindingKey).join(", ")}. To narrow these entries, delete them, rerun the test on a version that you trust, and run \`npx harness accept\`. To keep them, add \`faults: [none]\` to each.`,
   ];
 }
 
@@ -130,7 +130,9 @@ function putNewFirst<Judged extends Result>(marked: Judged): Judged {
   const knownLast = <Item>(items: readonly Item[], isKnown: (item: Item) => boolean) =>
     items.toSorted((a, b) => Number(isKnown(a)) - Number(isKnown(b)));
   if (result.kind === "app") {
-    const findings = knownLast(result.findings, (one) => known.some((entry) => covers(entry, keyAppFinding(one))));
+    const findings = knownLast(result.findings, (one) =>
+      known.some((entry) => coversFinding(entry, keyAppFinding(one))),
+    );
     return { ...marked, findings, help: findings[0] === result.findings[0] ? result.help : null };
   }
   if (result.kind !== "explore") return marked;

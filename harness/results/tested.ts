@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { IDEMPOTENT } from "../contracts/app-scenario.ts";
 import type { Proportion } from "../statistics/intervals.ts";
-import { type FindingKey, nameFaults } from "../verdict/finding-key.ts";
+import { type FindingKey, uniqueFaultNames } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import type { AppResult } from "./app-schema.ts";
 import { tagOf } from "./causes.ts";
@@ -70,7 +70,7 @@ function readSimulation(result: SimulationResult): FindingsAndCoverage {
     const { property, alike = [], schedule, message, foundAfter } = one;
     // On reused processes, a finding is identified by its actions or route, whichever fault exposes it first. A finding with
     // neither, such as a crash, is identified by its faults, or accepting it would cover the whole service.
-    const faults = result.isWarm && one.kind !== undefined ? undefined : nameFaults(schedule.faults);
+    const faults = result.isWarm && one.kind !== undefined ? undefined : uniqueFaultNames(schedule.faults);
     found.unshift(...[one.kind, ...alike].map((kind) => ({ subject, property, kind, faults, message, foundAfter })));
   }
   return {

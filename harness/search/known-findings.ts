@@ -1,4 +1,4 @@
-import { covers, type FindingKey, nameFaults, pickKey } from "../verdict/finding-key.ts";
+import { coversFinding, type FindingKey, pickFindingKey, uniqueFaultNames } from "../verdict/finding-key.ts";
 import type { Observed } from "./observed.ts";
 import type { Violation } from "./properties.ts";
 import { shrink } from "./shrink.ts";
@@ -45,7 +45,7 @@ export class KnownFindings<Run extends Observed> {
     const { schedule, run } = played;
     if (run.violation) return played;
     for (const violation of run.passedOver ?? []) {
-      const key = this.keys.find((one) => covers(one, violation))!;
+      const key = this.keys.find((one) => coversFinding(one, violation))!;
       if (this.reported.has(key)) continue;
       let isNeeded = true;
       for (const name of key.faults ?? []) {
@@ -55,7 +55,7 @@ export class KnownFindings<Run extends Observed> {
         isNeeded &&= !without.run.passedOver?.some((one) => isSame(one, violation));
       }
       if (isNeeded && !this.occurred.has(key))
-        this.occurred.set(key, { ...pickKey(key), message: violation.message, foundAfter });
+        this.occurred.set(key, { ...pickFindingKey(key), message: violation.message, foundAfter });
     }
     return played;
   }
@@ -70,7 +70,7 @@ export class KnownFindings<Run extends Observed> {
         ? { schedule: struck, violation: run.violation }
         : undefined;
     });
-    const key = { property: violation.property, kind: violation.kind, faults: nameFaults(small.schedule.faults) };
+    const key = { property: violation.property, kind: violation.kind, faults: uniqueFaultNames(small.schedule.faults) };
     this.keys.push(key);
     this.occurred.set(key, { ...key, message: small.violation.message, foundAfter });
     this.baseline = undefined;
@@ -89,7 +89,8 @@ export class KnownFindings<Run extends Observed> {
   /** True if the run began before its violation became known. */
   isOutdated({ violation, struck }: Observed): boolean {
     return (
-      violation !== undefined && this.keys.some((key) => covers(key, { ...violation, faults: nameFaults(struck) }))
+      violation !== undefined &&
+      this.keys.some((key) => coversFinding(key, { ...violation, faults: uniqueFaultNames(struck) }))
     );
   }
 

@@ -2,7 +2,7 @@ import type { CommandFault, CommandPlace } from "../contracts/command-fault.ts";
 import type { Breakpoint } from "../traffic/places/origins.ts";
 import type { StruckFault } from "../traffic/request-log.ts";
 import type { RecordedEntry } from "../traffic/timeline.ts";
-import type { Support } from "../verdict/evidence.ts";
+import type { PropertyEvidence } from "../verdict/evidence.ts";
 import type { Assumption, Limit } from "../verdict/property.ts";
 import type { Violation } from "./properties.ts";
 import type { FaultSchedule, ObservedTimeouts, SeenCommand } from "./strategy.ts";
@@ -97,7 +97,7 @@ export interface Observed {
   /** The properties that were checked. */
   checked: string[];
   /** The evidence that each property was tested. A search sums it over all runs. */
-  support?: Record<string, Support> | undefined;
+  support?: Record<string, PropertyEvidence> | undefined;
   /** For each `sim.sometimes`, whether it was reached. */
   situations: Record<string, boolean>;
   /** The errors that ended a process after a fault. */

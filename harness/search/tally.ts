@@ -1,7 +1,7 @@
 import { type CommandFault, describeFault, NO_BUSY_LOOP } from "../contracts/command-fault.ts";
-import { addEvidence, type Support, weighEvidence } from "../verdict/evidence.ts";
-import { nameFaults } from "../verdict/finding-key.ts";
-import { NEEDS } from "../verdict/needs.ts";
+import { addEvidence, type PropertyEvidence, weighEvidence } from "../verdict/evidence.ts";
+import { uniqueFaultNames } from "../verdict/finding-key.ts";
+import { REQUIRED_EVIDENCE } from "../verdict/needs.ts";
 import type { Assumption, Limit, Property } from "../verdict/property.ts";
 import { isNewViolation } from "../verdict/verdict.ts";
 import type { Observed } from "./observed.ts";
@@ -19,7 +19,7 @@ export class Tally {
   private readonly seenLimits: { limit: Limit; example: readonly CommandFault[] }[] = [];
   readonly assumptions: Assumption[] = [];
   private readonly held = new Map<string, number>();
-  private readonly support = new Map<string, Support>();
+  private readonly support = new Map<string, PropertyEvidence>();
   private readonly situations = new Map<string, number>();
   private readonly untestedReasons = new Map<string, string>();
   private readonly crashes = new Set<string>();
@@ -75,7 +75,7 @@ export class Tally {
       if (name !== violation?.property && (hasEnded || name !== RUNS_TO_END))
         this.held.set(name, (this.held.get(name) ?? 0) + 1);
     for (const [name, support] of Object.entries(run.support ?? {})) this.addSupport(name, support);
-    const names = nameFaults(struck);
+    const names = uniqueFaultNames(struck);
     if (hasEnded && names.length > 0 && names.length <= MAX_COMBINED_FAULTS)
       this.faultCombinations.set(names.join(), names);
     for (const [name, wasReached] of Object.entries(situations))
@@ -84,7 +84,7 @@ export class Tally {
   }
 
   /** Adds evidence for a property, from a run or from the search as a whole. */
-  addSupport(name: string, { claim, evidence }: Support): void {
+  addSupport(name: string, { claim, evidence }: PropertyEvidence): void {
     this.support.set(name, { claim, evidence: addEvidence(this.support.get(name)?.evidence ?? {}, evidence) });
   }
 
@@ -119,8 +119,8 @@ export class Tally {
   }
 
   /** Collects the evidence that each property was tested. Plain checks, `sim.sometimes` and completion use their schedule counts. */
-  private gatherSupport(): Map<string, Support> {
-    const all = new Map<string, Support>();
+  private gatherSupport(): Map<string, PropertyEvidence> {
+    const all = new Map<string, PropertyEvidence>();
     const hasDoneAnything = [...this.held.keys(), ...this.situations.keys(), ...this.known.keys()].some(
       (name) => name !== RUNS_TO_END,
     );
@@ -173,4 +173,4 @@ function makeViolated(name: string, text: string): Extract<Property, { state: "v
 const ALL_CUT_SHORT =
   "Every schedule ended at a known finding, so nothing after that point was tested. Fix the finding, or check that condition with sim.always, which does not stop a schedule.";
 export const isBuiltIn = (name: string): boolean => name === RUNS_TO_END || name === NO_CRASH || name === NO_BUSY_LOOP;
-export const NOT_REACHED = NEEDS["simulation: situation"].occurrences;
+export const NOT_REACHED = REQUIRED_EVIDENCE["simulation: situation"].occurrences;

@@ -1,4 +1,4 @@
-import { type Claim, NEEDS, type Needs } from "./needs.ts";
+import { type PropertyKind, REQUIRED_EVIDENCE, type RequiredEvidence } from "./needs.ts";
 import type { Property } from "./property.ts";
 
 /** Which of the required test cases have run, such as `{ "pay + cancel": true, "pay + pay": false }`. */
@@ -11,8 +11,8 @@ export type Checklist = Readonly<Record<string, boolean>>;
 export type Evidence = Readonly<Record<string, number | boolean | Checklist>>;
 
 /** The evidence for one property, with the `claim` that says which evidence it needs. */
-export interface Support {
-  claim: Claim;
+export interface PropertyEvidence {
+  claim: PropertyKind;
   evidence: Evidence;
 }
 
@@ -23,14 +23,14 @@ const MOST_NAMED = 5;
 
 /**
  * Decides whether an unviolated property passed (`held`) or was not tested. No other function lets a property pass.
- * @param explain returns a more specific message for missing evidence than the one in `NEEDS`
+ * @param explain returns a more specific message for missing evidence than the one in `REQUIRED_EVIDENCE`
  */
 export function weighEvidence(
   named: Pick<Property, "name" | "arm">,
-  { claim, evidence }: Support,
+  { claim, evidence }: PropertyEvidence,
   explain?: (unit: string) => string | undefined,
 ): Unviolated {
-  const needs: Needs = NEEDS[claim];
+  const needs: RequiredEvidence = REQUIRED_EVIDENCE[claim];
   const missing = Object.keys(needs).filter((unit) => !isEnough(evidence[unit]));
   const [first] = missing;
   if (first === undefined) {
@@ -54,23 +54,23 @@ export function addEvidence(one: Evidence, other: Evidence): Evidence {
   return both;
 }
 
-type Seen = Evidence[string] | undefined;
+type EvidenceValue = Evidence[string] | undefined;
 
-function uniteChecklists(before: Seen, added: Checklist): Checklist {
+function uniteChecklists(before: EvidenceValue, added: Checklist): Checklist {
   const united = new Map(Object.entries(before ?? {}));
   for (const [name, isDone] of Object.entries(added)) united.set(name, isDone || united.get(name) === true);
   return Object.fromEntries(united);
 }
 
-const countSeen = (seen: Seen = 0): number =>
+const countSeen = (seen: EvidenceValue = 0): number =>
   typeof seen === "object" ? Object.values(seen).filter(Boolean).length : Number(seen);
 
-const listOpen = (seen: Seen): string[] =>
+const listOpen = (seen: EvidenceValue): string[] =>
   typeof seen === "object" ? Object.keys(seen).filter((name) => !seen[name]) : [];
 
-const isEnough = (seen: Seen): boolean => countSeen(seen) > 0 && listOpen(seen).length === 0;
+const isEnough = (seen: EvidenceValue): boolean => countSeen(seen) > 0 && listOpen(seen).length === 0;
 
-function describeOpen(unit: string, seen: Seen): string {
+function describeOpen(unit: string, seen: EvidenceValue): string {
   const open = listOpen(seen);
   if (open.length === 0) return "";
   const more = open.length > MOST_NAMED ? `, and ${open.length - MOST_NAMED} more` : "";

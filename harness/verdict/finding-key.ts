@@ -31,7 +31,7 @@ export type KnownFinding = z.infer<typeof knownFindingSchema>;
  * True if an accepted finding covers a new violation. The violation may need additional faults, since it still would not happen
  * without the accepted ones.
  */
-export const covers = (known: FindingKey, found: FindingKey): boolean =>
+export const coversFinding = (known: FindingKey, found: FindingKey): boolean =>
   (known.cause === undefined
     ? known.property === found.property
     : [found.cause, ...(found.causes ?? [])].includes(known.cause)) &&
@@ -40,13 +40,13 @@ export const covers = (known: FindingKey, found: FindingKey): boolean =>
   (known.causes ?? []).every((cause) => found.causes?.includes(cause));
 
 /** The distinct fault names, sorted. */
-export const nameFaults = (faults: readonly { name: string }[]): string[] =>
+export const uniqueFaultNames = (faults: readonly { name: string }[]): string[] =>
   [...new Set(faults.map(({ name }) => name))].sort();
 
-export const pickKey = ({ property, kind, faults }: FindingKey): FindingKey => ({ property, kind, faults });
+export const pickFindingKey = ({ property, kind, faults }: FindingKey): FindingKey => ({ property, kind, faults });
 
 /** Formats a finding's key, such as `"exactly once" (duplicates) with worker-kill`. */
-export function describeKey({ property, cause, kind = cause, faults, causes }: FindingKey): string {
+export function describeFindingKey({ property, cause, kind = cause, faults, causes }: FindingKey): string {
   const needs = faults === undefined ? "" : faults.length === 0 ? " without a fault" : ` with ${faults.join(" + ")}`;
   const involves = cause === undefined && causes?.length ? ` in ${causes.join(" + ")}` : "";
   return `"${property}"${kind === undefined ? "" : ` (${kind})`}${involves}${needs}`;

@@ -1,5 +1,5 @@
 /** Maps each required kind of evidence, such as `grants`, to the explanation and advice to show if a run has none. */
-export type Needs = Readonly<Record<string, string>>;
+export type RequiredEvidence = Readonly<Record<string, string>>;
 
 export const NEVER_GRANTED = "The lock was never granted.";
 const NOTHING_CHANGED =
@@ -10,7 +10,7 @@ const NOTHING_CHANGED =
  * system under test did or experienced. Counts of schedules or rounds do not qualify, because a system that does nothing has those
  * too.
  */
-export const NEEDS = {
+export const REQUIRED_EVIDENCE = {
   // The evidence that lock tests need.
   "lock: mutual exclusion": {
     "contested acquires":
@@ -96,10 +96,10 @@ export const NEEDS = {
   },
   "replicas: no crash": { operations: "No operation was accepted." },
   "replicas: earlier release": { events: "No step ran." },
-} as const satisfies Record<string, Needs>;
+} as const satisfies Record<string, RequiredEvidence>;
 
 /**
  * A kind of property, which selects its required evidence. Reports may use another name, such as `exactly once` for `app:
  * guarantee`.
  */
-export type Claim = keyof typeof NEEDS;
+export type PropertyKind = keyof typeof REQUIRED_EVIDENCE;

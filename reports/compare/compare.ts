@@ -2,7 +2,7 @@ import type { ComparedMetric, ComparedSide, CompareResult, Difference } from "..
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import { keyAppFinding } from "../../harness/results/tested.ts";
-import { covers } from "../../harness/verdict/finding-key.ts";
+import { coversFinding } from "../../harness/verdict/finding-key.ts";
 import { enumerate, plural, visible } from "../format.ts";
 import { listLockCards } from "./cards.ts";
 import { brokenAndNotRun, compareCorrectness, exploreFailures } from "./correctness.ts";
@@ -186,7 +186,9 @@ function appearedFindings(base: RunResult, head: RunResult): CompareResult["find
   }
   if (base.kind === "app" && head.kind === "app" && base.trials && head.trials) {
     const known = base.findings.map(keyAppFinding);
-    return head.findings.filter((one) => !known.some((key) => covers(key, keyAppFinding(one)))).slice(0, maxFindings);
+    return head.findings
+      .filter((one) => !known.some((key) => coversFinding(key, keyAppFinding(one))))
+      .slice(0, maxFindings);
   }
   // For a data type, the oracle identifies the finding. How it was found makes no difference.
   const key = ({ arm, check, class: kind }: RunResult["findings"][number]) =>

@@ -5,7 +5,7 @@ import { isCoveredBy, toEntries } from "../../harness/results/known.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 import type { SimulationResult } from "../../harness/results/simulation-schema.ts";
 import { type KeyedFinding, readFindingsAndCoverage } from "../../harness/results/tested.ts";
-import { covers, describeKey } from "../../harness/verdict/finding-key.ts";
+import { coversFinding, describeFindingKey } from "../../harness/verdict/finding-key.ts";
 
 export const NOT_TESTED = "not tested there";
 
@@ -22,10 +22,10 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
   // If each run has one subject, ignore its name: paths differ between checkouts.
   const sole = before.subjects.length === 1 && after.subjects.length === 1;
   const isSame = (one: KeyedFinding, other: KeyedFinding) =>
-    (sole || one.subject === other.subject) && (covers(one, other) || covers(other, one));
+    (sole || one.subject === other.subject) && (coversFinding(one, other) || coversFinding(other, one));
   const name = (found: KeyedFinding) => ({
     group: head.kind === "app" ? "app" : found.subject,
-    what: describeKey(found),
+    what: describeFindingKey(found),
   });
   const ofBase = before.found.map((found): Correctness => {
     const row = { ...name(found), base: "violated", fails: false };
@@ -53,9 +53,9 @@ export function compareCauses(base: RunResult, head: RunResult): Correctness[] {
   const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
   const sole = before.subjects.length === 1 && after.subjects.length === 1;
   const explains = (old: KeyedFinding, found: KeyedFinding): boolean =>
-    (sole || old.subject === found.subject) && covers(old, found);
+    (sole || old.subject === found.subject) && coversFinding(old, found);
   const ofBase = toEntries(before.found);
-  const name = (found: KeyedFinding) => ({ group: found.subject, what: describeKey(found) });
+  const name = (found: KeyedFinding) => ({ group: found.subject, what: describeFindingKey(found) });
   return [
     ...ofBase.map((old): Correctness => {
       const row = { ...name(old), base: "violated", fails: false };

@@ -2,7 +2,7 @@ import { appFindingTexts } from "../../harness/app/result/finding-texts.ts";
 import type { Evidence, FindingClass } from "../../harness/contracts/check.ts";
 import { commandText, type TraceDetail } from "../../harness/contracts/history.ts";
 import { ORACLES } from "../../harness/converge/oracles/registry.ts";
-import { checkRegistry, classOf } from "../../harness/lock/checks/registry.ts";
+import { checkRegistry, findingClassOf } from "../../harness/lock/checks/registry.ts";
 import { type Cause, capital, groupByCause, type ShownFinding, sentence, tagOf } from "../../harness/results/causes.ts";
 import { formatDuration, visible } from "../format.ts";
 import { type Classified, olderTextOf } from "./older-classes.ts";
@@ -19,7 +19,7 @@ export function causesOf(findings: readonly ShownFinding[]): Cause[] {
 
 /** A finding's title, explanation and fix. Undefined if only older versions produce this kind of finding. */
 export function textOfFinding(finding: Classified): FindingClass | undefined {
-  const text = classOf(finding);
+  const text = findingClassOf(finding);
   // The class of an app finding has no `fix` unless its cause is proven.
   return text ? { ...text, ...olderTextOf(finding) } : (appFindingTexts[finding.class] as FindingClass | undefined);
 }

@@ -1,7 +1,7 @@
 import { groupBy } from "../../harness/core/collections.ts";
 import { tagOf } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import { describeKey, type KnownFinding } from "../../harness/verdict/finding-key.ts";
+import { describeFindingKey, type KnownFinding } from "../../harness/verdict/finding-key.ts";
 import type { Limit, Property } from "../../harness/verdict/property.ts";
 import { isKnownViolation } from "../../harness/verdict/verdict.ts";
 import type { ReportDocument, ShownCause, Tone } from "../document.ts";
@@ -134,7 +134,7 @@ function listKnown(known: readonly KnownFinding[], namesSubjects: boolean): Know
     const { outcome, subject, reason, ...key } = same[0]!;
     const others = same.slice(1).map(({ faults }) => (faults?.length ? `, ${faults.join(" + ")}` : ""));
     const { label, says } = KNOWN_WORDS[outcome];
-    const text = `${namesSubjects ? `${subject}: ` : ""}${describeKey(key)}${others.join("")}.${says}`;
+    const text = `${namesSubjects ? `${subject}: ` : ""}${describeFindingKey(key)}${others.join("")}.${says}`;
     return { outcome, label, text: visible(reason ? `${text} Reason: ${reason}` : text, 1500) };
   });
 }

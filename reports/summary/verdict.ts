@@ -2,7 +2,7 @@ import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { capital, GRANT_WITHOUT_KEY } from "../../harness/results/causes.ts";
 import { listNewFindings, toEntries } from "../../harness/results/known.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
-import { describeKey } from "../../harness/verdict/finding-key.ts";
+import { describeFindingKey } from "../../harness/verdict/finding-key.ts";
 import type { SpokenVerdict } from "../document.ts";
 import { appHeadline } from "../documents/app.ts";
 import { benchHeadline } from "../documents/bench.ts";
@@ -46,7 +46,7 @@ function speakOfFindings(result: Result): SpokenVerdict {
   return {
     word: undefined,
     headline: visible(
-      `New, in addition to the known findings: ${enumerate([...new Set(found.map(describeKey))])}.`,
+      `New, in addition to the known findings: ${enumerate([...new Set(found.map(describeFindingKey))])}.`,
       400,
     ),
     reason: found[0] && capital(found[0].message),

@@ -1,5 +1,5 @@
 import type { Evidence } from "../../harness/contracts/check.ts";
-import { classOf } from "../../harness/lock/checks/registry.ts";
+import { findingClassOf } from "../../harness/lock/checks/registry.ts";
 import { tagOf, timesText } from "../../harness/results/causes.ts";
 import type { Result } from "../../harness/results/result-schema.ts";
 import {
@@ -226,7 +226,7 @@ export function proofLines(
       : [line, paint.strong(paragraph(`← ${note}`, width, indent))];
   });
   // The number of a lock's round only locates the events in the history. The page has it.
-  const heading = classOf(findings[0]) ? common.filter((part) => !part.startsWith("round ")) : common;
+  const heading = findingClassOf(findings[0]) ? common.filter((part) => !part.startsWith("round ")) : common;
   if (heading.length > 0) lines.unshift(paint.quiet(`    ${heading.join(", ")}`));
   const more = evidence.length - maxEvents;
   if (more > 0) lines.push(paint.quiet(`    ... ${formatNumber(more)} more events in the result file`));

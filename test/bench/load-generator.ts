@@ -5,7 +5,7 @@ import { setImmediate } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { openJournal } from "../../harness/history/journal.ts";
 import { lockName } from "../../harness/lock/plan/lock-name.ts";
-import { produce } from "../../harness/lock/run/load-generator.ts";
+import { produceJobs } from "../../harness/lock/run/load-generator.ts";
 import streams from "../../workloads/queues/streams.ts";
 import { type Benchmark, type Figure, median } from "./figure.ts";
 import { harnessLock, lockArm } from "./lock.ts";
@@ -63,7 +63,7 @@ async function sendByGenerator(port, arrivals) {
   const journal = openJournal({ ...who, file: join(folder, "journal"), writeAfterMs: 20 });
   try {
     await queue.setup();
-    const production = produce(arrivals, { queue, journal, loadStartNs: 0, signal: new AbortController().signal });
+    const production = produceJobs(arrivals, { queue, journal, loadStartNs: 0, signal: new AbortController().signal });
     await production.sent;
     await production.settled();
   } finally {

@@ -1,6 +1,6 @@
 // Types for the facts from which the verdict is computed: jobs, side effects, faults and recovery checks. Times are in ns since the run started.
 import type { Evidence } from "../../verdict/evidence.ts";
-import type { Claim } from "../../verdict/needs.ts";
+import type { PropertyKind } from "../../verdict/needs.ts";
 
 export interface Effect {
   atNs: number;
@@ -152,6 +152,6 @@ export interface InvariantResult {
   name: string;
   harms: Failure[];
   inconclusiveReasons: string[];
-  claim: Claim;
+  claim: PropertyKind;
   tested: Evidence;
 }

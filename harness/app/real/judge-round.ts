@@ -4,7 +4,7 @@ import { readHistoryFiles } from "../../history/read.ts";
 import type { AppPlan } from "../../program/plan.ts";
 import type { AppEvent } from "../../program/record/events.ts";
 import { nameHarmKind } from "../../results/tested.ts";
-import { covers, type FindingKey } from "../../verdict/finding-key.ts";
+import { coversFinding, type FindingKey } from "../../verdict/finding-key.ts";
 import { isCronJobLockedOut } from "../infer/stalls.ts";
 import { computeVerdict, type FailureWithEvents } from "../judge/judge.ts";
 import type { ViolationReport } from "../record/incidents.ts";
@@ -48,7 +48,7 @@ export async function judgeRound({ plan, folder, known = [] }: JudgedRun, round:
   const own = violations.filter((harm) => !findLibraryDefect(harm, record));
   const fresh = own.filter(({ property, kind, trial: { fault } }) => {
     const found = { property, kind: nameHarmKind(kind), faults: fault === null ? [] : [fault] };
-    return !known.some((finding) => covers(finding, found));
+    return !known.some((finding) => coversFinding(finding, found));
   });
   // Ignore signs of CPU overload from the fault-free run, because rerunning this fault test cannot change them.
   const ofBaseline = listCpuLoadAssumptions(plan, rounds.slice(0, 1));

@@ -12,7 +12,7 @@ import {
   sentNs,
 } from "../../program/record/events.ts";
 import { capital } from "../../results/causes.ts";
-import type { Support } from "../../verdict/evidence.ts";
+import type { PropertyEvidence } from "../../verdict/evidence.ts";
 import type { Guess } from "../infer/guess.ts";
 import { blameCrashOnCpuLoad, blameDelayOnCpuLoad, createStallDelayEstimator } from "../infer/stalls.ts";
 import type { AppRecord, ViolationEvent } from "../judge/record.ts";
@@ -39,7 +39,7 @@ interface PropertyCheck {
   class: string;
   found: FoundViolation[];
   /** The proof that this check was exercised, without which it cannot pass. By default, any work by the program is enough. */
-  support?: Support;
+  support?: PropertyEvidence;
   inconclusiveReason?: string | undefined;
   guesses?: Guess[];
 }
@@ -71,7 +71,10 @@ export function findViolations(
       lines,
     })),
   );
-  const anyWork: Support = { claim: "app: no incident", evidence: { "signs of work": rounds.some(didAnyWork) } };
+  const anyWork: PropertyEvidence = {
+    claim: "app: no incident",
+    evidence: { "signs of work": rounds.some(didAnyWork) },
+  };
   return {
     incidentProperties: checks.map(({ name, support: { claim, evidence } = anyWork, inconclusiveReason }) => ({
       name,
@@ -112,7 +115,7 @@ function checkUserCommand({ check }: AppPlan, rounds: Rounds): PropertyCheck | u
       : { event, text: `the command ${check} ${failure}`, evidence: [], lines };
   });
   const inconclusiveReason = checks.some(({ detail }) => detail.wasEnded) ? `${check} did not end.` : undefined;
-  const support: Support = { claim: "app: check", evidence: { checks: checks.length } };
+  const support: PropertyEvidence = { claim: "app: check", evidence: { checks: checks.length } };
   return { name: "check", check: "check", class: "check failed", found, support, inconclusiveReason };
 }
 

@@ -7,7 +7,7 @@ import { describeStrays } from "../../program/virtual/inventory.ts";
 import type { Service } from "../../program/virtual/service.ts";
 import { nameHarmKind } from "../../results/tested.ts";
 import type { Violation } from "../../search/properties.ts";
-import { covers } from "../../verdict/finding-key.ts";
+import { coversFinding } from "../../verdict/finding-key.ts";
 import { appliedEffects } from "../judge/guarantee.ts";
 import { computeVerdict } from "../judge/judge.ts";
 import type { Failure, JobRecord, Trial } from "../judge/record.ts";
@@ -71,7 +71,7 @@ export function hasUnreportedJobLoss(service: Service, baseline: Baseline): bool
   return harms.some((harm) => {
     if (harm.kind !== "lost" || harm.excuse || !shouldReport(service, harm)) return false;
     const found = { property: harm.property, kind: nameHarmKind(harm.kind), causes: findCauses(service, harm) };
-    return !passesOver.some((known) => covers(known, found));
+    return !passesOver.some((known) => coversFinding(known, found));
   });
 }
 

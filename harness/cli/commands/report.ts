@@ -7,7 +7,7 @@ import { loadReporters, REPORT_FAILED_EXIT_CODE, runReporters } from "../../comm
 import { findRunFolder } from "../../commands/stored-run.ts";
 import { option, text } from "../../core/config/option.ts";
 import { impossible, messageOf, UsageError } from "../../core/errors.ts";
-import { withKnownLength } from "../../lock/result/recheck.ts";
+import { withRecordedDuration } from "../../lock/result/recheck.ts";
 import { readResult } from "../../results/store.ts";
 import { defineCommand, runFolderArgument } from "../command.ts";
 
@@ -36,7 +36,7 @@ export const command = defineCommand({
   async run({ options: { values, origins }, positionals, file }, io) {
     const named = positionals.length === 0 ? [undefined] : positionals;
     const folders = named.map((one) => findRunFolder(one, { cwd: io.cwd, out: values.out }));
-    const results = await Promise.all(folders.map((folder) => withKnownLength(readResult(folder), folder)));
+    const results = await Promise.all(folders.map((folder) => withRecordedDuration(readResult(folder), folder)));
     if (values.bundle !== undefined) {
       const path = resolve(io.cwd, values.bundle);
       try {

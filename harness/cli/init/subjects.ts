@@ -14,7 +14,7 @@ import { type LockPlan, parseLockPlan } from "../../contracts/lock-plan.ts";
 import { BRIDGED_LANGUAGES, type BridgedLanguage } from "../../contracts/module-ref.ts";
 import { flagName, shellCommand } from "../../core/config/option.ts";
 import { isBuiltIn } from "../../core/folders.ts";
-import { onlyReal } from "../../lock/options.ts";
+import { realRunOnlyOptions } from "../../lock/options.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import type { Result } from "../../results/result-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
@@ -85,7 +85,9 @@ function describeRun(
 ): Subject {
   // The base is in another folder, and a runner has neither the servers nor the programs of this machine.
   const given = result.replay.replaceAll(`${cwd}/`, "./").match(WORD)!.slice(2);
-  const words = withoutOptions(given, [...onlyReal, "shard"]).filter((word) => word !== "--allow-faults-on-external");
+  const words = withoutOptions(given, [...realRunOnlyOptions, "shard"]).filter(
+    (word) => word !== "--allow-faults-on-external",
+  );
   const nightly = [{ name: `A new seed for ${name}`, command: withoutOptions(words, ["seed"]).join(" ") }];
   const subject = { id, name, gate: words.join(" "), nightly, program: "", languages: listLanguages(result.config) };
   if (result.kind !== "lock" || result.simulated) return subject;

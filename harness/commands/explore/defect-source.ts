@@ -1,8 +1,8 @@
 import { relative } from "node:path";
 import type { Evidence, Finding } from "../../contracts/check.ts";
 import type { Defect } from "../../lock/explore/defects.ts";
-import { written } from "../../lock/explore/faults.ts";
-import { stepsOf } from "../../lock/explore/schedule.ts";
+import { serializeFault } from "../../lock/explore/faults.ts";
+import { describeScheduleSteps } from "../../lock/explore/schedule.ts";
 import type { ExploredDefect } from "../../results/explore-schema.ts";
 import { mentionCall, nameCall, quoteSource } from "../../traffic/places/quote-source.ts";
 
@@ -14,8 +14,8 @@ export function explainDefect(
   { schedule, findings, faultCalls = [] }: Pick<Defect, "schedule" | "findings" | "faultCalls">,
   cwd: string,
 ): Pick<ExploredDefect, "steps" | "sources"> {
-  const struck = schedule.faults.map((fault, index) => ({ told: written(fault).told, call: faultCalls[index] }));
-  const steps = stepsOf(schedule).map((step) => {
+  const struck = schedule.faults.map((fault, index) => ({ told: serializeFault(fault).told, call: faultCalls[index] }));
+  const steps = describeScheduleSteps(schedule).map((step) => {
     const { call } = struck.find(({ told }) => told === step) ?? {};
     return call?.place ? `${step} That ${call.command} is sent at ${nameCall(call, cwd)}.` : step;
   });

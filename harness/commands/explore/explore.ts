@@ -8,20 +8,20 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { isGiven, type Resolved } from "../../core/config/option.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { impossible } from "../../core/errors.ts";
-import { gravestFirst } from "../../lock/checks/registry.ts";
+import { sortBySeverity } from "../../lock/checks/registry.ts";
 import type { Defect } from "../../lock/explore/defects.ts";
-import { type Explored, type ExploreOptions, explore } from "../../lock/explore/explore.ts";
-import { planOf, type Subject } from "../../lock/explore/play.ts";
+import { type ExploreOptions, explore, type LockExploration } from "../../lock/explore/explore.ts";
+import { type LockUnderSearch, planOfSchedule } from "../../lock/explore/play.ts";
 import {
+  describeScheduleSteps,
   type KnownDefect,
   parseKnownDefect,
   parseSchedule,
   type Schedule,
-  stepsOf,
   TTL_MS,
   writtenSchedule,
 } from "../../lock/explore/schedule.ts";
-import { limitLines } from "../../lock/judge.ts";
+import { listNotGuaranteed } from "../../lock/judge.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { findChecks } from "../../lock/own-checks.ts";
 import type { ExploredDefect, ExploreResult } from "../../results/explore-schema.ts";
@@ -50,7 +50,7 @@ import { statusOfSearch, storedFinding } from "./status.ts";
 export const exploreTable = { ...exploreOptions, ...knownOptions, ...commonOptions } as const;
 
 interface ExploreRequest extends ResolvedRequest {
-  subject: Subject;
+  subject: LockUnderSearch;
   seed: number;
   budget: Budget;
   skipFaults: readonly LockSearchFaultName[];
@@ -95,7 +95,7 @@ export async function makeExploreRequest(
     throw impossible(
       "The options `schedule` and `defect` must be used together. `harness explore` writes a test that has both.",
     );
-  if (schedule) planOf(schedule, subject);
+  if (schedule) planOfSchedule(schedule, subject);
   if (origins.faults?.kind === "flag" || origins.faults?.kind === "code")
     throw impossible("--faults is for a simulation. For a lock, name the faults to skip with --skip-faults.");
   for (const key of ["shard", "agents", "shards"] as const)
@@ -122,7 +122,7 @@ export async function makeExploreRequest(
   };
 }
 
-export async function subjectOf(lock: MatrixLock, checks?: readonly string[]): Promise<Subject> {
+export async function subjectOf(lock: MatrixLock, checks?: readonly string[]): Promise<LockUnderSearch> {
   const workloads = await matrixWorkloads();
   const jobs = Object.fromEntries(["webhook", "invoice", "fails-once"].map((name) => [name, workloads.job(name)]));
   return { lock, queue: workloads.queue("streams").module, jobs, checks };
@@ -130,7 +130,7 @@ export async function subjectOf(lock: MatrixLock, checks?: readonly string[]): P
 
 /** Built-in locks are known to work in virtual time, so only a user's lock may need a control run. */
 export function controlRunOf(
-  subject: Subject,
+  subject: LockUnderSearch,
   run: Run<"lock"> | Run<"explore">,
   io: CommandIo,
 ): ExploreOptions["failsOnRealProcesses"] {
@@ -190,7 +190,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       stored = storeDefects(defects, request, run, io.cwd);
       if (!defect || defect.inherent) return;
       io.progress.announce(
-        `Found: ${causeInSchedule(defect.findings).title}. ${stepsOf(defect.schedule).join(" ")}`.trim(),
+        `Found: ${causeInSchedule(defect.findings).title}. ${describeScheduleSteps(defect.schedule).join(" ")}`.trim(),
       );
     },
     onProgress: (progress) =>
@@ -220,8 +220,8 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
       tag,
       message: findings[0]!.message,
       blockedMs: findings[0]!.blockedMs,
-      steps: stepsOf(schedule),
-      replay: storePlan(`suspicion-${index + 1}.json`, planOf(schedule, subject), run, io.cwd),
+      steps: describeScheduleSteps(schedule),
+      replay: storePlan(`suspicion-${index + 1}.json`, planOfSchedule(schedule, subject), run, io.cwd),
     })),
     ownTtlMs: explored.ownTtlMs,
     margins,
@@ -232,9 +232,11 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
 /** For each kind of tolerated failure, the fault whose longest safe duration is measured. */
 const MARGIN_OF: Readonly<Record<string, string>> = { "outlived lease": "worker-stop", "late grant": "delay-reply" };
 
-function withMargin(finding: Finding, margins: Explored["margins"]): Limit[] {
+function withMargin(finding: Finding, margins: LockExploration["margins"]): Limit[] {
   const margin = margins.find(({ fault, breaksMs }) => fault === MARGIN_OF[finding.limit ?? ""] && breaksMs !== null);
-  return limitLines([finding]).map((line) => (margin ? { ...line, message: `${line.message} ${margin.told}` } : line));
+  return listNotGuaranteed([finding]).map((line) =>
+    margin ? { ...line, message: `${line.message} ${margin.told}` } : line,
+  );
 }
 
 /** Whether the injected fault may be incidental to the defect, in which case the fix suggested for that fault would not help. */
@@ -246,11 +248,13 @@ const isUncertain = ({ needsExactTiming, schedule, findings }: Defect): boolean 
  * uncertain ones last.
  */
 export function gravestDefectsFirst(defects: readonly Defect[]): Defect[] {
-  const ranked = gravestFirst(defects.map(({ findings }) => findings[0]!));
+  const ranked = sortBySeverity(defects.map(({ findings }) => findings[0]!));
   const group = ({ inherent, findings }: Defect) =>
     inherent ? 2 : findings.some(({ diagnosis }) => diagnosis) ? 0 : 1;
   const setup = (defect: Defect) =>
-    Math.sign(stepsOf(defect.schedule).length) + Math.sign(defect.schedule.faults.length) + Number(isUncertain(defect));
+    Math.sign(describeScheduleSteps(defect.schedule).length) +
+    Math.sign(defect.schedule.faults.length) +
+    Number(isUncertain(defect));
   const rank = ({ findings }: Defect) => ranked.indexOf(findings[0]!);
   return defects.toSorted((a, b) => group(a) - group(b) || setup(a) - setup(b) || rank(a) - rank(b));
 }
@@ -309,7 +313,7 @@ function store(
     findings: findings.map((finding) => all.indexOf(finding)),
     consequences: consequences.map((finding) => all.indexOf(finding)),
     ...explainDefect({ schedule, findings, faultCalls }, cwd),
-    replay: storePlan(file, planOf(schedule, subject), run, cwd),
+    replay: storePlan(file, planOfSchedule(schedule, subject), run, cwd),
   };
 }
 

@@ -1,8 +1,8 @@
 import { plural } from "../../../reports/format.ts";
 import { knownScenarios } from "../../../workloads/matrix-cases/registry.ts";
-import type { Subject } from "../../lock/explore/play.ts";
+import type { LockUnderSearch } from "../../lock/explore/play.ts";
 import { explainRealTrials, withoutAdvice } from "../../lock/explore/unsimulated.ts";
-import { limitLines, markInconclusive } from "../../lock/judge.ts";
+import { listNotGuaranteed, markInconclusive } from "../../lock/judge.ts";
 import { judgeRun } from "../../lock/judge-run.ts";
 import { listUnsearched } from "../../lock/judge-trials.ts";
 import { loadChecks } from "../../lock/own-checks.ts";
@@ -14,7 +14,7 @@ import { statusOfSearch, storedFinding } from "./status.ts";
 
 /** The verdict of real trials, for a lock that cannot be simulated. Undefined: no Redis is available. */
 export async function judgeByRealTrials(
-  { subject, seed }: { subject: Subject; seed: number },
+  { subject, seed }: { subject: LockUnderSearch; seed: number },
   reason: string,
   run: Run<"explore">,
   io: CommandIo,
@@ -31,7 +31,7 @@ export async function judgeByRealTrials(
     ...statusOfSearch(properties, `${plural(plan.trials.length, "trial")} on real processes`),
     properties,
     leftOut: [...judged.leftOut, ...listUnsearched(plan)],
-    limits: limitLines(judged.limits),
+    limits: listNotGuaranteed(judged.limits),
     findings: judged.findings.map(storedFinding),
     defects: [],
     realTrials: plan.trials.map(({ scenario }) => scenario),

@@ -8,7 +8,7 @@ import { isCoveredBy, selectAccepted, toEntries } from "../../results/known.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { readResult } from "../../results/store.ts";
 import { type KeyedFinding, readFindingsAndCoverage } from "../../results/tested.ts";
-import { describeKey, type FindingKey, pickKey } from "../../verdict/finding-key.ts";
+import { describeFindingKey, type FindingKey, pickFindingKey } from "../../verdict/finding-key.ts";
 import { KNOWN_FILE } from "../config/common-options.ts";
 import type { CommandIo } from "../io.ts";
 import { toSearchProgressState } from "../search-progress.ts";
@@ -54,7 +54,7 @@ export async function acceptRun(request: AcceptRequest, io: CommandIo): Promise<
   addToKnownFile(path, tested.command, added, request.reason);
   const lines = added.map(({ subject, message, ...key }) => {
     const about = tested.subjects.length > 1 ? `${subject}: ` : "";
-    return `  ${visible(about + describeKey(key), 300)}: ${visible(message.split("\n")[0]!, 200)}\n`;
+    return `  ${visible(about + describeFindingKey(key), 300)}: ${visible(message.split("\n")[0]!, 200)}\n`;
   });
   if (added.some(({ faults }) => faults?.length === 0))
     lines.push("Review each finding without a fault: its entry accepts it under all conditions.\n");
@@ -84,7 +84,7 @@ async function searchOn(
       timeMs: timeMs ?? (search ? 2 * search.timeMs : DEFAULT_TIME_MS),
       isTimeGiven: timeMs !== undefined,
       schedules: schedules === 1 ? 1 : schedules && 2 * schedules,
-      known: known.map(pickKey),
+      known: known.map(pickFindingKey),
       collects: true,
       supervisor,
       signal: io.signal,

@@ -28,14 +28,14 @@ import {
   hasHotKeys,
   type LockValues,
   lockOptions,
-  refuseImpossible,
+  rejectConflictingOptions,
 } from "../../lock/options.ts";
 import { findChecks } from "../../lock/own-checks.ts";
 import { fitRounds } from "../../lock/plan/fit-rounds.ts";
 import { parseRecordedMs, type WrittenJobTime } from "../../lock/plan/job-time.ts";
 import { type LockExperiment, makeLockPlan } from "../../lock/plan/make-lock-plan.ts";
 import { PLAIN_BASELINE } from "../../lock/plan/plain-handler.ts";
-import { costOnly } from "../../lock/result/status.ts";
+import { isPerformanceOnly } from "../../lock/result/status.ts";
 import type { WrittenSweep } from "../../lock/sweep/option.ts";
 import { type PlannedSweep, shortestRoundMs } from "../../lock/sweep/steps.ts";
 import type { PlannedParts } from "../../lock/virtual/long-run.ts";
@@ -115,7 +115,9 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
     sweep,
     searchedLocks,
     uncontestedLocks:
-      costOnly(plan) && !hasRivalLoops(plan) ? locks.filter((lock) => lock.family === "own" && !lock.isBridged) : [],
+      isPerformanceOnly(plan) && !hasRivalLoops(plan)
+        ? locks.filter((lock) => lock.family === "own" && !lock.isBridged)
+        : [],
     repeatsTrials: true,
     benchmarks,
     countedLocks: benchmarks.length === 0 ? [] : locks.filter((lock) => lock.queue === undefined && !lock.isBridged),
@@ -144,7 +146,7 @@ function completeOptions(given: LockOptions): { options: LockOptions; adjustment
   refuseBesideFixedKey(swept);
   const { defaults, adjustments } = fitRounds({ ...swept.values, faults: faultTexts(swept.values) }, swept.origins);
   const options = withDefaults(lockTable, swept, { ...chooseHotKeyDefaults(swept.values), ...defaults });
-  refuseImpossible(options.values, options.origins);
+  rejectConflictingOptions(options.values, options.origins);
   return {
     options: { ...options, values: atSweptValue(options.values, options.values.sweep?.values?.[0]) },
     adjustments,

@@ -5,9 +5,9 @@ import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { formatRerunCommand } from "../../core/config/rerun-command.ts";
 import { messageOf } from "../../core/errors.ts";
 import { isBuiltIn } from "../../core/folders.ts";
-import { type Explored, explore, letsRivalsIn } from "../../lock/explore/explore.ts";
-import { planOf } from "../../lock/explore/play.ts";
-import { stepsOf } from "../../lock/explore/schedule.ts";
+import { explore, type LockExploration, violatesExclusionWithoutFaults } from "../../lock/explore/explore.ts";
+import { planOfSchedule } from "../../lock/explore/play.ts";
+import { describeScheduleSteps } from "../../lock/explore/schedule.ts";
 import { explainRealTrials } from "../../lock/explore/unsimulated.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { listArmRounds } from "../../lock/run/planned-rounds.ts";
@@ -97,8 +97,8 @@ export function searchLocks(
     if (!plan.trials) return;
     const replays = defects
       .map(({ tag, schedule }, index) => ({
-        plan: planOf(schedule, subject),
-        defect: { tag, title: titles[index]!, steps: stepsOf(schedule) },
+        plan: planOfSchedule(schedule, subject),
+        defect: { tag, title: titles[index]!, steps: describeScheduleSteps(schedule) },
       }))
       .filter((replay) => replay.plan.roundMs <= LONGEST_REPLAY_MS && replay.plan.topology !== "replicated");
     for (const { plan, defect } of replays.slice(0, MAX_REPLAYS)) {
@@ -140,7 +140,7 @@ export function searchLocks(
 }
 
 /** Everything that looked wrong without breaking a check, as one text. */
-function describeHarmless({ suspicions }: Explored): string | undefined {
+function describeHarmless({ suspicions }: LockExploration): string | undefined {
   if (suspicions.length === 0) return undefined;
   const titles = new Set(
     suspicions.map(({ findings }) => withBlockedTime(causeInSchedule(findings).title, findings[0]!)),
@@ -162,7 +162,7 @@ export async function markLocksThatDoNotExclude(
   const rows: Extract<Property, { state: "not tested" }>[] = [];
   for (const lock of locks) {
     // A lock that cannot be simulated keeps its verdict from the real run.
-    if (!(await letsRivalsIn(await subjectOf(lock), owner).catch(() => false))) continue;
+    if (!(await violatesExclusionWithoutFaults(await subjectOf(lock), owner).catch(() => false))) continue;
     const message = `The real-time run did not expose a defect in ${lock.name}. In virtual time, two workers held the lock at the same time, even without faults. To reproduce this, run: ${writeCommand(lock, result.seed, io)}`;
     rows.push({ arm: lock.name, name: "mutual exclusion", state: "not tested", message });
   }
@@ -181,7 +181,7 @@ export async function markLocksThatDoNotExclude(
  * schedules.
  */
 function tableOf(
-  { properties, defects, further, limits, tried }: Explored,
+  { properties, defects, further, limits, tried }: LockExploration,
   cwd: string,
 ): Pick<ExploredLock, "properties" | "findings"> {
   const stored = (finding: Finding, steps: readonly string[] = []) => ({
@@ -190,7 +190,9 @@ function tableOf(
     evidence: withRelativePlaces(finding, cwd).evidence.map((event) => ({ ...event, round: 0 })),
   });
   const findings = [
-    ...defects.flatMap(({ findings, schedule }) => findings.map((finding) => stored(finding, stepsOf(schedule)))),
+    ...defects.flatMap(({ findings, schedule }) =>
+      findings.map((finding) => stored(finding, describeScheduleSteps(schedule))),
+    ),
     ...[...defects.flatMap(({ consequences }) => consequences), ...further, ...limits].map((finding) =>
       stored(finding),
     ),

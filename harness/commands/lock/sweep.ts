@@ -4,7 +4,7 @@ import { nameValue } from "../../../reports/summary/sweep.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { writing } from "../../core/storage-error.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
-import { conclude } from "../../lock/result/status.ts";
+import { decideRunStatus } from "../../lock/result/status.ts";
 import { nextStep, type PlannedSweep, roundMsForJobs, type SweepStep } from "../../lock/sweep/steps.ts";
 import { addFigures, hasGrowingBacklog } from "../../results/add-figures.ts";
 import { uniteFindings } from "../../results/causes.ts";
@@ -87,7 +87,7 @@ class SweepRecorder {
     return {
       ...whole,
       leftOut: whole.leftOut?.filter((line) => !isTested(line)),
-      ...conclude({
+      ...decideRunStatus({
         ...whole,
         plan: stored.plan,
         properties,

@@ -8,8 +8,8 @@ import { HarnessError, UsageError } from "../../core/errors.ts";
 import { journalsOf } from "../../history/journal.ts";
 import { readHistoryFiles } from "../../history/read.ts";
 import { lockRoundOf } from "../../lock/checks/round.ts";
-import { planOf, type Subject } from "../../lock/explore/play.ts";
-import { findPlainFailure, PLAIN_USE } from "../../lock/explore/unsimulated.ts";
+import { type LockUnderSearch, planOfSchedule } from "../../lock/explore/play.ts";
+import { findUncontendedFailure, UNCONTENDED_SCHEDULE } from "../../lock/explore/unsimulated.ts";
 import { planTrials } from "../../lock/matrix/cell-plan.ts";
 import type { MatrixLock } from "../../lock/matrix/cells.ts";
 import { planRepeats } from "../../lock/run/repeat-trials.ts";
@@ -40,7 +40,10 @@ export async function planTrialsWithoutSearch(
   return planTrials(toPlan, await matrixWorkloads()).map((trial) => ({ ...trial, replacesSearch: true }));
 }
 
-export const planPlainUse = (subject: Subject): LockPlan => ({ ...planOf(PLAIN_USE, subject), proxied: true });
+export const planPlainUse = (subject: LockUnderSearch): LockPlan => ({
+  ...planOfSchedule(UNCONTENDED_SCHEDULE, subject),
+  proxied: true,
+});
 
 export const lacksRedis = (error: unknown): boolean => error instanceof HarnessError && error.code === "NO_REDIS";
 
@@ -52,10 +55,10 @@ export const isUnusableLockError = (error: unknown): error is UsageError =>
  * Whether a plain acquire and release also fails on real processes. False if no Redis is available to check.
  * @throws UsageError with the lock's own error, if the lock throws on first use
  */
-export async function failsOnRealProcesses(subject: Subject, run: AnyLockRun, io: CommandIo): Promise<boolean> {
+export async function failsOnRealProcesses(subject: LockUnderSearch, run: AnyLockRun, io: CommandIo): Promise<boolean> {
   try {
     const { plan, armRounds } = await playOnRealProcesses(planPlainUse(subject), run, io);
-    return findPlainFailure(lockRoundOf(armRounds[0]!, plan)) !== undefined;
+    return findUncontendedFailure(lockRoundOf(armRounds[0]!, plan)) !== undefined;
   } catch (error) {
     io.signal.throwIfAborted();
     if (isUnusableLockError(error)) throw error;

@@ -67,7 +67,7 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
   let resultSoFar = (interrupted: string | undefined) => unfinishedResult(request, metaNow(interrupted));
   run.begin((reason) => resultSoFar(reason));
   const startedMs = performance.now();
-  const { addPart, runLaterParts, uniteParts } = await import("../../lock/virtual/long-run.ts");
+  const { addPartResult, runLaterParts, mergePartResults } = await import("../../lock/virtual/long-run.ts");
   const results: LockResult[] = [];
   const over = new AbortController();
   const hasNewFinding = (part: LockResult) => applyAccepted(part, request.accepted ?? []).status === "failed";
@@ -75,7 +75,7 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
   const hasFailedFirst = simulateAndSearch(simulation).then((first) => {
     results.push(first);
     resultSoFar = (interrupted) => ({
-      ...uniteParts(results, { plan, planned: parts.count, interrupted }),
+      ...mergePartResults(results, { plan, planned: parts.count, interrupted }),
       explored: first.explored,
       ...run.envelope(),
     });
@@ -85,7 +85,7 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
   const owner = { supervisor: await run.supervisor(), signal: AbortSignal.any([io.signal, over.signal]) };
   await runLaterParts(parts, metaNow(), owner, async ({ result, lines }) => {
     if (await hasFailedFirst) return true;
-    addPart(results, result);
+    addPartResult(results, result);
     const done = results.length;
     showSimulated(io.progress, `simulating: ${done} of ${parts.count} parts`, startedMs, done / parts.count);
     if (lines !== undefined) {

@@ -12,7 +12,7 @@ import { fillSecretsIn } from "../../core/config/secret-variables.ts";
 import { impossible, UsageError } from "../../core/errors.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import { faultRegistry } from "../../faults/registry.ts";
-import { assembleMatrixResult, type Expectation, expectationsOf } from "../../lock/matrix/assemble-matrix.ts";
+import { assembleMatrixResult, expectationsOf, type SelfTestExpectation } from "../../lock/matrix/assemble-matrix.ts";
 import { planOfCell } from "../../lock/matrix/cell-plan.ts";
 import {
   type Cell,
@@ -69,7 +69,7 @@ interface MatrixRequest extends ResolvedRequest {
   cells: readonly Cell[];
   workloads: MatrixWorkloads;
   /** For --self-test: the verdict that each cell must have. */
-  expectations?: readonly Expectation[] | undefined;
+  expectations?: readonly SelfTestExpectation[] | undefined;
   sideBySide: number;
   failOn: readonly MatrixCell["verdict"][];
   /** The folder of an earlier run whose missing cells this run adds. */
@@ -169,7 +169,9 @@ function refuseBesideSelfTest({ origins }: MatrixFlags): void {
 }
 
 /** The expected verdicts of a self-test. Undefined for a normal matrix. */
-export function expectationsOfPlan({ selfTest = false }: Pick<MatrixPlan, "selfTest">): Expectation[] | undefined {
+export function expectationsOfPlan({
+  selfTest = false,
+}: Pick<MatrixPlan, "selfTest">): SelfTestExpectation[] | undefined {
   return selfTest ? expectationsOf(lockRegistry, scenarioRegistry) : undefined;
 }
 
@@ -189,7 +191,7 @@ export function cellsOfPlan(
 /** The least number of runs of a broken lock's cell in a self-test. The lock must break in at least one run. */
 const BROKEN_REPEATS = 2;
 
-function isExpected(expectations: readonly Expectation[], { lock, scenario }: Cell): boolean {
+function isExpected(expectations: readonly SelfTestExpectation[], { lock, scenario }: Cell): boolean {
   return expectations.some((expected) => expected.lock === lock.name && expected.scenario === scenario.name);
 }
 

@@ -8,7 +8,7 @@ import type { SimulationCounterexample, SimulationResult } from "../../results/s
 import { findGravest, noteReplay, uniteSimulations } from "../../results/simulation-suite.ts";
 import { makeInnerFolder, PLAN_FILE, type RunFolder } from "../../results/store.ts";
 import { mergeSearches } from "../../simulation/explore/merge-shards.ts";
-import { describeKey } from "../../verdict/finding-key.ts";
+import { describeFindingKey } from "../../verdict/finding-key.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
 import { type RecordedRun, type RunRequest, recordRun } from "../run.ts";
@@ -49,7 +49,7 @@ export async function mergeSimulations(
   refuseDifferent(
     parts.filter(({ result }) => result.status !== "interrupted"),
     ({ result }) => ({
-      "the list of known findings": result.known?.map((one) => `${one.subject}: ${describeKey(one)}`),
+      "the list of known findings": result.known?.map((one) => `${one.subject}: ${describeFindingKey(one)}`),
     }),
   );
   const first = parts[0]!;

@@ -3,9 +3,9 @@ import { shellLiteral } from "../../core/config/option.ts";
 import { messageOf } from "../../core/errors.ts";
 import { exportedFunction } from "../../core/load-module.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
-import { adaptByCall, callIn } from "../../lock/call/call.ts";
+import { createAdapterFromCall, readCallOption } from "../../lock/call/call.ts";
 import { type Exports, projectOf } from "../../lock/call/project.ts";
-import { capabilitiesOfLock, flawOfCapabilities, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
+import { capabilitiesOfLock, findCapabilityError, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
 
 export interface LockDescription extends Omit<LockModule, "createLock"> {
   /** The error message, if the lock module is unusable. */
@@ -31,7 +31,7 @@ export function describeLock(module: Record<string, unknown>, path: string): Loc
       refusal: `--lock ${path}: its \`capabilities\` must have renewal, fencing, nodes and client. See the type LockCapabilities.`,
     };
   }
-  const flaw = capabilities === undefined ? undefined : flawOfCapabilities(capabilities);
+  const flaw = capabilities === undefined ? undefined : findCapabilityError(capabilities);
   if (flaw !== undefined) return { refusal: `--lock: the \`capabilities\` of ${path} say ${flaw}.` };
   return { capabilities, changedDefaults, packages };
 }
@@ -51,7 +51,7 @@ export async function describeCall(
   port: number,
   onSetUp: (description: LockDescription) => Promise<unknown>,
 ): Promise<LockDescription> {
-  const call = callIn(options)!;
+  const call = readCallOption(options)!;
   const project = projectOf(path);
   let isClientSupplied = false;
   function importClientLibrary(): Promise<Exports> {
@@ -59,7 +59,7 @@ export async function describeCall(
     return project.importClientLibrary();
   }
   try {
-    const { createLock, capabilities } = adaptByCall(module, call, path, { ...project, importClientLibrary });
+    const { createLock, capabilities } = createAdapterFromCall(module, call, path, { ...project, importClientLibrary });
     const context = { nodes: [{ host: "127.0.0.1", port, db: 0 }], keyPrefix: "holdfast-probe:", clock: Date, options };
     const lock = await withinWait(CALL_LIMIT_MS, Promise.resolve(createLock(context)));
     if (lock === LATE)

@@ -6,8 +6,8 @@ import { messageOf } from "../../core/errors.ts";
 import { loadModule } from "../../core/load-module.ts";
 import { startMarking } from "../../core/supervisor/process-identity.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
-import { callIn } from "../../lock/call/call.ts";
-import { chooseVariables, watchOwnAddresses } from "../../lock/call/own-address.ts";
+import { readCallOption } from "../../lock/call/call.ts";
+import { chooseRedisEnv, watchRedisAddresses } from "../../lock/call/own-address.ts";
 import { loadWorkload } from "../../lock/call/project.ts";
 import { redirectLock } from "../../lock/call/redirect-real.ts";
 import type { ProbeMessage } from "../module-probe.ts";
@@ -21,7 +21,7 @@ const CONNECT_WAIT_MS = 1_000;
 
 const [path = "", mark = "", waitMs, files, lockOptions, commandToAdvise] = process.argv.slice(2);
 const options: ConfiguredModule["options"] = lockOptions === undefined ? undefined : JSON.parse(lockOptions);
-const call = options && callIn(options);
+const call = options && readCallOption(options);
 const say = (message: ProbeMessage) => new Promise((resolve) => process.send?.(message, resolve));
 
 startMarking(mark);
@@ -38,8 +38,8 @@ if (options) {
     given,
     isAdapter: call === undefined && !commandToAdvise,
     sharesProcess: false,
-    variables: await chooseVariables(path),
-    onUse: watchOwnAddresses(path, (flaw) => void say({ flaw })),
+    variables: await chooseRedisEnv(path),
+    onUse: watchRedisAddresses(path, (flaw) => void say({ flaw })),
   });
 }
 if (files === "memory") (await import("./files-in-memory.ts")).keepFilesInMemory();

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { globSync } from "tinyglobby";
-import { findClientLibrary, LIBRARIES, readImports, readSource } from "../../lock/call/imports.ts";
+import { findClientLibrary, REDIS_LIBRARIES, readImports, readSource } from "../../lock/call/imports.ts";
 import type { SuppliedClient } from "../../lock/matrix/cells.ts";
 import { findPackageVersion, packageNameOf } from "../../simulation/scene/workspace-sources.ts";
 
@@ -24,7 +24,7 @@ export function describeSuppliedClient(file: string): SuppliedClient {
   const { specifier, from } = findClientLibrary(file);
   const name = [specifier, findPackageVersion(specifier, from)].join(" ").trim();
   const other = findClientOf(
-    LIBRARIES.filter((library) => apiOf(library) !== apiOf(specifier)),
+    REDIS_LIBRARIES.filter((library) => apiOf(library) !== apiOf(specifier)),
     file,
   );
   if (!other) return { name };

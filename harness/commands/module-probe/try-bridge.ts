@@ -5,7 +5,7 @@ import { messageOf } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import { createFailureChannel, LATE, withinWait } from "../../core/waiting.ts";
 import { createBridgedLock } from "../../lock/bridge/bridged-lock.ts";
-import { findLanguage, GUIDE } from "../../lock/bridge/languages.ts";
+import { BRIDGE_GUIDE_PATH, findLanguage } from "../../lock/bridge/languages.ts";
 import { capabilitiesOfLock, PROBE_KEY } from "../../lock/worker/verify-lock.ts";
 import type { LockProbeResult } from "./make-lock.ts";
 import { startStubRedis } from "./stub-redis.ts";
@@ -20,7 +20,7 @@ export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: 
   const language = findLanguage(module);
   const example = language ? `\`npx harness init ${language.name}\` writes a lock and its bridge ` : "See the guide ";
   const refuse = (problem: string): LockProbeResult => ({
-    flaw: `${problem.replace(/\.$/, "")}. ${example}(${GUIDE})`,
+    flaw: `${problem.replace(/\.$/, "")}. ${example}(${BRIDGE_GUIDE_PATH})`,
   });
   const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
   if (unknown !== undefined)

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { messageOf } from "../../core/errors.ts";
 import { LATE, withinWait } from "../../core/waiting.ts";
-import { adaptByCall, hasFixedKey } from "../../lock/call/call.ts";
+import { createAdapterFromCall, hasFixedKey } from "../../lock/call/call.ts";
 import type { Exports } from "../../lock/call/project.ts";
 import type { CallTrial, TryCall } from "../../lock/call/suggest/suggest-call.ts";
 
@@ -48,7 +48,7 @@ export function createCallTester(module: Exports, path: string, port: number): T
       trial.inspected = value;
       return work();
     };
-    const adapter = adaptByCall({ ...module, $inspect }, call, path);
+    const adapter = createAdapterFromCall({ ...module, $inspect }, call, path);
     await observer.flushall();
     const lock = await inTime(adapter.createLock({ nodes: [node], keyPrefix: "", clock: Date, options: {} }));
     await sleep(SETTLE_MS);

@@ -3,7 +3,7 @@ import { basename, dirname, join } from "node:path";
 import { causeOfDefect } from "../../../reports/documents/explore.ts";
 import { awaitsCommand } from "../../contracts/fault.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
-import { NO_CONTROL } from "../../lock/result/status.ts";
+import { NO_BASELINE_MESSAGE } from "../../lock/result/status.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { RESULT_FILE, readResult } from "../../results/store.ts";
@@ -32,7 +32,7 @@ export function focusOnDefect(result: LockResult, { tag }: FoundDefect): LockRes
     ...result,
     findings: result.findings.toSorted((a, b) => Number(tagOf(b) === tag) - Number(tagOf(a) === tag)),
     statusReason: result.statusReason.replace(
-      NO_CONTROL,
+      NO_BASELINE_MESSAGE,
       "A replay runs only one schedule, so it cannot show that the lock is correct.",
     ),
   };

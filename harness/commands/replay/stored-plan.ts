@@ -12,7 +12,7 @@ import { peekJson } from "../../core/text-file.ts";
 import { networkFaults } from "../../faults/proxy/network/registry.ts";
 import { faultNamed } from "../../faults/registry.ts";
 import type { lockOptions } from "../../lock/options.ts";
-import { completeFault, mistakesOfFault } from "../../lock/plan/stored-fault.ts";
+import { listFaultErrors, withFaultDefaults } from "../../lock/plan/stored-fault.ts";
 import { topologyNamed } from "../../redis/topologies/shapes.ts";
 import { defectFile, PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { kindOfPlan, readStoredPlan } from "../../results/stored-document.ts";
@@ -51,7 +51,7 @@ function rebind(plan: LockPlan): LockPlan {
     queue: rebound("queue", plan.queue),
     job: { ...plan.job, ...rebound("job", plan.job) },
     arms: plan.arms.map((arm) => ({ ...arm, lock: { ...arm.lock, ...rebound("lock", arm.lock) } })),
-    rounds: plan.rounds.map((round) => ({ ...round, faults: round.faults.map(completeFault) })),
+    rounds: plan.rounds.map((round) => ({ ...round, faults: round.faults.map(withFaultDefaults) })),
     trials: plan.trials?.map((trial) => ({ ...trial, plan: rebind(trial.plan) })),
   };
 }
@@ -98,7 +98,7 @@ function refuseWrongFaults(plan: LockPlan): void {
     const description = faultNamed(fault.name);
     if (!description)
       throw refused(`The plan has a fault "${fault.name}", which this version of Holdfast does not know.`);
-    const [mistake] = mistakesOfFault(fault, description);
+    const [mistake] = listFaultErrors(fault, description);
     if (mistake) throw refused(`The fault ${fault.id} (${fault.name}) of the plan is invalid: ${mistake}.`);
     if (!plan.proxied && (awaitsCommand(fault) || networkFaults.some(({ name }) => name === description.name)))
       throw refused(`The fault ${fault.id} (${fault.name}) needs the proxy, but the plan has "proxied": false.`);

@@ -17,7 +17,7 @@ import { explainViolation, listEntries } from "../../simulation/explore/explain.
 import { judgeReplay } from "../../simulation/explore/replay.ts";
 import type { SimulationSearchOptions } from "../../simulation/explore/search.ts";
 import type { ProcessOwner } from "../../simulation/process/simulation-process.ts";
-import { pickKey } from "../../verdict/finding-key.ts";
+import { pickFindingKey } from "../../verdict/finding-key.ts";
 import type { Limit } from "../../verdict/property.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../../verdict/verdict.ts";
 import type { CommandIo } from "../io.ts";
@@ -65,7 +65,7 @@ export function recordSimulationRun(
       cwd: io.cwd,
       known: selectAccepted(request.accepted ?? [], warm ? "app" : simulation.app ? "app --virtual" : "explore", [
         simulation.name,
-      ]).map(pickKey),
+      ]).map(pickFindingKey),
       onFound({ property }) {
         soFar.found = property;
         violations += 1;

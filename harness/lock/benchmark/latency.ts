@@ -8,7 +8,7 @@ import { summariseCpu } from "./cpu-time.ts";
 import { findLastingFailure } from "./failures.ts";
 import type { Leaks } from "./leaks.ts";
 import type { BenchmarkPhase } from "./phase.ts";
-import { countDueInStalls, countStalled, selectUndisturbed, withStalls } from "./stalls.ts";
+import { countDueInStalls, countStalledCycles, recordStallsDuring, selectUndisturbedCycles } from "./stalls.ts";
 import type { CallSchedule, TimedCycle } from "./time-calls.ts";
 
 /** High enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
@@ -105,7 +105,7 @@ export async function measureLatency(
     const phaseMs = pause.forMs + 2 * AROUND_PAUSE_MS;
     const withPause: PlannedFault[] = [...jitter, { ...pause, trigger: { kind: "at", atMs: AROUND_PAUSE_MS } }];
     const [cycles, stalls] = await underFaults({ faults: withPause, system, signal }, () =>
-      withStalls(nowNs, () => send(phaseMs, perSecond, phaseMs)),
+      recordStallsDuring(nowNs, () => send(phaseMs, perSecond, phaseMs)),
     );
     const calls = summariseFromSchedule(cycles, Math.floor((phaseMs * perSecond) / 1_000));
     const notGranted = cycles.filter(({ acquireNs }) => acquireNs === undefined);
@@ -113,7 +113,7 @@ export async function measureLatency(
       underPause: { pauseMs: pause.forMs, phaseMs, ...calls },
       stalledCalls: stalledCalls && {
         ...stalledCalls,
-        errors: countStalled(notGranted, stalls),
+        errors: countStalledCycles(notGranted, stalls),
         unfinished: Math.min(calls.unfinished, countDueInStalls(stalls, perSecond)),
       },
     };
@@ -171,13 +171,13 @@ async function collectSamples(
   const stalledCalls = { failures: 0 };
   let measuredMs = 0;
   do {
-    const [block, stalls] = await withStalls(nowNs, sendBlock);
+    const [block, stalls] = await recordStallsDuring(nowNs, sendBlock);
     const cycles = attachPings(block);
     const failed = cycles.filter(({ failure }) => failure !== undefined);
     all.push(...cycles);
-    undisturbed.push(...selectUndisturbed(cycles, stalls));
+    undisturbed.push(...selectUndisturbedCycles(cycles, stalls));
     pings.push(...block.pings);
-    stalledCalls.failures += countStalled(failed, stalls);
+    stalledCalls.failures += countStalledCycles(failed, stalls);
     measuredMs += BLOCK_MS;
   } while (needsMoreSamples(undisturbed, measuredMs, scale));
   return {

@@ -30,7 +30,7 @@ const BUSY_SHARE = 0.4;
  */
 const MAX_TAIL_SHARE = 0.15;
 
-export async function withStalls<Measured>(
+export async function recordStallsDuring<Measured>(
   nowNs: () => number,
   measure: () => Promise<Measured>,
 ): Promise<[Measured, readonly Stall[]]> {
@@ -56,7 +56,7 @@ function startStallMeter(nowNs: () => number): { stalls: readonly Stall[]; stop(
  * - A stall does not count if it began in a cycle that kept a processor unusually busy, because that cycle may have caused it.
  *   If processor times are unknown, a slow cycle is assumed to have done so, unless the stall stopped all other calls too.
  */
-export function selectUndisturbed(cycles: readonly TimedCycle[], stalls: readonly Stall[]): TimedCycle[] {
+export function selectUndisturbedCycles(cycles: readonly TimedCycle[], stalls: readonly Stall[]): TimedCycle[] {
   const median = (read: (cycle: TimedCycle) => number | undefined): number =>
     quantile(sorted(cycles.flatMap((cycle) => read(cycle) ?? [])), 0.5) ?? 0;
   const [acquireNs, releaseNs] = [median((one) => one.acquireNs), median((one) => one.releaseNs)];
@@ -90,7 +90,7 @@ function mayHaveCaused(
 }
 
 /** How many of these cycles overlapped a stall that took a noticeable share of their time, and so may have caused a timeout. */
-export const countStalled = (cycles: readonly TimedCycle[], stalls: readonly Stall[]): number =>
+export const countStalledCycles = (cycles: readonly TimedCycle[], stalls: readonly Stall[]): number =>
   cycles.filter(({ dueNs, calledNs = dueNs, returnedNs = Number.POSITIVE_INFINITY, endedNs = returnedNs }) =>
     stalls.some(
       ({ startNs, endNs }) =>

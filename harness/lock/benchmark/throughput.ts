@@ -8,7 +8,7 @@ import { sum } from "../../statistics/sums.ts";
 import { lockName } from "../plan/lock-name.ts";
 import { watchProcessors } from "../run/processors.ts";
 import type { BenchmarkPhase } from "./phase.ts";
-import { type JobSpan, type SliceSchedule, sliceAt, type TimedJobs, usesLock } from "./time-jobs.ts";
+import { type JobSpan, type SliceSchedule, sliceAt, sliceUsesLock, type TimedJobs } from "./time-jobs.ts";
 
 /** The warm-up is not shortened for short runs, because cold workers reach only half of their peak throughput. */
 const WARM_UP_MS = 2_000;
@@ -109,7 +109,7 @@ export function requireSeparateSlices(spans: readonly JobSpan[], schedule: Slice
 
 /** Only the later half of the jobs counts, because the workers may still have been warming up. */
 function meanLockedJobMs(spans: readonly JobSpan[], schedule: SliceSchedule): number | null {
-  const locked = spans.filter(([startNs]) => usesLock(sliceAt(schedule, startNs))).sort(([a], [b]) => a - b);
+  const locked = spans.filter(([startNs]) => sliceUsesLock(sliceAt(schedule, startNs))).sort(([a], [b]) => a - b);
   return mean(locked.slice(Math.floor(locked.length / 2)).map(([startNs, endNs]) => (endNs - startNs) / 1e6));
 }
 
@@ -123,7 +123,7 @@ export function ratesBySlice(spans: readonly JobSpan[], { startNs, sliceNs, pair
       const overlapNs = Math.min(endedNs, toNs) - Math.max(beganNs, fromNs);
       return overlapNs > 0 ? overlapNs / (endedNs - beganNs) : 0;
     });
-    slices[usesLock(slice) ? "withLock" : "withoutLock"].push((jobs * 1e9) / (toNs - fromNs));
+    slices[sliceUsesLock(slice) ? "withLock" : "withoutLock"].push((jobs * 1e9) / (toNs - fromNs));
   }
   return slices;
 }

@@ -10,7 +10,7 @@ import { toDelayMs, withinTime } from "../../core/waiting.ts";
 import { sum } from "../../statistics/sums.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
-import { promised, readOwnTime } from "../worker/contract-answers.ts";
+import { callAsPromise, readReportedDuration } from "../worker/contract-answers.ts";
 import type { ReferenceProbe } from "../worker/reference.ts";
 import { countLeaks, type Leaks } from "./leaks.ts";
 
@@ -49,7 +49,7 @@ export interface TimedCycle {
   pingAfterReleaseNs?: number | undefined;
 }
 
-export interface Caller extends Pick<ConnectedWorker, "journal" | "assignment" | "ending"> {
+export interface BenchmarkCaller extends Pick<ConnectedWorker, "journal" | "assignment" | "ending"> {
   lock: Pick<Lock, "acquire" | "release">;
 }
 
@@ -57,7 +57,7 @@ export interface Caller extends Pick<ConnectedWorker, "journal" | "assignment" |
 const LAST_CALLS_MS = 3_000;
 
 /** Acquires and releases unused keys on schedule, with at most `--concurrency` calls in flight. */
-export async function timeCalls(worker: Caller, schedule: CallSchedule): Promise<TimedCycle[]> {
+export async function timeCalls(worker: BenchmarkCaller, schedule: CallSchedule): Promise<TimedCycle[]> {
   const { startNs, endNs, gapNs, catchUpNs } = schedule;
   const { journal, assignment } = worker;
   const { workers, concurrency } = assignment.plan;
@@ -95,13 +95,13 @@ export async function timeCalls(worker: Caller, schedule: CallSchedule): Promise
 }
 
 /** Lets `timeCalls` time the reference: acquire and release are one PING each. */
-export const lockOfPings = ({ ping }: ReferenceProbe): Caller["lock"] => ({
+export const createPingLock = ({ ping }: ReferenceProbe): BenchmarkCaller["lock"] => ({
   acquire: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "granted", token: "" }),
   release: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "released" }),
 });
 
 /** Counts the resources that the worker's lock leaks. Resolves with undefined if too few calls succeeded in time. */
-export function countLeaksOf(worker: Caller): Promise<Leaks> {
+export function countWorkerLeaks(worker: BenchmarkCaller): Promise<Leaks> {
   const counting = countLeaks(async (index) => {
     const cycle: TimedCycle = { worker: worker.assignment.worker, dueNs: 0 };
     await timeCycle(worker, lockName(`leaks-${index}`), cycle);
@@ -130,25 +130,26 @@ function openCpuClock(pids: readonly number[]): { readNs(): number; close(): voi
 }
 
 /** Fills in `cycle` step by step, so that a call that never returns still leaves a record. */
-async function timeCycle(worker: Caller, key: string, cycle: TimedCycle): Promise<void> {
+async function timeCycle(worker: BenchmarkCaller, key: string, cycle: TimedCycle): Promise<void> {
   const { lock, journal, assignment, ending: signal } = worker;
   const calledNs = journal.now();
   cycle.calledNs = calledNs;
   cycle.failure = "acquire did not return";
-  const grant = await promised(() => lock.acquire(key, assignment.plan.ttlMs, { signal })).catch(asFailure);
+  const grant = await callAsPromise(() => lock.acquire(key, assignment.plan.ttlMs, { signal })).catch(asFailure);
   cycle.returnedNs = journal.now();
   if (grant?.outcome !== "granted") {
     cycle.failure = describeError("acquire", grant) ?? "acquire refused a free key";
     // A lock that refuses without any I/O would otherwise block the event loop.
     return await sleep(1);
   }
-  cycle.acquireNs = readOwnTime(grant)?.tookNs ?? cycle.returnedNs - calledNs;
+  cycle.acquireNs = readReportedDuration(grant)?.tookNs ?? cycle.returnedNs - calledNs;
   cycle.failure = "release did not return";
   const releasingNs = journal.now();
-  const released = await promised(() => lock.release(key, grant.token, { done: true })).catch(asFailure);
+  const released = await callAsPromise(() => lock.release(key, grant.token, { done: true })).catch(asFailure);
   cycle.endedNs = journal.now();
   cycle.failure = describeError("release", released);
-  if (released && !cycle.failure) cycle.releaseNs = readOwnTime(released)?.tookNs ?? cycle.endedNs - releasingNs;
+  if (released && !cycle.failure)
+    cycle.releaseNs = readReportedDuration(released)?.tookNs ?? cycle.endedNs - releasingNs;
 }
 
 const asFailure = (error: unknown): Extract<ReleaseOutcome, { outcome: "failed" }> => ({ outcome: "failed", error });

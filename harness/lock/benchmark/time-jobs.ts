@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Lock } from "../../contracts/lock-adapter.ts";
 import { toDelayMs } from "../../core/waiting.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
-import { execute } from "../worker/execution.ts";
+import { executeDelivery } from "../worker/execution.ts";
 
 /** Slices alternate: the first runs with the lock, the second without it. All workers switch by one clock, without a message. */
 export interface SliceSchedule {
@@ -27,7 +27,7 @@ export interface TimedJobs {
 export const sliceAt = ({ startNs, sliceNs }: SliceSchedule, atNs: number): number =>
   Math.floor((atNs - startNs) / sliceNs);
 
-export const usesLock = (slice: number): boolean => slice % 2 === 0;
+export const sliceUsesLock = (slice: number): boolean => slice % 2 === 0;
 
 /** @param noLock grants every acquire immediately */
 export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: SliceSchedule): Promise<TimedJobs> {
@@ -41,8 +41,8 @@ export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: 
       isDone = true;
     };
     // Jobs from before the first slice use the lock, as that slice does.
-    const lock = usesLock(Math.max(0, sliceAt(schedule, startNs))) ? tools.lock : noLock;
-    await execute({ ...delivery, look: () => delivery.look(), ack }, { ...tools, lock });
+    const lock = sliceUsesLock(Math.max(0, sliceAt(schedule, startNs))) ? tools.lock : noLock;
+    await executeDelivery({ ...delivery, look: () => delivery.look(), ack }, { ...tools, lock });
     if (isDone) spans.push([startNs, now()]);
   });
   const [loopBefore, cpuBefore] = [performance.eventLoopUtilization(), process.cpuUsage()];

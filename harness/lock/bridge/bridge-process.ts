@@ -8,7 +8,7 @@ import { tryOr } from "../../core/try-or.ts";
 import { reportStderr } from "./stderr.ts";
 
 /** A message to a bridge process. `run` calls the lock. `end` makes that call's work callback return, or throw the error. */
-type Request = ["run", call: number, name: string, ttlMs: number] | ["end", call: number, error: string | null];
+type BridgeRequest = ["run", call: number, name: string, ttlMs: number] | ["end", call: number, error: string | null];
 
 const tookNs = z.number().nonnegative();
 /**
@@ -21,15 +21,15 @@ const lineSchema = z.union([
   z.tuple([z.literal("over"), z.int(), tookNs, z.string().nullable()]),
 ]);
 
-export type Report = Exclude<z.infer<typeof lineSchema>, ["ready"]>;
+export type BridgeReport = Exclude<z.infer<typeof lineSchema>, ["ready"]>;
 
 export interface BridgeProcess {
-  send(request: Request): void;
+  send(request: BridgeRequest): void;
   close(): Promise<void>;
 }
 
 interface BridgeListeners {
-  onReport(report: Report): void;
+  onReport(report: BridgeReport): void;
   /** Called if the bridge process exits unexpectedly or writes an invalid message. */
   onFailure(error: Error): void;
 }

@@ -1,17 +1,17 @@
 import { defineLock, type Lock, type LockCapabilities, type LockContext } from "../../contracts/lock-adapter.ts";
 import type { ConfiguredModule } from "../../contracts/module-ref.ts";
 import { messageOf } from "../../core/errors.ts";
-import { type Report, startBridgeProcess } from "./bridge-process.ts";
+import { type BridgeReport, startBridgeProcess } from "./bridge-process.ts";
 import { bridgeCommand, findLanguage } from "./languages.ts";
 
 type BridgedModule = Omit<ConfiguredModule, "name">;
 
 /** One call of the lock in the other process, from `run` to `over`. */
-interface Call {
+interface BridgedCall {
   name: string;
   /** How long the latest step took in the other process: first the acquire, then the release. */
   tookNs?: number;
-  onReport?(report: Report): void;
+  onReport?(report: BridgeReport): void;
 }
 
 export function describeBridgedLock(module: BridgedModule): Partial<LockCapabilities> {
@@ -29,7 +29,7 @@ export async function createBridgedLock(
   context: LockContext,
   onFailure: (error: Error) => void = crash,
 ): Promise<Lock> {
-  const calls = new Map<number, Call>();
+  const calls = new Map<number, BridgedCall>();
   const bridge = await startBridgeProcess(bridgeCommand(module), context.nodes[0]!, {
     onReport: (report) => calls.get(report[1])?.onReport?.(report),
     onFailure,
@@ -58,14 +58,14 @@ export async function createBridgedLock(
 
   const using = () => ({ run, close: bridge.close });
   const lock = await defineLock({ capabilities: describeBridgedLock(module), using }).createLock(context);
-  const holds = new Map<string, Call>();
+  const holds = new Map<string, BridgedCall>();
   let count = 0;
   return {
     ...lock,
     // Holdfast cannot check the bridge process for leaked handles.
     staysOpen: true,
     async acquire(key, ttlMs, options) {
-      const call: Call = { name: context.keyPrefix + key };
+      const call: BridgedCall = { name: context.keyPrefix + key };
       count += 1;
       calls.set(count, call);
       const answer = await lock.acquire(String(count), ttlMs, options);

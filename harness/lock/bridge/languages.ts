@@ -3,7 +3,7 @@ import { dirname, extname, join } from "node:path";
 import { BRIDGED_LANGUAGES, type BridgedLanguage, type ConfiguredModule } from "../../contracts/module-ref.ts";
 import { builtFile } from "../../core/folders.ts";
 
-export const GUIDE = "docs/guides/lock-in-another-language.md";
+export const BRIDGE_GUIDE_PATH = "docs/guides/lock-in-another-language.md";
 
 /** The folder that contains a language's bridge and an example lock. */
 export const shippedBridgeFolder = (name: string): string => builtFile(`workloads/bridges/${name}`);
@@ -25,7 +25,7 @@ export function bridgeCommand(lock: Omit<ConfiguredModule, "name">): string[] {
 }
 
 /** Finds the no-op lock for the same language. Undefined if the lock is JavaScript, or implements the bridge protocol itself. */
-export function findBaseline<Module extends ConfiguredModule>(lock: Module): Module | undefined {
+export function findNoOpLock<Module extends ConfiguredModule>(lock: Module): Module | undefined {
   const language = findLanguage(lock);
   return language && { ...lock, path: join(shippedBridgeFolder("baselines"), `no-lock${language.ending}`) };
 }

@@ -4,10 +4,10 @@ import type * as Acorn from "acorn";
 import { remembered } from "../../core/remembered.ts";
 
 /** `default` is a keyword, so the default export has this name in the code of a step. */
-export const DEFAULT = "$default";
+export const DEFAULT_EXPORT_ALIAS = "$default";
 
 /** A variable with the members that follow it, such as `locks.withLock`. */
-export interface Reference {
+export interface VariableReference {
   path: string[];
   isCalled: boolean;
 }
@@ -17,7 +17,7 @@ export interface StepSyntax {
   code: string;
   /** The variable to which the statement assigns its value. */
   result?: string | undefined;
-  references: Reference[];
+  references: VariableReference[];
 }
 
 const OPTIONS: Acorn.Options = { ecmaVersion: "latest", allowAwaitOutsideFunction: true };
@@ -25,7 +25,7 @@ const OPTIONS: Acorn.Options = { ecmaVersion: "latest", allowAwaitOutsideFunctio
 export const loadParser = (): typeof Acorn => createRequire(import.meta.url)("acorn");
 
 /** @throws SyntaxError */
-export function readSteps(text: string): StepSyntax[] {
+export function parseCallSteps(text: string): StepSyntax[] {
   const code = renameDefault(text);
   const statements = loadParser().parse(code, OPTIONS).body;
   return statements
@@ -53,8 +53,8 @@ export function extractInstances(
     });
     if (!node) return step;
     const code = step.code.slice(node.start, node.end);
-    const { result } = remembered(instances, code, () => readSteps(`$instance${instances.size} = ${code}`)[0]!);
-    const [shortened] = readSteps(step.code.slice(0, node.start) + result + step.code.slice(node.end));
+    const { result } = remembered(instances, code, () => parseCallSteps(`$instance${instances.size} = ${code}`)[0]!);
+    const [shortened] = parseCallSteps(step.code.slice(0, node.start) + result + step.code.slice(node.end));
     return { ...shortened!, result: step.result };
   });
   return { instances: [...instances.values()], rest };
@@ -79,7 +79,7 @@ function renameDefault(text: string): string {
     isAt(index + 1, tokTypes.dot, tokTypes.parenL);
   return tokens
     .filter(isExport)
-    .reduceRight((code, { start, end }) => code.slice(0, start) + DEFAULT + code.slice(end), text);
+    .reduceRight((code, { start, end }) => code.slice(0, start) + DEFAULT_EXPORT_ALIAS + code.slice(end), text);
 }
 
 function splitAssignment(statement: Acorn.AnyNode): { result?: string; value: Acorn.Expression } {
@@ -121,13 +121,13 @@ function listDeclared(node: Acorn.AnyNode): string[] {
 
 /** Splits `a.b.c` into its names. Undefined for any other kind of expression. */
 function readPath(node: Acorn.AnyNode): string[] | undefined {
-  if (node.type === "Identifier") return [node.name === DEFAULT ? "default" : node.name];
+  if (node.type === "Identifier") return [node.name === DEFAULT_EXPORT_ALIAS ? "default" : node.name];
   if (node.type !== "MemberExpression" || node.computed || node.optional) return undefined;
   const owner = readPath(node.object);
   return owner && [...owner, (node.property as Acorn.Identifier).name];
 }
 
-function findReferences(node: Acorn.AnyNode, isCalled = false): Reference[] {
+function findReferences(node: Acorn.AnyNode, isCalled = false): VariableReference[] {
   const path = readPath(node);
   if (path) return [{ path, isCalled }];
   const declared = listDeclared(node);

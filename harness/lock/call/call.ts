@@ -1,19 +1,19 @@
 import { randomUUID } from "node:crypto";
 import { defineLock, type LockContext, type LockModule } from "../../contracts/lock-adapter.ts";
-import { findNames } from "./names.ts";
-import { type Call, parseCall } from "./parse-call.ts";
+import { resolveCallVariables } from "./names.ts";
+import { type CompiledCall, parseCall } from "./parse-call.ts";
 import { type Exports, type Project, projectOf } from "./project.ts";
 
 /**
  * Reads the `--call` expression from a lock's options. It must contain a parenthesis, because an adapter may have its own option
  * named `call`.
  */
-export const callIn = ({ call }: Readonly<Record<string, unknown>>): string | undefined =>
+export const readCallOption = ({ call }: Readonly<Record<string, unknown>>): string | undefined =>
   typeof call === "string" && call.includes("(") ? call : undefined;
 
 /** True: the call passes no `name`, so every job takes the same lock. */
 export function hasFixedKey(options: Readonly<Record<string, unknown>>): boolean {
-  const call = callIn(options);
+  const call = readCallOption(options);
   return call !== undefined && !parseCall(call).takesName;
 }
 
@@ -32,14 +32,14 @@ function isGrant(result: unknown): boolean {
  * Builds a lock adapter from a `--call` expression.
  * @throws Error if the expression is invalid, or does not match the module's exports
  */
-export function adaptByCall(
+export function createAdapterFromCall(
   module: Exports,
   text: string,
   file: string,
   project: Project = projectOf(file),
 ): LockModule {
   const call = parseCall(text);
-  const loadNames = findNames(call.references, module, file, project);
+  const loadNames = resolveCallVariables(call.references, module, file, project);
   const plain = defineByCall(call, loadNames, "none");
   const renewing = defineByCall(call, loadNames, "auto");
   return {
@@ -49,7 +49,7 @@ export function adaptByCall(
 }
 
 function defineByCall(
-  call: Call,
+  call: CompiledCall,
   loadNames: (context: LockContext) => Promise<Exports>,
   renewal: "auto" | "none",
 ): LockModule {

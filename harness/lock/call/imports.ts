@@ -22,7 +22,7 @@ export interface Project {
 }
 
 /** Where a name comes from: the file `from` gets it with `import { exported } from "specifier"`. */
-export interface Binding {
+export interface ImportBinding {
   specifier: string;
   from: string;
   /** The exported name, or `*` for the whole module. */
@@ -40,7 +40,7 @@ const DEPTH = 3;
 export const readSource = (file: string): string => onDisk(() => tryOr(() => readTextFile(file), ""));
 
 /** The file that a binding leads to, unless it belongs to Node or to a package. */
-export function findOwnFile({ specifier, from }: Omit<Binding, "exported">): string | undefined {
+export function resolveProjectFile({ specifier, from }: Omit<ImportBinding, "exported">): string | undefined {
   const file = tryOr(() => resolveFile(specifier, from), "");
   return isAbsolute(file) && !IN_PACKAGE.test(file) ? file : undefined;
 }
@@ -67,12 +67,12 @@ export const readImports = (source: string): { local: string; specifier: string 
     readClause(clause).map(([local]) => ({ local, specifier })),
   );
 
-const importsByFile = new Map<string, Map<string, Binding>>();
+const importsByFile = new Map<string, Map<string, ImportBinding>>();
 
 /** The names that a file imports, and those that the imported files of the project export or import. The nearest one counts. */
-export function listImports(file: string): ReadonlyMap<string, Binding> {
+export function listImports(file: string): ReadonlyMap<string, ImportBinding> {
   return remembered(importsByFile, file, () => {
-    const bindings = new Map<string, Binding>();
+    const bindings = new Map<string, ImportBinding>();
     const depths = new Map([[toRealPath(file), 1]]);
     for (const [from, depth] of depths) {
       const imports = [...readSource(from).matchAll(IMPORT)];
@@ -80,7 +80,7 @@ export function listImports(file: string): ReadonlyMap<string, Binding> {
         for (const [local, exported] of readClause(clause))
           remembered(bindings, local, () => ({ specifier, from, exported, isDirect: depth === 1 }));
       for (const [, , specifier = ""] of depth < DEPTH ? imports : []) {
-        const own = findOwnFile({ specifier, from });
+        const own = resolveProjectFile({ specifier, from });
         if (own === undefined || depths.has(own)) continue;
         depths.set(own, depth + 1);
         for (const exported of listExports(readSource(own)))
@@ -95,15 +95,15 @@ export function listImports(file: string): ReadonlyMap<string, Binding> {
 export function isSuppliedClient(name: string, file: string): boolean {
   if (name !== "redis") return false;
   const binding = listImports(file).get(name);
-  return !binding?.isDirect || onDisk(() => findOwnFile(binding)) === undefined;
+  return !binding?.isDirect || onDisk(() => resolveProjectFile(binding)) === undefined;
 }
 
 const toRealPath = (file: string): string => onDisk(() => tryOr(() => realpathSync(file), file));
 
-export const LIBRARIES = ["ioredis", "redis", "@redis/client", "iovalkey", ...REST_LIBRARIES];
+export const REDIS_LIBRARIES = ["ioredis", "redis", "@redis/client", "iovalkey", ...REST_LIBRARIES];
 /** Only node-redis takes the options of SET as an object. */
 const OF_NODE_REDIS = /\bNX: true|\bcondition: ["']NX/;
-const librariesByFile = new Map<string, Omit<Binding, "exported">>();
+const librariesByFile = new Map<string, Omit<ImportBinding, "exported">>();
 
 function listDependencies(folder: string): string[] {
   const path = join(folder, "package.json");
@@ -113,19 +113,19 @@ function listDependencies(folder: string): string[] {
 }
 
 /** The installed Redis library that the file imports, or else that its project depends on. Without any, Holdfast's own ioredis. */
-export const findClientLibrary = (file: string): Omit<Binding, "exported"> =>
+export const findClientLibrary = (file: string): Omit<ImportBinding, "exported"> =>
   remembered(librariesByFile, file, () => onDisk(() => chooseLibrary(toRealPath(file))));
 
-function chooseLibrary(from: string): Omit<Binding, "exported"> {
+function chooseLibrary(from: string): Omit<ImportBinding, "exported"> {
   const imported = [...listImports(from).values()].map((one) => ({ ...one, specifier: packageNameOf(one.specifier) }));
   const names = [...(OF_NODE_REDIS.test(readSource(from)) ? ["redis"] : []), ...listDependencies(dirname(from))];
-  const installed = (specifiers: string[]): Omit<Binding, "exported">[] =>
+  const installed = (specifiers: string[]): Omit<ImportBinding, "exported">[] =>
     specifiers.map((specifier) => ({ specifier, from }));
   // An application often has a REST client for its rate limiter, beside the client of its lock.
   const isRest = ({ specifier }: { specifier: string }): number => Number(REST_LIBRARIES.includes(specifier));
-  const library = [imported.filter(({ isDirect }) => isDirect), imported, installed(names), installed(LIBRARIES)]
+  const library = [imported.filter(({ isDirect }) => isDirect), imported, installed(names), installed(REDIS_LIBRARIES)]
     .flatMap((candidates) => candidates.toSorted((a, b) => isRest(a) - isRest(b)))
-    .find((one) => LIBRARIES.includes(one.specifier) && findPackageFolder(one.specifier, one.from));
+    .find((one) => REDIS_LIBRARIES.includes(one.specifier) && findPackageFolder(one.specifier, one.from));
   return library ?? { specifier: "ioredis", from: fileURLToPath(import.meta.url) };
 }
 

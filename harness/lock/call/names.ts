@@ -1,8 +1,8 @@
 // A name in `--call` means the first of these: an export of the module, a global, a supplied value, something that the module imports.
 import type { LockContext } from "../../contracts/lock-adapter.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
-import type { Reference } from "./call-syntax.ts";
-import { PLACEHOLDERS } from "./parse-call.ts";
+import type { VariableReference } from "./call-syntax.ts";
+import { CALL_PLACEHOLDERS } from "./parse-call.ts";
 import type { Exports, Project } from "./project.ts";
 import { config, connectClient, stub } from "./supplied.ts";
 
@@ -28,8 +28,8 @@ const SUPPLIED: Exports = { config, stub };
  * Returns the function that gives one worker the values of a call's names. A method of the default export keeps its `this`.
  * @throws Error if an export is not a function. The returned function throws it for an unknown name
  */
-export function findNames(
-  references: readonly Reference[],
+export function resolveCallVariables(
+  references: readonly VariableReference[],
   module: Exports,
   file: string,
   project: Project,
@@ -62,7 +62,7 @@ export function findNames(
     if (imported !== undefined) return imported;
     if (name === "redis") return await connectClient(context, project);
     const exported = Object.keys(module);
-    const given = [...PLACEHOLDERS, "redis", ...Object.keys(SUPPLIED)];
+    const given = [...CALL_PLACEHOLDERS, "redis", ...Object.keys(SUPPLIED)];
     throw new Error(
       `\`${name}\` is neither an export of ${file} (${exported.join(", ") || "it has none"}), nor imported there, ` +
         `nor one of ${given.join(", ")}.${didYouMean(name, [...exported, ...given])}`.replace(/\.$/, ""),

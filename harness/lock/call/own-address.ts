@@ -8,7 +8,7 @@ import { REST_LIBRARIES, REST_VARIABLES } from "./rest/address.ts";
  * Chooses the environment variables that point a lock at Redis. Only REST clients get the REST variables, because a module that
  * supports both protocols would switch to REST.
  */
-export async function chooseVariables(file: string): Promise<NodeJS.ProcessEnv> {
+export async function chooseRedisEnv(file: string): Promise<NodeJS.ProcessEnv> {
   const mayUseRest = REST_LIBRARIES.some((name) => onDisk(() => findPackageFolder(name, file)));
   // Reading the imports needs the resolver, which is slow to load.
   const usesRest =
@@ -17,7 +17,7 @@ export async function chooseVariables(file: string): Promise<NodeJS.ProcessEnv> 
 }
 
 /** Sets the variables that are missing, since many modules do not load without them. Returns the function that removes them. */
-export function offerVariables(variables: NodeJS.ProcessEnv): () => void {
+export function setMissingEnv(variables: NodeJS.ProcessEnv): () => void {
   const missing = Object.entries(variables).filter(([name]) => process.env[name] === undefined);
   for (const [name, value] of missing) process.env[name] = value;
   return () => {
@@ -31,14 +31,14 @@ const BEYOND_HANDSHAKE = /\*\d+\r\n\$\d+\r\n(?!(hello|auth|select|client|info|pi
  * True if the written bytes contain a Redis command beyond the connection handshake. A lock's module often imports idle cache or
  * database clients.
  */
-export const usesKeys = (written: string): boolean => BEYOND_HANDSHAKE.test(written);
+export const hasNonHandshakeCommand = (written: string): boolean => BEYOND_HANDSHAKE.test(written);
 
 /**
  * Returns a function that records each Redis address at which a module uses keys. All addresses are redirected to one server, so a
  * lock that needs several would be judged wrongly.
  * @param refuse is called at the second address, with a sentence that has no full stop
  */
-export function watchOwnAddresses(
+export function watchRedisAddresses(
   file: string,
   refuse: (reason: string) => void,
 ): (host: string, port: number) => void {

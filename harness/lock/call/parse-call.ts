@@ -1,11 +1,17 @@
 // `--call` is JavaScript. Its first statements may set up a worker, and the others run for each job.
 import { messageOf } from "../../core/errors.ts";
 import { remembered } from "../../core/remembered.ts";
-import { DEFAULT, extractInstances, type Reference, readSteps, type StepSyntax } from "./call-syntax.ts";
+import {
+  DEFAULT_EXPORT_ALIAS,
+  extractInstances,
+  parseCallSteps,
+  type StepSyntax,
+  type VariableReference,
+} from "./call-syntax.ts";
 import type { Exports } from "./project.ts";
 
 /** The variables in `--call` that get a new value for each job. */
-export const PLACEHOLDERS: readonly string[] = ["name", "ttlMs", "ttlSeconds", "work", "token"];
+export const CALL_PLACEHOLDERS: readonly string[] = ["name", "ttlMs", "ttlSeconds", "work", "token"];
 const CONSTANTS = ["undefined", "Infinity", "NaN"];
 const EXAMPLES = "'withLock(name, ttlMs, work)', or 'token = acquire(name, ttlMs); release(name, token)'";
 
@@ -19,7 +25,7 @@ interface Step {
   result: string;
 }
 
-export interface Call {
+export interface CompiledCall {
   /** The statements that run once in each worker. */
   setup: Step[];
   /** The statements that run before each acquire, such as `lock = new Lock(name)`. */
@@ -31,13 +37,13 @@ export interface Call {
   takesName: boolean;
   takesTtl: boolean;
   /** The expression's free variables, such as `locks.withLock` and `redis`. */
-  references: Reference[];
+  references: VariableReference[];
 }
 
-const calls = new Map<string, Call>();
+const calls = new Map<string, CompiledCall>();
 
 /** @throws Error that says what is wrong, and what to write */
-export const parseCall = (text: string): Call => remembered(calls, text, () => compileCall(text));
+export const parseCall = (text: string): CompiledCall => remembered(calls, text, () => compileCall(text));
 
 function refuse(problem: string): never {
   throw new Error(`${problem}. Write it like ${EXAMPLES}`);
@@ -50,7 +56,7 @@ const uses = (steps: readonly StepSyntax[], ...variables: string[]): boolean =>
 function readValidSteps(text: string): StepSyntax[] {
   let steps: StepSyntax[];
   try {
-    steps = readSteps(text);
+    steps = parseCallSteps(text);
   } catch (error) {
     refuse(`it is not valid JavaScript (${messageOf(error)})`);
   }
@@ -66,19 +72,19 @@ function readValidSteps(text: string): StepSyntax[] {
   return steps;
 }
 
-function compileCall(text: string): Call {
+function compileCall(text: string): CompiledCall {
   const steps = readValidSteps(text);
   const acquireAt = steps.length - (uses(steps, "work") ? 1 : 2);
   const firstOfJob = steps.findIndex(
-    (step, at) => at === acquireAt || uses([step], ...PLACEHOLDERS) || PLACEHOLDERS.includes(step.result!),
+    (step, at) => at === acquireAt || uses([step], ...CALL_PLACEHOLDERS) || CALL_PLACEHOLDERS.includes(step.result!),
   );
   const jobSteps = steps.slice(firstOfJob);
-  const varying = [...PLACEHOLDERS, ...jobSteps.map(({ result }) => result)];
+  const varying = [...CALL_PLACEHOLDERS, ...jobSteps.map(({ result }) => result)];
   const { instances, rest } = extractInstances(jobSteps, (variable) => !varying.includes(variable));
 
   const ofWorker = new Set<string>();
-  const ofJob = new Set(PLACEHOLDERS);
-  const references: Reference[] = [];
+  const ofJob = new Set(CALL_PLACEHOLDERS);
+  const references: VariableReference[] = [];
   function compile({ code, result = "", references: all }: StepSyntax, scope: Set<string>): Step {
     const used = all.filter(({ path }) => !CONSTANTS.includes(path[0]!));
     references.push(...used.filter(({ path }) => !ofJob.has(path[0]!) && !ofWorker.has(path[0]!)));
@@ -98,7 +104,7 @@ function compileCall(text: string): Call {
 function toFunction(code: string, variables: readonly string[], ofJob: ReadonlySet<string>): Step["run"] {
   const fromWorker = variables
     .filter((name) => !ofJob.has(name))
-    .map((name) => (name === "default" ? `default: ${DEFAULT}` : name));
+    .map((name) => (name === "default" ? `default: ${DEFAULT_EXPORT_ALIAS}` : name));
   const parameters = `{ ${fromWorker.join(", ")} }, { ${variables.filter((name) => ofJob.has(name)).join(", ")} }`;
   // Use `async` only where needed, because it adds a promise and two microtask turns to each call.
   return new Function(`return ${/\bawait\b/.test(code) ? "async " : ""}(${parameters}) => (${code})`)() as Step["run"];

@@ -11,7 +11,7 @@ import type { Exports, Project } from "./imports.ts";
 export type { Exports, Project };
 
 const BUILT = builtFile("") + sep;
-export const isOfHoldfast = (file: string): boolean => file.startsWith(BUILT);
+export const isHoldfastFile = (file: string): boolean => file.startsWith(BUILT);
 
 /** Node cannot link the module: it uses an alias, an import without an extension, TypeScript, or another module format. */
 const NEEDS_LOADER =
@@ -26,7 +26,7 @@ async function createLoader(sharesAll: boolean): Promise<Loader> {
   const { Loader, prepareLoader } = await import("../../simulation/scene/loader.ts");
   await prepareLoader();
   return new Loader({
-    isShared: (file) => sharesAll || isOfHoldfast(file) || file.includes(`${sep}node_modules${sep}`),
+    isShared: (file) => sharesAll || isHoldfastFile(file) || file.includes(`${sep}node_modules${sep}`),
     outside: (work) => work(),
     provided: {
       get holdfast(): unknown {
@@ -45,7 +45,7 @@ function findLoader(file: string): Promise<Loader> {
 
 /** An application imports `reflect-metadata` in its entry point, and its other modules rely on that. */
 export function loadPolyfills(file: string): void {
-  if (!isOfHoldfast(file) && findPackageFolder("reflect-metadata", file)) createRequire(file)("reflect-metadata");
+  if (!isHoldfastFile(file) && findPackageFolder("reflect-metadata", file)) createRequire(file)("reflect-metadata");
 }
 
 async function importFile(file: string): Promise<unknown> {
@@ -57,7 +57,7 @@ async function importFile(file: string): Promise<unknown> {
       return module;
     } catch (error) {
       const { code, message } = Object(error);
-      if (isOfHoldfast(file) || !NEEDS_LOADER.test(`${code} ${message}`)) throw error;
+      if (isHoldfastFile(file) || !NEEDS_LOADER.test(`${code} ${message}`)) throw error;
     }
   }
   const module = await (await findLoader(file)).load(realpathSync(file));

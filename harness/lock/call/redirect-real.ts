@@ -9,7 +9,7 @@ import { REDIS_PORTS } from "../../redis/default-address.ts";
 import { addressIn } from "../../simulation/real/redirect.ts";
 import { withoutEncryption } from "../../simulation/scene/tls.ts";
 import type { LoginRelay } from "./login-relay.ts";
-import { offerVariables, usesKeys } from "./own-address.ts";
+import { hasNonHandshakeCommand, setMissingEnv } from "./own-address.ts";
 import { answerRestCalls } from "./rest/fetch.ts";
 
 type Address = Pick<LockNode, "host" | "port">;
@@ -23,11 +23,11 @@ interface Redirection {
   /** True: an adapter may use other services, so only what looks like a client of Redis is redirected. */
   isAdapter: boolean;
   /**
-   * True if the user's job or queue runs in this process and must reach its own servers. Only connections opened inside `asLock` are
+   * True if the user's job or queue runs in this process and must reach its own servers. Only connections opened inside `runInLockContext` are
    * then redirected.
    */
   sharesProcess: boolean;
-  /** The environment variables that point the lock at Redis. See `chooseVariables`. */
+  /** The environment variables that point the lock at Redis. See `chooseRedisEnv`. */
   variables: NodeJS.ProcessEnv;
   onOwnAddress?(): void;
   /** A redirected connection has sent its first command for a key. */
@@ -48,7 +48,7 @@ const inLock = new AsyncLocalStorage<true>();
 export function redirectLock(redirection: Redirection): void {
   current = redirection;
   // In a shared process, the user's job would mistake the Redis variables for its own server's address.
-  const withdrawAddress = redirection.sharesProcess ? undefined : offerVariables(redirection.variables);
+  const withdrawAddress = redirection.sharesProcess ? undefined : setMissingEnv(redirection.variables);
   const restoreFetch = answerRestCalls(() => (redirection.sharesProcess && !inLock.getStore() ? undefined : process));
   const stopIntercepting = interceptConnect(net.Socket.prototype, (socket, destination) => {
     if (!isOwnAddress([destination], redirection)) return undefined;
@@ -97,7 +97,7 @@ function watchFirstUse(socket: net.Socket, onUse: () => void): void {
   // `batchWrites` may have replaced the socket's `write` already.
   const { write } = socket;
   socket.write = (...args: unknown[]) => {
-    if (usesKeys(String(args[0]))) {
+    if (hasNonHandshakeCommand(String(args[0]))) {
       socket.write = write;
       onUse();
     }
@@ -115,17 +115,20 @@ function callers(): string {
 }
 
 /** Runs a function in the lock's async context, so that its connections are redirected. */
-export const asLock = <Value>(run: () => Value): Value => (current?.sharesProcess ? inLock.run(true, run) : run());
+export const runInLockContext = <Value>(run: () => Value): Value =>
+  current?.sharesProcess ? inLock.run(true, run) : run();
 
-/** Lets `createLock` and the methods of its lock run through `asLock`. */
-export function createAsLock(createLock: CreateLock): CreateLock {
+/** Lets `createLock` and the methods of its lock run through `runInLockContext`. */
+export function bindToLockContext(createLock: CreateLock): CreateLock {
   if (!current?.sharesProcess) return createLock;
   return async (context) => {
-    const lock = await asLock(() => createLock(context));
+    const lock = await runInLockContext(() => createLock(context));
     return new Proxy(lock, {
       get(target, name) {
         const member: unknown = Reflect.get(target, name);
-        return typeof member === "function" ? (...args: unknown[]) => asLock(() => member.apply(target, args)) : member;
+        return typeof member === "function"
+          ? (...args: unknown[]) => runInLockContext(() => member.apply(target, args))
+          : member;
       },
     });
   };

@@ -1,7 +1,7 @@
 import type { Listener, VirtualNetwork } from "../../simulation/net/network.ts";
 import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
 import { isResp } from "../../traffic/link.ts";
-import { usesKeys } from "./own-address.ts";
+import { hasNonHandshakeCommand } from "./own-address.ts";
 
 /** The simulated processes whose connections are redirected, each with a callback for the addresses that it uses. */
 export type RedirectedProcesses = Map<VirtualProcess, (host: string, port: number) => void>;
@@ -35,7 +35,7 @@ function onlyForRedisClients(redis: Listener, network: VirtualNetwork, onUse: ()
             speaksResp = isResp(bytes);
             if (!speaksResp) network.send({ lastNs: 0 }, client.process, () => client.lost());
           }
-          if (!isUsed && usesKeys(String(bytes))) {
+          if (!isUsed && hasNonHandshakeCommand(String(bytes))) {
             isUsed = true;
             onUse();
           }

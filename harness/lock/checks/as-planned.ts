@@ -10,20 +10,20 @@ import { subtractPauses, traceLateness } from "../../history/trace-times.ts";
 export const NOT_REACHED = "A situation that this test requires did not occur:";
 
 /** Explains which of the scenario's required situations did not occur, and why. Undefined if all occurred. */
-export function unreached(
+export function whyScenarioNotReached(
   { reach }: Pick<Scenario, "reach">,
   armRounds: readonly ArmRound[],
   plan: LockPlan,
 ): string | undefined {
   const missed = reach.filter((condition) => !armRounds.some((round) => condition.reached(round, plan)));
   if (missed.length === 0) return undefined;
-  const why = whyTooLate(armRounds, plan) ?? missed[0]!.usualReason;
+  const why = whyMachineTooBusy(armRounds, plan) ?? missed[0]!.usualReason;
   const needed = missed.map(({ name }) => name).join("; ");
   return `${NOT_REACHED} ${needed}.${why === undefined ? "" : ` ${why}`}`;
 }
 
 /** If a job or a fault starts more than this many ms late, the matrix cell did not run as planned. */
-export const LATE_MS = 150;
+export const MAX_START_DELAY_MS = 150;
 
 /** Why the run was not the planned one: a fault failed, or it was cut short. Undefined: it ran as planned. */
 export function whyNotAsPlanned(armRounds: readonly ArmRound[]): string | undefined {
@@ -37,7 +37,7 @@ export function whyNotAsPlanned(armRounds: readonly ArmRound[]): string | undefi
 }
 
 /** Describes evidence that the machine was too busy for timing-dependent findings to count. Undefined if there is none. */
-export function whyTooLate(armRounds: readonly ArmRound[], plan: LockPlan): string | undefined {
+export function whyMachineTooBusy(armRounds: readonly ArmRound[], plan: LockPlan): string | undefined {
   return lateStart(armRounds, plan) ?? lateTrace(armRounds) ?? starvedWorker(armRounds, plan);
 }
 
@@ -86,7 +86,7 @@ function lateStart(armRounds: readonly ArmRound[], { roundMs }: LockPlan): strin
       if (plannedNs === undefined) continue;
       const byMs = (atNs - plannedNs) / 1e6;
       const what = timed ? `the fault ${String(detail?.name)}` : `the job ${job}`;
-      if (byMs > LATE_MS && byMs > (worst?.byMs ?? 0)) worst = { what, byMs };
+      if (byMs > MAX_START_DELAY_MS && byMs > (worst?.byMs ?? 0)) worst = { what, byMs };
     }
   }
   return worst && `The machine was too busy: ${worst.what} started ${Math.round(worst.byMs)} ms late.`;

@@ -4,8 +4,8 @@ import { duration } from "../../core/words.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
-import type { Support } from "../../verdict/evidence.ts";
-import { type Claim, NEVER_GRANTED } from "../../verdict/needs.ts";
+import type { PropertyEvidence } from "../../verdict/evidence.ts";
+import { NEVER_GRANTED, type PropertyKind } from "../../verdict/needs.ts";
 import type { LockRound } from "./round.ts";
 
 /** Checks one lock property, such as mutual exclusion, against a round's history. */
@@ -14,18 +14,18 @@ export interface Checker {
   /** The finding classes that the checker reports, by tag, such as `ownership: deleted`. */
   classes: Readonly<Record<string, FindingClass>>;
   /** Names the evidence that the property needs in order to pass in one lock's rounds. */
-  claim: Claim | ((rounds: readonly LockRound[]) => Claim);
+  claim: PropertyKind | ((rounds: readonly LockRound[]) => PropertyKind);
   /** Counts the round's evidence for the property, or returns a short reason why the property is not applicable. */
-  tested(round: LockRound): Support["evidence"] | string;
+  tested(round: LockRound): PropertyEvidence["evidence"] | string;
   /** A more specific reason for missing evidence than the claim's default message. */
   whyNotTested?(round: LockRound): string | undefined;
-  cases(round: LockRound): Case[];
+  cases(round: LockRound): Anomaly[];
   /** Describes possible violations that the history can neither prove nor rule out. */
   doubts?(round: LockRound): string[];
 }
 
 /** One occurrence of wrong or suspicious lock behavior. All occurrences with the same tag are merged into one finding. */
-export interface Case {
+export interface Anomaly {
   tag: string;
   atNs: number;
   /** The job executions involved. Shared executions link a cause to its consequences. */
@@ -36,7 +36,7 @@ export interface Case {
   blockedNs?: number;
   /** Describes what was observed, in full sentences and without guessing at the cause. */
   message(): string;
-  notes(): readonly Note[];
+  notes(): readonly EventNote[];
   /**
    * The condition, such as an outlived lease, under which no lock could have prevented this. The judge decides whether to tolerate
    * it.
@@ -49,31 +49,31 @@ export interface Case {
 }
 
 /** An event in a finding's timeline, with its annotation. */
-export type Note = readonly [
+export type EventNote = readonly [
   event: HistoryEvent | undefined,
   note: string,
   ends?: Pick<Evidence, "promiseEndsAtNs" | "holdEndsAtNs">,
 ];
 
-export function worker(event: { worker: number; incarnation?: number }): string {
+export function workerName(event: { worker: number; incarnation?: number }): string {
   return (event.incarnation ?? 1) > 1
     ? `worker ${event.worker} (process ${event.incarnation})`
     : `worker ${event.worker}`;
 }
 
 /** A command as text, with the lock's name for its key: `DEL k1 in a script`. */
-export function commandOf({ key, detail: { command, args, physicalKey, client } }: CommandEvent): string {
+export function formatCommand({ key, detail: { command, args, physicalKey, client } }: CommandEvent): string {
   const named = args.map((arg) => (arg === physicalKey ? (key ?? arg) : arg));
   return `${commandText({ command, args: named, physicalKey: key ?? physicalKey })}${client === "lua" ? " in a script" : ""}`;
 }
 
 export const durationOfMs = (ms: number): string => duration(ms * 1e6);
 
-export const proven = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "proven", fix });
-export const likely = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "likely", fix });
+export const provenCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "proven", fix });
+export const likelyCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "likely", fix });
 
 /** The number of holds whose key the trace shows, for the properties that need the keys. */
-export function holdsWithKeys(round: LockRound): { grants: number } | string {
+export function countTracedHolds(round: LockRound): { grants: number } | string {
   const { decides, usesRedis } = round.capabilities;
   if (!decides || !usesRedis) return "the lock stores no keys of its own in Redis";
   if (!round.plan.trace && round.trace.length === 0) return "no command trace";

@@ -4,8 +4,8 @@ import { groupBy } from "../../core/collections.ts";
 import type { Span } from "../../history/fault-windows.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { type CommandEvent, isCommand } from "../../history/trace-events.ts";
-import type { Case } from "./checker.ts";
-import { hitsOf } from "./fault-hits.ts";
+import type { Anomaly } from "./checker.ts";
+import { listFaultHits } from "./fault-hits.ts";
 import type { LockRound } from "./round.ts";
 
 /** The most Redis commands and fault events that a timeline shows besides its annotated events. The latest are kept. */
@@ -13,7 +13,7 @@ const MAX_COMMANDS = 8;
 const MAX_FAULT_EVENTS = 4;
 
 /** Builds a finding's timeline: its annotated events, plus the involved workers' commands and faults, in time order. */
-export function evidenceOf(round: LockRound, { notes, executions, kind }: Case & { kind?: string }): Evidence[] {
+export function evidenceOf(round: LockRound, { notes, executions, kind }: Anomaly & { kind?: string }): Evidence[] {
   const noted = new Map<HistoryEvent, Evidence>();
   for (const [event, note, ends] of notes()) {
     if (!event) continue;
@@ -51,7 +51,7 @@ export function evidenceOf(round: LockRound, { notes, executions, kind }: Case &
 const MAX_STDERR_LINES = 40;
 
 /** The stderr tail of the first involved worker process that wrote any, up to the end of its job. */
-export function stderrOf({ index, capabilities }: LockRound, { executions, atNs }: Case): Pick<Finding, "stderr"> {
+export function stderrOf({ index, capabilities }: LockRound, { executions, atNs }: Anomaly): Pick<Finding, "stderr"> {
   const all = capabilities.isSimulated ? [] : index.armRound.events.filter(({ outcome }) => outcome === "stderr");
   for (const { worker, incarnation, last } of executions) {
     const own = all.filter(
@@ -86,7 +86,7 @@ export function faultEventsIn(round: LockRound, span: Span, workers: readonly nu
   return [...new Set([...new Set(workers)].flatMap((worker) => round.faultsDuring(span, worker)))]
     .flatMap((fault) =>
       fault.healed?.detail?.hits
-        ? hitsOf(fault).filter(({ detail }) => workers.includes(Number(detail?.worker)))
+        ? listFaultHits(fault).filter(({ detail }) => workers.includes(Number(detail?.worker)))
         : [fault.injected ?? [], fault.healed ?? []].flat(),
     )
     .filter(({ atNs }) => atNs >= span.startNs && atNs <= span.endNs)

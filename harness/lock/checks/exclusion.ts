@@ -14,13 +14,13 @@ import {
 } from "../../history/fault-windows.ts";
 import { lastLeaseOf } from "../../history/keys.ts";
 import { SAMPLE_EVERY_NS } from "../../history/round-index.ts";
-import { type Case, type Checker, type Note, whyNoGrant, worker } from "./checker.ts";
+import { type Anomaly, type Checker, type EventNote, whyNoGrant, workerName } from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
 import { findFailedRenewal } from "./failed-renewal.ts";
-import { certainPart, type Hold, type LeasePromise } from "./holds.ts";
+import { type Hold, type LeasePromise, trimClockError } from "./holds.ts";
 import type { LockRound } from "./round.ts";
-import type { Holders } from "./takeover.ts";
-import { type Explanation, explainTakeover } from "./takeover.ts";
+import type { OverlappingHolders } from "./takeover.ts";
+import { explainTakeover, type OverlapExplanation } from "./takeover.ts";
 import { lateGrantOf } from "./valid-grant.ts";
 
 const FENCE = "Make the protected resource check a fencing token.";
@@ -140,29 +140,29 @@ export const mutualExclusion: Checker = {
     overlapsOf(round).flatMap((overlap) => {
       const waitedMs = starvedMs(round, overlap);
       if (waitedMs === undefined) return [];
-      const who = worker(overlap.earlier.execution);
+      const who = workerName(overlap.earlier.execution);
       return `The machine was too busy: ${whoHeld(overlap)}, and ${who} had to wait up to ${duration(waitedMs * 1e6)} for a CPU when its lock was due for renewal.`;
     }),
 };
 
-export interface Overlap extends Holders {
+export interface Overlap extends OverlappingHolders {
   startNs: number;
   endNs: number;
 }
 
 /** The time that a lock's timer may take to tell the job that its lease has ended. */
-export const NOTICES_WITHIN_NS = 25e6;
+export const LOSS_SIGNAL_GRACE_NS = 25e6;
 /** Servers and wall clocks count whole milliseconds. So a lease may end 1 ms early. */
 const ROUNDING_NS = 1e6;
 
 /** Finds each grant after which a lock had more holders than it allows, for a nonzero time. */
-export const overlapsOf = oncePerObject((round: LockRound): (Overlap & { case: Case })[] => {
-  const overlaps: (Overlap & { case: Case })[] = [];
+export const overlapsOf = oncePerObject((round: LockRound): (Overlap & { case: Anomaly })[] => {
+  const overlaps: (Overlap & { case: Anomaly })[] = [];
   const active = new Map<string, Hold[]>();
-  const certain = round.holds.map((hold) => ({ ...certainPart(hold), hold })).sort((a, b) => a.startNs - b.startNs);
+  const certain = round.holds.map((hold) => ({ ...trimClockError(hold), hold })).sort((a, b) => a.startNs - b.startNs);
   for (const { hold: later, startNs, endNs } of certain) {
     const others = (active.get(later.key) ?? []).filter(
-      (hold) => certainPart(hold).endNs > startNs + (hold.endedBy === "lost" ? NOTICES_WITHIN_NS : 0),
+      (hold) => trimClockError(hold).endNs > startNs + (hold.endedBy === "lost" ? LOSS_SIGNAL_GRACE_NS : 0),
     );
     active.set(later.key, endNs > startNs ? [...others, later] : others);
     if (endNs <= startNs) continue;
@@ -172,8 +172,8 @@ export const overlapsOf = oncePerObject((round: LockRound): (Overlap & { case: C
     if (shown.length < round.capabilities.holders) continue;
     const earlier = shown.find((hold) => !valid.includes(hold)) ?? shown[0]!;
     const holders = [...shown, later];
-    const overlap = { earlier, later, holders, startNs, endNs: Math.min(endNs, certainPart(earlier).endNs) };
-    overlaps.push({ ...overlap, case: caseOf(round, overlap) });
+    const overlap = { earlier, later, holders, startNs, endNs: Math.min(endNs, trimClockError(earlier).endNs) };
+    overlaps.push({ ...overlap, case: anomalyOf(round, overlap) });
   }
   return overlaps;
 });
@@ -181,7 +181,7 @@ export const overlapsOf = oncePerObject((round: LockRound): (Overlap & { case: C
 const hasExpired = ({ errorNs }: Hold, { endNs }: LeasePromise, atNs: number): boolean =>
   endNs - errorNs - ROUNDING_NS <= atNs;
 
-function caseOf(round: LockRound, overlap: Overlap): Case {
+function anomalyOf(round: LockRound, overlap: Overlap): Anomaly {
   const { earlier, later, holders, startNs, endNs } = overlap;
   const { reason, notes, ...explained } =
     endedLease(round, overlap) ?? lostKey(round, overlap) ?? explainTakeover(round, overlap);
@@ -193,32 +193,32 @@ function caseOf(round: LockRound, overlap: Overlap): Case {
     weight: endNs - startNs,
     message: () => `${whoHeld(overlap)}: ${reason}.`,
     notes: () => [
-      [earlier.acquire.invoke, `${worker(earlier.execution)} asks for ${earlier.key}`],
-      ...holders.map((hold): Note => {
-        const note = `${worker(hold.execution)} is granted ${hold.key}`;
+      [earlier.acquire.invoke, `${workerName(earlier.execution)} asks for ${earlier.key}`],
+      ...holders.map((hold): EventNote => {
+        const note = `${workerName(hold.execution)} is granted ${hold.key}`;
         const ends = { holdEndsAtNs: Math.round(hold.endNs) };
         return [hold.acquire.end, hold === later ? `${note} too, while the first still holds it` : note, ends];
       }),
       ...notes,
-      [ending.endEvent, `${worker(ending.execution)} ends its hold (${ending.endedBy})`],
+      [ending.endEvent, `${workerName(ending.execution)} ends its hold (${ending.endedBy})`],
     ],
   };
 }
 
 function whoHeld({ earlier, holders, startNs, endNs }: Overlap): string {
-  const names = [...new Set(holders.map(({ execution }) => worker(execution)))];
+  const names = [...new Set(holders.map(({ execution }) => workerName(execution)))];
   const all = names.join(", ").replace(/, (?!.*, )/, " and ");
   const who = names.length === holders.length ? all : `${count(holders.length, "job")} of ${all}`;
   return `${who} ${holders.length === 2 ? "both" : "all"} held ${earlier.key} for ${duration(endNs - startNs)}`;
 }
 
 /** Explains an overlap by an expired lease. This takes precedence over any server or clock fault. */
-function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Explanation | undefined {
+function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): OverlapExplanation | undefined {
   const leases = [earlier, later].map((hold) => ({ hold, lease: leaseAt(round, hold, startNs) }));
   const ended = leases.find(({ hold, lease }) => hasExpired(hold, lease, startNs));
   if (!ended) return undefined;
   const { hold, lease } = ended;
-  const [who, since] = [worker(hold.execution), duration(startNs - lease.endNs)];
+  const [who, since] = [workerName(hold.execution), duration(startNs - lease.endNs)];
   const leftNs = lease.endNs - lease.from.atNs;
   const note =
     leftNs < 0
@@ -227,7 +227,11 @@ function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Exp
   const tag = "exclusion: expired hold";
   // A lock on several servers must refuse a grant that comes too late.
   const limit = lateGrantOf(round, hold)?.isViolation ? undefined : "outlived lease";
-  const promised: Note = [hold.acquire.end, "it relies on its lease", { promiseEndsAtNs: Math.round(lease.endNs) }];
+  const promised: EventNote = [
+    hold.acquire.end,
+    "it relies on its lease",
+    { promiseEndsAtNs: Math.round(lease.endNs) },
+  ];
   if (lease.basis !== "automatic renewal")
     return {
       tag,
@@ -258,7 +262,7 @@ function leaseAt(round: LockRound, hold: Hold, atNs: number): LeasePromise {
 }
 
 /** True if the lock has promised to tell this holder of a loss. */
-export const tellsHolder = ({ capabilities }: LockRound, { acquire }: Hold): boolean =>
+export const signalsLostLock = ({ capabilities }: LockRound, { acquire }: Hold): boolean =>
   capabilities.tellsLoss || acquire.end.detail?.watchesLease === true;
 
 /** The fault that keeps a worker from renewing its lock, and from noticing that the lock is lost. */
@@ -266,7 +270,7 @@ function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWind
   const { worker: number } = hold.execution;
   const pause = round.capabilities.lease === "ttl" ? workerPauseAt(round.index, number, atNs) : undefined;
   if (pause && pause.startNs >= hold.startNs) return pause;
-  if (tellsHolder(round, hold)) return undefined;
+  if (signalsLostLock(round, hold)) return undefined;
   const key = round.decidingKeyOf(hold);
   if (key && key.end?.how !== "expired" && key.end?.how !== "unknown") return undefined;
   // Neither a single error nor a pause that leaves most of the lease excuses a lock for not renewing.
@@ -290,7 +294,7 @@ function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWind
  * Explains an overlap by a fault that removed the first holder's key. With several servers, the fault must have hit one that stored
  * that key, and that the second holder needed for its majority.
  */
-function lostKey(round: LockRound, { earlier, later }: Overlap): Explanation | undefined {
+function lostKey(round: LockRound, { earlier, later }: Overlap): OverlapExplanation | undefined {
   const askedNs = Math.min(
     ...[earlier, later].map(({ acquire, startNs, errorNs }) => (acquire.invoke?.atNs ?? startNs) - errorNs),
   );
@@ -325,19 +329,19 @@ function starvedMs(round: LockRound, { earlier, startNs }: Overlap): number | un
   if (key.endNs > startNs + round.errorNs) return undefined;
   const next = round.renewalsOf(earlier).find((event) => round.timeOf(event) > key.endNs);
   const actedNs = next ? round.timeOf(next) : earlier.endedBy === "release" ? Number.POSITIVE_INFINITY : earlier.endNs;
-  const longestMs = longestWaitMs(round, earlier, lastLeaseOf(key).atNs, Math.min(actedNs, earlier.endNs));
+  const longestMs = longestCpuWaitMs(round, earlier, lastLeaseOf(key).atNs, Math.min(actedNs, earlier.endNs));
   return Math.min(actedNs, earlier.endNs) - key.endNs <= longestMs * 1e6 ? longestMs : undefined;
 }
 
 /** The longest time that a lock holder waited for a CPU within the period, in ms. */
-export function longestWaitMs({ index }: LockRound, { execution }: Hold, fromNs: number, toNs: number): number {
+export function longestCpuWaitMs({ index }: LockRound, { execution }: Hold, fromNs: number, toNs: number): number {
   const isWithin = ({ worker: number, atNs }: HistoryEvent) =>
     number === execution.worker && atNs >= fromNs && atNs <= toNs + SAMPLE_EVERY_NS;
   return Math.max(0, ...index.samples.filter(isWithin).map((sample) => machineDelayMs(index, sample)));
 }
 
 /** Finds writes that a worker made after it could no longer rely on its lock. */
-function lateEffectsOf(round: LockRound): Case[] {
+function lateEffectsOf(round: LockRound): Anomaly[] {
   const done = new Set(
     [...effectsByJob(round.index).values()].flatMap((effects) => effects.map(({ execution }) => execution)),
   );
@@ -348,18 +352,18 @@ function lateEffectsOf(round: LockRound): Case[] {
     );
 }
 
-function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Case | undefined {
+function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Anomaly | undefined {
   const { execution, startNs, acquire } = hold;
   const { atNs } = effect;
-  const late = (kind: string, byNs: number, when: string, ...notes: Note[]): Case => ({
+  const late = (kind: string, byNs: number, when: string, ...notes: EventNote[]): Anomaly => ({
     tag: `late effects: ${kind}`,
     atNs,
     executions: [execution],
     weight: byNs,
     limit: kind === "after a lost signal" || lateGrantOf(round, hold)?.isViolation ? undefined : "outlived lease",
-    message: () => `${worker(effect)} did the work of ${effect.job ?? execution.id} ${when}.`,
+    message: () => `${workerName(effect)} did the work of ${effect.job ?? execution.id} ${when}.`,
     notes: () => [
-      [acquire.end, `${worker(execution)} is granted ${hold.key}`],
+      [acquire.end, `${workerName(execution)} is granted ${hold.key}`],
       ...notes,
       [effect, "it does its work anyway"],
     ],
@@ -375,7 +379,7 @@ function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Case | 
     (pause) => Math.min(pause.endNs, atNs) - Math.max(pause.startNs, startNs) - hold.errorNs > ttlNs,
   );
   if (stop) {
-    const note: Note = [stop.healed ?? stop.injected, "it resumes after a pause longer than the TTL"];
+    const note: EventNote = [stop.healed ?? stop.injected, "it resumes after a pause longer than the TTL"];
     return late("after a long stop", atNs - startNs - ttlNs, "after a pause that was longer than the TTL", note);
   }
   if (round.renewal === "auto") return undefined;
@@ -388,8 +392,8 @@ function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Case | 
   // A wrapper such as `withLock` may have waited for the lock, so its lease may start as late as the grant.
   const mayStay = key ? key.endNs + round.errorNs > atNs : choosesTtl || (!tellsLoss && atNs < startNs + ttlNs);
   if (basis === "ttl" && mayStay) return undefined;
-  const note: Note = [from, `the lease ends ${duration(endNs - from.atNs)} after this`];
-  const promised: Note = [acquire.end, "it relies on its lease", { promiseEndsAtNs: Math.round(endNs) }];
+  const note: EventNote = [from, `the lease ends ${duration(endNs - from.atNs)} after this`];
+  const promised: EventNote = [acquire.end, "it relies on its lease", { promiseEndsAtNs: Math.round(endNs) }];
   return late(
     "after the promise",
     atNs - endNs,

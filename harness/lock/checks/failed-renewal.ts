@@ -3,8 +3,8 @@ import type { HistoryEvent } from "../../contracts/history.ts";
 import { duration } from "../../core/words.ts";
 import { type FaultWindow, intersects } from "../../history/fault-windows.ts";
 import { type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
-import { proven, worker } from "./checker.ts";
-import { hitsOf } from "./fault-hits.ts";
+import { provenCause, workerName } from "./checker.ts";
+import { listFaultHits } from "./fault-hits.ts";
 import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 
@@ -26,7 +26,9 @@ export function findFailedRenewal(round: LockRound, hold: Hold): FailedRenewal |
   const leased = { startNs: lastLeaseOf(key).atNs, endNs: key.endNs };
   const [fault, another] = round.faultsDuring(leased, hold.execution.worker);
   if (!fault?.effects.hitsOneCommand || another) return undefined;
-  const error = hitsOf(fault).find(({ atNs }) => atNs > Math.max(leased.startNs, hold.startNs) && atNs < leased.endNs);
+  const error = listFaultHits(fault).find(
+    ({ atNs }) => atNs > Math.max(leased.startNs, hold.startNs) && atNs < leased.endNs,
+  );
   if (!error) return undefined;
   const intervalNs = error.atNs - leased.startNs;
   const next = round.renewalsOf(hold, 0).find((event) => round.timeOf(event) > error.atNs);
@@ -61,13 +63,14 @@ export function explainMissingRenewal(round: LockRound, hold: Hold, sinceNs: num
     );
   const isEverRenewed = round.holds.some((one) => round.renewalsOf(one).length > 0);
   if (!fault && !isEverRenewed)
-    return proven(
+    return provenCause(
       silence,
       "Renew after a third of the TTL, until the release. Use a separate timer for each acquisition.",
     );
-  if (!fault) return proven(silence, "Keep renewing until the release. Use a separate timer for each acquisition.");
-  return proven(
-    `The process of ${worker(execution)} held a lock during the fault ${fault.name}, and never renewed any key after that fault.`,
+  if (!fault)
+    return provenCause(silence, "Keep renewing until the release. Use a separate timer for each acquisition.");
+  return provenCause(
+    `The process of ${workerName(execution)} held a lock during the fault ${fault.name}, and never renewed any key after that fault.`,
     `${isEverRenewed ? "" : "Check that the lock renews at all. "}Catch errors inside the renewal loop, so that one error does not end the renewals of later jobs.`,
   );
 }

@@ -3,7 +3,7 @@ import { oncePerObject } from "../../core/collections.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
 
 /** An event for each command that a fault hit. The trace lacks a command that the proxy answered or dropped. */
-export const hitsOf = oncePerObject(({ healed, id, name, params }: FaultWindow): readonly HistoryEvent[] => {
+export const listFaultHits = oncePerObject(({ healed, id, name, params }: FaultWindow): readonly HistoryEvent[] => {
   if (!healed) return [];
   const { hits = [] } = healed.detail as Partial<FaultDetail>;
   return hits.map(({ source, atNs, ...sent }) => ({

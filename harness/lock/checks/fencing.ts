@@ -1,7 +1,15 @@
 import { greatest, groupBy, oncePerObject } from "../../core/collections.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";
 import { type CommandEvent, isCommand } from "../../history/trace-events.ts";
-import { type Case, type Checker, commandOf, type Note, proven, whyNoGrant, worker } from "./checker.ts";
+import {
+  type Anomaly,
+  type Checker,
+  type EventNote,
+  formatCommand,
+  provenCause,
+  whyNoGrant,
+  workerName,
+} from "./checker.ts";
 import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
 
@@ -70,23 +78,28 @@ export const fencing: Checker = {
   },
 };
 
-interface Fenced {
+interface FencedHold {
   hold: Hold;
   fence: number;
 }
 
-const fencedHolds = ({ holds }: LockRound): Fenced[] =>
+const fencedHolds = ({ holds }: LockRound): FencedHold[] =>
   holds.flatMap((hold) =>
     hold.acquire.end.fencingToken === undefined ? [] : { hold, fence: hold.acquire.end.fencingToken },
   );
 
-const granted = ({ hold, fence }: Fenced): Note => [
+const granted = ({ hold, fence }: FencedHold): EventNote => [
   hold.acquire.end,
-  `${worker(hold.execution)} is granted ${hold.key} with token ${fence}`,
+  `${workerName(hold.execution)} is granted ${hold.key} with token ${fence}`,
 ];
 const calledNs = ({ acquire, startNs, errorNs }: Hold) => (acquire.invoke?.atNs ?? startNs) - errorNs;
 
-const caseOf = (kind: string, pair: readonly [Fenced, Fenced], message: string, ...notes: Note[]): Case => ({
+const anomalyOf = (
+  kind: string,
+  pair: readonly [FencedHold, FencedHold],
+  message: string,
+  ...notes: EventNote[]
+): Anomaly => ({
   tag: `fencing: ${kind}`,
   atNs: Math.max(...pair.map(({ hold }) => hold.startNs)),
   executions: pair.map(({ hold }) => hold.execution),
@@ -94,10 +107,10 @@ const caseOf = (kind: string, pair: readonly [Fenced, Fenced], message: string, 
   notes: () => [...[...new Set(pair)].map(granted), ...notes],
 });
 
-function notUnique(holds: readonly Fenced[]): Case[] {
+function notUnique(holds: readonly FencedHold[]): Anomaly[] {
   return [...groupBy(holds, ({ fence }) => String(fence)).values()].flatMap(([first, second]) =>
     first && second
-      ? caseOf(
+      ? anomalyOf(
           "token not unique",
           [first, second],
           `Two grants of ${first.hold.key} carried the fencing token ${first.fence}.`,
@@ -107,10 +120,10 @@ function notUnique(holds: readonly Fenced[]): Case[] {
 }
 
 /** A grant must have a higher token than every grant that had returned before its acquire was called. */
-function backwards(holds: readonly Fenced[]): Case[] {
-  const returnedNs = ({ hold }: Fenced) => hold.startNs + hold.errorNs;
+function backwards(holds: readonly FencedHold[]): Anomaly[] {
+  const returnedNs = ({ hold }: FencedHold) => hold.startNs + hold.errorNs;
   const byReturn = holds.toSorted((a, b) => returnedNs(a) - returnedNs(b));
-  let [returned, highest]: [number, Fenced?] = [0];
+  let [returned, highest]: [number, FencedHold?] = [0];
   return holds
     .toSorted((a, b) => calledNs(a.hold) - calledNs(b.hold))
     .flatMap((one) => {
@@ -118,7 +131,7 @@ function backwards(holds: readonly Fenced[]): Case[] {
         if (!highest || byReturn[returned]!.fence > highest.fence) highest = byReturn[returned]!;
       if (!highest || highest.fence <= one.fence) return [];
       const message = `${one.hold.key} was granted with token ${one.fence} after it had been granted with ${highest.fence}.`;
-      return caseOf("token went backwards", [highest, one], message, [
+      return anomalyOf("token went backwards", [highest, one], message, [
         one.hold.acquire.invoke,
         "the next acquire begins only now",
       ]);
@@ -126,29 +139,29 @@ function backwards(holds: readonly Fenced[]): Case[] {
 }
 
 /** Checks that fencing tokens increase in the order in which holders took the key on each server. */
-function outOfOrder(round: LockRound, holds: readonly Fenced[]): Case[] {
+function outOfOrder(round: LockRound, holds: readonly FencedHold[]): Anomaly[] {
   if (round.capabilities.holders > 1) return [];
   const taken = holds
     .flatMap((one) => round.keysOf(one.hold).map((key) => ({ ...one, key })))
     .sort((a, b) => a.key.startNs - b.key.startNs);
   return [...groupBy(taken, ({ key }) => String(key.node)).values()].flatMap((onNode) =>
-    onNode.slice(1).flatMap((one, at): Case[] => {
+    onNode.slice(1).flatMap((one, at): Anomaly[] => {
       const former = onNode[at]!;
       if (one.fence >= former.fence) return [];
       const message = `In Redis, ${one.hold.key} passed from the holder of fencing token ${former.fence} to the holder of token ${one.fence}.`;
       const notes = [former, one].map(
-        ({ key, fence }): Note => [key.written.event, `the key belongs to the holder of token ${fence}`],
+        ({ key, fence }): EventNote => [key.written.event, `the key belongs to the holder of token ${fence}`],
       );
       const counted = countsOf(round, former.hold).find((event) => round.timeOf(event) > one.key.startNs);
       const diagnosis = () =>
         counted &&
-        proven(
-          `${commandOf(counted)} creates the fencing token in a separate step. Another worker had taken the lock before that command ran.`,
+        provenCause(
+          `${formatCommand(counted)} creates the fencing token in a separate step. Another worker had taken the lock before that command ran.`,
           COUNT_WITH_THE_KEY,
         );
       return [
         {
-          ...caseOf("token out of order", [former, one], message, ...notes, [
+          ...anomalyOf("token out of order", [former, one], message, ...notes, [
             counted,
             "the first holder increments the token, too late",
           ]),
@@ -181,7 +194,7 @@ const countsByWorker = oncePerObject(({ trace }: LockRound) =>
 const LARGEST_COUNT = 1e9;
 
 /** Detects a fencing counter with a TTL. If every key that the first acquire incremented gets a TTL, the counter must be among them. */
-function expiringCounter(round: LockRound, [first]: readonly Fenced[]): Case[] {
+function expiringCounter(round: LockRound, [first]: readonly FencedHold[]): Anomaly[] {
   const counts = first && first.fence < LARGEST_COUNT ? countsOf(round, first.hold) : [];
   const expiries = counts.map((count) => {
     const all = round.trace
@@ -195,8 +208,8 @@ function expiringCounter(round: LockRound, [first]: readonly Fenced[]): Case[] {
   });
   const [expiry] = expiries;
   if (!first || !expiry || expiries.includes(undefined)) return [];
-  const message = `${commandOf(counts[0]!)} increments the fencing token counter, and ${commandOf(expiry)} gives that counter a TTL.`;
-  const found = caseOf(
+  const message = `${formatCommand(counts[0]!)} increments the fencing token counter, and ${formatCommand(expiry)} gives that counter a TTL.`;
+  const found = anomalyOf(
     "counter expires",
     [first, first],
     message,
@@ -207,19 +220,19 @@ function expiringCounter(round: LockRound, [first]: readonly Fenced[]): Case[] {
 }
 
 /** Detects a write that was fenced off during a valid lease or, with `--fencing off`, an accepted write with a stale token. */
-function judgeWrite(round: LockRound, one: Fenced, holds: readonly Fenced[]): Case | undefined {
+function judgeWrite(round: LockRound, one: FencedHold, holds: readonly FencedHold[]): Anomaly | undefined {
   const { hold, fence } = one;
   const { invoke: write, end } = hold.execution.effects.at(-1) ?? {};
   if (!write || !end) return undefined;
   const atNs = write.atNs - hold.errorNs;
-  const writes = `The write by ${worker(hold.execution)} to ${hold.key} with token ${fence}`;
+  const writes = `The write by ${workerName(hold.execution)} to ${hold.key} with token ${fence}`;
   if (end.outcome !== "fenced") {
     const newer =
       round.plan.fencing === "off" &&
       holds.find((other) => other.fence > fence && other.hold.startNs + other.hold.errorNs < atNs);
     const message = newer && `${writes} was accepted although token ${newer.fence} had been granted.`;
     return newer
-      ? caseOf(
+      ? anomalyOf(
           "late write accepted",
           [one, newer],
           message || "",
@@ -233,12 +246,12 @@ function judgeWrite(round: LockRound, one: Fenced, holds: readonly Fenced[]): Ca
       of.endNs,
       round.renewal === "auto" ? (round.decidingKeyOf(of)?.endNs ?? of.endNs) : round.promiseOf(of, atNs).endNs,
     );
-  const isEarlier = (other: Fenced) =>
+  const isEarlier = (other: FencedHold) =>
     other.fence > fence && leaseEndNs(other.hold) + other.hold.errorNs <= hold.startNs;
   const earlier = leaseEndNs(hold) > atNs && holds.find(isEarlier);
   if (!earlier) return undefined;
   const message = `${writes} was rejected although its lease was valid: an earlier holder had the higher token ${earlier.fence}.`;
-  return caseOf(
+  return anomalyOf(
     "owner refused",
     [earlier, one],
     message,

@@ -1,12 +1,12 @@
 import type { Diagnosis, Finding, FindingClass } from "../../contracts/check.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
-import type { Case } from "./checker.ts";
+import type { Anomaly } from "./checker.ts";
 import { evidenceOf, stderrOf } from "./evidence.ts";
 import { callBudgetNs } from "./hang.ts";
 import type { LockRound } from "./round.ts";
 
 /** A checker's observation, classified as a violation, a warning, or not guaranteed (`limit`). */
-export interface SortedCase extends Case {
+export interface ClassifiedAnomaly extends Anomaly {
   round: LockRound;
   property: string;
   text: FindingClass;
@@ -14,13 +14,14 @@ export interface SortedCase extends Case {
 }
 
 /** Merges each lock's anomalies into one finding per class. A warning that explains a violation is listed with the violations. */
-export function findingsOf(cases: readonly SortedCase[]): Record<"findings" | "warnings" | "limits", Finding[]> {
-  const idOf = ({ round, tag, kind, limit }: SortedCase) => `${round.index.armRound.arm}\n${tag}\n${kind}\n${limit}`;
+export function findingsOf(cases: readonly ClassifiedAnomaly[]): Record<"findings" | "warnings" | "limits", Finding[]> {
+  const idOf = ({ round, tag, kind, limit }: ClassifiedAnomaly) =>
+    `${round.index.armRound.arm}\n${tag}\n${kind}\n${limit}`;
   const groups = groupBy(cases, idOf);
   const shown = new Map([...groups].map(([id, group]) => [id, greatest(group, ({ weight = 0 }) => weight)]));
   const explaining = new Set<string>();
   for (const violation of [...shown.values()].filter(({ kind }) => kind === "violation")) {
-    for (let link = linkOf(violation, cases); link; link = linkOf(link.reason, cases)) {
+    for (let link = findCausalLink(violation, cases); link; link = findCausalLink(link.reason, cases)) {
       // The evidence of a cause shows the same incident as that of its consequence.
       if (!explaining.has(idOf(link.reason))) shown.set(idOf(link.reason), link.reason);
       explaining.add(idOf(link.reason));
@@ -35,10 +36,10 @@ export function findingsOf(cases: readonly SortedCase[]): Record<"findings" | "w
   return sorted;
 }
 
-function toFinding(shown: SortedCase, count: number, cases: readonly SortedCase[]): Finding {
+function toFinding(shown: ClassifiedAnomaly, count: number, cases: readonly ClassifiedAnomaly[]): Finding {
   const { round, tag, kind, property, limit } = shown;
   const [check = "", name = ""] = tag.split(": ");
-  const reason = linkOf(shown, cases)?.reason;
+  const reason = findCausalLink(shown, cases)?.reason;
   return {
     check,
     class: name,
@@ -58,8 +59,8 @@ function toFinding(shown: SortedCase, count: number, cases: readonly SortedCase[
   };
 }
 
-interface Link {
-  reason: SortedCase;
+interface CausalLink {
+  reason: ClassifiedAnomaly;
   /** True if the cause came first and involves one of the same job executions. False if it may only concern the same lock. */
   isProven: boolean;
 }
@@ -68,11 +69,11 @@ interface Link {
  * True if a harmless leftover key disappeared more than a call's time limit before `laterNs`, and so cannot explain a wait at that
  * time.
  */
-const isLongGone = ({ kind, atNs, blockedNs, round }: SortedCase, laterNs: number): boolean =>
+const isLongGone = ({ kind, atNs, blockedNs, round }: ClassifiedAnomaly, laterNs: number): boolean =>
   kind === "warning" && blockedNs !== undefined && laterNs - (atNs + blockedNs) > callBudgetNs(round);
 
 /** Finds the anomaly that caused this one. `followsFrom` lists the possible causes, and the history shows whether one applies. */
-export function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | undefined {
+export function findCausalLink(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): CausalLink | undefined {
   const { round, text, executions, atNs } = found;
   const candidates = (text.followsFrom ?? []).flatMap((name) =>
     cases.filter(
@@ -83,12 +84,13 @@ export function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | 
         (other.kind === "limit") === (found.kind === "limit"),
     ),
   );
-  const isEarlier = (other: SortedCase) => other.atNs <= atNs + round.errorNs;
+  const isEarlier = (other: ClassifiedAnomaly) => other.atNs <= atNs + round.errorNs;
   const sharing = candidates.filter((other) => other.executions.some((execution) => executions.includes(execution)));
   // Prefer a violation to a warning as the cause.
   const proof = sharing.find((other) => isEarlier(other) && other.kind !== "warning") ?? sharing.find(isEarlier);
   if (proof) return { reason: proof, isProven: true };
-  const isOfSameLock = (other: SortedCase) => other.executions[0]?.key === executions[0]?.key && isEarlier(other);
+  const isOfSameLock = (other: ClassifiedAnomaly) =>
+    other.executions[0]?.key === executions[0]?.key && isEarlier(other);
   const hasOwnCause = found.diagnosis?.()?.certainty === "proven" || text.fix !== undefined;
   const reason = sharing[0] ?? (hasOwnCause ? undefined : candidates.find(isOfSameLock));
   return reason && { reason, isProven: false };
@@ -98,14 +100,14 @@ export function linkOf(found: SortedCase, cases: readonly SortedCase[]): Link | 
  * Finds an anomaly's cause and fix. A finding class with a `fix` is a root cause. Any other needs a diagnosis from the anomaly
  * itself or from its chain of causes.
  */
-function diagnosisOf(found: SortedCase, cases: readonly SortedCase[]): Diagnosis | undefined {
+function diagnosisOf(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): Diagnosis | undefined {
   const { why, fix } = found.text;
   const own = found.diagnosis
     ? found.diagnosis()
     : fix === undefined
       ? undefined
       : ({ cause: why, certainty: "proven", fix } as const);
-  const link = linkOf(found, cases);
+  const link = findCausalLink(found, cases);
   if (!link || (own?.certainty === "proven" && !link.isProven)) return own;
   const deeper = diagnosisOf(link.reason, cases);
   const certainty = link.isProven ? (deeper?.certainty ?? "proven") : "likely";

@@ -12,7 +12,7 @@ import type { LockRound } from "./round.ts";
  * True if a worker needed a lock that another held, and so must get it eventually. A duplicate delivery is refused too, but needs no
  * grant.
  */
-export const owesHandOver = (round: LockRound): boolean =>
+export const requiresHandOver = (round: LockRound): boolean =>
   hasRivalLoops(round.plan) || jobFates(round).waiting.size > 0;
 
 /** Counts the grants for which a worker had waited, and those asked for after a refusal of their key. */

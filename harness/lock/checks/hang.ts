@@ -2,9 +2,9 @@ import { duration } from "../../core/words.ts";
 import { coveredNs, type FaultWindow, type Span, workerPauses } from "../../history/fault-windows.ts";
 import type { Execution, RecordedCall } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
-import { type Case, proven, worker } from "./checker.ts";
+import { type Anomaly, provenCause, workerName } from "./checker.ts";
 import type { LockRound } from "./round.ts";
-import { goneNs, isOwn, processEndNs, takenTimesOf } from "./taken-times.ts";
+import { isLockedByAttempt, lockedPeriodsOf, processEndNs, processOrRoundEndNs } from "./taken-times.ts";
 import { findRetryEndNs } from "./unheld-keys.ts";
 
 /** If a lock declares no `budgetMs`, each call may take one TTL plus this grace period. */
@@ -17,15 +17,15 @@ export const callBudgetNs = (round: LockRound): number =>
  * Detects a lock call that exceeded its time limit. Time does not count while another worker may hold the key, or a fault pauses the
  * process.
  */
-export function hang(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Case | undefined {
+export function detectHang(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Anomaly | undefined {
   const budgetNs = callBudgetNs(round);
-  const pending = { startNs: invoke?.atNs ?? 0, endNs: end?.atNs ?? goneNs(round, execution) };
+  const pending = { startNs: invoke?.atNs ?? 0, endNs: end?.atNs ?? processOrRoundEndNs(round, execution) };
   if (!invoke || pending.endNs - pending.startNs <= budgetNs) return undefined;
   if (invoke.op === "release" && findRetryEndNs(round, execution) !== undefined) return undefined;
   const taken =
     invoke.op === "acquire"
-      ? takenTimesOf(round)(execution.key ?? "")
-          .filter((time) => time.execution !== execution && !isOwn(time, { execution, invoke }))
+      ? lockedPeriodsOf(round)(execution.key ?? "")
+          .filter((time) => time.execution !== execution && !isLockedByAttempt(time, { execution, invoke }))
           .map((time) =>
             time.isGuess ? { ...time, startNs: Math.max(time.startNs, time.endNs - 2 * round.ttlMs * 1e6) } : time,
           )
@@ -49,12 +49,12 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
   const diagnosis = () => {
     const attempts = invoke.op === "acquire" ? 0 : countRequests(round, execution, pending);
     if (attempts >= MANY_REQUESTS)
-      return proven(
+      return provenCause(
         `The lock keeps retrying: it sent ${attempts} commands for this key during the call.`,
         "Do not retry a renewal or a release once Redis has answered that the key is lost. With redlock, pass a high retryCount only to acquire.",
       );
     if (fault)
-      return proven(
+      return provenCause(
         `The call kept waiting while the fault ${fault.name} kept Redis from answering.`,
         "Give each Redis command and the whole call a timeout, and return an error when it expires.",
       );
@@ -63,7 +63,7 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
     const free = { startNs: key?.endNs ?? 0, endNs: (key?.endNs ?? 0) + budgetNs };
     if (key?.end?.how !== "expired" || key.endNs < pending.startNs || countRequests(round, execution, free) > 0)
       return undefined;
-    return proven(
+    return provenCause(
       "The previous holder's key expired without a release, and the waiter did not try again.",
       "Retry after the key's TTL, even if no release notification arrives.",
     );
@@ -77,7 +77,7 @@ export function hang(round: LockRound, execution: Execution, { invoke, end }: Re
     isHarmless,
     diagnosis,
     message: () =>
-      `The ${invoke.op} call by ${worker(execution)} on ${execution.key} ${ending} ${duration(countedNs)}; its time limit is ${duration(budgetNs)}.${excuse}`,
+      `The ${invoke.op} call by ${workerName(execution)} on ${execution.key} ${ending} ${duration(countedNs)}; its time limit is ${duration(budgetNs)}.${excuse}`,
     notes: () => [
       [fault?.injected, "a fault begins"],
       [invoke, `the call of ${invoke.op}`],

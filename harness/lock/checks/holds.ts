@@ -56,7 +56,7 @@ function readHolds(index: RoundIndex): Hold[] {
 }
 
 /** The part of a hold that is certain although the worker's clock may be wrong. Only this part may prove an overlap. */
-export function certainPart<Some extends Pick<Hold, "startNs" | "endNs" | "errorNs">>(hold: Some): Some {
+export function trimClockError<Some extends Pick<Hold, "startNs" | "endNs" | "errorNs">>(hold: Some): Some {
   const { startNs, endNs, errorNs } = hold;
   return errorNs === 0 ? hold : { ...hold, startNs: startNs + errorNs, endNs: endNs - errorNs };
 }
@@ -143,7 +143,7 @@ export interface LeasePromise {
  *   later jumps of the worker's clock do not change it.
  * - Otherwise the promise lasts for a TTL from the call of acquire, or of the last extension that succeeded.
  */
-export function promiseOf(
+export function promisedLeaseOf(
   { acquire, execution }: Hold,
   { ttlMs, atNs }: { ttlMs: number; atNs: number },
 ): LeasePromise {

@@ -11,12 +11,12 @@ import {
   type Span,
 } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
-import type { Case } from "./checker.ts";
+import type { Anomaly } from "./checker.ts";
 import type { LockRound } from "./round.ts";
 
 /** Finds workers that took no job for a long time, although jobs waited and the worker had room for them. */
-export function wedgedWorkers({ index, plan, allowedWaitNs }: LockRound): Case[] {
-  return idleStretches(index, plan).flatMap((idle): Case[] => {
+export function wedgedWorkers({ index, plan, allowedWaitNs }: LockRound): Anomaly[] {
+  return idleStretches(index, plan).flatMap((idle): Anomaly[] => {
     const lengthNs = idle.endNs - idle.startNs;
     if (lengthNs <= allowedWaitNs) return [];
     const excusedNs = interruptedNs(index, idle, idle.worker) + STEPS_TO_TAKE_A_JOB * machineWaitNs(index, idle);

@@ -6,7 +6,7 @@ import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
 import { GRANT_WITHOUT_KEY, HARM, WITHOUT_KEY } from "../../results/causes.ts";
 import { type Incident, uniteIncidents } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
-import { linkOf, type SortedCase } from "./findings.ts";
+import { type ClassifiedAnomaly, findCausalLink } from "./findings.ts";
 import type { Hold } from "./holds.ts";
 
 /** Faults of one kind look alike to a lock. For example, a timeout turns any delay into an error. */
@@ -26,7 +26,7 @@ const FAULT_KINDS: Readonly<Record<string, (effects: FaultEffects) => unknown>> 
 const MAX_TRACED = 200;
 
 /** Adds the distinct incidents to each violated property. */
-export function withIncidents(rows: readonly Property[], cases: readonly SortedCase[]): Property[] {
+export function withIncidents(rows: readonly Property[], cases: readonly ClassifiedAnomaly[]): Property[] {
   return rows.map((row) => {
     if (row.state !== "violated") return row;
     const own = cases.filter(
@@ -39,7 +39,7 @@ export function withIncidents(rows: readonly Property[], cases: readonly SortedC
   });
 }
 
-function toIncident(found: SortedCase, cases: readonly SortedCase[]): Incident {
+function toIncident(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): Incident {
   return {
     kind: found.tag,
     causes: [findCause(found, cases)],
@@ -49,15 +49,15 @@ function toIncident(found: SortedCase, cases: readonly SortedCase[]): Incident {
 }
 
 /** Returns the root cause's tag, following only proven causal links. */
-function findCause(found: SortedCase, cases: readonly SortedCase[]): string {
+function findCause(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): string {
   if (WITHOUT_KEY.includes(found.tag)) return GRANT_WITHOUT_KEY;
-  const link = linkOf(found, cases);
+  const link = findCausalLink(found, cases);
   if (link?.isProven) return findCause(link.reason, cases);
   const isFromOutage = found.tag.startsWith("exclusion: ") && hasHolderFromOutage(found, cases);
   return isFromOutage || showsGrantWithoutKey(found) ? GRANT_WITHOUT_KEY : found.tag;
 }
 
-const showsGrantWithoutKey = (found: SortedCase): boolean =>
+const showsGrantWithoutKey = (found: ClassifiedAnomaly): boolean =>
   WITHOUT_KEY.includes(found.tag) ||
   (["exclusion: broken promise", ...HARM].includes(found.tag) && hasHolderWithoutKey(found));
 
@@ -65,9 +65,9 @@ const showsGrantWithoutKey = (found: SortedCase): boolean =>
  * Whether a holder got the lock during a fault in which the lock demonstrably granted without a key. The trace can credit such a holder
  * with the key of another job in its worker, and then looks like a shared token or an early release.
  */
-function hasHolderFromOutage(found: SortedCase, cases: readonly SortedCase[]): boolean {
+function hasHolderFromOutage(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): boolean {
   const { round } = found;
-  const outagesAtGrants = (one: SortedCase): FaultWindow[] =>
+  const outagesAtGrants = (one: ClassifiedAnomaly): FaultWindow[] =>
     holdsOf(one)
       .flatMap(({ acquire, startNs, execution }) =>
         round.faultsDuring({ startNs: acquire.invoke?.atNs ?? startNs, endNs: startNs }, execution.worker),
@@ -85,7 +85,7 @@ function hasHolderFromOutage(found: SortedCase, cases: readonly SortedCase[]): b
   );
 }
 
-const holdsOf = ({ round, executions }: SortedCase): Hold[] =>
+const holdsOf = ({ round, executions }: ClassifiedAnomaly): Hold[] =>
   executions.flatMap((execution) =>
     round.holdsNamed(execution.key ?? "").filter((hold) => hold.execution === execution),
   );
@@ -94,7 +94,7 @@ const holdsOf = ({ round, executions }: SortedCase): Hold[] =>
  * True if a holder had no key on a majority of the servers. The grant check misses this if another key existed, because a lock may
  * hand its key over.
  */
-function hasHolderWithoutKey(found: SortedCase): boolean {
+function hasHolderWithoutKey(found: ClassifiedAnomaly): boolean {
   const { round } = found;
   // While Redis refuses all writes, the trace shows no key to follow.
   const areKeysKnown = round.isFollowed || (round.capabilities.isSimulated === true && round.entries.length === 0);
@@ -102,7 +102,7 @@ function hasHolderWithoutKey(found: SortedCase): boolean {
 }
 
 /** Every fault that began before the affected jobs ended, because its harm can show long after it has healed. */
-function listFaultKinds({ round, atNs, executions }: SortedCase): string[] {
+function listFaultKinds({ round, atNs, executions }: ClassifiedAnomaly): string[] {
   const endNs = executions.reduce((latestNs, { last }) => Math.max(latestNs, last.atNs), atNs);
   const begun = faultWindows(round.index).filter(({ startNs }) => startNs <= endNs);
   const { arrivals = [] } = round.plan.rounds.find((one) => one.round === round.index.armRound.round) ?? {};

@@ -5,7 +5,7 @@ import { type Execution, isPlainRefusal, isUnsuccessful, type RoundIndex } from 
 import { effectsByJob } from "./effects.ts";
 import { holdsOf, isGranted } from "./holds.ts";
 import type { LockRound } from "./round.ts";
-import { goneNs, takenTimesOf } from "./taken-times.ts";
+import { lockedPeriodsOf, processOrRoundEndNs } from "./taken-times.ts";
 import { findRetryEndNs } from "./unheld-keys.ts";
 
 /** What happened to the jobs of a round. */
@@ -84,8 +84,8 @@ function listLeaseWaiters(round: LockRound): Execution[] {
   return [...round.index.executions.values()].filter(
     (execution) =>
       execution.acquires.some(({ end }) => !end || end.atNs > gaveUpNs) &&
-      isNearTheEnd(round, goneNs(round, execution)) &&
-      takenTimesOf(round)(execution.key ?? "").some(
+      isNearTheEnd(round, processOrRoundEndNs(round, execution)) &&
+      lockedPeriodsOf(round)(execution.key ?? "").some(
         (taken) => taken.execution !== execution && isNearTheEnd(round, taken.endNs),
       ),
   );
@@ -121,7 +121,7 @@ function neverAnswered(index: RoundIndex, open: readonly string[]): Set<string> 
 }
 
 /** One acquire call, from invocation to return. */
-interface Try {
+interface AcquireAttempt {
   key: string;
   atNs: number;
   endNs: number;
@@ -133,7 +133,7 @@ function keptOut(round: LockRound): Map<string, number> {
   const { index } = round;
   const { tellsLoss } = round.capabilities;
   const endOfDrainNs = index.milestones.get("gave-up")?.atNs ?? Number.POSITIVE_INFINITY;
-  const lastTries = new Map<string, Try & { refused: boolean }>();
+  const lastTries = new Map<string, AcquireAttempt & { refused: boolean }>();
   for (const execution of index.executions.values()) {
     const { job, key, acquires } = execution;
     const last = acquires.at(-1);
@@ -144,11 +144,17 @@ function keptOut(round: LockRound): Map<string, number> {
     // A function such as withLock may throw when it is refused.
     const refused = wasWaiting || (tellsLoss ? isPlainRefusal(last) : isUnsuccessful(last));
     if (atNs >= (lastTries.get(job)?.atNs ?? 0))
-      lastTries.set(job, { key, atNs, endNs: last.end?.atNs ?? goneNs(round, execution), refused, execution });
+      lastTries.set(job, {
+        key,
+        atNs,
+        endNs: last.end?.atNs ?? processOrRoundEndNs(round, execution),
+        refused,
+        execution,
+      });
   }
   // The holder may be an earlier delivery of the same job whose worker died, or a worker that asked slightly later and won the race.
-  const isHeld = ({ key, atNs, endNs, execution }: Try) =>
-    takenTimesOf(round)(key).some(
+  const isHeld = ({ key, atNs, endNs, execution }: AcquireAttempt) =>
+    lockedPeriodsOf(round)(key).some(
       (taken) => taken.execution !== execution && taken.startNs <= endNs && atNs < taken.endNs,
     );
   return new Map([...lastTries].flatMap(([job, last]) => (last.refused && isHeld(last) ? [[job, last.atNs]] : [])));

@@ -4,7 +4,15 @@ import { count, duration } from "../../core/words.ts";
 import { faultWindows } from "../../history/fault-windows.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { adviseCarefulHandler } from "../plan/plain-handler.ts";
-import { type Case, type Checker, likely, type Note, proven, whyNoJob, worker } from "./checker.ts";
+import {
+  type Anomaly,
+  type Checker,
+  type EventNote,
+  likelyCause,
+  provenCause,
+  whyNoJob,
+  workerName,
+} from "./checker.ts";
 import { type Duplicate, duplicatesOf, redeliveryCause } from "./duplicates.ts";
 import { type ExecutionEffect, effectsByJob } from "./effects.ts";
 import { overlapsOf } from "./exclusion.ts";
@@ -78,14 +86,14 @@ export const jobs: Checker = {
  * Concurrent executions are tolerated on the same terms as their lock overlap. Without an overlap, the first holder had lost its
  * lease or died.
  */
-function limitOf(round: LockRound, pair: readonly (Execution | undefined)[]): Case["limit"] {
+function limitOf(round: LockRound, pair: readonly (Execution | undefined)[]): Anomaly["limit"] {
   const overlap = overlapsOf(round).find(({ holders }) =>
     pair.every((one) => holders.some(({ execution }) => execution === one)),
   );
   return overlap ? overlap.case.limit : "outlived lease";
 }
 
-function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplicate): Case {
+function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplicate): Anomaly {
   const [first, second] = pair;
   const executions = pair.flatMap(({ steps }) => steps ?? []);
   const ack = first.steps?.acks.at(-1);
@@ -93,9 +101,12 @@ function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplic
     (first.steps?.releases[0]?.invoke?.atNs ?? Number.POSITIVE_INFINITY) < (ack?.invoke?.atNs ?? 0);
   const diagnosis = () => {
     if (isReleasedFirst && !round.plan.usesDoneMarker)
-      return proven("The worker released the lock before it acknowledged the job.", adviseCarefulHandler(round.plan));
+      return provenCause(
+        "The worker released the lock before it acknowledged the job.",
+        adviseCarefulHandler(round.plan),
+      );
     if (second.steps?.looks.length !== 0) return undefined;
-    return proven(
+    return provenCause(
       "After acquiring the lock, the second worker did not check whether the job had been finished or redelivered meanwhile.",
       "After acquiring the lock, ask the queue whether this worker still owns the job, or record finished jobs.",
     );
@@ -127,17 +138,17 @@ function duplicate(round: LockRound, { class: kind, job, effects, pair }: Duplic
 
 const grantOf = (execution: Execution | undefined) => execution?.acquires.find(({ end }) => end?.phase === "ok")?.end;
 
-function notesOf({ steps, proof }: ExecutionEffect, which: string): Note[] {
+function notesOf({ steps, proof }: ExecutionEffect, which: string): EventNote[] {
   const { invoke, end } = steps?.effects[0] ?? {};
   return [
-    [grantOf(steps) ?? steps?.deliver, `the ${which} execution begins on ${steps && worker(steps)}`],
+    [grantOf(steps) ?? steps?.deliver, `the ${which} execution begins on ${steps && workerName(steps)}`],
     [invoke ?? end ?? proof, `the effect of the ${which} execution`],
     [steps?.effects.at(-1)?.end, `the ${which} execution completes its effect`],
   ];
 }
 
 /** Finds jobs that never took effect. This check also applies to the baseline without a lock. */
-export function lostJobs(round: LockRound): Case[] {
+export function lostJobs(round: LockRound): Anomaly[] {
   const { index, plan } = round;
   const { lost } = jobFates(round);
   if (lost.size === 0) return [];
@@ -165,7 +176,7 @@ export function lostJobs(round: LockRound): Case[] {
       limit: isTooLong ? "outlived lease" : undefined,
       diagnosis: () =>
         threw && isMarkedDone
-          ? likely(
+          ? likelyCause(
               "The lock marked the job as done although it had thrown an error.",
               "Mark the job as done only after the work has succeeded.",
             )
@@ -177,7 +188,7 @@ export function lostJobs(round: LockRound): Case[] {
       notes: () => [
         [invoke ?? end, `${job} goes into the queue`],
         [threw, "the job throws"],
-        [last?.deliver, `its last delivery, to ${last && worker(last)}`],
+        [last?.deliver, `its last delivery, to ${last && workerName(last)}`],
         [
           ack ?? last?.last,
           ack ? "the job is acknowledged, and will not be redelivered" : "the job's last recorded event",
@@ -201,7 +212,7 @@ function lastAnswer(steps: readonly Execution[]): string {
   return `, and the lock refused its last attempt although nobody held the key${reason === undefined ? "" : ` ("${reason}")`}`;
 }
 
-function lostUpdates(round: LockRound): Case[] {
+function lostUpdates(round: LockRound): Anomaly[] {
   const executionOf = ({ execution = "" }: HistoryEvent) => round.index.executions.get(execution);
   return lostUpdatesOf(round.index).map(({ lost, by }) => {
     const [writer, reader] = [executionOf(lost), executionOf(by)];
@@ -214,7 +225,7 @@ function lostUpdates(round: LockRound): Case[] {
       message: () =>
         `The write by ${lost.job} to ${document} was lost: ${by.job} had read version ${readVersion} and wrote version ${version} over it.`,
       notes: () => [
-        [grantOf(reader), `the overwriting execution begins on ${reader ? worker(reader) : "a worker"}`],
+        [grantOf(reader), `the overwriting execution begins on ${reader ? workerName(reader) : "a worker"}`],
         [writer?.effects[0]?.invoke, "the write that is lost"],
         [reader?.effects[0]?.invoke, `the overwriting write, based on version ${readVersion}`],
         [lost, "the lost write is recorded"],

@@ -5,10 +5,17 @@ import { duration } from "../../core/words.ts";
 import { intersects } from "../../history/fault-windows.ts";
 import type { KeyEntry } from "../../history/keys.ts";
 import { type CommandEvent, isRequest, wordsOf } from "../../history/trace-events.ts";
-import { type Case, commandOf, proven, worker } from "./checker.ts";
-import { type LockRound, nameOf } from "./round.ts";
-import { type Asking, askingDuring } from "./trace.ts";
-import { blockedDuring, blockedNotes, isMarker, isUndisturbed, marginNs, unheldSpan } from "./unheld-keys.ts";
+import { type Anomaly, formatCommand, provenCause, workerName } from "./checker.ts";
+import { type LockRound, lockNameOf } from "./round.ts";
+import { type AcquireSpan, acquiresDuring } from "./trace.ts";
+import {
+  blockedAcquireNotes,
+  expiryGraceNs,
+  findBlockedAcquire,
+  isReleaseMarker,
+  isUndisturbed,
+  unheldSpan,
+} from "./unheld-keys.ts";
 
 type Ending = "was refused" | "threw" | "kept waiting";
 
@@ -16,20 +23,20 @@ type Ending = "was refused" | "threw" | "kept waiting";
  * Detects a key left by an unsuccessful acquire. It is a violation if it blocked a worker without any fault, and otherwise a
  * warning.
  */
-export function leftByAcquire(round: LockRound, entry: KeyEntry): Case | undefined {
+export function detectKeyLeftByAcquire(round: LockRound, entry: KeyEntry): Anomaly | undefined {
   const { written, startNs } = entry;
-  if (round.holderOf(entry) || written.worker === undefined || isMarker(round, entry)) return undefined;
+  if (round.holderOf(entry) || written.worker === undefined || isReleaseMarker(round, entry)) return undefined;
   const calls = findCalls(round, entry);
   const [call] = calls;
   const ending = call && findEnding(round, entry, calls);
   if (!ending) return undefined;
   const unheld = unheldSpan(round, entry);
-  const blocked = blockedDuring(round, call.name, unheld);
+  const blocked = findBlockedAcquire(round, call.name, unheld);
   const isLate = call.endNs + round.errorNs < startNs;
   const isQuorum = round.capabilities.nodes > 1;
   // A key on a minority of the servers keeps nobody out, and a fault may deliver a command long after its call.
   const needsNoFault = isLate
-    ? startNs - call.endNs > marginNs(round) && round.faultsDuring({ startNs: 0, endNs: startNs }).length === 0
+    ? startNs - call.endNs > expiryGraceNs(round) && round.faultsDuring({ startNs: 0, endNs: startNs }).length === 0
     : !isQuorum && isUndisturbed(round, call, entry);
   const isHarmless = !(blocked && needsNoFault);
   const hasExpired = entry.end?.how === "expired";
@@ -53,38 +60,38 @@ export function leftByAcquire(round: LockRound, entry: KeyEntry): Case | undefin
     isHarmless,
     blockedNs,
     message() {
-      const ended = `The acquire of ${call.name} by ${worker(call.execution)} ${ending}${ending === "threw" ? ` "${answer?.error}"` : ""}`;
+      const ended = `The acquire of ${call.name} by ${workerName(call.execution)} ${ending}${ending === "threw" ? ` "${answer?.error}"` : ""}`;
       const link = isLate ? `. ${duration(startNs - call.endNs)} later,` : ", although";
-      return `${ended}${link} ${commandOf(written.event)} wrote its key on node ${entry.node}. The key stayed for ${duration(blockedNs)}${hasExpired ? ", until it expired" : ""}.`;
+      return `${ended}${link} ${formatCommand(written.event)} wrote its key on node ${entry.node}. The key stayed for ${duration(blockedNs)}${hasExpired ? ", until it expired" : ""}.`;
     },
     diagnosis: isQuorum || isLate ? undefined : () => diagnose(round, entry, call, ending),
     notes: () => [
       [written.event, "this takes the key"],
       [answer, ending === "kept waiting" ? "the acquire returns only now" : "the acquire ends without the lock"],
-      ...(isHarmless ? [] : blockedNotes(blocked)),
+      ...(isHarmless ? [] : blockedAcquireNotes(blocked)),
       [entry.end?.event, "only now is the key gone"],
     ],
   };
 }
 
 /** The acquire calls that may have written a Redis entry: those that its worker had in flight, or else that worker's latest. */
-function findCalls(round: LockRound, entry: KeyEntry): Asking[] {
-  const since = (startNs: number): Asking[] =>
-    askingDuring(round.index)({ startNs, endNs: entry.startNs }).filter(
-      ({ name, execution }) => name === nameOf(entry) && execution.worker === entry.written.worker,
+function findCalls(round: LockRound, entry: KeyEntry): AcquireSpan[] {
+  const since = (startNs: number): AcquireSpan[] =>
+    acquiresDuring(round.index)({ startNs, endNs: entry.startNs }).filter(
+      ({ name, execution }) => name === lockNameOf(entry) && execution.worker === entry.written.worker,
     );
   const running = since(entry.startNs - round.errorNs);
   const earlier = running.length > 0 ? [] : since(0);
   return earlier.length > 0 ? [greatest(earlier, ({ endNs }) => endNs)] : running;
 }
 
-const requestsOf = (round: LockRound, call: Asking): CommandEvent[] =>
+const requestsOf = (round: LockRound, call: AcquireSpan): CommandEvent[] =>
   round
     .commandsOn(call.name, call)
     .filter((event) => isRequest(event) && event.detail.worker === call.execution.worker);
 
 /** How the acquire that left a key ended. Undefined if the lock deleted the key, or may have used it. */
-function findEnding(round: LockRound, entry: KeyEntry, calls: readonly Asking[]): Ending | undefined {
+function findEnding(round: LockRound, entry: KeyEntry, calls: readonly AcquireSpan[]): Ending | undefined {
   const call = calls[0]!;
   const holds = round.holdsNamed(call.name).filter(({ execution }) => execution.worker === entry.written.worker);
   // An adapter that answers "indeterminate" has said that it may have the key.
@@ -104,7 +111,7 @@ function findEnding(round: LockRound, entry: KeyEntry, calls: readonly Asking[])
 }
 
 /** True if a fault may have delayed the write until after its call, or defeated a lock's attempt to clean up its servers. */
-function isExplainedByFault(round: LockRound, entry: KeyEntry, call: Asking, isLate: boolean): boolean {
+function isExplainedByFault(round: LockRound, entry: KeyEntry, call: AcquireSpan, isLate: boolean): boolean {
   const since = { startNs: call.startNs - round.ttlMs * 1e6, endNs: entry.endNs };
   const faults = round.faultsDuring(since, call.execution.worker);
   if (faults.length === 0) return false;
@@ -121,23 +128,24 @@ function isExplainedByFault(round: LockRound, entry: KeyEntry, call: Asking, isL
   );
 }
 
-function diagnose(round: LockRound, entry: KeyEntry, call: Asking, ending: Ending): Diagnosis {
+function diagnose(round: LockRound, entry: KeyEntry, call: AcquireSpan, ending: Ending): Diagnosis {
   const { event, isChecked, atNs } = entry.written;
   if (!isChecked)
-    return proven(
+    return provenCause(
       `${event.detail.command} writes the key even if the lock then treats its reply as a refusal.`,
       "Take the key in one step, with SET key token NX PX ttl. Grant the lock only if Redis answers OK.",
     );
   const requests = requestsOf(round, call);
   const writing = requests.findLast((request) => round.timeOf(request) <= atNs);
   const isRetried =
-    writing && requests.some((request) => round.timeOf(request) > atNs && commandOf(request) === commandOf(writing));
+    writing &&
+    requests.some((request) => round.timeOf(request) > atNs && formatCommand(request) === formatCommand(writing));
   if (isRetried || ending === "kept waiting")
-    return proven(
+    return provenCause(
       "The command was retried, and the retry found the key that the first attempt had written.",
       "After a refusal, read the key: if it contains your token, you hold the lock.",
     );
-  return proven(
+  return provenCause(
     `The acquire ${ending} after Redis had written its key, and the key was not deleted.`,
     "Grant the lock if Redis wrote the key. If acquire gives up or throws instead, release each key that it may have taken.",
   );

@@ -2,7 +2,7 @@ import type { HistoryEvent, SampleDetail } from "../../contracts/history.ts";
 import { greatest, groupBy } from "../../core/collections.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { duration } from "../../core/words.ts";
-import { type Case, type Checker, durationOfMs, likely, proven, whyNoJob, worker } from "./checker.ts";
+import { type Anomaly, type Checker, durationOfMs, likelyCause, provenCause, whyNoJob, workerName } from "./checker.ts";
 import { faultEventsIn } from "./evidence.ts";
 import type { LockRound } from "./round.ts";
 
@@ -44,7 +44,7 @@ export const noCrash: Checker = {
   ],
 };
 
-function caseAt({ index }: LockRound, event: HistoryEvent, kind: string, said: string): Case {
+function anomalyAt({ index }: LockRound, event: HistoryEvent, kind: string, said: string): Anomaly {
   const last = [...index.executions.values()].findLast(
     (execution) => execution.worker === event.worker && execution.deliver && execution.deliver.atNs <= event.atNs,
   );
@@ -59,29 +59,29 @@ function caseAt({ index }: LockRound, event: HistoryEvent, kind: string, said: s
 }
 
 /** Begins a crash's timeline with the fault that last hit the worker, if that was within one TTL. */
-function withLastFault(round: LockRound, { atNs, worker: number }: HistoryEvent, found: Case): Case {
+function withLastFault(round: LockRound, { atNs, worker: number }: HistoryEvent, found: Anomaly): Anomaly {
   const last = faultEventsIn(round, { startNs: atNs - round.ttlMs * 1e6, endNs: atNs }, [number]).at(-1);
   return { ...found, notes: () => [[last, "the last fault before the crash"], ...found.notes()] };
 }
 
-function reportedBy(round: LockRound, sample: HistoryEvent): Case[] {
+function reportedBy(round: LockRound, sample: HistoryEvent): Anomaly[] {
   const { unhandled, leftOpen = [], leftBy = [], closingForMs, closeError }: SampleDetail = sample.detail ?? {};
-  const who = worker(sample);
-  const cases: Case[] = [];
-  const add = (kind: string, said: string) => cases.push(caseAt(round, sample, kind, said));
+  const who = workerName(sample);
+  const cases: Anomaly[] = [];
+  const add = (kind: string, said: string) => cases.push(anomalyAt(round, sample, kind, said));
   if (closeError !== undefined) add("unhandled error", `In ${who}, the lock's close() threw: ${closeError}`);
   if (unhandled !== undefined)
     cases.push(
       withLastFault(
         round,
         sample,
-        caseAt(round, sample, "unhandled error", `${who} had an unhandled error: ${unhandled}`),
+        anomalyAt(round, sample, "unhandled error", `${who} had an unhandled error: ${unhandled}`),
       ),
     );
   if (closingForMs !== undefined)
     add("leftovers", `In ${who}, the lock's close() had not returned after ${durationOfMs(closingForMs)}`);
   if (leftOpen.length === 0) return cases;
-  const found = caseAt(
+  const found = anomalyAt(
     round,
     sample,
     "leftovers",
@@ -89,14 +89,14 @@ function reportedBy(round: LockRound, sample: HistoryEvent): Case[] {
   );
   const origin = leftBy.join(" and ");
   const diagnosis = () =>
-    proven(
+    provenCause(
       `A timer that ${origin} started keeps the process alive.`,
       `Clear this timer in close(), or let ${origin} clear it.`,
     );
   return [...cases, origin === "" ? found : { ...found, diagnosis }];
 }
 
-function exits(round: LockRound): Case[] {
+function exits(round: LockRound): Anomaly[] {
   return [...round.index.incarnations.values()].flatMap(({ ended }) => {
     if (ended?.outcome !== "crashed") return [];
     const { code, signal, stderr } = ended.detail ?? {};
@@ -105,10 +105,10 @@ function exits(round: LockRound): Case[] {
     const found = withLastFault(
       round,
       ended,
-      caseAt(round, ended, "unplanned exit", `${worker(ended)} ended ${how}, unplanned${words}`),
+      anomalyAt(round, ended, "unplanned exit", `${workerName(ended)} ended ${how}, unplanned${words}`),
     );
     const { why, fix } = noCrash.classes["hygiene: unhandled error"]!;
-    return code === 1 && words.includes("Error") ? { ...found, diagnosis: () => likely(why, fix) } : found;
+    return code === 1 && words.includes("Error") ? { ...found, diagnosis: () => likelyCause(why, fix) } : found;
   });
 }
 
@@ -117,10 +117,10 @@ const ENOUGH_SAMPLES = 30;
 const GROWTH_BYTES = 50 * 2 ** 20;
 
 /** Every heap grows between two garbage collections. So the minimum of the last third of the samples is compared with the maximum of the first third. */
-function memoryGrowth({ index }: LockRound): Case[] {
+function memoryGrowth({ index }: LockRound): Anomaly[] {
   const heapOf = ({ detail }: HistoryEvent) => Number(detail?.heapUsedBytes ?? 0);
   const samples = index.samples.filter((sample) => heapOf(sample) > 0);
-  return [...groupBy(samples, worker).values()].flatMap((own): Case[] => {
+  return [...groupBy(samples, workerName).values()].flatMap((own): Anomaly[] => {
     if (own.length < ENOUGH_SAMPLES) return [];
     const third = Math.floor(own.length / 3);
     const early = greatest(own.slice(0, third), heapOf);
@@ -134,7 +134,7 @@ function memoryGrowth({ index }: LockRound): Case[] {
         executions: [],
         weight: grownBytes,
         message: () =>
-          `The heap of ${worker(late)} grew by ${Math.round(grownBytes / 2 ** 20)} MB or more in ${duration(late.atNs - early.atNs)}.`,
+          `The heap of ${workerName(late)} grew by ${Math.round(grownBytes / 2 ** 20)} MB or more in ${duration(late.atNs - early.atNs)}.`,
         notes: () => [
           [early, "the largest heap size in the first third of the round"],
           [late, "the smallest heap size in the last third of the round"],

@@ -6,21 +6,21 @@ import type { EntryChange, KeyEntry } from "../../history/keys.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { type CommandEvent, isRequest, wordsOf } from "../../history/trace-events.ts";
 import {
-  type Case,
+  type Anomaly,
   type Checker,
-  commandOf,
-  holdsWithKeys,
-  likely,
-  type Note,
-  proven,
+  countTracedHolds,
+  type EventNote,
+  formatCommand,
+  likelyCause,
+  provenCause,
   whyNoKeys,
-  worker,
+  workerName,
 } from "./checker.ts";
 import type { Hold } from "./holds.ts";
 import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
-import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
-import { clockBehind } from "./takeover.ts";
-import { askingDuring } from "./trace.ts";
+import { LONG_LEASE_FACTOR, type LockRound, lockNameOf } from "./round.ts";
+import { findCausingClockFault } from "./takeover.ts";
+import { acquiresDuring } from "./trace.ts";
 
 export const ownership: Checker = {
   property: "ownership",
@@ -54,7 +54,7 @@ export const ownership: Checker = {
     },
   },
   claim: "lock: keys",
-  tested: holdsWithKeys,
+  tested: countTracedHolds,
   whyNotTested: whyNoKeys,
   cases: (round) => [
     ...round.holds.flatMap((hold) => round.entriesOf(hold).flatMap((entry) => changesOf(round, hold, entry))),
@@ -65,17 +65,17 @@ export const ownership: Checker = {
 type Verb = "deleted" | "extended" | "replaced";
 
 /** One Redis command that changed a holder's key. */
-interface Touch {
+interface HeldKeyChange {
   hold: Hold;
   entry: KeyEntry;
   change: EntryChange;
   verb: Verb;
 }
 
-function changesOf(round: LockRound, hold: Hold, entry: KeyEntry): Case[] {
+function changesOf(round: LockRound, hold: Hold, entry: KeyEntry): Anomaly[] {
   const { how, by } = entry.end ?? {};
-  const touches: Touch[] = [
-    ...entry.changes.flatMap((change, at): Touch[] => {
+  const touches: HeldKeyChange[] = [
+    ...entry.changes.flatMap((change, at): HeldKeyChange[] => {
       // A racing acquire that overwrites the key with the same value looks like an extension in the trace.
       if (findRacedAcquire(round, entry, change)) return [{ hold, entry, change, verb: "replaced" }];
       // Adding a TTL to a key that has none cannot lengthen a lease, so any worker may do it.
@@ -103,12 +103,12 @@ function changesOf(round: LockRound, hold: Hold, entry: KeyEntry): Case[] {
  */
 function thiefOf(
   round: LockRound,
-  { hold, entry, change, verb }: Touch,
+  { hold, entry, change, verb }: HeldKeyChange,
 ): Pick<Execution, "worker"> | Execution | undefined {
   const { worker: sender, atNs } = change;
   if (sender === undefined) return undefined;
   const candidates = [
-    ...askingDuring(round.index)({ startNs: atNs, endNs: atNs }).map(({ execution }) => execution),
+    ...acquiresDuring(round.index)({ startNs: atNs, endNs: atNs }).map(({ execution }) => execution),
     ...round.holdsNamed(hold.key).flatMap(({ execution, startNs }) => (startNs <= atNs ? [execution] : [])),
   ].filter((execution) => execution.worker === sender && execution.key === hold.key && execution !== hold.execution);
   const isReleasing = ({ releases }: Execution) =>
@@ -125,7 +125,7 @@ function thiefOf(
 }
 
 /** True if the change violates ownership: the holder's lease was still valid, and the entry was not shared with other holders. */
-function isTheft(round: LockRound, { hold, entry, change, verb }: Touch): boolean {
+function isTheft(round: LockRound, { hold, entry, change, verb }: HeldKeyChange): boolean {
   if (change.atNs + 1e6 >= round.reliableUntilNs(hold, entry, change.atNs)) return false;
   // The holders of a semaphore share the TTL of their key, and in a string also its value.
   if (round.capabilities.holders > 1 && (verb === "extended" || entry.type === "string")) return false;
@@ -142,7 +142,7 @@ function isTheft(round: LockRound, { hold, entry, change, verb }: Touch): boolea
   return siblings.every(isLast);
 }
 
-function theft(round: LockRound, touch: Touch, thief: Pick<Execution, "worker"> | Execution): Case {
+function theft(round: LockRound, touch: HeldKeyChange, thief: Pick<Execution, "worker"> | Execution): Anomaly {
   const { hold, entry, change, verb } = touch;
   const { execution, key } = hold;
   const isOtherJob = thief.worker === execution.worker && "id" in thief;
@@ -151,7 +151,7 @@ function theft(round: LockRound, touch: Touch, thief: Pick<Execution, "worker"> 
         `In worker ${thief.worker}, ${verb === "deleted" ? "the release" : "a command"} of job ${thief.job}`,
         `job ${execution.job}`,
       ]
-    : [`Worker ${thief.worker}`, worker(execution)];
+    : [`Worker ${thief.worker}`, workerName(execution)];
   const read = () => separateRead(round, touch);
   const own =
     "id" in thief
@@ -167,9 +167,9 @@ function theft(round: LockRound, touch: Touch, thief: Pick<Execution, "worker"> 
     atNs: change.atNs,
     executions: "id" in thief ? [execution, thief] : [execution],
     message: () =>
-      `${who} ${verb === "replaced" ? "overwrote" : verb} ${whose}'s key for ${key} on node ${entry.node}, with ${commandOf(change.event)}.`,
+      `${who} ${verb === "replaced" ? "overwrote" : verb} ${whose}'s key for ${key} on node ${entry.node}, with ${formatCommand(change.event)}.`,
     diagnosis: () => diagnose(round, touch, { read: read(), ownKey }),
-    notes: (): Note[] => [
+    notes: (): EventNote[] => [
       [ownKey?.written.event, `the key of worker ${thief.worker}`],
       [
         read(),
@@ -184,7 +184,7 @@ function theft(round: LockRound, touch: Touch, thief: Pick<Execution, "worker"> 
 }
 
 /** Finds the read of a non-atomic check-then-write: the sender's previous command on the key, if it was a read outside a script. */
-function separateRead(round: LockRound, { hold, entry, change }: Touch): CommandEvent | undefined {
+function separateRead(round: LockRound, { hold, entry, change }: HeldKeyChange): CommandEvent | undefined {
   const own = round
     .commandsOn(hold.key, { startNs: 0, endNs: change.atNs })
     .filter(isRequest)
@@ -201,19 +201,19 @@ function separateRead(round: LockRound, { hold, entry, change }: Touch): Command
 
 function diagnose(
   round: LockRound,
-  { entry, change, verb }: Touch,
+  { entry, change, verb }: HeldKeyChange,
   { read, ownKey }: { read: CommandEvent | undefined; ownKey: KeyEntry | undefined },
 ): Diagnosis | undefined {
   const { command, client } = change.event.detail;
   const act = { deleted: "delete", extended: "extend", replaced: "write" }[verb];
   const race = findRacedAcquire(round, entry, change);
   if (race) return diagnoseRace(race, change);
-  if (clockBehind(round, entry, change.event)) {
+  if (findCausingClockFault(round, entry, change.event)) {
     const cause = "The lock stores its expiry as a wall-clock timestamp, and the two workers' clocks differed.";
-    return proven(cause, "Let Redis expire the key (SET with PX), or take the time from Redis (TIME).");
+    return provenCause(cause, "Let Redis expire the key (SET with PX), or take the time from Redis (TIME).");
   }
   if (verb === "extended" && !change.isChecked && isSecondStep(round, entry, change))
-    return proven(
+    return provenCause(
       `The lock creates its key without a TTL, and sends ${command} as a separate command.`,
       "Write the key and its TTL with one command: SET key token NX PX ttl.",
     );
@@ -222,25 +222,25 @@ function diagnose(
     const cause = `The lock reads the key with ${read.detail.command}, and sends ${command} as a separate command.`;
     const fix = `Compare the token and ${act} the key in one step: a Lua script, or a command with IFEQ.`;
     return isBefore
-      ? proven(`${cause} Another holder took the key between the two commands.`, fix)
-      : likely(cause, fix);
+      ? provenCause(`${cause} Another holder took the key between the two commands.`, fix)
+      : likelyCause(cause, fix);
   }
   if (!change.isChecked) {
     const fix =
       verb === "replaced"
         ? "Take the key with SET NX, and renew it in a Lua script that compares the token first."
         : `Compare the token and ${act} the key in one Lua script.`;
-    return proven(`${command} does not check who owns the key.`, fix);
+    return provenCause(`${command} does not check who owns the key.`, fix);
   }
   const token = [entry.value, entry.member].find((text) => text !== "" && wordsOf(change.event.detail).includes(text));
   if (token === undefined) return undefined;
   if (ownKey && [ownKey.value, ownKey.member].includes(token))
-    return proven(
+    return provenCause(
       `Both holders had the same token, ${token}, so the ownership check passed for the wrong holder.`,
       "Generate a new random token for each acquire, such as a random UUID.",
     );
   if (change.worker !== entry.written.worker) return undefined;
-  return likely(
+  return likelyCause(
     "The lock keeps one token for each key or process, so a later acquire overwrote the earlier acquire's token.",
     "Store a separate token for each acquisition.",
   );
@@ -249,26 +249,26 @@ function diagnose(
 /** True if an acquire sent the command, after it had written the key without a TTL. */
 function isSecondStep(round: LockRound, entry: KeyEntry, { atNs, worker: sender, event }: EntryChange): boolean {
   const lackTtl = round
-    .entriesNamed(nameOf(entry))
+    .entriesNamed(lockNameOf(entry))
     .filter(({ written }) => written.worker === sender && written.ttlMs === null && written.atNs <= atNs);
   return (
     isRequest(event) &&
-    askingDuring(round.index)({ startNs: atNs, endNs: atNs }).some(
+    acquiresDuring(round.index)({ startNs: atNs, endNs: atNs }).some(
       ({ execution, startNs }) => execution.worker === sender && lackTtl.some((own) => own.startNs >= startNs),
     )
   );
 }
 
-function unguarded({ hold, entry, change, verb }: Touch): Case {
+function unguarded({ hold, entry, change, verb }: HeldKeyChange): Anomaly {
   return {
     tag: "ownership: unguarded",
     atNs: change.atNs,
     executions: [hold.execution],
     message: () =>
-      `The key for ${hold.key} on node ${entry.node} was ${verb} by ${commandOf(change.event)}, which does not check who owns the key. This time the sender still owned the key.`,
+      `The key for ${hold.key} on node ${entry.node} was ${verb} by ${formatCommand(change.event)}, which does not check who owns the key. This time the sender still owned the key.`,
     notes: () => [
       [entry.written.event, "the key is written"],
-      [hold.acquire.end, `${worker(hold.execution)} holds the lock from here`],
+      [hold.acquire.end, `${workerName(hold.execution)} holds the lock from here`],
       [change.event, "this command affects whoever holds the lock"],
     ],
   };
@@ -278,7 +278,7 @@ function unguarded({ hold, entry, change, verb }: Touch): Case {
  * Finds owner tokens that two holders of one lock shared. Different locks may share a token, as may jobs that one process serializes
  * itself.
  */
-function tokensUsedAgain(round: LockRound): Case[] {
+function tokensUsedAgain(round: LockRound): Anomaly[] {
   if (!round.capabilities.decides) return [];
   const tokens = round.holds.flatMap((hold) => {
     const { token } = hold.acquire.end;
@@ -292,7 +292,7 @@ function tokensUsedAgain(round: LockRound): Case[] {
     ];
   });
   return [...groupBy(tokens, ({ hold, token }) => `${hold.key}\n${token}`).values()].flatMap(
-    ([first, ...others]): Case[] => {
+    ([first, ...others]): Anomaly[] => {
       const { hold, token, isInRedis } = first!;
       const second = others.find((other) => !isInRedis || other.hold.execution.worker !== hold.execution.worker)?.hold;
       if (!second) return [];
@@ -303,7 +303,7 @@ function tokensUsedAgain(round: LockRound): Case[] {
           atNs: second.startNs,
           executions: [hold.execution, second.execution],
           message: () =>
-            `Two acquisitions of ${hold.key}, by ${worker(hold.execution)} and by ${worker(second.execution)}, had the same token, ${token}.`,
+            `Two acquisitions of ${hold.key}, by ${workerName(hold.execution)} and by ${workerName(second.execution)}, had the same token, ${token}.`,
           notes: () => [
             [hold.acquire.end, "a hold is granted"],
             [release?.event, "if this command arrived late, it would match the next holder's key"],

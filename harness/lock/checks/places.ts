@@ -14,7 +14,7 @@ function shapeOf({ detail, outcome }: Evidence): string | undefined {
  * Copies source locations from the simulated search to a real run's finding, which records none. A command gets a location if the
  * search found the same defect, and only one line sent such a command.
  */
-export function withPlacesFrom(searched: readonly Finding[], finding: Finding): Finding {
+export function withSourceLinesFrom(searched: readonly Finding[], finding: Finding): Finding {
   const own = searched.filter(({ arm }) => arm === finding.arm);
   if (!own.some(({ check, class: kind }) => check === finding.check && kind === finding.class)) return finding;
   const placed = own.flatMap(({ evidence }) => evidence).filter((event) => shapeOf(event) && event.detail?.place);

@@ -18,16 +18,24 @@ import {
 } from "../../history/round-index.ts";
 import { type CommandEvent, isCommand, isRequest, wordsOf } from "../../history/trace-events.ts";
 import { sum } from "../../statistics/sums.ts";
-import { type Case, type Checker, commandOf, type Note, proven, whyNoJob, worker } from "./checker.ts";
+import {
+  type Anomaly,
+  type Checker,
+  type EventNote,
+  formatCommand,
+  provenCause,
+  whyNoJob,
+  workerName,
+} from "./checker.ts";
 import { effectsByJob } from "./effects.ts";
-import { countHandOvers, describeUnservedKeys, owesHandOver } from "./hand-overs.ts";
-import { hang } from "./hang.ts";
+import { countHandOvers, describeUnservedKeys, requiresHandOver } from "./hand-overs.ts";
+import { detectHang } from "./hang.ts";
 import type { Hold } from "./holds.ts";
 import { wedgedWorkers } from "./idle-workers.ts";
-import { type LockRound, nameOf } from "./round.ts";
+import { type LockRound, lockNameOf } from "./round.ts";
 import { deadlocks, TAKE_KEYS_TOGETHER } from "./several-keys.ts";
-import { isOwn, type TakenTime, takenTimesOf } from "./taken-times.ts";
-import { askingDuring } from "./trace.ts";
+import { isLockedByAttempt, type LockedPeriod, lockedPeriodsOf } from "./taken-times.ts";
+import { acquiresDuring } from "./trace.ts";
 
 const LEFTOVERS = [
   "orphan lock: no TTL",
@@ -126,7 +134,7 @@ export const progress: Checker = {
       suspicion: true,
     },
   },
-  claim: (rounds) => (rounds.some(owesHandOver) ? "lock: progress" : "lock: progress without rivals"),
+  claim: (rounds) => (rounds.some(requiresHandOver) ? "lock: progress" : "lock: progress without rivals"),
   tested: (round) => ({
     calls: sum([...round.index.executions.values()], (execution) => callsOf(execution).length),
     grants: round.holds.length,
@@ -140,7 +148,7 @@ export const progress: Checker = {
     ...deadlocks(round),
     ...[...round.index.executions.values()].flatMap((execution) =>
       callsOf(execution).flatMap(
-        (call) => hang(round, execution, call) ?? forgottenScript(round, execution, call) ?? [],
+        (call) => detectHang(round, execution, call) ?? forgottenScript(round, execution, call) ?? [],
       ),
     ),
     ...wedgedWorkers(round),
@@ -173,25 +181,25 @@ function unsuccessful({ index }: LockRound): FailedAcquire[] {
 }
 
 /** Finds refusals of a free lock. A single refusal is a warning. Refusals for longer than the allowed wait are a liveness violation. */
-function refusals(round: LockRound): Case[] {
+function refusals(round: LockRound): Anomaly[] {
   const { index, capabilities } = round;
   const isQuorum = capabilities.nodes > 1;
   // If several workers ask at once, each may get some of the servers, and none a majority. Such keys may stay for a TTL.
   const allowedNs = round.allowedWaitNs + (isQuorum ? round.ttlMs * 1e6 : 0);
   return [...groupBy(unsuccessful(round), ({ execution }) => execution.key ?? "")].flatMap(([name, attempts]) => {
-    const freeSince = findFreeSince(attempts, takenTimesOf(round)(name), isQuorum);
+    const freeSince = findFreeSince(attempts, lockedPeriodsOf(round)(name), isQuorum);
     const freeSinceNs = (attempt: FailedAcquire) => freeSince.get(attempt) ?? 0;
     const needless = attempts.filter(
       (attempt) => freeSinceNs(attempt) < attempt.invoke.atNs && !isExcused(round, attempt),
     );
     const stretches = [...groupBy(needless, (attempt) => String(freeSinceNs(attempt))).values()];
-    return stretches.flatMap((stretch): Case[] => {
+    return stretches.flatMap((stretch): Anomaly[] => {
       const [first, last] = [stretch[0]!, stretch.at(-1)!];
       const span = { startNs: first.invoke.atNs, endNs: last.end.atNs };
       if (span.endNs - span.startNs - interruptedNs(index, span, last.execution.worker) > allowedNs)
         return [noGrant(round, stretch, span)];
       const isAlone = (attempt: FailedAcquire) =>
-        askingDuring(index)(spanOf(attempt)).every(
+        acquiresDuring(index)(spanOf(attempt)).every(
           (call) => call.execution === attempt.execution || call.name !== name,
         );
       const alone =
@@ -215,7 +223,7 @@ const isInLastMs = (round: LockRound, { execution, invoke }: FailedAcquire): boo
  */
 function findFreeSince(
   attempts: readonly FailedAcquire[],
-  taken: readonly TakenTime[],
+  taken: readonly LockedPeriod[],
   isQuorum: boolean,
 ): Map<FailedAcquire, number> {
   const freeSince = new Map<FailedAcquire, number>();
@@ -226,7 +234,7 @@ function findFreeSince(
       beforeCallNs = Math.max(beforeCallNs, taken[begun]!.endNs);
     let latestNs = beforeCallNs;
     for (let at = begun; at < taken.length && taken[at]!.startNs < attempt.end.atNs; at += 1)
-      if (!(isQuorum && isOwn(taken[at]!, attempt))) latestNs = Math.max(latestNs, taken[at]!.endNs);
+      if (!(isQuorum && isLockedByAttempt(taken[at]!, attempt))) latestNs = Math.max(latestNs, taken[at]!.endNs);
     freeSince.set(attempt, latestNs);
   }
   return freeSince;
@@ -249,18 +257,18 @@ function isExcused(round: LockRound, attempt: FailedAcquire): boolean {
   return round.commandsOn(execution.key ?? "", { ...span, endNs: span.endNs + errorNs }).length === 0;
 }
 
-const refusedWhileFree = ({ execution, invoke, end }: FailedAcquire): Case => ({
+const refusedWhileFree = ({ execution, invoke, end }: FailedAcquire): Anomaly => ({
   tag: "linearizability: refused while free",
   atNs: end.atNs,
   executions: [execution],
-  message: () => `${worker(execution)} was refused ${execution.key}, although all leases had expired.`,
+  message: () => `${workerName(execution)} was refused ${execution.key}, although all leases had expired.`,
   notes: () => [
-    [invoke, `${worker(execution)} asks for the free lock`],
+    [invoke, `${workerName(execution)} asks for the free lock`],
     [end, "and is refused"],
   ],
 });
 
-function noGrant(round: LockRound, attempts: readonly FailedAcquire[], { startNs, endNs }: Span): Case {
+function noGrant(round: LockRound, attempts: readonly FailedAcquire[], { startNs, endNs }: Span): Anomaly {
   const [first, last] = [attempts[0]!, attempts.at(-1)!];
   const { key: name = "" } = first.execution;
   const before = round.holdsNamed(name).findLast((hold) => hold.startNs < startNs);
@@ -281,7 +289,7 @@ function noGrant(round: LockRound, attempts: readonly FailedAcquire[], { startNs
     diagnosis: () =>
       round.faultsDuring({ startNs: 0, endNs }).some(({ effects }) => effects.takesKeys === "failover") &&
       attempts.every(({ end }) => end.error?.includes("READONLY"))
-        ? proven(
+        ? provenCause(
             "After a failover the lock kept its connection to the old primary, which refuses all writes.",
             "Reconnect after a READONLY error. In ioredis, the option reconnectOnError does this.",
           )
@@ -290,7 +298,7 @@ function noGrant(round: LockRound, attempts: readonly FailedAcquire[], { startNs
       `No worker acquired ${name} for ${duration(endNs - startNs)}, although ${before ? "its previous holder no longer held it" : "it had never been held"} and it was requested ${count(attempts.length, "time")}.${majority}${said}`,
     notes: () => [
       [before?.execution.releases.at(-1)?.end ?? before?.endEvent, "the previous holder's lock ends"],
-      [first.invoke, `${worker(first.execution)} asks for the free lock`],
+      [first.invoke, `${workerName(first.execution)} asks for the free lock`],
       [first.end, `the answer: ${first.end.outcome}`],
       [last.invoke, "still nobody holds it"],
       [last.end, `the answer: ${last.end.outcome}`],
@@ -299,7 +307,7 @@ function noGrant(round: LockRound, attempts: readonly FailedAcquire[], { startNs
 }
 
 /** Finds two lock names that map to one Redis key, either from `redisKeys()` or because one name's holder blocked the other name. */
-function sharedKeys(round: LockRound): Case[] {
+function sharedKeys(round: LockRound): Anomaly[] {
   const found = { tag: "hygiene: one key for two names", atNs: 0 };
   const quoted = (name: string) =>
     name.length > 60 ? `"${name.slice(0, 20)}…${name.slice(-10)}" (${name.length} characters)` : `"${name}"`;
@@ -316,13 +324,13 @@ function sharedKeys(round: LockRound): Case[] {
   }
   const held = round.holds.flatMap((hold) => round.keysOf(hold).filter(({ type }) => type === "string"));
   const shared = [...groupBy(held, ({ physicalKey }) => physicalKey).values()].filter(
-    (entries) => new Set(entries.map(nameOf)).size > 1,
+    (entries) => new Set(entries.map(lockNameOf)).size > 1,
   );
-  return (shared.length === 0 ? [] : unsuccessful(round)).flatMap((attempt): Case[] => {
+  return (shared.length === 0 ? [] : unsuccessful(round)).flatMap((attempt): Anomaly[] => {
     const { execution, invoke, end } = attempt;
     const blocking = shared
       .flat()
-      .find((entry) => nameOf(entry) !== execution.key && entry.startNs < invoke.atNs && entry.endNs > end.atNs);
+      .find((entry) => lockNameOf(entry) !== execution.key && entry.startNs < invoke.atNs && entry.endNs > end.atNs);
     const tried =
       blocking &&
       round
@@ -330,8 +338,8 @@ function sharedKeys(round: LockRound): Case[] {
         .find(({ detail }) => detail.physicalKey === blocking.physicalKey);
     if (!tried || round.faultsDuring({ startNs: 0, endNs: end.atNs }).length > 0) return [];
     const message = () =>
-      `${worker(execution)} was refused ${quoted(execution.key!)} while ${quoted(nameOf(blocking))} was held. Both lock names map to the Redis key ${quoted(blocking.physicalKey)}.`;
-    const notes = (): Note[] => [
+      `${workerName(execution)} was refused ${quoted(execution.key!)} while ${quoted(lockNameOf(blocking))} was held. Both lock names map to the Redis key ${quoted(blocking.physicalKey)}.`;
+    const notes = (): EventNote[] => [
       [blocking.written.event, "the key of the other lock"],
       [invoke, "a worker asks for this lock"],
       [tried, "the same key"],
@@ -342,7 +350,7 @@ function sharedKeys(round: LockRound): Case[] {
 }
 
 /** A call that failed because it relied on a script that the server did not have any more. */
-function forgottenScript(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Case | undefined {
+function forgottenScript(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Anomaly | undefined {
   if (!end?.error?.includes("NOSCRIPT")) return undefined;
   // The lock may have sent the script again just before Redis forgot it.
   const isForgottenMeanwhile = faultWindows(round.index).some(
@@ -356,7 +364,7 @@ function forgottenScript(round: LockRound, execution: Execution, { invoke, end }
     tag: "hygiene: forgotten script",
     atNs: end.atNs,
     executions: [execution],
-    message: () => `The ${end.op} call by ${worker(execution)} on ${execution.key} failed with "${end.error}".`,
+    message: () => `The ${end.op} call by ${workerName(execution)} on ${execution.key} failed with "${end.error}".`,
     notes: () => [
       [invoke, "the lock is called"],
       [end, "Redis does not know its script"],
@@ -365,18 +373,18 @@ function forgottenScript(round: LockRound, execution: Execution, { invoke, end }
 }
 
 /** Compares the answer to a release with what became of the key. The order of the commands at the server is the linearization. */
-function wrongAnswer(round: LockRound, hold: Hold): Case | undefined {
+function wrongAnswer(round: LockRound, hold: Hold): Anomaly | undefined {
   const { execution, acquire } = hold;
   const { invoke, end } = execution.releases[0] ?? {};
   if (!invoke || !end || !round.capabilities.tellsLoss) return undefined;
   const key = round.decidingKeyOf(hold);
-  const found = (kind: string, what: string, shown: HistoryEvent | undefined, note: string): Case => ({
+  const found = (kind: string, what: string, shown: HistoryEvent | undefined, note: string): Anomaly => ({
     tag: `linearizability: ${kind}`,
     atNs: end.atNs,
     executions: [execution],
-    message: () => `The release of ${hold.key} by ${worker(execution)} returned "${end.outcome}". ${what}.`,
+    message: () => `The release of ${hold.key} by ${workerName(execution)} returned "${end.outcome}". ${what}.`,
     notes: () => [
-      [acquire.end, `${worker(execution)} is granted ${hold.key}`],
+      [acquire.end, `${workerName(execution)} is granted ${hold.key}`],
       [shown, note],
       [invoke, "it releases the lock"],
       [end, `the answer: ${end.outcome}`],
@@ -412,5 +420,5 @@ function wrongAnswer(round: LockRound, hold: Hold): Case | undefined {
     .filter((one) => isRequest(one) && one.detail.worker === execution.worker);
   if (end.outcome === "not-owner" && new Set(requests.map(({ detail }) => detail.client)).size > 1) return undefined;
   const kind = end.outcome === "not-owner" ? "owner told it is not" : "failed release freed the key";
-  return found(kind, `${commandOf(by.event)} had deleted its key during this call`, event, "this deletes the key");
+  return found(kind, `${formatCommand(by.event)} had deleted its key during this call`, event, "this deletes the key");
 }

@@ -3,9 +3,9 @@ import { keyChangeOf } from "../../history/key-changes.ts";
 import type { EntryChange, KeyEntry } from "../../history/keys.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { type CommandEvent, isRequest } from "../../history/trace-events.ts";
-import { proven } from "./checker.ts";
-import { type LockRound, nameOf } from "./round.ts";
-import { askingDuring } from "./trace.ts";
+import { provenCause } from "./checker.ts";
+import { type LockRound, lockNameOf } from "./round.ts";
+import { acquiresDuring } from "./trace.ts";
 
 /** An acquire that found the key free, and wrote it without a condition after another job had taken it. */
 export interface RacedAcquire {
@@ -20,13 +20,13 @@ export interface RacedAcquire {
 export function findRacedAcquire(round: LockRound, entry: KeyEntry, change: EntryChange): RacedAcquire | undefined {
   const { event, atNs, worker, isChecked } = change;
   if (isChecked || !isRequest(event) || keyChangeOf(event.detail).kind !== "write") return undefined;
-  const name = nameOf(entry);
+  const name = lockNameOf(entry);
   const isOnKey = ({ node, physicalKey }: Pick<KeyEntry, "node" | "physicalKey">) =>
     node === entry.node && physicalKey === entry.physicalKey;
   const wasFree = (readNs: number) =>
     readNs <= entry.startNs &&
     !round.entriesNamed(name).some((other) => isOnKey(other) && other.startNs < readNs && other.endNs > readNs);
-  for (const { execution, startNs } of askingDuring(round.index)({ startNs: atNs - round.errorNs, endNs: atNs })) {
+  for (const { execution, startNs } of acquiresDuring(round.index)({ startNs: atNs - round.errorNs, endNs: atNs })) {
     if (execution.worker !== worker || execution.key !== name || execution === round.holderOf(entry)?.execution)
       continue;
     const read = round
@@ -45,7 +45,7 @@ export function findRacedAcquire(round: LockRound, entry: KeyEntry, change: Entr
 
 export function diagnoseRace({ read }: RacedAcquire, { event: { detail } }: EntryChange): Diagnosis {
   const lacks = detail.command === "SET" ? "The SET lacks NX" : `${detail.command} writes without a condition`;
-  return proven(
+  return provenCause(
     `${lacks}. The lock found the key free with ${read.detail.command}, and another job took it before the ${detail.command}.`,
     "Take the key in one step, with SET key token NX PX ttl. Grant the lock only if Redis answers OK.",
   );

@@ -27,7 +27,7 @@ export const checkers: readonly Checker[] = [
 const classes = new Map(checkers.flatMap((checker) => Object.entries(checker.classes)));
 
 /** Looks up a finding's class. Undefined if it comes from another Holdfast version or from a user's check. */
-export const classOf = (finding: Pick<Finding, "check" | "class">): FindingClass | undefined =>
+export const findingClassOf = (finding: Pick<Finding, "check" | "class">): FindingClass | undefined =>
   classes.get(tagOf(finding));
 
 /** The checks, named by the part of a finding's tag before the colon. Stored results and emitted tests use these names. */
@@ -53,10 +53,10 @@ export const checkRegistry: readonly Pick<Check, "name" | "summary" | "classes">
 });
 
 /** Sorts findings by property and class. Warnings, and findings that need an expired lease, come last. */
-export function gravestFirst(findings: readonly Finding[]): Finding[] {
+export function sortBySeverity(findings: readonly Finding[]): Finding[] {
   const tags = [...classes.keys()];
   const rank = (finding: Finding) => {
-    const known = classOf(finding);
+    const known = findingClassOf(finding);
     return known ? tags.indexOf(tagOf(finding)) + (known.outlivedLease || known.suspicion ? tags.length : 0) : 0;
   };
   return findings.toSorted((a, b) => rank(a) - rank(b));

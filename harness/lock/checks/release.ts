@@ -3,23 +3,23 @@ import { coveredNs, faultWindows, makesServerUnreachable, reachesNode } from "..
 import { type EntryChange, type KeyEntry, lastChangeOf } from "../../history/keys.ts";
 import { isRequest, wordsOf } from "../../history/trace-events.ts";
 import {
-  type Case,
+  type Anomaly,
   type Checker,
-  commandOf,
+  countTracedHolds,
   durationOfMs,
-  holdsWithKeys,
-  likely,
-  type Note,
-  proven,
+  type EventNote,
+  formatCommand,
+  likelyCause,
+  provenCause,
   whyNoKeys,
-  worker,
+  workerName,
 } from "./checker.ts";
 import type { Hold } from "./holds.ts";
-import { leftByAcquire } from "./left-by-acquire.ts";
-import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
-import { type Asking, askingDuring } from "./trace.ts";
-import { blockedDuring, blockedNotes, isMarker, marginNs, unheldSpan } from "./unheld-keys.ts";
-import { isRelative } from "./valid-grant.ts";
+import { detectKeyLeftByAcquire } from "./left-by-acquire.ts";
+import { LONG_LEASE_FACTOR, type LockRound, lockNameOf } from "./round.ts";
+import { type AcquireSpan, acquiresDuring } from "./trace.ts";
+import { blockedAcquireNotes, expiryGraceNs, findBlockedAcquire, isReleaseMarker, unheldSpan } from "./unheld-keys.ts";
+import { hasRelativeTtl } from "./valid-grant.ts";
 
 export const release: Checker = {
   property: "release",
@@ -90,7 +90,7 @@ export const release: Checker = {
     },
   },
   claim: "lock: keys",
-  tested: holdsWithKeys,
+  tested: countTracedHolds,
   whyNotTested: whyNoKeys,
   cases: (round) => [
     ...blockingEntries(round).flatMap(
@@ -98,10 +98,10 @@ export const release: Checker = {
         orphan(round, entry) ??
         leftByRelease(round, entry) ??
         writtenAgain(round, entry) ??
-        leftByAcquire(round, entry) ??
+        detectKeyLeftByAcquire(round, entry) ??
         [],
     ),
-    ...round.entries.flatMap((entry) => (entry.written.isChecked ? [] : (leftByAcquire(round, entry) ?? []))),
+    ...round.entries.flatMap((entry) => (entry.written.isChecked ? [] : (detectKeyLeftByAcquire(round, entry) ?? []))),
     ...round.holds.flatMap((hold) => [...(longLease(round, hold) ?? []), ...(commandsAfterRelease(round, hold) ?? [])]),
   ],
 };
@@ -113,7 +113,7 @@ export const release: Checker = {
 function blockingEntries(round: LockRound): KeyEntry[] {
   const ofHolds = round.holds.flatMap((hold) => round.keysOf(hold));
   const shapeOf = (entry: KeyEntry) =>
-    `${entry.physicalKey.replace(nameOf(entry), "")} ${entry.written.event.detail.command}`;
+    `${entry.physicalKey.replace(lockNameOf(entry), "")} ${entry.written.event.detail.command}`;
   const shapes = new Set(ofHolds.map(shapeOf));
   const isLikeHolds = (entry: KeyEntry) =>
     (entry.type !== "set" || (shapes.size === 0 && entry.written.event.detail.command === "SADD")) &&
@@ -130,23 +130,25 @@ export const longestOrphanNs = (round: LockRound): number =>
   }, 0);
 
 /** Detects a key that stayed in Redis for more than one lease after its holder was gone. */
-function orphan(round: LockRound, entry: KeyEntry): Case | undefined {
-  const name = nameOf(entry);
+function orphan(round: LockRound, entry: KeyEntry): Anomaly | undefined {
+  const name = lockNameOf(entry);
   const hold = round.holderOf(entry);
   const unheld = unheldSpan(round, entry);
   const leaseNs = round.ttlMs * 1e6;
-  if (unheld.endNs - unheld.startNs <= leaseNs + marginNs(round) || isMarker(round, entry)) return undefined;
+  if (unheld.endNs - unheld.startNs <= leaseNs + expiryGraceNs(round) || isReleaseMarker(round, entry))
+    return undefined;
   const isStall = (fault: ReturnType<typeof faultWindows>[number]) =>
     (makesServerUnreachable(fault) && reachesNode(fault, entry.node)) ||
     (fault.effects.link !== undefined && !fault.effects.hitsOneCommand) ||
     fault.effects.worker === "stopped" ||
     fault.effects.worker === "blocked";
   const overdue = {
-    startNs: unheld.startNs + leaseNs + marginNs(round) + coveredNs(unheld, faultWindows(round.index).filter(isStall)),
+    startNs:
+      unheld.startNs + leaseNs + expiryGraceNs(round) + coveredNs(unheld, faultWindows(round.index).filter(isStall)),
     endNs: unheld.endNs,
   };
   if (overdue.endNs <= overdue.startNs) return undefined;
-  const blocked = blockedDuring(round, name, overdue);
+  const blocked = findBlockedAcquire(round, name, overdue);
   const last = lastChangeOf(entry);
   const stood = `On node ${entry.node}, the key for ${name} remained for ${duration(unheld.endNs - unheld.startNs)} although nobody held the lock`;
   const renewals = entry.changes.filter(
@@ -157,15 +159,15 @@ function orphan(round: LockRound, entry: KeyEntry): Case | undefined {
     executions: [hold, blocked].flatMap((one) => one?.execution ?? []),
     weight: unheld.endNs - unheld.startNs,
     blockedNs: unheld.endNs - unheld.startNs,
-    notes: (): Note[] => [
+    notes: (): EventNote[] => [
       [entry.written.event, "the key is written"],
-      [hold?.endEvent, `${hold && worker(hold.execution)} ends its hold (${hold?.endedBy})`],
+      [hold?.endEvent, `${hold && workerName(hold.execution)} ends its hold (${hold?.endedBy})`],
       [hold?.execution.releases.at(-1)?.end, "the key stays"],
       [
         last === entry.written ? undefined : last.event,
         last.ttlMs === null ? "this leaves the key without a TTL" : "this is the last command that sets the key's TTL",
       ],
-      ...blockedNotes(blocked),
+      ...blockedAcquireNotes(blocked),
     ],
   };
   if (last.ttlMs === null) {
@@ -180,7 +182,7 @@ function orphan(round: LockRound, entry: KeyEntry): Case | undefined {
       ...found,
       tag: "orphan lock: no TTL",
       isHarmless: !blocked,
-      message: () => `${stood}. It has no TTL after ${commandOf(last.event)}.`,
+      message: () => `${stood}. It has no TTL after ${formatCommand(last.event)}.`,
     };
   }
   const message = () => `${stood}. Its lease is ${durationOfMs(round.ttlMs)}.`;
@@ -191,18 +193,18 @@ function orphan(round: LockRound, entry: KeyEntry): Case | undefined {
     !mayHaveAsked(round, entry, renewals.at(-1)!);
   if (!isRenewed) return { ...found, tag: "orphan lock: kept alive", isHarmless: !blocked, message };
   const renewed = () =>
-    `${message()} After its job had ended, ${worker(hold.execution)} renewed the key ${count(renewals.length, "time")}.`;
+    `${message()} After its job had ended, ${workerName(hold.execution)} renewed the key ${count(renewals.length, "time")}.`;
   return { ...found, tag: "orphan lock: renewed after a failed release", message: renewed };
 }
 
 /** True if the change may come from the same worker's later acquire, which reenters the lock with the same value. */
 const mayHaveAsked = (round: LockRound, entry: KeyEntry, { atNs, worker: sender }: EntryChange): boolean =>
-  askingDuring(round.index)({ startNs: atNs - round.errorNs, endNs: atNs }).some(
-    ({ name, execution }) => name === nameOf(entry) && execution.worker === sender,
+  acquiresDuring(round.index)({ startNs: atNs - round.errorNs, endNs: atNs }).some(
+    ({ name, execution }) => name === lockNameOf(entry) && execution.worker === sender,
   );
 
 /** Detects a release that left its key in Redis until expiry, although no fault was active. */
-function leftByRelease(round: LockRound, entry: KeyEntry): Case | undefined {
+function leftByRelease(round: LockRound, entry: KeyEntry): Anomaly | undefined {
   const hold = round.holderOf(entry);
   const { invoke, end } = hold?.execution.releases[0] ?? {};
   if (!hold || !invoke || !end || entry.end?.how !== "expired" || entry !== round.decidingKeyOf(hold)) return undefined;
@@ -210,8 +212,8 @@ function leftByRelease(round: LockRound, entry: KeyEntry): Case | undefined {
   const isLong = left.endNs - Math.max(left.startNs, end.atNs) > Math.min(round.ttlMs * 1e6, 2e9) / 2;
   const isDisturbed = () =>
     faultWindows(round.index).some((fault) => fault.startNs <= entry.endNs && fault.endNs >= hold.startNs);
-  if (!isLong || end.error !== undefined || isDisturbed() || isMarker(round, entry)) return undefined;
-  const blocked = blockedDuring(round, hold.key, { ...left, startNs: Math.max(left.startNs, end.atNs) });
+  if (!isLong || end.error !== undefined || isDisturbed() || isReleaseMarker(round, entry)) return undefined;
+  const blocked = findBlockedAcquire(round, hold.key, { ...left, startNs: Math.max(left.startNs, end.atNs) });
   const sent = round
     .commandsOn(hold.key, { startNs: invoke.atNs, endNs: entry.endNs })
     .find(
@@ -224,16 +226,16 @@ function leftByRelease(round: LockRound, entry: KeyEntry): Case | undefined {
   const threw = hold.execution.skips.find(({ error, outcome }) => error !== undefined || outcome === "stale");
   const diagnosis = () => {
     if (sent)
-      return likely(
-        `${commandOf(sent)} did not delete the key that ${commandOf(entry.written.event)} had written.`,
+      return likelyCause(
+        `${formatCommand(sent)} did not delete the key that ${formatCommand(entry.written.event)} had written.`,
         "Release the lock with the key and token that acquire used.",
       );
     if (threw)
-      return proven(
+      return provenCause(
         "After the job had thrown an error, the lock sent no command for the key.",
         "Release in a `finally`.",
       );
-    return proven(
+    return provenCause(
       "The release sent no command for the key.",
       "Release the lock after each job, with the key and database that acquire used. If the key is meant to stay until it expires, this finding is expected.",
     );
@@ -246,29 +248,29 @@ function leftByRelease(round: LockRound, entry: KeyEntry): Case | undefined {
     blockedNs: entry.endNs - end.atNs,
     diagnosis,
     message: () =>
-      `The key for ${hold.key} remained on node ${entry.node} for ${duration(entry.endNs - end.atNs)} after ${worker(hold.execution)} had released it.`,
+      `The key for ${hold.key} remained on node ${entry.node} for ${duration(entry.endNs - end.atNs)} after ${workerName(hold.execution)} had released it.`,
     notes: () => [
       [entry.written.event, "the key is written"],
       [threw, "the job throws"],
       [end, "the release returns, and the key stays"],
-      ...blockedNotes(blocked),
+      ...blockedAcquireNotes(blocked),
     ],
   };
 }
 
 /** Detects a key that its former holder recreated after the release had reached the server, and that stayed until it expired. */
-function writtenAgain(round: LockRound, entry: KeyEntry): Case | undefined {
+function writtenAgain(round: LockRound, entry: KeyEntry): Anomaly | undefined {
   const { written, node, value, startNs } = entry;
   if (round.holderOf(entry) || entry.end?.how !== "expired" || entry.type !== "string") return undefined;
-  const isOwn = ({ execution }: Hold | Asking) => execution.worker === written.worker;
+  const isOwn = ({ execution }: Hold | AcquireSpan) => execution.worker === written.worker;
   const hold = round
-    .holdsNamed(nameOf(entry))
+    .holdsNamed(lockNameOf(entry))
     .findLast((one) => isOwn(one) && one.endNs < startNs && round.keysOf(one).some((key) => key.value === value));
   if (hold?.endedBy !== "release") return undefined;
   const since = { startNs: hold.endNs, endNs: startNs };
   const sent = round.commandsOn(hold.key, since).filter((event) => isRequest(event) && event.detail.node === node);
   const before = sent.find((event) => event !== written.event && wordsOf(event.detail).includes(value));
-  if (!before || askingDuring(round.index)(since).some(isOwn) || written.event.detail.client === "lua")
+  if (!before || acquiresDuring(round.index)(since).some(isOwn) || written.event.detail.client === "lua")
     return undefined;
   return {
     tag: "hygiene: renewal after release",
@@ -276,14 +278,14 @@ function writtenAgain(round: LockRound, entry: KeyEntry): Case | undefined {
     executions: [hold.execution],
     blockedNs: entry.endNs - startNs,
     diagnosis: () =>
-      likely(
+      likelyCause(
         "A renewal was in flight during the release, and recreated the deleted key.",
         "Wait for any in-flight renewal before you release the lock, and never create the key in a renewal.",
       ),
     message: () =>
-      `After ${worker(hold.execution)} had released ${hold.key}, ${commandOf(written.event)} wrote its key on node ${node}. The key stayed until it expired.`,
+      `After ${workerName(hold.execution)} had released ${hold.key}, ${formatCommand(written.event)} wrote its key on node ${node}. The key stayed until it expired.`,
     notes: () => [
-      [hold.endEvent, `${worker(hold.execution)} releases the lock`],
+      [hold.endEvent, `${workerName(hold.execution)} releases the lock`],
       [written.event, "this writes the key again"],
       [entry.end?.event, "only now is the key gone"],
     ],
@@ -294,29 +296,29 @@ function writtenAgain(round: LockRound, entry: KeyEntry): Case | undefined {
 const MISTAKEN_UNIT = 1_000;
 
 /** Compares the TTLs of a hold with the one that was asked for, and with each other. A lock that chooses its TTL is blamed only for a mistaken unit. */
-function longLease(round: LockRound, hold: Hold): [Case] | undefined {
+function longLease(round: LockRound, hold: Hold): [Anomaly] | undefined {
   const key = round.decidingKeyOf(hold);
   if (!key) return undefined;
   const given = [key.written, ...key.changes].filter(
     (change) =>
       change.setsTtl &&
       change.ttlMs !== null &&
-      isRelative(change) &&
+      hasRelativeTtl(change) &&
       change.atNs < hold.endNs &&
       change.worker === key.written.worker,
   );
   const ttls = given.map(({ ttlMs }) => ttlMs!);
   const askedMs = round.plan.ttlMs;
   const isChosen = round.renewal === "auto" || round.capabilities.choosesTtl;
-  const found = (tag: string, at: number, what: string): [Case] => [
+  const found = (tag: string, at: number, what: string): [Anomaly] => [
     {
       tag,
       atNs: given[at]!.atNs,
       executions: [hold.execution],
       message: () =>
-        `${commandOf(given[at]!.event)} gave ${hold.key} a lease of ${durationOfMs(ttls[at]!)} on node ${key.node}. ${what}.`,
+        `${formatCommand(given[at]!.event)} gave ${hold.key} a lease of ${durationOfMs(ttls[at]!)} on node ${key.node}. ${what}.`,
       notes: () => [
-        [hold.acquire.invoke, `${worker(hold.execution)} asks for ${durationOfMs(askedMs)}`],
+        [hold.acquire.invoke, `${workerName(hold.execution)} asks for ${durationOfMs(askedMs)}`],
         [given[at]!.event, `the key is given ${durationOfMs(ttls[at]!)}`],
       ],
     },
@@ -337,13 +339,13 @@ function longLease(round: LockRound, hold: Hold): [Case] | undefined {
 const UNDER_WAY_NS = 50e6;
 
 /** Detects commands that a former holder sent for a key after releasing it, without a new acquire. */
-function commandsAfterRelease(round: LockRound, hold: Hold): [Case] | undefined {
+function commandsAfterRelease(round: LockRound, hold: Hold): [Anomaly] | undefined {
   const { key, execution } = hold;
   const returned = execution.releases.find(({ end }) => end?.phase === "ok")?.end;
   const deletedNs = round.decidingKeyOf(hold)?.end?.by?.atNs;
   if (round.renewal === "none" || !returned || deletedNs === undefined || deletedNs > returned.atNs + round.errorNs)
     return undefined;
-  const calls = askingDuring(round.index)({ startNs: hold.startNs, endNs: returned.atNs + round.ttlMs * 1e6 });
+  const calls = acquiresDuring(round.index)({ startNs: hold.startNs, endNs: returned.atNs + round.ttlMs * 1e6 });
   const others = [...calls, ...round.holdsNamed(key).filter(({ endNs }) => endNs > hold.endNs)].filter(
     (other) =>
       other.execution !== execution &&
@@ -369,9 +371,9 @@ function commandsAfterRelease(round: LockRound, hold: Hold): [Case] | undefined 
       atNs: round.timeOf(late),
       executions: [execution],
       message: () =>
-        `${worker(execution)} sent ${commandOf(late)} ${duration(round.timeOf(late) - returned.atNs)} after its release had returned.`,
+        `${workerName(execution)} sent ${formatCommand(late)} ${duration(round.timeOf(late) - returned.atNs)} after its release had returned.`,
       notes: () => [
-        [hold.acquire.end, `${worker(execution)} is granted ${key}`],
+        [hold.acquire.end, `${workerName(execution)} is granted ${key}`],
         [returned, "its release has returned"],
         [late, "the lock still sends commands for the key"],
       ],

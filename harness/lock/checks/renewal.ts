@@ -4,22 +4,22 @@ import { expiryNsOf, type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
 import { loopDelayMs } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
 import {
-  type Case,
+  type Anomaly,
   type Checker,
-  commandOf,
+  countTracedHolds,
   durationOfMs,
-  holdsWithKeys,
-  likely,
-  type Note,
-  proven,
+  type EventNote,
+  formatCommand,
+  likelyCause,
+  provenCause,
   whyNoKeys,
-  worker,
+  workerName,
 } from "./checker.ts";
-import { longestWaitMs, NOTICES_WITHIN_NS, tellsHolder } from "./exclusion.ts";
+import { LOSS_SIGNAL_GRACE_NS, longestCpuWaitMs, signalsLostLock } from "./exclusion.ts";
 import { explainMissingRenewal, findFailedRenewal } from "./failed-renewal.ts";
 import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
-import { isRelative } from "./valid-grant.ts";
+import { hasRelativeTtl } from "./valid-grant.ts";
 
 export const renewal: Checker = {
   property: "renewal",
@@ -96,7 +96,7 @@ export const renewal: Checker = {
     return { "long jobs": holds.filter(({ startNs, endNs }) => endNs - startNs > ttlMs * 1e6).length };
   },
   whyNotTested(round) {
-    const followed = holdsWithKeys(round);
+    const followed = countTracedHolds(round);
     return typeof followed === "object" && followed.grants === 0 ? whyNoKeys(round) : undefined;
   },
   cases: (round) =>
@@ -115,9 +115,13 @@ export const renewal: Checker = {
     ),
 };
 
-const caseOf = (hold: Hold, found: Pick<Case, "tag" | "atNs" | "message"> & Partial<Case>, ...notes: Note[]): Case => ({
+const anomalyOf = (
+  hold: Hold,
+  found: Pick<Anomaly, "tag" | "atNs" | "message"> & Partial<Anomaly>,
+  ...notes: EventNote[]
+): Anomaly => ({
   executions: [hold.execution],
-  notes: () => [[hold.acquire.end, `${worker(hold.execution)} is granted ${hold.key}`], ...notes],
+  notes: () => [[hold.acquire.end, `${workerName(hold.execution)} is granted ${hold.key}`], ...notes],
   ...found,
 });
 
@@ -125,14 +129,14 @@ const caseOf = (hold: Hold, found: Pick<Case, "tag" | "atNs" | "message"> & Part
 const DUE_PART = 0.75;
 
 /** Detects a self-renewing lock whose key expired during the job, or that gave up renewing. */
-function lostKey(round: LockRound, hold: Hold): Case | undefined {
+function lostKey(round: LockRound, hold: Hold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
   if (round.renewal !== "auto" || round.capabilities.lease !== "ttl" || !key) return undefined;
   const last = lastLeaseOf(key, hold.endNs);
   if (last.ttlMs === null || last.worker !== hold.execution.worker) return undefined;
   const ttlNs = last.ttlMs * 1e6;
-  const who = worker(hold.execution);
-  const notes: Note[] = [
+  const who = workerName(hold.execution);
+  const notes: EventNote[] = [
     [last.event, `the key expires ${duration(ttlNs)} after this`],
     [key.end?.how === "expired" ? key.end.event : undefined, "it has expired"],
     [hold.endEvent, hold.endedBy === "lost" ? "the job is told that the lock is lost" : "the job ends"],
@@ -154,24 +158,24 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   ) {
     const message = () => `${expired} while ${who} held it, although its renewals reached the server in time.`;
     const diagnosis = () =>
-      proven(
-        `The renewal, ${commandOf(idle)}, found the key but did not reset its TTL.`,
+      provenCause(
+        `The renewal, ${formatCommand(idle)}, found the key but did not reset its TTL.`,
         "Reset the key's full TTL at each renewal: PEXPIRE, or SET with PX.",
       );
     const leftNs = key.endNs - round.timeOf(idle);
-    return caseOf(hold, { ...found, message, diagnosis }, ...notes, [
+    return anomalyOf(hold, { ...found, message, diagnosis }, ...notes, [
       idle,
       `after this renewal, the key's TTL is still only ${duration(leftNs)}`,
     ]);
   }
-  if (hold.endedBy === "lost" && hold.endNs <= key.endNs + NOTICES_WITHIN_NS) {
+  if (hold.endedBy === "lost" && hold.endNs <= key.endNs + LOSS_SIGNAL_GRACE_NS) {
     const isUnderWay = key.changes.some(({ setsTtl, atNs }) => setsTtl && atNs > last.atNs);
     if (next || idle || isUnderWay || hold.endNs - last.atNs <= DUE_PART * ttlNs || !isFaultFree()) return undefined;
     const message = () =>
       `${who} was told that it had lost ${hold.key}. The lock had sent no renewal for ${duration(hold.endNs - last.atNs)}, although node ${key.node} was available throughout.`;
-    return caseOf(hold, { tag: "renewal: given up", atNs: hold.endNs, message }, ...notes);
+    return anomalyOf(hold, { tag: "renewal: given up", atNs: hold.endNs, message }, ...notes);
   }
-  if (key.end?.how !== "expired" || key.endNs < hold.startNs || afterNs <= NOTICES_WITHIN_NS + 2 * round.errorNs)
+  if (key.end?.how !== "expired" || key.endNs < hold.startNs || afterNs <= LOSS_SIGNAL_GRACE_NS + 2 * round.errorNs)
     return undefined;
   // The renewal must be clearly late, because a real server may be slow even without a fault.
   const lateNs = (next ? round.timeOf(next) : hold.endNs) - key.endNs;
@@ -188,14 +192,14 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
     const message = () => `${expired} while ${who} held it, although the server was available throughout.`;
     const diagnosis = () =>
       next
-        ? proven(
+        ? provenCause(
             `The key's TTL was ${duration(ttlNs)}, and the next renewal came after ${duration(round.timeOf(next) - last.atNs)}.`,
             "Renew after a third of the TTL.",
           )
         : explainMissingRenewal(round, hold, last.atNs);
-    return caseOf(hold, { ...found, message, diagnosis }, ...notes, [next, "the next renewal arrives only now"]);
+    return anomalyOf(hold, { ...found, message, diagnosis }, ...notes, [next, "the next renewal arrives only now"]);
   }
-  const waitedNs = longestWaitMs(round, hold, last.atNs, hold.endNs) * 1e6;
+  const waitedNs = longestCpuWaitMs(round, hold, last.atNs, hold.endNs) * 1e6;
   const wasPaused =
     workerPauseAt(round.index, hold.execution.worker, key.endNs) ??
     round
@@ -204,26 +208,30 @@ function lostKey(round: LockRound, hold: Hold): Case | undefined {
   const isMoved = faultWindows(round.index).some(
     ({ effects, startNs }) => effects.clock && effects.clock.of !== "worker" && startNs < hold.endNs,
   );
-  if (!tellsHolder(round, hold) || wasPaused || isMoved || afterNs <= NOTICES_WITHIN_NS + 2 * waitedNs)
+  if (!signalsLostLock(round, hold) || wasPaused || isMoved || afterNs <= LOSS_SIGNAL_GRACE_NS + 2 * waitedNs)
     return undefined;
   const message = () => `${expired}, and ${who}'s job kept running for ${duration(afterNs)} without being notified.`;
   const diagnosis = () =>
-    likely(
+    likelyCause(
       "The lock notices its expiry too late.",
       "Use a timer to abort the job before the lease expires. Measure the lease with a monotonic clock, from when the last successful renewal was sent.",
     );
   // Omit the diagnosis if a miscounted majority, or a renewal that sets no TTL, would leave the same history.
-  return caseOf(hold, { ...found, message, ...(round.capabilities.nodes === 1 && !idle && { diagnosis }) }, ...notes);
+  return anomalyOf(
+    hold,
+    { ...found, message, ...(round.capabilities.nodes === 1 && !idle && { diagnosis }) },
+    ...notes,
+  );
 }
 
 /** Detects a key that expired after a single failed renewal. `lostKey` judges locks that can abort their job. */
-function afterError(round: LockRound, hold: Hold): Case | undefined {
-  const failed = tellsHolder(round, hold) ? undefined : findFailedRenewal(round, hold);
+function afterError(round: LockRound, hold: Hold): Anomaly | undefined {
+  const failed = signalsLostLock(round, hold) ? undefined : findFailedRenewal(round, hold);
   if (!failed) return undefined;
   const { error, key, hasStopped } = failed;
   const message = () =>
-    `A renewal of ${hold.key} by ${worker(hold.execution)} got an error reply. The key expired ${duration(key.endNs - error.atNs)} later without another attempt, while the job was still running.`;
-  return caseOf(
+    `A renewal of ${hold.key} by ${workerName(hold.execution)} got an error reply. The key expired ${duration(key.endNs - error.atNs)} later without another attempt, while the job was still running.`;
+  return anomalyOf(
     hold,
     { tag: hasStopped ? "renewal: stopped by an error" : "renewal: no time to retry", atNs: key.endNs, message },
     [error, "this renewal fails"],
@@ -239,9 +247,9 @@ const USUAL_RENEWAL_INTERVAL = 1 / 3;
  * Finds a lock that sent no renewal after a fault, although the fault ended in time to save the key. A long backoff leaves the same
  * history as a dead renewal loop, so this is only a warning. `lostKey` judges locks that can abort their job.
  */
-function notResumed(round: LockRound, hold: Hold): Case | undefined {
+function notResumed(round: LockRound, hold: Hold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
-  if (round.renewal !== "auto" || tellsHolder(round, hold) || key?.end?.how !== "expired") return undefined;
+  if (round.renewal !== "auto" || signalsLostLock(round, hold) || key?.end?.how !== "expired") return undefined;
   if (key.endNs < hold.startNs || key.endNs >= hold.endNs) return undefined;
   const last = lastLeaseOf(key, hold.endNs);
   const faults = round.faultsDuring({ startNs: last.atNs, endNs: hold.endNs }, hold.execution.worker);
@@ -252,24 +260,24 @@ function notResumed(round: LockRound, hold: Hold): Case | undefined {
   const isResumed = round.renewalsOf(hold).some((event) => round.timeOf(event) > recoveredNs);
   if (isResumed || round.isUnknown(hold.key, { startNs: recoveredNs, endNs: hold.endNs })) return undefined;
   const message = () =>
-    `${worker(hold.execution)} sent no renewal for ${hold.key} after a connection fault had ended. The key expired ${duration(leftNs)} later, while the job was still running.`;
+    `${workerName(hold.execution)} sent no renewal for ${hold.key} after a connection fault had ended. The key expired ${duration(leftNs)} later, while the job was still running.`;
   const tag = "renewal: not resumed";
   const { why, fix } = renewal.classes[tag]!;
-  return caseOf(
+  return anomalyOf(
     hold,
-    { tag, atNs: key.endNs, message, diagnosis: () => likely(why, fix) },
+    { tag, atNs: key.endNs, message, diagnosis: () => likelyCause(why, fix) },
     [key.end.event, "the key has expired"],
     [hold.endEvent, "the job ends"],
   );
 }
 
 /** Detects a lock that has still not notified its job a whole lease after Redis lost the key. */
-function ignoredLoss(round: LockRound, hold: Hold): Case | undefined {
+function ignoredLoss(round: LockRound, hold: Hold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
-  if (round.renewal !== "auto" || key?.end?.how !== "lost" || !tellsHolder(round, hold)) return undefined;
+  if (round.renewal !== "auto" || key?.end?.how !== "lost" || !signalsLostLock(round, hold)) return undefined;
   const { worker: number } = hold.execution;
   const after = { startNs: key.endNs, endNs: hold.endNs };
-  const isLong = hold.endNs - key.endNs > round.ttlMs * 1e6 + NOTICES_WITHIN_NS + 2 * round.errorNs;
+  const isLong = hold.endNs - key.endNs > round.ttlMs * 1e6 + LOSS_SIGNAL_GRACE_NS + 2 * round.errorNs;
   const isWrittenAgain = round
     .entriesNamed(hold.key)
     .some(({ written }) => written.worker === number && written.atNs > key.endNs && written.atNs < hold.endNs);
@@ -277,13 +285,13 @@ function ignoredLoss(round: LockRound, hold: Hold): Case | undefined {
   const renewed = round.renewalsOf(hold).find((event) => round.timeOf(event) > key.endNs);
   if (!isLong || !renewed || isWrittenAgain || isPaused || round.capabilities.nodes > 1) return undefined;
   const message = () =>
-    `Redis lost the key for ${hold.key}, and ${worker(hold.execution)}'s job kept running for ${duration(hold.endNs - key.endNs)} without being notified.`;
+    `Redis lost the key for ${hold.key}, and ${workerName(hold.execution)}'s job kept running for ${duration(hold.endNs - key.endNs)} without being notified.`;
   const diagnosis = () =>
-    likely(
+    likelyCause(
       "The lock treats every reply to a renewal as a success.",
       "Abort the job if a renewal did not extend the key.",
     );
-  return caseOf(
+  return anomalyOf(
     hold,
     { tag: "linearizability: extended without holding", atNs: hold.endNs, message, diagnosis },
     [key.end.event, "the key is gone"],
@@ -314,7 +322,7 @@ function isDisturbed(round: LockRound, hold: Hold, startNs: number, endNs: numbe
 /** TTL differences below this are treated as rounding. */
 const CLOSE_MS = 50;
 
-function shortened(round: LockRound, hold: Hold): Case | undefined {
+function shortened(round: LockRound, hold: Hold): Anomaly | undefined {
   const { extends: extensions, worker: number } = hold.execution;
   // A manual extend requests the full TTL, unless the lock returns another expiry. A library may subtract 5%.
   const isAsked = extensions.length > 0 && extensions.every(({ end }) => end?.validUntilMs === undefined);
@@ -324,7 +332,7 @@ function shortened(round: LockRound, hold: Hold): Case | undefined {
       const before = changes[at - 1] ?? written;
       const isRenewal =
         change.worker === number && change.atNs > hold.startNs && change.atNs < hold.endNs - CLOSE_MS * 1e6;
-      if (!isRenewal || !change.setsTtl || change.ttlMs === null || before.ttlMs === null || !isRelative(change))
+      if (!isRenewal || !change.setsTtl || change.ttlMs === null || before.ttlMs === null || !hasRelativeTtl(change))
         continue;
       const sinceMs = Math.max(
         (change.atNs - before.atNs) / 1e6,
@@ -334,12 +342,12 @@ function shortened(round: LockRound, hold: Hold): Case | undefined {
       if (change.ttlMs >= Math.min(dueMs, round.plan.ttlMs) - CLOSE_MS) continue;
       const given = change.ttlMs > 0 ? `only ${durationOfMs(change.ttlMs)}` : "no time, which deletes it";
       const message = () =>
-        `A renewal by ${worker(hold.execution)} shortened its lease on ${hold.key}: on node ${node}, ${commandOf(change.event)} gave the key ${given}, instead of at least ${durationOfMs(dueMs)}.`;
-      const notes: Note[] = [
+        `A renewal by ${workerName(hold.execution)} shortened its lease on ${hold.key}: on node ${node}, ${formatCommand(change.event)} gave the key ${given}, instead of at least ${durationOfMs(dueMs)}.`;
+      const notes: EventNote[] = [
         [before.event, `the key expires ${durationOfMs(before.ttlMs)} after this`],
         [change.event, `the renewal gives it ${given}`],
       ];
-      return caseOf(
+      return anomalyOf(
         hold,
         { tag: "renewal: shortened lease", atNs: change.atNs, weight: dueMs - change.ttlMs, message },
         ...notes,
@@ -350,7 +358,7 @@ function shortened(round: LockRound, hold: Hold): Case | undefined {
 }
 
 /** A call of extend that succeeded although the key had been gone before it. */
-function extendedNothing(round: LockRound, hold: Hold): Case | undefined {
+function extendedNothing(round: LockRound, hold: Hold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
   if (!key?.end || key.end.how === "unknown" || key.end.by?.worker === hold.execution.worker) return undefined;
   const { invoke, end } =
@@ -369,8 +377,8 @@ function extendedNothing(round: LockRound, hold: Hold): Case | undefined {
     return undefined;
   const anew = later.find(({ startNs }) => startNs <= end.atNs + round.errorNs);
   const message = () =>
-    `The key that ${worker(hold.execution)} held for ${hold.key} was ${key.end!.how}. The worker's next renewal ${anew ? "recreated the key, and " : ""}reported success.`;
-  return caseOf(
+    `The key that ${workerName(hold.execution)} held for ${hold.key} was ${key.end!.how}. The worker's next renewal ${anew ? "recreated the key, and " : ""}reported success.`;
+  return anomalyOf(
     hold,
     { tag: anew ? "renewal: taken again" : "linearizability: extended without holding", atNs: end.atNs, message },
     [key.end.event, `its key is ${key.end.how}`],
@@ -383,7 +391,7 @@ function extendedNothing(round: LockRound, hold: Hold): Case | undefined {
  * A lock that renews itself wrote its expired key anew, and let the job go on. No lock can prevent that a lease runs out during a pause.
  * But if another worker has had the key meanwhile, a lock that can abort its job must do so.
  */
-function takenAgain(round: LockRound, hold: Hold): Case | undefined {
+function takenAgain(round: LockRound, hold: Hold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);
   if (round.renewal !== "auto" || key?.end?.how !== "expired" || key.endNs < hold.startNs) return undefined;
   const { execution } = hold;
@@ -398,22 +406,22 @@ function takenAgain(round: LockRound, hold: Hold): Case | undefined {
   // With several servers, a renewal may write the key to some of them while a majority still has it.
   if (!anew || anew.startNs < key.endNs) return undefined;
   const wentOnNs = hold.endNs - anew.startNs;
-  const waitedNs = longestWaitMs(round, hold, anew.startNs, hold.endNs) * 1e6;
+  const waitedNs = longestCpuWaitMs(round, hold, anew.startNs, hold.endNs) * 1e6;
   const isDelayed = round.faultsDuring({ startNs: anew.startNs + 1e6, endNs: hold.endNs }, execution.worker).length > 0;
-  if (wentOnNs <= NOTICES_WITHIN_NS + 2 * (waitedNs + round.errorNs) || (isDelayed && hold.endedBy === "lost"))
+  if (wentOnNs <= LOSS_SIGNAL_GRACE_NS + 2 * (waitedNs + round.errorNs) || (isDelayed && hold.endedBy === "lost"))
     return undefined;
   const rival = round
     .holdsNamed(hold.key)
     .find((other) => other !== hold && other.startNs > key.endNs && other.startNs < anew.startNs);
-  const meanwhile = rival ? `, and ${worker(rival.execution)} had held the lock in the meantime` : "";
+  const meanwhile = rival ? `, and ${workerName(rival.execution)} had held the lock in the meantime` : "";
   const message = () =>
-    `The key that ${worker(execution)} held for ${hold.key} had expired${meanwhile}. The next renewal recreated the key, with ${commandOf(anew.written.event)}. The job kept running for ${duration(wentOnNs)} without being notified.`;
-  const isHarmless = !rival || isDelayed || !tellsHolder(round, hold) || round.capabilities.holders > 1;
-  const found = caseOf(
+    `The key that ${workerName(execution)} held for ${hold.key} had expired${meanwhile}. The next renewal recreated the key, with ${formatCommand(anew.written.event)}. The job kept running for ${duration(wentOnNs)} without being notified.`;
+  const isHarmless = !rival || isDelayed || !signalsLostLock(round, hold) || round.capabilities.holders > 1;
+  const found = anomalyOf(
     hold,
     { tag: "renewal: taken again", atNs: anew.startNs, weight: rival ? 1 : 0, message, isHarmless },
     [key.end.event, "its key has expired"],
-    [rival?.acquire.end, `${rival && worker(rival.execution)} is granted it`],
+    [rival?.acquire.end, `${rival && workerName(rival.execution)} is granted it`],
     [anew.written.event, "the renewal recreates the key"],
     [hold.endEvent, "the job ends"],
   );
@@ -421,7 +429,7 @@ function takenAgain(round: LockRound, hold: Hold): Case | undefined {
 }
 
 /** The most commands that a holder sent to any one server during one hold of the lock. */
-export function commandsOfHold(round: LockRound, hold: Hold): number {
+export function countCommandsInHold(round: LockRound, hold: Hold): number {
   const { key, execution, endNs } = hold;
   const untilNs = (execution.releases.at(-1)?.end?.atNs ?? endNs) + round.errorNs;
   const counts = round.keysOf(hold).map(({ node, startNs }) => {
@@ -437,7 +445,7 @@ export function commandsOfHold(round: LockRound, hold: Hold): number {
   return Math.max(0, ...counts);
 }
 
-function flood(round: LockRound, hold: Hold): Case | undefined {
+function flood(round: LockRound, hold: Hold): Anomaly | undefined {
   // The duration can be negative, because a lease may expire before acquire returns.
   const heldNs = Math.max(0, hold.endNs - hold.startNs);
   // Where a worker calls extend itself, the lock may send two commands for each call.
@@ -447,24 +455,25 @@ function flood(round: LockRound, hold: Hold): Case | undefined {
   const sent = round.renewal === "none" ? [] : round.renewalsOf(hold, 0);
   if (sent.length <= allowed) return undefined;
   const message = () =>
-    `One acquisition of ${hold.key} took ${sent.length} commands in ${duration(heldNs)}, with a TTL of ${durationOfMs(round.ttlMs)}. The last command was ${commandOf(sent.at(-1)!)}.`;
-  return caseOf(hold, { tag: "hygiene: too many commands", atNs: hold.endNs, weight: sent.length / allowed, message }, [
-    hold.endEvent,
-    "the hold ends",
-  ]);
+    `One acquisition of ${hold.key} took ${sent.length} commands in ${duration(heldNs)}, with a TTL of ${durationOfMs(round.ttlMs)}. The last command was ${formatCommand(sent.at(-1)!)}.`;
+  return anomalyOf(
+    hold,
+    { tag: "hygiene: too many commands", atNs: hold.endNs, weight: sent.length / allowed, message },
+    [hold.endEvent, "the hold ends"],
+  );
 }
 
 /** A renewal that was on its way when release was called may be answered this long after it, ns. */
 const UNDER_WAY_NS = 50e6;
 
-function lostAfterRelease(round: LockRound, hold: Hold): Case | undefined {
+function lostAfterRelease(round: LockRound, hold: Hold): Anomaly | undefined {
   const { execution, key, endNs } = hold;
   const returned = execution.releases.find(({ end }) => end?.phase === "ok")?.end;
   const lost = returned && execution.lost.find(({ atNs }) => atNs > returned.atNs + UNDER_WAY_NS);
   if (!lost || round.faultsDuring({ startNs: endNs, endNs: lost.atNs }, execution.worker).length > 0) return undefined;
   const message = () =>
-    `${worker(execution)} was told that its lock on ${key} is lost, ${duration(lost.atNs - returned.atNs)} after its release had returned.`;
-  return caseOf(
+    `${workerName(execution)} was told that its lock on ${key} is lost, ${duration(lost.atNs - returned.atNs)} after its release had returned.`;
+  return anomalyOf(
     hold,
     { tag: "hygiene: lost after release", atNs: lost.atNs, message },
     [returned, "its release has returned"],

@@ -17,8 +17,8 @@ import {
 import { capabilitiesOf, type Execution, indexRound, type RoundIndex } from "../../history/round-index.ts";
 import { type CommandEvent, isCommand, isRequest, isSameToken, type TraceEvent } from "../../history/trace-events.ts";
 import { executedAtNs, isTimeKnown, timeErrorNs } from "../../history/trace-times.ts";
-import { type Hold, holdsOf, type LeasePromise, promiseOf } from "./holds.ts";
-import { askingDuring, traceOf } from "./trace.ts";
+import { type Hold, holdsOf, type LeasePromise, promisedLeaseOf } from "./holds.ts";
+import { acquiresDuring, traceOf } from "./trace.ts";
 
 /** A lease that is this many times longer than asked has a mistaken unit. Rounding, or the shortest TTL of a library, adds less. */
 export const LONG_LEASE_FACTOR = 100;
@@ -87,7 +87,7 @@ export class LockRound {
       physicalKey === undefined ? "" : (names.get(physicalKey) ?? "\n"),
     );
     this.holdsByName = groupBy(this.holds, ({ key }) => key);
-    this.entriesByName = groupBy(this.entries, nameOf);
+    this.entriesByName = groupBy(this.entries, lockNameOf);
     this.commandsByName = groupBy(this.trace.filter(isCommand), ({ key = "" }) => key);
     for (const hold of this.holds) this.claimEntries(hold);
     this.isFollowed = this.holders.size > 0;
@@ -211,7 +211,7 @@ export class LockRound {
     const faults = this.faultsDuring({ startNs: atNs - SAME_CALL_NS, endNs: atNs }, execution.worker);
     const startNs = Math.min(atNs, ...faults.map((fault) => fault.startNs)) - SAME_CALL_NS - this.errorNs;
     return (
-      askingDuring(this.index)({ startNs, endNs: atNs }).some((call) => isOther(call.execution)) ||
+      acquiresDuring(this.index)({ startNs, endNs: atNs }).some((call) => isOther(call.execution)) ||
       this.holdsNamed(execution.key ?? "").some(
         (other) => isOther(other.execution) && other.startNs <= atNs && other.execution.last.atNs >= startNs,
       )
@@ -247,7 +247,7 @@ export class LockRound {
       choosesTtl && !keepsTtl
         ? Math.min(given?.ttlMs ?? this.ttlMs, this.plan.ttlMs)
         : Math.min(this.ttlMs, this.plan.ttlMs);
-    const promise = promiseOf(hold, { ttlMs: keepsTtl ? this.plan.ttlMs : ttlMs, atNs });
+    const promise = promisedLeaseOf(hold, { ttlMs: keepsTtl ? this.plan.ttlMs : ttlMs, atNs });
     if (promise.from !== hold.acquire.invoke) return promise;
     // If acquire waits for the lock, the lease begins after the wait.
     const asking = { startNs: promise.from.atNs, endNs: hold.startNs };
@@ -308,7 +308,7 @@ export class LockRound {
         (hasToken(entry) || !(this.isOfRelease(key, entry.written) || isOfEarlierTry(entry))),
     );
     const isShared = () =>
-      askingDuring(this.index)({ startNs: calledNs, endNs: startNs }).some(
+      acquiresDuring(this.index)({ startNs: calledNs, endNs: startNs }).some(
         (call) => call.execution !== execution && call.execution.worker === execution.worker && call.name === key,
       );
     const isTakenBack = ({ end, endNs }: KeyEntry) => end?.by?.worker === execution.worker && endNs <= startNs;
@@ -357,7 +357,7 @@ const isOfOneRequest = (first: KeyEntry, last: KeyEntry): boolean =>
   last.startNs - first.startNs <= ONE_SCRIPT_NS &&
   isDeepStrictEqual(first.written.event.detail.scriptArgs, last.written.event.detail.scriptArgs);
 
-export const nameOf = ({ written }: KeyEntry): string => written.event.key ?? "";
+export const lockNameOf = ({ written }: KeyEntry): string => written.event.key ?? "";
 
 /** Returns the items that match the predicate, or all items if none matches. */
 function preferring<Item>(items: Item[], fits: (item: Item) => boolean): Item[] {

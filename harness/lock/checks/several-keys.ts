@@ -1,11 +1,11 @@
 // A lock may need several keys on one server, and take them one at a time.
 import { duration } from "../../core/words.ts";
 import type { KeyEntry } from "../../history/keys.ts";
-import { type Case, worker } from "./checker.ts";
+import { type Anomaly, workerName } from "./checker.ts";
 import type { Hold } from "./holds.ts";
-import { type LockRound, nameOf } from "./round.ts";
-import type { Asking } from "./trace.ts";
-import { findWriter } from "./unheld-keys.ts";
+import { type LockRound, lockNameOf } from "./round.ts";
+import type { AcquireSpan } from "./trace.ts";
+import { findWritingAcquire } from "./unheld-keys.ts";
 
 export const TAKE_KEYS_TOGETHER =
   "Take all keys in one Lua script. Or take them one at a time in sorted order, and renew the earlier keys once you have the last.";
@@ -16,31 +16,31 @@ const areSiblings = (one: KeyEntry, other: KeyEntry): boolean =>
   one.node === other.node && one.physicalKey !== other.physicalKey && isTakenKey(one) && isTakenKey(other);
 
 /** Two acquires each had one key and kept asking for the other's, until one of the keys expired. */
-export function deadlocks(round: LockRound): Case[] {
+export function deadlocks(round: LockRound): Anomaly[] {
   return round.entries
     .filter(({ end }) => end?.how === "expired")
     .flatMap((first) =>
       round
-        .entriesNamed(nameOf(first))
+        .entriesNamed(lockNameOf(first))
         .flatMap((second) => (areSiblings(first, second) && deadlock(round, first, second)) || []),
     );
 }
 
-function deadlock(round: LockRound, first: KeyEntry, second: KeyEntry): Case | undefined {
+function deadlock(round: LockRound, first: KeyEntry, second: KeyEntry): Anomaly | undefined {
   const span = { startNs: Math.max(first.startNs, second.startNs), endNs: first.endNs };
   if (span.endNs <= span.startNs || second.endNs < span.endNs) return undefined;
-  const [one, other] = [findWriter(round, first), findWriter(round, second)];
+  const [one, other] = [findWritingAcquire(round, first), findWritingAcquire(round, second)];
   if (!one || !other || one.execution.worker === other.execution.worker) return undefined;
   // After a lost reply, a worker has a key that it knows nothing of.
   if (Math.min(one.endNs, other.endNs) < span.endNs || round.faultsDuring({ ...span, startNs: 0 }).length > 0)
     return undefined;
-  const findTry = ({ execution, name }: Asking, { physicalKey }: KeyEntry) =>
+  const findTry = ({ execution, name }: AcquireSpan, { physicalKey }: KeyEntry) =>
     round
       .commandsOn(name, span)
       .find(({ detail }) => detail.worker === execution.worker && detail.physicalKey === physicalKey);
   const [tryOfOne, tryOfOther] = [findTry(one, second), findTry(other, first)];
   if (!tryOfOne || !tryOfOther) return undefined;
-  const [who, rival] = [worker(one.execution), worker(other.execution)];
+  const [who, rival] = [workerName(one.execution), workerName(other.execution)];
   return {
     tag: "liveness: deadlock",
     atNs: span.startNs,
@@ -58,7 +58,7 @@ function deadlock(round: LockRound, first: KeyEntry, second: KeyEntry): Case | u
 }
 
 /** For a lock with several keys, finds an earlier key of the same acquire that had expired by `atNs`. */
-export function findExpiredPart(round: LockRound, hold: Hold, atNs: number): KeyEntry | undefined {
+export function findExpiredSiblingKey(round: LockRound, hold: Hold, atNs: number): KeyEntry | undefined {
   const last = round.decidingKeyOf(hold);
   return round
     .entriesNamed(hold.key)
@@ -68,6 +68,6 @@ export function findExpiredPart(round: LockRound, hold: Hold, atNs: number): Key
         areSiblings(entry, last) &&
         entry.end?.how === "expired" &&
         entry.endNs <= atNs &&
-        findWriter(round, entry)?.execution === hold.execution,
+        findWritingAcquire(round, entry)?.execution === hold.execution,
     );
 }

@@ -2,11 +2,11 @@ import type { Limit } from "../../contracts/check.ts";
 import type { Scenario } from "../../contracts/scenario.ts";
 import { brokenAssumptionsBetween, faultWindows, isInterruption } from "../../history/fault-windows.ts";
 import { tagOf } from "../../results/causes.ts";
-import type { Case, Checker } from "./checker.ts";
-import type { SortedCase } from "./findings.ts";
+import type { Anomaly, Checker } from "./checker.ts";
+import type { ClassifiedAnomaly } from "./findings.ts";
 import type { LockRound } from "./round.ts";
 
-export interface SortOptions {
+export interface ClassifyOptions {
   /** The scenario that the rounds ran. They must then run on time, and its required situations must occur. */
   scenario?: Pick<Scenario, "reach" | "premises"> | undefined;
   /**
@@ -35,7 +35,7 @@ interface Facts {
 }
 
 /** The rules that classify an anomaly. The first match wins, and the default is a violation. */
-const RULES: readonly [kind: SortedCase["kind"] | "ignored", applies: (facts: Facts) => boolean][] = [
+const RULES: readonly [kind: ClassifiedAnomaly["kind"] | "ignored", applies: (facts: Facts) => boolean][] = [
   ["violation", ({ limit, isKnownDefect }) => limit === "late grant" && isKnownDefect],
   ["limit", ({ limit }) => limit === "late grant" || limit === "redelivery"],
   ["ignored", ({ isHarmless, isPremise, isExcused }) => isHarmless && (isPremise || isExcused)],
@@ -46,7 +46,12 @@ const RULES: readonly [kind: SortedCase["kind"] | "ignored", applies: (facts: Fa
 ];
 
 /** Classifies an anomaly as a violation, a warning or not guaranteed (`limit`). Returns an empty list if it is ignored. */
-export function sortCase(found: Case, round: LockRound, checker: Checker, options: SortOptions): SortedCase[] {
+export function classifyAnomaly(
+  found: Anomaly,
+  round: LockRound,
+  checker: Checker,
+  options: ClassifyOptions,
+): ClassifiedAnomaly[] {
   const facts = gatherFacts(found, round, checker, options);
   const [kind = "violation"] = RULES.find(([, applies]) => applies(facts)) ?? [];
   if (kind === "ignored") return [];
@@ -58,7 +63,7 @@ export function sortCase(found: Case, round: LockRound, checker: Checker, option
 const hasOwnTtl = ({ chosenTtlMs, capabilities, plan }: LockRound): boolean =>
   chosenTtlMs !== undefined && !(capabilities.keepsTtl && chosenTtlMs >= plan.ttlMs);
 
-function gatherFacts(found: Case, round: LockRound, checker: Checker, { scenario, defect }: SortOptions): Facts {
+function gatherFacts(found: Anomaly, round: LockRound, checker: Checker, { scenario, defect }: ClassifyOptions): Facts {
   const { index, plan } = round;
   const text = checker.classes[found.tag]!;
   const isAfterLoss = checker.property !== "no crash" && brokenAssumptionsBetween(index, 0, found.atNs).length > 0;

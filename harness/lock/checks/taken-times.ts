@@ -4,10 +4,10 @@ import { keyChangeOf } from "../../history/key-changes.ts";
 import { clockErrorNs, type Execution, type FailedAcquire, findIncarnation } from "../../history/round-index.ts";
 import { isCommand } from "../../history/trace-events.ts";
 import { type Hold, isGranted } from "./holds.ts";
-import { LONG_LEASE_FACTOR, type LockRound, nameOf } from "./round.ts";
+import { LONG_LEASE_FACTOR, type LockRound, lockNameOf } from "./round.ts";
 
 /** A period in which a lock may have been held, so that a refusal is correct. It errs on the long side. */
-export interface TakenTime extends Span {
+export interface LockedPeriod extends Span {
   /** The job execution that held the lock. Absent if the trace shows a key, but not its owner. */
   execution?: Execution | undefined;
   /** The worker that wrote the key without being granted the lock. */
@@ -20,10 +20,10 @@ export interface TakenTime extends Span {
  * For each lock, the times in which it may be taken: by a hold until its release or the end of its lease, and by an acquire that wrote the key
  * without a grant. A key that stays for longer is a mistake of the lock, and no excuse.
  */
-export const takenTimesOf = oncePerObject((round: LockRound): ((name: string) => readonly TakenTime[]) => {
+export const lockedPeriodsOf = oncePerObject((round: LockRound): ((name: string) => readonly LockedPeriod[]) => {
   const leaseNs = longestLeaseMs(round) * 1e6;
-  const byName = new Map<string, TakenTime[]>();
-  const add = (name: string, taken: TakenTime) => {
+  const byName = new Map<string, LockedPeriod[]>();
+  const add = (name: string, taken: LockedPeriod) => {
     if (!byName.has(name)) byName.set(name, []);
     byName.get(name)!.push(taken);
   };
@@ -37,7 +37,7 @@ export const takenTimesOf = oncePerObject((round: LockRound): ((name: string) =>
         (entry.end?.by ? hold.endNs : undefined))
       : startNs;
     if (sinceNs !== undefined)
-      add(nameOf(entry), {
+      add(lockNameOf(entry), {
         startNs,
         endNs: Math.min(endNs, sinceNs + leaseNs) + round.errorNs,
         writer: hold ? undefined : entry.written.worker,
@@ -47,7 +47,7 @@ export const takenTimesOf = oncePerObject((round: LockRound): ((name: string) =>
     for (const acquire of execution.acquires) {
       const { key = "" } = execution;
       if (!acquire.invoke || isGranted(acquire)) continue;
-      const call = { startNs: acquire.invoke.atNs, endNs: acquire.end?.atNs ?? goneNs(round, execution) };
+      const call = { startNs: acquire.invoke.atNs, endNs: acquire.end?.atNs ?? processOrRoundEndNs(round, execution) };
       const faults = round.faultsDuring(call, execution.worker);
       const isClean =
         acquire.end?.phase === "fail" &&
@@ -65,7 +65,7 @@ export const takenTimesOf = oncePerObject((round: LockRound): ((name: string) =>
   return (name) => byName.get(name) ?? [];
 });
 
-function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: Hold, leaseNs: number): TakenTime {
+function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: Hold, leaseNs: number): LockedPeriod {
   const [release] = execution.releases;
   const calledNs = acquire.invoke?.atNs ?? acquire.end.atNs;
   const startNs =
@@ -76,7 +76,10 @@ function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: Hold,
         ...round.faultsDuring({ startNs: calledNs, endNs: acquire.end.atNs }).map((fault) => fault.startNs),
       ),
     ) - errorNs;
-  const lastNs = Math.max(endNs, ...execution.extends.map(({ end }) => end?.atNs ?? goneNs(round, execution)));
+  const lastNs = Math.max(
+    endNs,
+    ...execution.extends.map(({ end }) => end?.atNs ?? processOrRoundEndNs(round, execution)),
+  );
   // A wrapper such as `withLock` may swallow the error of its release, or send it later.
   const faults = round.faultsDuring(
     { startNs: endNs, endNs: (release?.end?.atNs ?? lastNs) + leaseNs },
@@ -98,7 +101,7 @@ export const processEndNs = ({ index }: LockRound, execution: Execution): number
   findIncarnation(index, execution)?.ended?.atNs;
 
 /** When a job execution's process exited, or the end of the round if it did not. */
-export const goneNs = (round: LockRound, execution: Execution): number =>
+export const processOrRoundEndNs = (round: LockRound, execution: Execution): number =>
   processEndNs(round, execution) ?? endOfRoundNs(round.index);
 
 /** A lock that names no TTL may keep its lease in any of its keys. */
@@ -112,5 +115,5 @@ function longestLeaseMs(round: LockRound): number {
 }
 
 /** True if the attempt itself wrote the blocking key, which therefore does not excuse its failure. */
-export const isOwn = (time: TakenTime, { execution, invoke }: Omit<FailedAcquire, "end">): boolean =>
+export const isLockedByAttempt = (time: LockedPeriod, { execution, invoke }: Omit<FailedAcquire, "end">): boolean =>
   (time.writer === execution.worker || time.execution === execution) && time.startNs >= invoke.atNs;

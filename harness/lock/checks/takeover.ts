@@ -5,20 +5,20 @@ import { type KeyEntry, lastLeaseOf } from "../../history/keys.ts";
 import { type CommandEvent, isCommand, wordsOf } from "../../history/trace-events.ts";
 import { readExpiry } from "../../redis/commands.ts";
 import { hostNameOf } from "../host-name.ts";
-import { type Case, commandOf, likely, type Note, proven, worker } from "./checker.ts";
+import { type Anomaly, type EventNote, formatCommand, likelyCause, provenCause, workerName } from "./checker.ts";
 import type { Hold } from "./holds.ts";
 import { diagnoseRace, findRacedAcquire } from "./raced-acquire.ts";
-import { type LockRound, nameOf } from "./round.ts";
-import { findExpiredPart, TAKE_KEYS_TOGETHER } from "./several-keys.ts";
+import { type LockRound, lockNameOf } from "./round.ts";
+import { findExpiredSiblingKey, TAKE_KEYS_TOGETHER } from "./several-keys.ts";
 
 /** Why two workers held a lock at the same time, with the supporting events. */
-export interface Explanation extends Pick<Case, "tag" | "limit" | "diagnosis"> {
+export interface OverlapExplanation extends Pick<Anomaly, "tag" | "limit" | "diagnosis"> {
   /** The cause, as a clause that completes the finding's message. */
   reason: string;
-  notes: readonly Note[];
+  notes: readonly EventNote[];
 }
 
-export interface Holders {
+export interface OverlappingHolders {
   /** The holder whose lease explains the overlap, or else the first one. */
   earlier: Hold;
   later: Hold;
@@ -27,14 +27,14 @@ export interface Holders {
 }
 
 /** Explains how a worker acquired the lock while other holders' leases were still valid, from what happened to their keys. */
-export function explainTakeover(round: LockRound, overlap: Holders): Explanation {
+export function explainTakeover(round: LockRound, overlap: OverlappingHolders): OverlapExplanation {
   const { later, holders } = overlap;
   const gone = holders.flatMap((hold) => {
     const key = round.decidingKeyOf(hold);
     return key?.end && key.end.how !== "unknown" && key.endNs <= later.startNs + round.errorNs ? [{ hold, key }] : [];
   })[0];
   const given = round.keysOf(later)[0]?.written.event;
-  const notes: Note[] = [[given, `this gives the key to ${worker(later.execution)}`]];
+  const notes: EventNote[] = [[given, `this gives the key to ${workerName(later.execution)}`]];
   const plain = { tag: "exclusion: broken promise", notes };
   const race = overwrittenKey(round, overlap);
   if (race) return { ...plain, ...race };
@@ -50,19 +50,19 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
     );
   const { hold, key } = gone;
   const { how, by, event } = key.end!;
-  const who = worker(hold.execution);
+  const who = workerName(hold.execution);
   notes.push([event, `${who}'s key is ${how}`]);
   if (!by) {
     const last = lastLeaseOf(key);
     notes.push([last.event, `this is the last command that sets the TTL of ${who}'s key`]);
     return {
       ...plain,
-      reason: `${who}'s key had expired ${duration(key.endNs - last.atNs)} after ${commandOf(last.event)}, and ${who} did not know`,
+      reason: `${who}'s key had expired ${duration(key.endNs - last.atNs)} after ${formatCommand(last.event)}, and ${who} did not know`,
     };
   }
   if (how !== "deleted" || by.worker !== hold.execution.worker) {
     const sender = by.worker === undefined ? "" : ` from worker ${by.worker}`;
-    return { ...plain, reason: `${commandOf(by.event)}${sender} had ${how} ${who}'s key` };
+    return { ...plain, reason: `${formatCommand(by.event)}${sender} had ${how} ${who}'s key` };
   }
   const hasUnreleasedKey = (other: Hold) =>
     other.execution.worker === hold.execution.worker &&
@@ -70,28 +70,31 @@ export function explainTakeover(round: LockRound, overlap: Holders): Explanation
     round.decidingKeyOf(other)?.end?.how === "expired";
   const diagnosis = () =>
     !by.isChecked && round.holdsNamed(hold.key).some(hasUnreleasedKey)
-      ? likely(
+      ? likelyCause(
           `${by.event.detail.command} does not check who owns the key, and was meant to release an earlier job's lock.`,
           "Compare the token and delete the key in one Lua script.",
         )
-      : likely(
+      : likelyCause(
           "The lock releases the key without waiting for the job to finish.",
           "If the lock runs a function, it must wait for it: in a `try` block, write `return await work()`, not `return work()`.",
         );
-  const reason = `${who} had deleted its own key with ${commandOf(by.event)} while its job was running`;
+  const reason = `${who} had deleted its own key with ${formatCommand(by.event)} while its job was running`;
   return sameHolder(round, overlap) ?? { tag: "exclusion: released early", reason, notes, diagnosis };
 }
 
 /** Explains an overlap by a check-then-set race: one acquire found the key free, and then overwrote another holder's key. */
-function overwrittenKey(round: LockRound, { holders }: Holders): Omit<Explanation, "tag"> | undefined {
+function overwrittenKey(
+  round: LockRound,
+  { holders }: OverlappingHolders,
+): Omit<OverlapExplanation, "tag"> | undefined {
   for (const hold of holders) {
     for (const entry of round.entriesOf(hold)) {
       for (const change of [...entry.changes, ...(entry.end?.by ? [entry.end.by] : [])]) {
         const race = findRacedAcquire(round, entry, change);
         if (!race || !holders.some(({ execution }) => execution === race.execution)) continue;
-        const [who, whose] = [worker(race.execution), worker(hold.execution)];
+        const [who, whose] = [workerName(race.execution), workerName(hold.execution)];
         return {
-          reason: `${commandOf(change.event)} from ${who} had overwritten ${whose}'s key`,
+          reason: `${formatCommand(change.event)} from ${who} had overwritten ${whose}'s key`,
           diagnosis: () => diagnoseRace(race, change),
           notes: [
             [race.read, `${who} finds the key free`],
@@ -106,15 +109,18 @@ function overwrittenKey(round: LockRound, { holders }: Holders): Omit<Explanatio
 }
 
 /** The lock has several keys, and a holder's first one expired long before its last. */
-function expiredPart(round: LockRound, { holders, later }: Holders): Omit<Explanation, "tag"> | undefined {
+function expiredPart(
+  round: LockRound,
+  { holders, later }: OverlappingHolders,
+): Omit<OverlapExplanation, "tag"> | undefined {
   for (const hold of holders) {
-    const part = findExpiredPart(round, hold, later.startNs);
+    const part = findExpiredSiblingKey(round, hold, later.startNs);
     if (!part) continue;
-    const who = worker(hold.execution);
+    const who = workerName(hold.execution);
     return {
       reason: `${who}'s key ${part.physicalKey} had expired`,
       diagnosis: () =>
-        proven("The lease of one key ran down while the lock waited for another key.", TAKE_KEYS_TOGETHER),
+        provenCause("The lease of one key ran down while the lock waited for another key.", TAKE_KEYS_TOGETHER),
       notes: [
         [part.written.event, `${who} takes its first key`],
         [part.end?.event, `${who}'s first key is gone`],
@@ -125,7 +131,10 @@ function expiredPart(round: LockRound, { holders, later }: Holders): Omit<Explan
 }
 
 /** Explains an overlap by two workers using different Redis keys for the same lock. */
-function separateKeys(round: LockRound, { earlier, later }: Holders): Omit<Explanation, "tag"> | undefined {
+function separateKeys(
+  round: LockRound,
+  { earlier, later }: OverlappingHolders,
+): Omit<OverlapExplanation, "tag"> | undefined {
   const [first, second] = [earlier, later].map((hold) => round.keysOf(hold)[0]);
   if (!first || !second || round.capabilities.holders > 1) return undefined;
   const sent = round.commandsOn(later.key, { startNs: 0, endNs: later.startNs + round.errorNs });
@@ -140,17 +149,20 @@ function separateKeys(round: LockRound, { earlier, later }: Holders): Omit<Expla
     reason: `the workers used two different Redis keys, ${first.physicalKey} and ${second.physicalKey}`,
     diagnosis: () =>
       hasHostName(first) && hasHostName(second)
-        ? proven("The key contains the host name, so two hosts use different keys for the same lock.", fix)
-        : likely("The key contains a worker-specific value, so two workers use different keys for the same lock.", fix),
+        ? provenCause("The key contains the host name, so two hosts use different keys for the same lock.", fix)
+        : likelyCause(
+            "The key contains a worker-specific value, so two workers use different keys for the same lock.",
+            fix,
+          ),
     notes: [
-      [first.written.event, `the key of ${worker(earlier.execution)}`],
-      [second.written.event, `${worker(later.execution)} writes another key`],
+      [first.written.event, `the key of ${workerName(earlier.execution)}`],
+      [second.written.event, `${workerName(later.execution)} writes another key`],
     ],
   };
 }
 
 /** Explains an overlap by a shared owner token: an acquire reused the Redis entry of another job in its process. */
-function sameHolder(round: LockRound, { holders }: Holders): Explanation | undefined {
+function sameHolder(round: LockRound, { holders }: OverlappingHolders): OverlapExplanation | undefined {
   for (const { key, execution, acquire, startNs } of holders.filter((hold) => round.entriesOf(hold).length === 0)) {
     const asking = { startNs: acquire.invoke?.atNs ?? startNs, endNs: startNs + round.errorNs };
     const isOwnWrite = (entry: KeyEntry) =>
@@ -178,7 +190,7 @@ function sameHolder(round: LockRound, { holders }: Holders): Explanation | undef
       if (!again) continue;
       return {
         tag: "exclusion: same holder",
-        reason: `the lock used the same owner token for two jobs, in ${commandOf(again)}`,
+        reason: `the lock used the same owner token for two jobs, in ${formatCommand(again)}`,
         notes: [
           [entry.written.event, "the first job's token"],
           [again, "the lock uses the same token for another job"],
@@ -195,21 +207,21 @@ function sameHolder(round: LockRound, { holders }: Holders): Explanation | undef
  */
 function trustedClock(
   round: LockRound,
-  overlap: Holders,
+  overlap: OverlappingHolders,
   gone: { hold: Hold; key: KeyEntry } | undefined,
-): Explanation | undefined {
+): OverlapExplanation | undefined {
   const { holders, later } = overlap;
   const moved = (hold: Hold, fromNs: number, toNs: number) =>
     clockFaults(round, hold.execution.worker).find((fault) => changesWithin(fault, fromNs, toNs));
-  const explained = (reason: string, fault: FaultWindow, ...notes: Note[]) => ({
+  const explained = (reason: string, fault: FaultWindow, ...notes: EventNote[]) => ({
     tag: "exclusion: worker's clock",
     reason,
-    notes: [[fault.injected, "a worker's wall clock jumps"], ...notes] satisfies Note[],
+    notes: [[fault.injected, "a worker's wall clock jumps"], ...notes] satisfies EventNote[],
   });
   const taking = gone?.key.end?.event;
-  const wrong = gone && clockBehind(round, gone.key);
+  const wrong = gone && findCausingClockFault(round, gone.key);
   if (wrong && taking && isCommand(taking)) {
-    const reason = `${commandOf(taking)} took over ${worker(gone.hold.execution)}'s key by comparing timestamps from the workers' clocks, which differed`;
+    const reason = `${formatCommand(taking)} took over ${workerName(gone.hold.execution)}'s key by comparing timestamps from the workers' clocks, which differed`;
     return explained(
       reason,
       wrong,
@@ -225,7 +237,7 @@ function trustedClock(
     const step = isOver && moved(hold, asked.atNs, from.atNs);
     if (step)
       return explained(
-        `the lock computed ${worker(hold.execution)}'s deadline from the wall clock, which jumped during the call`,
+        `the lock computed ${workerName(hold.execution)}'s deadline from the wall clock, which jumped during the call`,
         step,
       );
   }
@@ -235,9 +247,9 @@ function trustedClock(
   const others = round.faultsDuring(silence, gone.hold.execution.worker).filter(({ effects }) => !effects.clock);
   if (!step || others.length > 0 || round.idleRenewalOf(gone.hold, gone.key)) return undefined;
   return {
-    ...explained(`${worker(gone.hold.execution)} did not renew its key after its wall clock had jumped`, step),
+    ...explained(`${workerName(gone.hold.execution)} did not renew its key after its wall clock had jumped`, step),
     diagnosis: () =>
-      likely(
+      likelyCause(
         "The lock schedules its renewals with the wall clock.",
         "Use a monotonic clock: performance.now(), or setInterval.",
       ),
@@ -248,7 +260,11 @@ function trustedClock(
  * Finds the clock fault that explains a takeover: the entry stores a timestamp, and the worker that wrote or removed it had a wrong
  * clock.
  */
-export function clockBehind(round: LockRound, entry: KeyEntry, taking = entry.end?.event): FaultWindow | undefined {
+export function findCausingClockFault(
+  round: LockRound,
+  entry: KeyEntry,
+  taking = entry.end?.event,
+): FaultWindow | undefined {
   const { written, value } = entry;
   if (!taking || !isCommand(taking)) return undefined;
   const hasTime = (words: readonly string[]) => words.some((word) => /(?<!\d)(\d{13}|\d{10})(?!\d)/.test(word));
@@ -275,12 +291,12 @@ function isBlind(round: LockRound, entry: KeyEntry, taking: CommandEvent): boole
   if (!change || change.isChecked || namesTime) return false;
   // An acquire may have read the timestamp in an earlier command. A release must check the owner regardless of any timestamp.
   const hasRead = round
-    .commandsOn(nameOf(entry), { startNs: entry.startNs, endNs: change.atNs })
+    .commandsOn(lockNameOf(entry), { startNs: entry.startNs, endNs: change.atNs })
     .some(
       ({ detail: other }) =>
         other.worker === detail.worker && other.node === entry.node && keyChangeOf(other).kind === "read",
     );
-  return !hasRead || round.isOfRelease(nameOf(entry), change);
+  return !hasRead || round.isOfRelease(lockNameOf(entry), change);
 }
 
 const clockFaults = ({ index }: LockRound, number: number | undefined): FaultWindow[] =>

@@ -18,15 +18,15 @@ export const traceOf = oncePerObject((index: RoundIndex): readonly TraceEvent[] 
 );
 
 /** The time span of one acquire call. */
-export interface Asking extends Span {
+export interface AcquireSpan extends Span {
   execution: Execution;
   name: string;
 }
 
 /** Finds the calls of acquire that were under way at some time in a span. */
-export const askingDuring = oncePerObject((index: RoundIndex): ((span: Span) => Asking[]) => {
+export const acquiresDuring = oncePerObject((index: RoundIndex): ((span: Span) => AcquireSpan[]) => {
   const calls = [...index.executions.values()].flatMap((execution) =>
-    execution.acquires.flatMap(({ invoke, end }): Asking[] => {
+    execution.acquires.flatMap(({ invoke, end }): AcquireSpan[] => {
       if (!invoke || execution.key === undefined) return [];
       const gone = findIncarnation(index, execution)?.ended;
       const endNs = (end ?? gone ?? index.armRound.events.at(-1)!).atNs;
@@ -37,16 +37,16 @@ export const askingDuring = oncePerObject((index: RoundIndex): ((span: Span) => 
 });
 
 /** The acquire calls that may have sent a traced command. Its timestamp may be up to `errorNs` late, but is never early. */
-function mayHaveSent(index: RoundIndex, event: CommandEvent, errorNs = timeErrorNs(index)): Asking[] {
+function mayHaveSent(index: RoundIndex, event: CommandEvent, errorNs = timeErrorNs(index)): AcquireSpan[] {
   const atNs = executedAtNs(index)(event);
   const { worker } = event.detail;
-  return askingDuring(index)({ startNs: atNs - errorNs, endNs: atNs }).filter(
+  return acquiresDuring(index)({ startNs: atNs - errorNs, endNs: atNs }).filter(
     ({ execution }) => (worker ?? execution.worker) === execution.worker,
   );
 }
 
 /** The calls of acquire that most likely sent a command. */
-function askingAt(index: RoundIndex, event: CommandEvent): Asking[] {
+function acquiresAt(index: RoundIndex, event: CommandEvent): AcquireSpan[] {
   const exact = mayHaveSent(index, event, 0);
   return exact.length > 0 ? exact : mayHaveSent(index, event);
 }
@@ -63,7 +63,7 @@ function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly Tr
   for (const event of trace) {
     if (!isCommand(event) || event.detail.client === "fault" || containing.has(event.detail.physicalKey)) continue;
     const { physicalKey } = event.detail;
-    const names = [...new Set(askingAt(index, event).map(({ name }) => name))];
+    const names = [...new Set(acquiresAt(index, event).map(({ name }) => name))];
     // A short call may seem to be over at the time of its command, while the next one has begun.
     const possible = mayHaveSent(index, event).map(({ name }) => name);
     const [contained] = possible.filter((name) => containsWord(physicalKey, name)).sort((a, b) => b.length - a.length);
@@ -152,7 +152,7 @@ function onlyAsker(index: RoundIndex, sent: readonly CommandEvent[]): number | u
   const isTry = ({ detail }: CommandEvent) =>
     detail.command === "SETNX" || detail.args.some((word) => /^nx$/i.test(word));
   const [first = [], ...others] = (sent.some(isTry) ? sent.filter(isTry) : sent.slice(0, 1))
-    .map((event) => askingAt(index, event).filter(({ name }) => (event.key ?? name) === name))
+    .map((event) => acquiresAt(index, event).filter(({ name }) => (event.key ?? name) === name))
     .filter(({ length }) => length > 0)
     .map((calls) => calls.map(({ execution }) => execution.worker));
   return theOnly(first.filter((worker) => others.every((workers) => workers.includes(worker))));

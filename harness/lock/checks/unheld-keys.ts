@@ -1,9 +1,9 @@
 import { endOfRoundNs, type Span, serverClockStep } from "../../history/fault-windows.ts";
 import { type EntryChange, type KeyEntry, lastChangeOf } from "../../history/keys.ts";
 import { type Execution, isUnsuccessful } from "../../history/round-index.ts";
-import { type Note, worker } from "./checker.ts";
-import { type LockRound, nameOf } from "./round.ts";
-import { type Asking, askingDuring } from "./trace.ts";
+import { type EventNote, workerName } from "./checker.ts";
+import { type LockRound, lockNameOf } from "./round.ts";
+import { type AcquireSpan, acquiresDuring } from "./trace.ts";
 
 /**
  * When a wrapper such as `withLock` returned after a failed job, which it may retry while keeping the key. Undefined if the job did
@@ -21,7 +21,7 @@ export function unheldSpan(round: LockRound, entry: KeyEntry): Span {
   const step = lastChangeOf(entry).ttlMs === null ? undefined : serverClockStep(round.index, entry.node, entry);
   const endNs = Math.min(entry.endNs, endOfRoundNs(round.index), step?.startNs ?? Number.POSITIVE_INFINITY);
   const holds = round
-    .holdsNamed(nameOf(entry))
+    .holdsNamed(lockNameOf(entry))
     .filter(
       ({ startNs, execution }) => startNs < endNs && execution.worker === (entry.written.worker ?? execution.worker),
     );
@@ -35,9 +35,9 @@ export function unheldSpan(round: LockRound, entry: KeyEntry): Span {
 }
 
 /** An acquire within the span that did not get the lock, although nobody held it and no fault was active. */
-export function blockedDuring(round: LockRound, name: string, span: Span): Asking | undefined {
+export function findBlockedAcquire(round: LockRound, name: string, span: Span): AcquireSpan | undefined {
   if (span.endNs <= span.startNs) return undefined;
-  return askingDuring(round.index)(span).findLast((call) => {
+  return acquiresDuring(round.index)(span).findLast((call) => {
     const { execution, startNs, endNs } = call;
     const [acquire] = execution.acquires;
     const isKeptOut = acquire?.end && isUnsuccessful(acquire) ? startNs >= span.startNs && endNs <= span.endNs : false;
@@ -60,16 +60,16 @@ export function blockedDuring(round: LockRound, name: string, span: Span): Askin
   });
 }
 
-export const blockedNotes = (call: Asking | undefined): Note[] => [
-  [call?.execution.acquires[0]?.invoke, `${call && worker(call.execution)} asks for the lock, which nobody holds`],
+export const blockedAcquireNotes = (call: AcquireSpan | undefined): EventNote[] => [
+  [call?.execution.acquires[0]?.invoke, `${call && workerName(call.execution)} asks for the lock, which nobody holds`],
   [call?.execution.acquires[0]?.end, `the answer: ${call?.execution.acquires[0]?.end?.outcome}`],
 ];
 
 /** A release may leave a key on purpose: it writes a marker into it, or gives it a last TTL. */
-export function isMarker(round: LockRound, entry: KeyEntry): boolean {
+export function isReleaseMarker(round: LockRound, entry: KeyEntry): boolean {
   const isOfRelease = (change: EntryChange) =>
     [0, round.errorNs].some((earlierNs) =>
-      round.isOfRelease(nameOf(entry), { ...change, atNs: change.atNs - earlierNs }),
+      round.isOfRelease(lockNameOf(entry), { ...change, atNs: change.atNs - earlierNs }),
     );
   const hold = round.holderOf(entry);
   if (!hold) return isOfRelease(entry.written) || entry.written.event.detail.client === "fault";
@@ -81,9 +81,9 @@ export function isMarker(round: LockRound, entry: KeyEntry): boolean {
 }
 
 /** The acquire that wrote an entry. Undefined: none did, or several jobs of its worker were asking. */
-export function findWriter(round: LockRound, entry: KeyEntry): Asking | undefined {
-  const calls = askingDuring(round.index)({ startNs: entry.startNs - round.errorNs, endNs: entry.startNs }).filter(
-    ({ name, execution }) => name === nameOf(entry) && execution.worker === entry.written.worker,
+export function findWritingAcquire(round: LockRound, entry: KeyEntry): AcquireSpan | undefined {
+  const calls = acquiresDuring(round.index)({ startNs: entry.startNs - round.errorNs, endNs: entry.startNs }).filter(
+    ({ name, execution }) => name === lockNameOf(entry) && execution.worker === entry.written.worker,
   );
   return calls.length === 1 ? calls[0] : undefined;
 }
@@ -100,4 +100,4 @@ export const isUndisturbed = (round: LockRound, call: Span, entry: KeyEntry): bo
  * The grace period before a key counts as left behind. A real server expires keys slightly late, and a renewal may be in flight
  * during the release.
  */
-export const marginNs = ({ capabilities }: LockRound): number => (capabilities.isSimulated ? 100e6 : 1e9);
+export const expiryGraceNs = ({ capabilities }: LockRound): number => (capabilities.isSimulated ? 100e6 : 1e9);

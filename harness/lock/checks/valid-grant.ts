@@ -6,20 +6,20 @@ import { containsWord, isCommand } from "../../history/trace-events.ts";
 import { isTimeKnown } from "../../history/trace-times.ts";
 import { readExpiry, readTtlMs } from "../../redis/commands.ts";
 import {
-  type Case,
+  type Anomaly,
   type Checker,
-  commandOf,
+  countTracedHolds,
   durationOfMs,
-  holdsWithKeys,
-  likely,
-  type Note,
-  proven,
+  type EventNote,
+  formatCommand,
+  likelyCause,
+  provenCause,
   whyNoKeys,
-  worker,
+  workerName,
 } from "./checker.ts";
 import type { Hold } from "./holds.ts";
 import type { LockRound } from "./round.ts";
-import { clockBehind } from "./takeover.ts";
+import { findCausingClockFault } from "./takeover.ts";
 
 export const validGrant: Checker = {
   property: "valid grant",
@@ -64,7 +64,7 @@ export const validGrant: Checker = {
     },
   },
   claim: "lock: keys",
-  tested: holdsWithKeys,
+  tested: countTracedHolds,
   whyNotTested: whyNoKeys,
   cases(round) {
     if (!round.isFollowed && !round.trace.some(({ detail }) => detail.kind === "watching")) return [];
@@ -74,15 +74,19 @@ export const validGrant: Checker = {
   },
 };
 
-const caseOf = (hold: Hold, found: Pick<Case, "tag" | "message"> & Partial<Case>, ...notes: Note[]): Case => ({
+const anomalyOf = (
+  hold: Hold,
+  found: Pick<Anomaly, "tag" | "message"> & Partial<Anomaly>,
+  ...notes: EventNote[]
+): Anomaly => ({
   atNs: hold.startNs,
   executions: [hold.execution],
-  notes: () => [[hold.acquire.invoke, `${worker(hold.execution)} asks for ${hold.key}`], ...notes],
+  notes: () => [[hold.acquire.invoke, `${workerName(hold.execution)} asks for ${hold.key}`], ...notes],
   ...found,
 });
 
 /** Detects a grant without a key on a majority of the servers. A server counts against the lock only if it certainly lacked the key. */
-function missingKey(round: LockRound, hold: Hold): Case | undefined {
+function missingKey(round: LockRound, hold: Hold): Anomaly | undefined {
   const { key, acquire, execution, startNs, errorNs } = hold;
   const own = round.keysOf(hold);
   if (own.length >= round.quorum || !acquire.invoke || !round.capabilities.decides || !isKeyKnown(round, key))
@@ -117,15 +121,16 @@ function missingKey(round: LockRound, hold: Hold): Case | undefined {
   const [fault] = round.faultsDuring(asking, execution.worker);
   const ignoresReply = () => {
     const fix = `Grant the lock only if Redis answers OK.${fault ? " After an error or a timeout, skip the job or rethrow." : ""}`;
-    if (sent && nodes === 1) return proven(`${commandOf(sent)} wrote nothing, and the lock was granted anyway.`, fix);
-    return fault && likely("The lock treats a Redis error as a success.", fix);
+    if (sent && nodes === 1)
+      return provenCause(`${formatCommand(sent)} wrote nothing, and the lock was granted anyway.`, fix);
+    return fault && likelyCause("The lock treats a Redis error as a success.", fix);
   };
-  return caseOf(
+  return anomalyOf(
     hold,
     {
       tag: `validity: ${kind}`,
       weight: without.length,
-      message: () => `${worker(execution)} was granted ${key}, and ${what}.`,
+      message: () => `${workerName(execution)} was granted ${key}, and ${what}.`,
       diagnosis: own.length > 0 ? undefined : ignoresReply,
     },
     [rival?.written.event, `the key of worker ${rival?.written.worker}`],
@@ -158,7 +163,7 @@ export function lateGrantOf(
   const key = round.decidingKeyOf(hold);
   if (key?.end?.how !== "expired" || key.endNs + hold.errorNs + round.errorNs >= hold.startNs) return undefined;
   if (serverClockStep(round.index, key.node, { startNs: key.startNs, endNs: hold.startNs })) return undefined;
-  if (clockBehind(round, key)) return undefined;
+  if (findCausingClockFault(round, key)) return undefined;
   const repliedNs = Math.max(...round.keysOf(hold).map(({ startNs }) => startNs));
   const holdsReplies = (atNs: number) =>
     faultWindows(round.index).some(
@@ -170,18 +175,18 @@ export function lateGrantOf(
   return { key, isPaused, isViolation: round.capabilities.nodes > 1 && !isPaused };
 }
 
-function lateGrant(round: LockRound, hold: Hold): Case | undefined {
+function lateGrant(round: LockRound, hold: Hold): Anomaly | undefined {
   const { key, isViolation } = lateGrantOf(round, hold) ?? {};
   if (!key) return undefined;
   const byNs = hold.startNs - key.endNs;
-  return caseOf(
+  return anomalyOf(
     hold,
     {
       tag: "validity: dead grant",
       weight: byNs,
       limit: isViolation ? undefined : "late grant",
       message: () =>
-        `${worker(hold.execution)} was granted ${hold.key} ${duration(byNs)} after its lease on node ${key.node} had expired.`,
+        `${workerName(hold.execution)} was granted ${hold.key} ${duration(byNs)} after its lease on node ${key.node} had expired.`,
     },
     [lastLeaseOf(key).event, `the lease on node ${key.node} starts here`],
     [hold.acquire.end, "acquire succeeds after the lease has expired"],
@@ -192,7 +197,7 @@ function lateGrant(round: LockRound, hold: Hold): Case | undefined {
  * Detects an acquire that waited longer than the TTL, and then used an expiry time in the past. A delay or a clock jump would look
  * the same, and only virtual time can rule out both.
  */
-function usedUpLease(round: LockRound, hold: Hold): Case | undefined {
+function usedUpLease(round: LockRound, hold: Hold): Anomaly | undefined {
   const { key, acquire, execution, startNs } = hold;
   const askedNs = acquire.invoke?.atNs ?? startNs;
   if (!round.capabilities.isSimulated || startNs - askedNs <= round.ttlMs * 1e6) return undefined;
@@ -207,10 +212,10 @@ function usedUpLease(round: LockRound, hold: Hold): Case | undefined {
   const { basis, endNs } = round.promiseOf(hold, startNs);
   if (!isKeyOver && (basis !== "validUntil" || endNs > round.timeOf(last))) return undefined;
   const what = isKeyOver
-    ? `${commandOf(last)} set an expiry time in the past`
+    ? `${formatCommand(last)} set an expiry time in the past`
     : "the lock returned a deadline in the past";
-  const message = () => `${worker(execution)} waited ${duration(startNs - askedNs)} for ${key}, and then ${what}.`;
-  return caseOf(
+  const message = () => `${workerName(execution)} waited ${duration(startNs - askedNs)} for ${key}, and then ${what}.`;
+  return anomalyOf(
     hold,
     { tag: "validity: used-up lease", weight: startNs - askedNs, message },
     [last, "its last try"],
@@ -224,7 +229,7 @@ const MARGIN = { part: 0.05, ms: 50 };
 const DEADLINE_ERROR_NS = 10e6;
 
 /** Compares two recorded facts: what the caller was promised, and the TTL that Redis got. */
-function shortLease(round: LockRound, hold: Hold): Case | undefined {
+function shortLease(round: LockRound, hold: Hold): Anomaly | undefined {
   const given = round
     .keysOf(hold)
     .map((key) => round.leaseStartOf(hold, lastChangeOf(key, hold.startNs + round.errorNs)))
@@ -241,25 +246,25 @@ function shortLease(round: LockRound, hold: Hold): Case | undefined {
   const promisesTtl =
     basis === "ttl" ? (!choosesTtl || keepsTtl) && !hold.acquire.end.detail?.watchesLease : isOverpromised;
   const askedMs = round.plan.ttlMs;
-  const isShort = isRelative(given) && given.ttlMs < askedMs * (1 - MARGIN.part) - MARGIN.ms;
-  const note: Note = [given.event, `the key is given ${durationOfMs(given.ttlMs)}`];
+  const isShort = hasRelativeTtl(given) && given.ttlMs < askedMs * (1 - MARGIN.part) - MARGIN.ms;
+  const note: EventNote = [given.event, `the key is given ${durationOfMs(given.ttlMs)}`];
   if (promisesTtl && isShort) {
     const message = () =>
-      `${worker(hold.execution)} requested ${hold.key} for ${durationOfMs(askedMs)}, but ${commandOf(given.event)} set a TTL of ${durationOfMs(given.ttlMs!)}.`;
-    return caseOf(hold, { tag: "validity: short lease", weight: askedMs - given.ttlMs, message }, note, [
+      `${workerName(hold.execution)} requested ${hold.key} for ${durationOfMs(askedMs)}, but ${formatCommand(given.event)} set a TTL of ${durationOfMs(given.ttlMs!)}.`;
+    return anomalyOf(hold, { tag: "validity: short lease", weight: askedMs - given.ttlMs, message }, note, [
       hold.acquire.end,
       "and it is granted",
     ]);
   }
   if (!isOverpromised) return undefined;
   const message = () =>
-    `The lock told ${worker(hold.execution)} that ${hold.key} expires ${duration(overNs)} later than its key does in Redis.`;
-  return caseOf(hold, { tag: "validity: long promise", weight: overNs, message }, note, [
+    `The lock told ${workerName(hold.execution)} that ${hold.key} expires ${duration(overNs)} later than its key does in Redis.`;
+  return anomalyOf(hold, { tag: "validity: long promise", weight: overNs, message }, note, [
     from,
     `the lock claims to be valid for another ${duration(endNs - from.atNs)}`,
   ]);
 }
 
 /** False for a time of day (PXAT): the TTL then depends on the client's clock, and on the time on the network. */
-export const isRelative = ({ event: { detail } }: EntryChange): boolean =>
+export const hasRelativeTtl = ({ event: { detail } }: EntryChange): boolean =>
   !readExpiry(detail.command, detail.args)?.isAbsolute;

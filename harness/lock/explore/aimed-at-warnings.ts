@@ -1,12 +1,12 @@
-import { at, type Fault, nthCommand, WAITS_MS } from "./faults.ts";
+import { at, COMMAND_FAULT_WINDOW_MS, type Fault, nthCommand } from "./faults.ts";
 import { SAME_CALL_MS } from "./faults-at-commands.ts";
-import { inOrder, jobAt, LONGEST_WAIT_MS, MAX_WORKERS, ROUND_MS, type Schedule } from "./schedule.ts";
+import { jobAt, LONGEST_WAIT_MS, MAX_WORKERS, ROUND_MS, type Schedule, sortJobsByArrival } from "./schedule.ts";
 
 // A warning marks an unsafe command that happened not to race with another worker. These schedules use the command's timing to force
 // that race.
 
 /** The Redis request that caused a warning. Times are relative to the start of the load. */
-export interface Target {
+export interface SuspiciousRequest {
   name: string;
   worker: number;
   /** The number of a job that wants the same lock. The first job has 1. */
@@ -27,7 +27,7 @@ const RIVAL_MS = 300;
 const HEAD_START_MS = 100;
 
 /** The schedules in which the command of a warning would do harm. They depend on no seed. */
-export function aimAtWarning(schedule: Schedule, target: Target): Schedule[] {
+export function schedulesForWarning(schedule: Schedule, target: SuspiciousRequest): Schedule[] {
   const { key } = schedule.jobs[target.job - 1]!;
   const arrived = schedule.jobs.filter(({ atMs }) => atMs <= target.atMs);
   // Try two job lists. Keeping all earlier jobs certainly reproduces the command. Dropping the refused ones makes the rival the next
@@ -39,18 +39,22 @@ export function aimAtWarning(schedule: Schedule, target: Target): Schedule[] {
 }
 
 /** The command arrives while the next holder has the key: the network delays it, or its sender pauses before it. */
-function overtaken(past: Schedule, { name, worker, atMs, earlierMs, freeAtMs }: Target, key: string): Schedule[] {
+function overtaken(
+  past: Schedule,
+  { name, worker, atMs, earlierMs, freeAtMs }: SuspiciousRequest,
+  key: string,
+): Schedule[] {
   const rivalMs = Math.max(freeAtMs + SAME_CALL_MS, atMs - HEAD_START_MS);
   const forMs = Math.ceil((rivalMs + HEAD_START_MS - atMs) / 100) * 100;
   if (forMs > LONGEST_WAIT_MS) return [];
   // Add two rival jobs, so that at least one goes to a worker other than the sender.
   const rivals = [rivalMs, rivalMs + SAME_CALL_MS].map((startMs) => jobAt(startMs, RIVAL_MS, key));
-  if (forMs <= 0) return [withMore(past, rivals)];
+  if (forMs <= 0) return [extendSchedule(past, rivals)];
   const fromMs = Math.max(0, atMs - SAME_CALL_MS);
   const command = nthCommand(1 + earlierMs.filter((sentMs) => sentMs >= fromMs).length, name, fromMs);
   return [
-    withMore(past, rivals, { name: "delay-request", worker, forMs, command }),
-    withMore(past, rivals, { name: "worker-stop", worker, forMs: forMs + SAME_CALL_MS, when: at(fromMs) }),
+    extendSchedule(past, rivals, { name: "delay-request", worker, forMs, command }),
+    extendSchedule(past, rivals, { name: "worker-stop", worker, forMs: forMs + SAME_CALL_MS, when: at(fromMs) }),
   ];
 }
 
@@ -58,23 +62,23 @@ function overtaken(past: Schedule, { name, worker, atMs, earlierMs, freeAtMs }: 
  * Schedules in which rivals request the key right after the command, and again after its lease. The sender either continues or is
  * killed.
  */
-function abandoned(past: Schedule, { worker, atMs, leaseMs }: Target, key: string): Schedule[] {
+function abandoned(past: Schedule, { worker, atMs, leaseMs }: SuspiciousRequest, key: string): Schedule[] {
   if (leaseMs > LONGEST_WAIT_MS) return [];
   const rivals = [SAME_CALL_MS, leaseMs + RIVAL_MS].map((afterMs) => jobAt(atMs + afterMs, RIVAL_MS, key));
   return [
-    withMore(past, rivals),
-    withMore(past, rivals, { name: "worker-kill", worker, when: at(atMs + SAME_CALL_MS) }),
+    extendSchedule(past, rivals),
+    extendSchedule(past, rivals, { name: "worker-kill", worker, when: at(atMs + SAME_CALL_MS) }),
   ];
 }
 
 /** The schedule with rivals and further faults, in a round that is long enough for them. */
-export function withMore(past: Schedule, rivals: Schedule["jobs"], ...faults: Fault[]): Schedule {
-  const neededMs = rivals.at(-1)!.atMs + WAITS_MS;
+export function extendSchedule(past: Schedule, rivals: Schedule["jobs"], ...faults: Fault[]): Schedule {
+  const neededMs = rivals.at(-1)!.atMs + COMMAND_FAULT_WINDOW_MS;
   return {
     ...past,
     ...(neededMs > (past.roundMs ?? ROUND_MS) && { roundMs: neededMs }),
     workers: past.workers === 1 ? MAX_WORKERS : past.workers,
-    jobs: inOrder([...past.jobs, ...rivals]),
+    jobs: sortJobsByArrival([...past.jobs, ...rivals]),
     faults: [...past.faults, ...faults],
   };
 }

@@ -1,9 +1,16 @@
 import type { ScenarioLock } from "../../contracts/scenario.ts";
-import { type AimedCommand, at, type Fault, type Moment, majorityOf, nthCommand, type Servers } from "./faults.ts";
-import { type Holder, SAME_CALL_MS, withFaultsAtCommands } from "./faults-at-commands.ts";
+import {
+  type AimedCommand,
+  at,
+  type Fault,
+  type FaultStart,
+  majorityOf,
+  nthCommand,
+  type ServerRange,
+} from "./faults.ts";
+import { type FirstHolder, SAME_CALL_MS, withFaultsAtCommands } from "./faults-at-commands.ts";
 import {
   IDLE_MS,
-  inOrder,
   jobAt,
   LONGEST_WAIT_MS,
   MAX_WORKERS,
@@ -12,6 +19,7 @@ import {
   RENEW_EVERY_MS,
   ROUND_MS,
   type Schedule,
+  sortJobsByArrival,
   TTL_MS,
 } from "./schedule.ts";
 
@@ -20,21 +28,25 @@ import {
 type Lock = Pick<ScenarioLock, "capabilities">;
 
 /** One worker gets the key, and others ask for it again and again. */
-export function contention({ capabilities: { renewal } }: Lock): Schedule {
+export function contentionSchedule({ capabilities: { renewal } }: Lock): Schedule {
   const holdMs = renewal === "none" ? 300 : 2.1 * TTL_MS;
   // A rival has the key when a late acquire goes on, and when a late release does.
   const takeOvers = [0, holdMs].map((atMs) => jobAt(atMs + PAST_LEASE_MS - 50, 500));
   return {
     workers: MAX_WORKERS,
     renewEveryMs: renewal === "manual" ? RENEW_EVERY_MS : undefined,
-    jobs: inOrder([jobAt(0, holdMs), ...takeOvers, ...[100, 700, 1_700, 2_100, 2_400].map((atMs) => jobAt(atMs, 300))]),
+    jobs: sortJobsByArrival([
+      jobAt(0, holdMs),
+      ...takeOvers,
+      ...[100, 700, 1_700, 2_100, 2_400].map((atMs) => jobAt(atMs, 300)),
+    ]),
     faults: [],
     seed: 0,
   };
 }
 
-/** Generates the targeted schedules for a lock, as variants of the fault-free `contention` schedule. */
-export function* aimedAt(holder: Holder, schedule: Schedule, lock: Lock): Generator<Schedule> {
+/** Generates the targeted schedules for a lock, as variants of the fault-free `contentionSchedule`. */
+export function* targetedSchedules(holder: FirstHolder, schedule: Schedule, lock: Lock): Generator<Schedule> {
   const { nodes, renewal, fencing, holders = 1 } = lock.capabilities;
   const { worker } = holder;
   const rival = (worker % schedule.workers) + 1;
@@ -101,15 +113,20 @@ const LONGEST_IDLE_MS = 21 * 24 * 3_600_000;
 /** A fault trigger shortly after the first worker acquires the lock. */
 const SOON = at(50);
 
-const clockStep = (worker: number, stepMs: number, when: Moment): Fault => ({
+const clockStep = (worker: number, stepMs: number, when: FaultStart): Fault => ({
   name: "worker-clock",
   worker,
   stepMs,
   when,
 });
-const slowReplies = (worker: number, forMs: number, when: Moment): Fault => ({ name: "latency", worker, forMs, when });
+const slowReplies = (worker: number, forMs: number, when: FaultStart): Fault => ({
+  name: "latency",
+  worker,
+  forMs,
+  when,
+});
 const errorAt = (worker: number, command: AimedCommand): Fault => ({ name: "error-reply", worker, forMs: 0, command });
-const cutOff = (worker: number, servers: Servers, when: Moment): Fault => ({
+const cutOff = (worker: number, servers: ServerRange, when: FaultStart): Fault => ({
   name: "partition",
   worker,
   servers,
@@ -130,7 +147,7 @@ function* serverLosses(worker: number, nodes: number): Generator<Fault> {
  * The replies to an acquire come a moment after the lease has ended, and a rival has the key by then. A lock that counts
  * the time, but allows for drift in the wrong direction, refuses only a later reply.
  */
-function* atEndOfLease({ worker }: Holder, schedule: Schedule): Generator<Schedule> {
+function* atEndOfLease({ worker }: FirstHolder, schedule: Schedule): Generator<Schedule> {
   const jobs = [jobAt(0, 300), jobAt(TTL_MS + 3, 300)];
   for (const lateMs of [1, 6]) yield { ...schedule, jobs, faults: [slowReplies(worker, TTL_MS + lateMs, at(0))] };
 }
@@ -139,7 +156,7 @@ function* atEndOfLease({ worker }: Holder, schedule: Schedule): Generator<Schedu
  * Interleaves two jobs in one worker, which have different keys but may share a connection or a variable. A short Redis pause makes
  * their multi-command lock calls overlap. The second job then gets a late reply, and another worker takes its key.
  */
-function* withMixedCommands({ worker, commands }: Holder, schedule: Schedule): Generator<Schedule> {
+function* withMixedCommands({ worker, commands }: FirstHolder, schedule: Schedule): Generator<Schedule> {
   const holdMs = schedule.jobs[0]!.forMs;
   const followed = commands.filter(({ name, atMs }, index) => {
     const next = commands[index + 1];
@@ -174,7 +191,7 @@ const MAX_MIXED_COMMANDS = 6;
 const SILENCE_MS = 12_000;
 
 /** A lock has several servers so that it works while some of them do not answer. Without a majority, it must give up in time. */
-function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
+function* withFewerServers({ worker }: FirstHolder, schedule: Schedule, nodes: number): Generator<Schedule> {
   const first = majorityOf(nodes);
   const size = first.to;
   const last = { from: nodes - size + 1, to: nodes };
@@ -192,7 +209,7 @@ function* withFewerServers({ worker }: Holder, schedule: Schedule, nodes: number
 }
 
 /** Schedules for a lock that is renewed. */
-function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: number): Generator<Schedule> {
+function* withRenewals({ worker, commands }: FirstHolder, schedule: Schedule, nodes: number): Generator<Schedule> {
   const renewalMs = commands.find(({ atMs }) => atMs > 100)?.atMs;
   if (renewalMs === undefined) return;
   const slow = (forMs: number) => slowReplies(worker, forMs, at(renewalMs - 20));
@@ -226,5 +243,5 @@ function* withRenewals({ worker, commands }: Holder, schedule: Schedule, nodes: 
   const fewer = cutOff(worker, { from: 2, to: Math.floor(nodes / 2) + 1 }, at(renewalMs + 20));
   if (nodes > 2) yield { ...schedule, jobs, faults: [lacksKey, fewer] };
   const others = ["k2", "k3", "k4"].map((key, index) => jobAt(20 * (index + 1), 100, key));
-  yield { ...schedule, concurrency: 3, jobs: inOrder([...jobs, ...others]), faults: [cut(20)] };
+  yield { ...schedule, concurrency: 3, jobs: sortJobsByArrival([...jobs, ...others]), faults: [cut(20)] };
 }

@@ -5,7 +5,7 @@ import { MEAN_ROUND_TRIP_MS } from "../../simulation/net/network.ts";
 import { mean } from "../../statistics/quantiles.ts";
 import type { LockRound } from "../checks/round.ts";
 import { countCommands } from "../result/redis-usage.ts";
-import type { Player } from "./play.ts";
+import type { SchedulePlayer } from "./play.ts";
 import { jobAt, type Schedule } from "./schedule.ts";
 
 /** The first lock calls are not measured, because they also connect and load scripts. */
@@ -39,7 +39,7 @@ const BUSY_KEYS: Schedule = {
 };
 
 /** Counts the commands, round trips and sleeps per lock call. Undefined if plain calls do not complete in virtual time. */
-export async function measureCosts(play: Player): Promise<Omit<LockCosts, "arm"> | undefined> {
+export async function measureCosts(play: SchedulePlayer): Promise<Omit<LockCosts, "arm"> | undefined> {
   const [free, slow, busy] = [await play(FREE_KEYS), await play(SLOW_NETWORK), await play(BUSY_KEYS)];
   if (!free || !slow || !busy) return undefined;
   const [acquire, release] = [costOf("acquires", free.round, slow.round), costOf("releases", free.round, slow.round)];

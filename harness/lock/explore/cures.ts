@@ -6,13 +6,13 @@ import { groupBy } from "../../core/collections.ts";
 import { duration } from "../../core/words.ts";
 import { faultWindows, intersects, loadStartNs } from "../../history/fault-windows.ts";
 import { tagOf } from "../../results/causes.ts";
-import { proven } from "../checks/checker.ts";
+import { provenCause } from "../checks/checker.ts";
 import { faultEventsIn } from "../checks/evidence.ts";
-import { hitsOf } from "../checks/fault-hits.ts";
+import { listFaultHits } from "../checks/fault-hits.ts";
 import type { LockRound } from "../checks/round.ts";
 import { at } from "./faults.ts";
 import { findLatestUse, type Leftover, type LockUse, listUses, outlastsLease } from "./leftovers.ts";
-import type { PlayedSchedule, Player } from "./play.ts";
+import type { PlayedSchedule, SchedulePlayer } from "./play.ts";
 import type { Schedule } from "./schedule.ts";
 
 /**
@@ -25,14 +25,14 @@ const MAX_REMOVALS = 6;
 interface Experiment {
   schedule: Schedule;
   played: PlayedSchedule;
-  play: Player;
+  play: SchedulePlayer;
 }
 
 /** Adds a diagnosis to each finding whose cause a rerun of the schedule confirms. */
 export async function withTestedCauses(
   schedule: Schedule,
   played: PlayedSchedule,
-  play: Player,
+  play: SchedulePlayer,
 ): Promise<PlayedSchedule> {
   const experiment = { schedule, played, play };
   const explained = new Map<string | undefined, Finding>();
@@ -105,7 +105,7 @@ function blameLeftover(
   ];
   return {
     ...finding,
-    diagnosis: proven(cause, fix),
+    diagnosis: provenCause(cause, fix),
     evidence: evidence.sort((a, b) => a.atNs - b.atNs),
     ...(!isForEver && { blockedMs: Math.round((endNs - sinceNs) / 1e6) }),
   };
@@ -146,7 +146,7 @@ async function restartWorker(finding: Finding, { schedule, played, play }: Exper
   // An error that names its own cause, such as NOSCRIPT, says more than a restart does.
   return !isRenewal && finding.diagnosis?.certainty === "proven"
     ? undefined
-    : { ...finding, diagnosis: proven(cause, fix) };
+    : { ...finding, diagnosis: provenCause(cause, fix) };
 }
 
 /** True if neither a fault nor a rival delayed the lock call. Otherwise a restart would end the call without proving its cause. */
@@ -154,7 +154,7 @@ function isUndisturbed(round: LockRound, use: LockUse): boolean {
   const isHit = faultWindows(round.index).some((fault) =>
     fault.params.error === undefined
       ? intersects(fault, use.startNs, use.endNs)
-      : hitsOf(fault).some(({ atNs }) => atNs >= use.startNs),
+      : listFaultHits(fault).some(({ atNs }) => atNs >= use.startNs),
   );
   const isTaken = round
     .entriesNamed(use.execution.key ?? "")

@@ -1,15 +1,15 @@
 // An acquire that gives up may have taken the key a moment before. These schedules aim at that moment.
 import { type Fault, nthCommand } from "./faults.ts";
-import { type Holder, numbered, SAME_CALL_MS } from "./faults-at-commands.ts";
-import { type OwnTimes, RIVAL_AT_MS, withWaiter } from "./own-times.ts";
+import { type FirstHolder, numberCommands, SAME_CALL_MS } from "./faults-at-commands.ts";
+import { type LockTimings, RIVAL_AT_MS, waiterSchedule } from "./own-times.ts";
 import { jobAt, type Schedule, TTL_MS } from "./schedule.ts";
 
 /** How long after an acquire's deadline the next worker requests the lock. */
 const AFTERWARDS_MS = 300;
 
-export function* atDeadlines(
-  { wait, tryIntervalMs = 0, replyTimeoutMs }: OwnTimes,
-  holder: Holder,
+export function* deadlineSchedules(
+  { wait, tryIntervalMs = 0, replyTimeoutMs }: LockTimings,
+  holder: FirstHolder,
 ): Generator<Schedule> {
   if (wait?.hasGivenUp) yield* withReleaseAtDeadline(RIVAL_AT_MS + wait.forMs, tryIntervalMs);
   if (replyTimeoutMs !== undefined) yield* withReplyAfterTimeout(replyTimeoutMs, holder);
@@ -19,16 +19,16 @@ export function* atDeadlines(
 function* withReleaseAtDeadline(deadlineMs: number, tryIntervalMs: number): Generator<Schedule> {
   const offsetsMs = new Set([-tryIntervalMs / 2, -tryIntervalMs, -4, -2, 0, 2].map(Math.round));
   for (const offsetMs of offsetsMs)
-    yield withWaiter(deadlineMs + offsetMs, deadlineMs + Math.ceil(tryIntervalMs) + AFTERWARDS_MS);
+    yield waiterSchedule(deadlineMs + offsetMs, deadlineMs + Math.ceil(tryIntervalMs) + AFTERWARDS_MS);
 }
 
 /** Redis runs a command of the acquire, whose reply comes just too late. The lease outlasts the timeout. */
-function* withReplyAfterTimeout(timeoutMs: number, holder: Holder): Generator<Schedule> {
+function* withReplyAfterTimeout(timeoutMs: number, holder: FirstHolder): Generator<Schedule> {
   const { worker, commands } = holder;
   const forMs = timeoutMs + SAME_CALL_MS;
   const ttlMs = 2 * timeoutMs + TTL_MS;
   const jobs = [jobAt(0, 100), jobAt(timeoutMs + AFTERWARDS_MS, 100)];
-  for (const { command, nth } of numbered(holder).filter(({ atMs }) => atMs - commands[0]!.atMs < SAME_CALL_MS)) {
+  for (const { command, nth } of numberCommands(holder).filter(({ atMs }) => atMs - commands[0]!.atMs < SAME_CALL_MS)) {
     const faults: Fault[] = [{ name: "delay-reply", worker, forMs, command: nthCommand(nth, command) }];
     yield {
       workers: Math.max(2, worker),

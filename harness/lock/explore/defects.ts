@@ -2,17 +2,24 @@ import type { Finding } from "../../contracts/check.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
 import { groupByCause, tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
-import { classOf } from "../checks/registry.ts";
-import { aimAtWarning } from "./aimed-at-warnings.ts";
+import { findingClassOf } from "../checks/registry.ts";
+import { schedulesForWarning } from "./aimed-at-warnings.ts";
 import type { FaultCall } from "./lock-calls.ts";
-import type { Outcome } from "./observe.ts";
-import { provoke } from "./random-schedules.ts";
-import { hasSameFix, isSameMistake, mayHaveReason, outlivedLease, type Seen } from "./same-mistake.ts";
-import { type Schedule, stepsOf } from "./schedule.ts";
-import { type FindAgain, hasFewSteps, isFaultFree, isReliable, shrinkForReplay, shrinkSchedule } from "./shrink.ts";
+import type { ScheduleOutcome } from "./observe.ts";
+import { followUpSchedules } from "./random-schedules.ts";
+import { type FindingGroup, hasSameFix, isSameMistake, mayBeConsequence, outlivedLease } from "./same-mistake.ts";
+import { describeScheduleSteps, type Schedule } from "./schedule.ts";
+import {
+  hasFewSteps,
+  isFaultFree,
+  type ReproduceFinding,
+  reproducesReliably,
+  shrinkForReplay,
+  shrinkSchedule,
+} from "./shrink.ts";
 
 /** A violation or a non-guaranteed property that the search found, with the smallest schedule that reproduces it. */
-export interface Defect extends Example {
+export interface Defect extends FindingExample {
   /** True if no lock could prevent it, so that it is reported as not guaranteed. */
   inherent: boolean;
   /** The start and end of each fault in `schedule`. */
@@ -32,12 +39,12 @@ export interface Defect extends Example {
 }
 
 /** Findings of one cause, and a schedule that has them. */
-export type Example = Seen;
+export type FindingExample = FindingGroup;
 
-export interface DefectsOptions {
-  play(schedule: Schedule): Promise<Outcome | undefined>;
+export interface DefectCollectorOptions {
+  play(schedule: Schedule): Promise<ScheduleOutcome | undefined>;
   /** Runs a schedule in a fresh process. */
-  confirm(schedule: Schedule): Promise<Outcome | undefined>;
+  confirm(schedule: Schedule): Promise<ScheduleOutcome | undefined>;
   cpuMs(): number;
   /** Called with all defects so far whenever one is appended, or gets a better schedule or a new consequence. */
   onDefects?(defects: readonly Defect[]): void;
@@ -60,15 +67,15 @@ const MAX_CANDIDATES = 20;
 const SHRINK_LIMIT_MS = 8_000;
 
 /** The findings with one root cause in one schedule, with their severity. */
-interface Cause extends Seen, Pick<Defect, "faults" | "faultCalls"> {
+interface Cause extends FindingGroup, Pick<Defect, "faults" | "faultCalls"> {
   kind: "violation" | "limit" | "warning";
 }
 
 type Found = Cause & Pick<Defect, "foundAfter" | "foundAfterMs">;
 
-function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls }: Outcome): Cause[] {
+function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls }: ScheduleOutcome): Cause[] {
   return [findings, warnings].flatMap((all) =>
-    groupByCause(all, classOf).map((cause) => ({
+    groupByCause(all, findingClassOf).map((cause) => ({
       kind: all === warnings ? "warning" : cause.inherent ? "limit" : "violation",
       tag: tagOf(cause.root),
       findings: all.filter((finding: Finding) => cause.findings.includes(finding)),
@@ -86,13 +93,13 @@ function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls }
 const nameOf = ({ kind, tag }: Pick<Cause, "kind" | "tag">): string => `${kind} ${tag}`;
 
 /** What a search has found so far: one small example of each mistake. */
-export class Defects {
+export class DefectCollector {
   /**
    * Queued follow-up schedules. They test whether a warning or a tolerated failure leads to a violation, or whether a defect has a
    * better schedule.
    */
   readonly provocations = { aimed: [] as Schedule[], warnings: [] as Schedule[], limits: [] as Schedule[] };
-  private readonly options: DefectsOptions;
+  private readonly options: DefectCollectorOptions;
   private readonly reported = new Map<string, Defect>();
   /**
    * Violations without a known cause, held back until the targeted schedules have run, since one may reveal it. Undefined
@@ -106,7 +113,7 @@ export class Defects {
   private readonly aims = new Map<string, number>();
   private readonly candidates = new Map<string, number>();
 
-  constructor(options: DefectsOptions) {
+  constructor(options: DefectCollectorOptions) {
     this.options = options;
   }
 
@@ -125,14 +132,14 @@ export class Defects {
   }
 
   /** Reports the new defects of a schedule, and remembers its new warnings. */
-  async collect(schedule: Schedule, outcome: Outcome, foundAfter: number): Promise<void> {
+  async collect(schedule: Schedule, outcome: ScheduleOutcome, foundAfter: number): Promise<void> {
     const { isBrief, accepts, cpuMs } = this.options;
     for (const cause of causesOf(schedule, outcome)) {
       const isWanted = { violation: accepts?.(cause.tag) !== false, limit: !isBrief, warning: !accepts }[cause.kind];
       if (!isWanted) continue;
       const found = { ...cause, foundAfter, foundAfterMs: cpuMs() };
       if (cause.kind === "warning") this.warnings.set(cause.tag, this.warnings.get(cause.tag) ?? cause);
-      else if (this.waiting && cause.kind === "violation" && mayHaveReason(cause)) this.waiting.push(found);
+      else if (this.waiting && cause.kind === "violation" && mayBeConsequence(cause)) this.waiting.push(found);
       else await this.report(found);
     }
   }
@@ -149,7 +156,7 @@ export class Defects {
     const name = nameOf(seen);
     const inherent = seen.kind === "limit";
     const known = this.reported.get(name);
-    const joinOther = (one: Seen) => this.joinOtherDefect(one, inherent, name);
+    const joinOther = (one: FindingGroup) => this.joinOtherDefect(one, inherent, name);
     if (known && !inherent) this.addConsequences(known, seen);
     const dropsFaults = known !== undefined && isFaultFree(seen) && !isFaultFree(known);
     if ((known && (inherent || !(dropsFaults || isWeak(known)))) || this.unconfirmed.has(seen.tag) || joinOther(seen))
@@ -159,9 +166,9 @@ export class Defects {
       const tries = this.candidates.get(name) ?? 0;
       if (tries >= (hasFewSteps(seen) ? MAX_CANDIDATES : MAX_CANDIDATES / 4)) return;
       this.candidates.set(name, tries + 1);
-      if (!(await isReliable(seen, findAgain))) return;
+      if (!(await reproducesReliably(seen, findAgain))) return;
     }
-    const findSmaller: FindAgain<Cause> = async (schedule) => {
+    const findSmaller: ReproduceFinding<Cause> = async (schedule) => {
       const again = await findAgain(schedule);
       return again && showsAsMuch(again, seen) ? again : undefined;
     };
@@ -192,7 +199,7 @@ export class Defects {
   }
 
   /** Merges findings into a known defect with the same underlying bug. Returns false if there is none. */
-  private joinOtherDefect(seen: Seen, inherent: boolean, ownName: string): boolean {
+  private joinOtherDefect(seen: FindingGroup, inherent: boolean, ownName: string): boolean {
     const others = this.all.filter((other) => other !== this.reported.get(ownName) && other.inherent === inherent);
     if (inherent) return outlivedLease(seen) && others.some(outlivedLease);
     const defect = others.find((other) => isSameMistake(seen, other));
@@ -200,7 +207,7 @@ export class Defects {
     return defect !== undefined;
   }
 
-  private addConsequences(defect: Defect, seen: Seen): void {
+  private addConsequences(defect: Defect, seen: FindingGroup): void {
     const longer = withConsequences(defect, seen);
     if (longer === defect) return;
     this.reported.set(nameOf({ kind: "violation", tag: defect.tag }), longer);
@@ -211,18 +218,18 @@ export class Defects {
    * Queues schedules in which each warning's command would do harm. Follow-up schedules get a lower cap, because they repeat the
    * warnings that they came from.
    */
-  aimAtWarnings(schedule: Schedule, { targets }: Outcome, isProvocation: boolean): void {
+  aimAtWarnings(schedule: Schedule, { targets }: ScheduleOutcome, isProvocation: boolean): void {
     for (const [tag, target] of Object.entries(targets)) {
       const name = `${tag} ${target?.name}`;
       const count = this.aims.get(name) ?? 0;
       if (!target || count >= (isProvocation ? 1 : MAX_AIMS)) continue;
       this.aims.set(name, count + 1);
-      this.provocations.aimed.unshift(...aimAtWarning(schedule, target).reverse());
+      this.provocations.aimed.unshift(...schedulesForWarning(schedule, target).reverse());
     }
   }
 
   /** Plans schedules in which another worker asks for the key at a suspicious moment. The lock might let it in. */
-  planProvocations(schedule: Schedule, outcome: Outcome, random: RandomStream): void {
+  planProvocations(schedule: Schedule, outcome: ScheduleOutcome, random: RandomStream): void {
     for (const cause of causesOf(schedule, outcome)) {
       const name = nameOf(cause);
       const count = this.provoked.get(name) ?? 0;
@@ -230,16 +237,16 @@ export class Defects {
       const isSettled = defect ? !isWeak(defect) : cause.kind === "violation";
       if (count >= MAX_PROVOCATIONS || isSettled) continue;
       const moments = outcome.moments[tagOf(cause.findings[0]!)] ?? [];
-      const provoking = moments.flatMap((moment) => provoke(schedule, moment, random));
+      const provoking = moments.flatMap((moment) => followUpSchedules(schedule, moment, random));
       this.provoked.set(name, count + provoking.length);
       this.provocations[cause.kind === "limit" ? "limits" : "warnings"].push(...provoking);
     }
   }
 
   /** Returns a small example of each warning, except those superseded by a defect with the same check or fix. */
-  async suspicions(): Promise<Example[]> {
+  async suspicions(): Promise<FindingExample[]> {
     const checks = this.all.flatMap(({ inherent, findings }) => (inherent ? [] : findings.map(({ check }) => check)));
-    const examples: Example[] = [];
+    const examples: FindingExample[] = [];
     for (const seen of this.warnings.values()) {
       if (seen.findings.some(({ check }) => checks.includes(check))) continue;
       if (this.all.some((defect) => !defect.inherent && hasSameFix(seen, defect))) continue;
@@ -263,13 +270,13 @@ export class Defects {
     );
   }
 
-  private shrinkInTime(seen: Cause, findAgain: FindAgain<Cause>): Promise<Cause> {
+  private shrinkInTime(seen: Cause, findAgain: ReproduceFinding<Cause>): Promise<Cause> {
     const { cpuMs } = this.options;
     const deadlineMs = cpuMs() + SHRINK_LIMIT_MS;
     return shrinkSchedule(seen, async (schedule) => (cpuMs() > deadlineMs ? undefined : await findAgain(schedule)));
   }
 
-  private finderOf(wanted: Cause, play = this.options.play): FindAgain<Cause> {
+  private finderOf(wanted: Cause, play = this.options.play): ReproduceFinding<Cause> {
     return async (schedule) => {
       const outcome = await play(schedule);
       return outcome && causesOf(schedule, outcome).find((cause) => nameOf(cause) === nameOf(wanted));
@@ -278,12 +285,12 @@ export class Defects {
 }
 
 /** The defect, with the violations of another schedule that it does not have yet. */
-function withConsequences(defect: Defect, { findings, schedule }: Seen): Defect {
+function withConsequences(defect: Defect, { findings, schedule }: FindingGroup): Defect {
   const told = [...defect.findings, ...defect.consequences].map(tagOf);
   const news = findings.filter((one) => one.kind !== "warning" && !told.includes(tagOf(one)));
   const asConsequence = (finding: Finding): Finding => ({
     ...finding,
-    message: [finding.message, ...stepsOf(schedule)].join(" "),
+    message: [finding.message, ...describeScheduleSteps(schedule)].join(" "),
     causedBy: defect.tag,
     // Drop the diagnosis, because the consequence's own schedule may not have revealed the root cause.
     diagnosis: undefined,
@@ -295,10 +302,12 @@ function withConsequences(defect: Defect, { findings, schedule }: Seen): Defect 
  * True if a shrunk schedule is as convincing as the original. Two concurrent holders show a late grant better than a late write
  * does, so that trade must save a step.
  */
-function showsAsMuch(smaller: Seen, first: Seen): boolean {
-  const has = ({ findings }: Seen, name: string) => findings.some(({ check }) => check === name);
+function showsAsMuch(smaller: FindingGroup, first: FindingGroup): boolean {
+  const has = ({ findings }: FindingGroup, name: string) => findings.some(({ check }) => check === name);
   const hasOnlyLateWrite = has(first, "exclusion") && !has(smaller, "exclusion") && has(smaller, "late effects");
-  return !hasOnlyLateWrite || stepsOf(smaller.schedule).length < stepsOf(first.schedule).length;
+  return (
+    !hasOnlyLateWrite || describeScheduleSteps(smaller.schedule).length < describeScheduleSteps(first.schedule).length
+  );
 }
 
 const isWeak = (defect: Defect): boolean => defect.needsExactTiming || !hasFewSteps(defect);
@@ -306,10 +315,10 @@ const isWeak = (defect: Defect): boolean => defect.needsExactTiming || !hasFewSt
 const isBetter = (one: Defect, other: Defect): boolean =>
   !one.needsExactTiming &&
   (isFaultFree(one) || !isFaultFree(other)) &&
-  (other.needsExactTiming || stepsOf(one.schedule).length < stepsOf(other.schedule).length);
+  (other.needsExactTiming || describeScheduleSteps(one.schedule).length < describeScheduleSteps(other.schedule).length);
 
 /** The lowest rank is reported first. `worker-stop` ranks later, because a real run on a busy machine may excuse its findings. */
-const rankOf = ({ schedule }: Seen): number =>
+const rankOf = ({ schedule }: FindingGroup): number =>
   (isFaultFree({ schedule }) ? 0 : 1) +
-  stepsOf(schedule).length +
+  describeScheduleSteps(schedule).length +
   (schedule.faults.some(({ name }) => name === "worker-stop") ? 0.5 : 0);

@@ -8,14 +8,14 @@ import {
   type WatchedProcess,
 } from "../../simulation/process/simulation-process.ts";
 import { isGap } from "../../simulation/redis/gaps.ts";
-import { contention } from "./aimed-schedules.ts";
+import { contentionSchedule } from "./aimed-schedules.ts";
 import type { Defect } from "./defects.ts";
-import { findMargins, longLease, type Margin } from "./margins.ts";
+import { describeLongLease, findToleranceMargins, type ToleranceMargin } from "./margins.ts";
 import { withRenewal } from "./observe.ts";
-import type { Subject } from "./play.ts";
+import type { LockUnderSearch } from "./play.ts";
 import type { ScheduleRunner } from "./runner.ts";
-import { type KnownDefect, type Schedule, stepsOf } from "./schedule.ts";
-import { type Searched, type SearchOptions, search, searchAgain } from "./search.ts";
+import { describeScheduleSteps, type KnownDefect, type Schedule } from "./schedule.ts";
+import { type LockSearchResult, type SearchOptions, search, searchForKnownDefect } from "./search.ts";
 import { markIfInconclusive, unfinishedTable } from "./table.ts";
 import { isBeyondSimulation } from "./unsimulated.ts";
 
@@ -33,9 +33,9 @@ export interface ExploreOptions
   failsOnRealProcesses?: (() => Promise<boolean>) | undefined;
 }
 
-export interface Explored extends Searched {
+export interface LockExploration extends LockSearchResult {
   /** How much of each fault the lock tolerates. Not measured for a known defect, or in a brief search. */
-  margins: Margin[];
+  margins: ToleranceMargin[];
   /** What the search could not test, as sentences. */
   warnings: string[];
   /** Describes the operation that could not be simulated, if one ended the search. */
@@ -53,7 +53,11 @@ const MARGINS_MISSING =
  * Searches for defects of a lock. The schedules run in other processes, and a fresh one confirms each defect.
  * @throws HarnessError when the lock's code keeps a process busy for ever, or blocks it
  */
-export async function explore(subject: Subject, options: ExploreOptions, start = startRunner): Promise<Explored> {
+export async function explore(
+  subject: LockUnderSearch,
+  options: ExploreOptions,
+  start = startRunner,
+): Promise<LockExploration> {
   const sofar = { defects: [] as readonly Defect[], tried: { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 } };
   try {
     return await searchAndMeasure(subject, start, {
@@ -79,10 +83,10 @@ export async function explore(subject: Subject, options: ExploreOptions, start =
 }
 
 async function searchAndMeasure(
-  subject: Subject,
+  subject: LockUnderSearch,
   start: typeof startRunner,
   options: ExploreOptions,
-): Promise<Explored> {
+): Promise<LockExploration> {
   const { budget, known, isBrief, signal, cores = known ? 1 : coresFor(budget) } = options;
   signal.throwIfAborted();
   const processes = Array.from({ length: cores }, () => start(options));
@@ -110,7 +114,7 @@ async function searchAndMeasure(
         return (await confirmer.call("run", schedule, subject.lock.family === "own")).outcome;
       },
     };
-    const searched = await (known ? searchAgain(known, searchOptions) : search(searchOptions));
+    const searched = await (known ? searchForKnownDefect(known, searchOptions) : search(searchOptions));
     const doubt = searched.doubt ?? observed.doubt;
     // An emitted test asks for one defect, and not whether everything was tested.
     const tested = searched.properties.filter(({ state }) => state !== "not tested");
@@ -129,11 +133,12 @@ async function searchAndMeasure(
     const { holders } = subject.lock.capabilities;
     const broken = searched.defects.map(({ schedule }) => schedule);
     const failsWithoutFault = searched.defects.some(
-      ({ inherent, schedule }) => !inherent && stepsOf({ ...schedule, hasOwnHosts: undefined }).length === 0,
+      ({ inherent, schedule }) =>
+        !inherent && describeScheduleSteps({ ...schedule, hasOwnHosts: undefined }).length === 0,
     );
     const margins = [
-      ...(await findMargins({ renewal, holder, holders, broken, failsWithoutFault }, breaks, isTimeOver)),
-      ...longLease(ownLeaseMs),
+      ...(await findToleranceMargins({ renewal, holder, holders, broken, failsWithoutFault }, breaks, isTimeOver)),
+      ...describeLongLease(ownLeaseMs),
     ];
     return { ...explored, margins, warnings: isCutShort ? [...warnings, MARGINS_MISSING] : warnings };
   } finally {
@@ -171,11 +176,11 @@ const startRunner = (owner: ProcessOwner): RunnerProcess =>
   startWatchedProcess("harness/lock/explore/entry.js", "inherit", owner);
 
 /** Plays one schedule without faults. True: two workers held one key at once. */
-export async function letsRivalsIn(subject: Subject, owner: ProcessOwner): Promise<boolean> {
+export async function violatesExclusionWithoutFaults(subject: LockUnderSearch, owner: ProcessOwner): Promise<boolean> {
   const { call, end } = startRunner(owner);
   try {
     await call("load", subject);
-    const { outcome } = await call("run", contention(withRenewal(subject.lock, "none")));
+    const { outcome } = await call("run", contentionSchedule(withRenewal(subject.lock, "none")));
     return outcome?.properties.some(({ name, state }) => name === "mutual exclusion" && state === "violated") === true;
   } finally {
     end();
@@ -183,7 +188,10 @@ export async function letsRivalsIn(subject: Subject, owner: ProcessOwner): Promi
 }
 
 /** Counts a lock's costs in a fresh process, so that they do not depend on what a search did to the lock. */
-export async function countCosts(subject: Subject, owner: ProcessOwner): ReturnType<ScheduleRunner["measureCosts"]> {
+export async function countCosts(
+  subject: LockUnderSearch,
+  owner: ProcessOwner,
+): ReturnType<ScheduleRunner["measureCosts"]> {
   const { call, end } = startRunner({ ...owner, isBrief: true });
   try {
     await call("load", subject);

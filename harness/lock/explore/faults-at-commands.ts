@@ -1,8 +1,8 @@
-import { at, type Fault, majorityOf, nthCommand, type PROXY_FAULTS, WAITS_MS } from "./faults.ts";
+import { at, COMMAND_FAULT_WINDOW_MS, type Fault, majorityOf, nthCommand, type PROXY_FAULTS } from "./faults.ts";
 import { PAST_LEASE_MS, type Schedule } from "./schedule.ts";
 
-/** The first worker to acquire the lock in the `contention` schedule, and the Redis commands that it sends for that job. */
-export interface Holder {
+/** The first worker to acquire the lock in the `contentionSchedule`, and the Redis commands that it sends for that job. */
+export interface FirstHolder {
   worker: number;
   commands: readonly { name: string; atMs: number }[];
   /** The longest expiry that these commands gave to any key, such as a fencing counter. */
@@ -16,7 +16,7 @@ export const SAME_CALL_MS = 20;
 /** How many repeats of a Redis command get a targeted fault. The release's commands always get one. */
 const MAX_SAME_COMMANDS = 3;
 
-interface Place {
+interface NumberedCommand {
   command: string;
   atMs: number;
   /** The 1-based index among the holder's commands with the same name. */
@@ -25,7 +25,7 @@ interface Place {
   next: string | undefined;
 }
 
-export const numbered = ({ commands }: Pick<Holder, "commands">): Place[] =>
+export const numberCommands = ({ commands }: Pick<FirstHolder, "commands">): NumberedCommand[] =>
   commands
     .map(({ name, atMs }, index) => ({
       command: name,
@@ -36,9 +36,9 @@ export const numbered = ({ commands }: Pick<Holder, "commands">): Place[] =>
     .filter(({ nth, atMs }) => nth <= MAX_SAME_COMMANDS || commands.at(-1)!.atMs - atMs < SAME_CALL_MS);
 
 /** Generates a schedule for each kind of fault at each of the holder's Redis commands. */
-export function withFaultsAtCommands(holder: Holder, schedule: Schedule, nodes: number): Schedule[] {
+export function withFaultsAtCommands(holder: FirstHolder, schedule: Schedule, nodes: number): Schedule[] {
   // Target the release first. Most locks cannot handle a delayed acquire, so that says less about this one.
-  const places = numbered(holder).reverse();
+  const places = numberCommands(holder).reverse();
   const faults = [
     ...places.flatMap((place) => Object.values(faultsAtCommand(place, holder)).flat()),
     ...places.flatMap((place) => Object.values(faultsAtCall(place, holder, nodes)).flat()),
@@ -46,7 +46,7 @@ export function withFaultsAtCommands(holder: Holder, schedule: Schedule, nodes: 
   const different = [...new Map(faults.map((fault) => [JSON.stringify(fault), fault])).values()];
   return different.map((fault) => {
     const fromMs = "command" in fault ? fault.command.fromMs : 0;
-    return { ...schedule, ...(fromMs > 0 && { roundMs: fromMs + WAITS_MS }), faults: [fault] };
+    return { ...schedule, ...(fromMs > 0 && { roundMs: fromMs + COMMAND_FAULT_WINDOW_MS }), faults: [fault] };
   });
 }
 
@@ -55,9 +55,12 @@ export function withFaultsAtCommands(holder: Holder, schedule: Schedule, nodes: 
 
 const forMs = PAST_LEASE_MS;
 
-function faultsAtCommand({ command, nth, next, atMs }: Place, { worker, commands }: Holder): Record<string, Fault[]> {
+function faultsAtCommand(
+  { command, nth, next, atMs }: NumberedCommand,
+  { worker, commands }: FirstHolder,
+): Record<string, Fault[]> {
   // A delay ends when its fault does, so a fault for a command late in the round must start shortly before that command.
-  const fromMs = atMs + forMs < WAITS_MS ? 0 : atMs - SAME_CALL_MS;
+  const fromMs = atMs + forMs < COMMAND_FAULT_WINDOW_MS ? 0 : atMs - SAME_CALL_MS;
   const missed = commands.filter((one) => one.name === command && one.atMs < fromMs).length;
   const inProxy = (...names: (typeof PROXY_FAULTS)[number][]): Fault[] =>
     names.map((name) => ({ name, worker, forMs, command: nthCommand(nth - missed, command, fromMs) }));
@@ -81,7 +84,11 @@ function faultsAtCommand({ command, nth, next, atMs }: Place, { worker, commands
  * Faults that are timed just before or after a lock call. They cannot trigger on a command, because rivals' commands would count
  * too.
  */
-function faultsAtCall({ atMs, next }: Place, { worker, commands }: Holder, nodes: number): Record<string, Fault[]> {
+function faultsAtCall(
+  { atMs, next }: NumberedCommand,
+  { worker, commands }: FirstHolder,
+  nodes: number,
+): Record<string, Fault[]> {
   const callMs = commands.find((one) => atMs - one.atMs < SAME_CALL_MS)!.atMs;
   const [before, after] = [at(Math.max(0, callMs - SAME_CALL_MS)), at(callMs + SAME_CALL_MS)];
   const servers = majorityOf(nodes);

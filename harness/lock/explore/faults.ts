@@ -1,5 +1,5 @@
 /** When a fault begins. */
-export type Moment =
+export type FaultStart =
   | { atMs: number }
   | { event: "grant" | "release" | "effect"; nth: number; afterMs: number }
   /** Right after Redis has run the command. `next` is the command that the worker sends then, if it is known. */
@@ -13,12 +13,12 @@ export interface AimedCommand {
 }
 
 /** An inclusive range of Redis server numbers. */
-export interface Servers {
+export interface ServerRange {
   from: number;
   to: number;
 }
 
-export const majorityOf = (nodes: number): Servers => ({ from: 1, to: Math.floor(nodes / 2) + 1 });
+export const majorityOf = (nodes: number): ServerRange => ({ from: 1, to: Math.floor(nodes / 2) + 1 });
 
 /** The faults that the proxy applies to a single Redis command. */
 export const PROXY_FAULTS = ["delay-reply", "delay-request", "error-reply", "lose-reply", "reset-after-apply"] as const;
@@ -31,48 +31,49 @@ export interface WrittenFault {
 
 /** A fault of a schedule. The names are those of the plan language. */
 export type Fault =
-  | { name: "worker-stop" | "latency" | "reset"; worker: number; when: Moment; forMs: number }
-  | { name: "worker-kill" | "worker-terminate"; worker: number; when: Moment }
-  | { name: "worker-clock"; worker: number; when: Moment; stepMs: number }
-  | { name: "partition"; worker: number; when: Moment; forMs: number; servers: Servers }
+  | { name: "worker-stop" | "latency" | "reset"; worker: number; when: FaultStart; forMs: number }
+  | { name: "worker-kill" | "worker-terminate"; worker: number; when: FaultStart }
+  | { name: "worker-clock"; worker: number; when: FaultStart; stepMs: number }
+  | { name: "partition"; worker: number; when: FaultStart; forMs: number; servers: ServerRange }
   | { name: (typeof PROXY_FAULTS)[number]; worker: number; command: AimedCommand; forMs: number }
-  | { name: "redis-pause" | "redis-oom" | "redis-kill"; when: Moment; forMs: number; servers?: Servers }
-  | { name: "redis-restart"; when: Moment; keepsKeys: boolean; servers?: Servers }
-  | { name: "redis-script-flush"; when: Moment }
+  | { name: "redis-pause" | "redis-oom" | "redis-kill"; when: FaultStart; forMs: number; servers?: ServerRange }
+  | { name: "redis-restart"; when: FaultStart; keepsKeys: boolean; servers?: ServerRange }
+  | { name: "redis-script-flush"; when: FaultStart }
   /** The replica misses the writes of the first `lagMs`. Then it takes the place of the primary. */
-  | { name: "redis-failover"; when: Moment; lagMs: number }
+  | { name: "redis-failover"; when: FaultStart; lagMs: number }
   | ({ name: "written" } & WrittenFault);
 
-export const at = (atMs: number): Moment => ({ atMs });
+export const at = (atMs: number): FaultStart => ({ atMs });
 
 export const nthCommand = (nth: number, names: string, fromMs = 0): AimedCommand => ({ names, nth, fromMs });
 
-export const secondsOfMs = (ms: number): string => `${ms / 1_000} s`;
+export const formatMsAsSeconds = (ms: number): string => `${ms / 1_000} s`;
 
 /** How long a fault waits for its command. A connection whose reply was lost is reset at the end of this time. */
-export const WAITS_MS = 3_000;
+export const COMMAND_FAULT_WINDOW_MS = 3_000;
 
 /** A fault's duration in the plan. */
 function measureLengthMs(fault: Exclude<Fault, { name: "written" }>): number {
   // The fault must outlast its delay, because healing it ends the delay.
-  if ("command" in fault) return fault.forMs < WAITS_MS ? WAITS_MS : WAITS_MS + fault.forMs;
+  if ("command" in fault)
+    return fault.forMs < COMMAND_FAULT_WINDOW_MS ? COMMAND_FAULT_WINDOW_MS : COMMAND_FAULT_WINDOW_MS + fault.forMs;
   if (fault.name === "redis-failover") return fault.lagMs + 100;
   return "forMs" in fault ? fault.forMs : 0;
 }
 
 /** The shortest round into which a fault fits. A written fault comes with a round that has room for it. */
-export function measureRoomMs(fault: Fault): number {
+export function minRoundMsForFault(fault: Fault): number {
   if (fault.name === "written") return 0;
   const startMs = "command" in fault ? fault.command.fromMs : findEarliestMs(fault.when);
   return Math.ceil(startMs + Math.max(1, measureLengthMs(fault)));
 }
 
-function findEarliestMs(when: Moment): number {
+function findEarliestMs(when: FaultStart): number {
   if ("atMs" in when) return when.atMs;
   return "afterMs" in when ? when.afterMs : 0;
 }
 
-export function written(fault: Fault): WrittenFault {
+export function serializeFault(fault: Fault): WrittenFault {
   if (fault.name === "written") return { plan: fault.plan, told: fault.told };
   const [parameters, happened] = effectOf(fault);
   const planOf = (start: string) => `${fault.name}(${[start, ...parameters].join(", ")})`;
@@ -85,13 +86,13 @@ export function written(fault: Fault): WrittenFault {
   const command = `its ${ordinal(nth)} ${names.replace(/\|(\w+)$/, " or $1").replaceAll("|", ", ")}`;
   return {
     plan: planOf(`at=${fromMs}ms, nth=${nth}, command='${names}', target=client:${fault.worker}, for=${waitsMs}ms`),
-    told: `Worker ${fault.worker} sent ${command}${fromMs === 0 ? "" : ` after ${secondsOfMs(fromMs)}`}, and ${happened}.`,
+    told: `Worker ${fault.worker} sent ${command}${fromMs === 0 ? "" : ` after ${formatMsAsSeconds(fromMs)}`}, and ${happened}.`,
   };
 }
 
 function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: string[], happened: string] {
   const forMs = "forMs" in fault ? fault.forMs : 0;
-  const [lasts, seconds] = [`for=${forMs}ms`, secondsOfMs(forMs)];
+  const [lasts, seconds] = [`for=${forMs}ms`, formatMsAsSeconds(forMs)];
   const worker = "worker" in fault ? fault.worker : 0;
   const servers = "servers" in fault ? fault.servers : undefined;
   const nodes = servers ? `node:${servers.from}..${servers.to}` : "";
@@ -106,7 +107,7 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
     case "worker-clock": {
       const [sign, way] = fault.stepMs > 0 ? ["+", "forward"] : ["-", "back"];
       const sizeMs = Math.abs(fault.stepMs);
-      const happened = `worker ${worker}'s clock jumped ${way} by ${secondsOfMs(sizeMs)}`;
+      const happened = `worker ${worker}'s clock jumped ${way} by ${formatMsAsSeconds(sizeMs)}`;
       return [[`target=worker:${worker}`, `step=${sign}${sizeMs}ms`], happened];
     }
     case "latency":
@@ -144,14 +145,17 @@ function effectOf(fault: Exclude<Fault, { name: "written" }>): [parameters: stri
     case "redis-failover":
       return [
         [`lag=${fault.lagMs}ms`, `for=${measureLengthMs(fault)}ms`],
-        `the replica fell behind, and was promoted to primary ${secondsOfMs(fault.lagMs)} later`,
+        `the replica fell behind, and was promoted to primary ${formatMsAsSeconds(fault.lagMs)} later`,
       ];
   }
 }
 
-function writtenMoment(when: Moment): WrittenFault {
+function writtenMoment(when: FaultStart): WrittenFault {
   if ("atMs" in when)
-    return { plan: `at=${when.atMs}ms`, told: when.atMs === 0 ? "At the start" : `After ${secondsOfMs(when.atMs)}` };
+    return {
+      plan: `at=${when.atMs}ms`,
+      told: when.atMs === 0 ? "At the start" : `After ${formatMsAsSeconds(when.atMs)}`,
+    };
   const nth = ordinal(when.nth);
   if ("command" in when) {
     const { command, next } = when;
@@ -167,5 +171,5 @@ function writtenMoment(when: Moment): WrittenFault {
 
 const ordinal = (nth: number): string => ["first", "second", "third", "fourth"][nth - 1] ?? `${nth}th`;
 
-const namesOf = ({ from, to }: Servers) =>
+const namesOf = ({ from, to }: ServerRange) =>
   from === to ? `server ${from}` : `servers ${from} ${to - from === 1 ? "and" : "to"} ${to}`;

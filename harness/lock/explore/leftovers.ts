@@ -3,9 +3,9 @@ import { oncePerObject } from "../../core/collections.ts";
 import { faultWindows, loadStartNs, type Span } from "../../history/fault-windows.ts";
 import type { Execution } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
-import { hitsOf } from "../checks/fault-hits.ts";
+import { listFaultHits } from "../checks/fault-hits.ts";
 import type { LockRound } from "../checks/round.ts";
-import { goneNs } from "../checks/taken-times.ts";
+import { processOrRoundEndNs } from "../checks/taken-times.ts";
 import { SAME_CALL_MS } from "./faults-at-commands.ts";
 import type { StoredItem } from "./keyspace-monitor.ts";
 
@@ -40,7 +40,9 @@ export const listUses = oncePerObject((round: LockRound): LockUse[] =>
     if (!acquire?.invoke) return [];
     const end = acquire.end?.phase === "ok" ? execution.releases[0]?.end : acquire.end;
     const ending = end ? (end.error === undefined ? "returned" : "threw") : "crashed";
-    return [{ execution, ending, startNs: acquire.invoke.atNs, endNs: end?.atNs ?? goneNs(round, execution) }];
+    return [
+      { execution, ending, startNs: acquire.invoke.atNs, endNs: end?.atNs ?? processOrRoundEndNs(round, execution) },
+    ];
   }),
 );
 
@@ -93,7 +95,7 @@ export function listAftereffects(round: LockRound, leftovers: readonly Leftover[
   }
   for (const { execution, ending, endNs } of listUses(round))
     if (ending === "threw") add(execution.releases.length > 0 ? "release threw" : "acquire threw", endNs);
-  for (const { atNs, detail } of faults.flatMap(hitsOf)) {
+  for (const { atNs, detail } of faults.flatMap(listFaultHits)) {
     const isRenewal = round.holds.some(
       (hold) => hold.execution.worker === detail?.worker && hold.startNs < atNs && atNs < hold.endNs,
     );

@@ -1,11 +1,11 @@
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { ExploreResult } from "../../results/explore-schema.ts";
-import { at, type Fault, type Moment, nthCommand, secondsOfMs } from "./faults.ts";
-import { type Holder, numbered } from "./faults-at-commands.ts";
+import { at, type Fault, type FaultStart, formatMsAsSeconds, nthCommand } from "./faults.ts";
+import { type FirstHolder, numberCommands } from "./faults-at-commands.ts";
 import { jobAt, RENEW_EVERY_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
 /** How much of one fault a lock tolerates while nothing else goes wrong. */
-export type Margin = ExploreResult["margins"][number];
+export type ToleranceMargin = ExploreResult["margins"][number];
 
 /** A lock can tolerate a long fault and not a shorter one: it refuses a reply that is 3 s late, and takes one that leaves 50 ms of its lease. */
 const LENGTHS_MS = [1_150, 1_200, 1_300, 3_000];
@@ -22,7 +22,7 @@ const BEFORE_RENEWAL_MS = 5;
 const MAX_COMMANDS = 4;
 
 /** A fault whose size is varied to find how much of it a lock tolerates. */
-interface Varied {
+interface VariedFault {
   fault: string;
   /** Builds one schedule for each injection time, with a fault of this size. */
   schedules(ms: number): Schedule[];
@@ -34,7 +34,7 @@ interface Varied {
 export interface MeasuredLock {
   /** Who renews the lock while a job runs. */
   renewal: LockCapabilities["renewal"];
-  holder: Holder;
+  holder: FirstHolder;
   /** How many may hold the lock at the same time. */
   holders?: number | undefined;
   /** The failing schedules that the search found. A reported margin must not contradict any of them. */
@@ -43,24 +43,24 @@ export interface MeasuredLock {
   failsWithoutFault?: boolean | undefined;
 }
 
-function variedOf({ renewal, holder }: MeasuredLock): Varied[] {
+function variedOf({ renewal, holder }: MeasuredLock): VariedFault[] {
   const { worker } = holder;
   const rival = worker === 1 ? 2 : 1;
   const jobMs = renewal === "auto" || renewal === "manual" ? RENEWED_JOB_MS : SHORT_JOB_MS;
   const during = (faults: Fault[]) => faults.map((fault) => ({ ...askedFor(jobMs, renewal), faults: [fault] }));
-  const commands = numbered(holder).slice(0, MAX_COMMANDS);
+  const commands = numberCommands(holder).slice(0, MAX_COMMANDS);
   const renewalMs = jobMs > TTL_MS ? holder.commands.find(({ atMs }) => atMs > SHORT_JOB_MS)?.atMs : undefined;
-  const inHold: Moment[] = [
+  const inHold: FaultStart[] = [
     { event: "effect", nth: 1, afterMs: 0 },
     ...(renewalMs === undefined ? [] : [at(renewalMs - BEFORE_RENEWAL_MS)]),
   ];
-  const afterCommands = commands.flatMap(({ command, nth, next }): Moment[] => (next ? [{ command, nth }] : []));
+  const afterCommands = commands.flatMap(({ command, nth, next }): FaultStart[] => (next ? [{ command, nth }] : []));
   const clockSteps = (stepMs: number) =>
     during([
       { name: "worker-clock", worker: rival, when: at(0), stepMs },
       ...[at(0), ...inHold].map((when): Fault => ({ name: "worker-clock", worker, when, stepMs })),
     ]);
-  const longJob: Varied = {
+  const longJob: VariedFault = {
     fault: "long job",
     schedules: (ms) => [askedFor(ms, renewal)],
     say: (howMuch) => `The lock tolerates a job duration of ${howMuch}.`,
@@ -126,15 +126,15 @@ const askedFor = (forMs: number, renewal: MeasuredLock["renewal"]): Schedule => 
  * @param breaks runs a schedule, and says whether anything went wrong in it
  * @param isTimeOver once it returns true, the remaining margins are skipped
  */
-export async function findMargins(
+export async function findToleranceMargins(
   lock: MeasuredLock,
   breaks: (schedule: Schedule) => Promise<boolean>,
   isTimeOver: () => boolean = () => false,
-): Promise<Margin[]> {
+): Promise<ToleranceMargin[]> {
   // These schedules never fill a semaphore, so they would not put it to the test.
   if ((lock.holders ?? 1) > 1) return [];
   if (lock.failsWithoutFault || (await breaks(askedFor(SHORT_JOB_MS, lock.renewal)))) return [];
-  const margins: Margin[] = [];
+  const margins: ToleranceMargin[] = [];
   for (const { fault, say, ...varied } of variedOf(lock)) {
     if (isTimeOver()) break;
     const found = (lock.broken ?? []).flatMap((schedule) => variedFinding(schedule, fault) ?? []);
@@ -144,10 +144,10 @@ export async function findMargins(
     const standsMs = breaksMs === null ? LONGEST_MS : Math.max(0, breaksMs - STEP_MS - ASK_EVERY_MS);
     const howMuch =
       breaksMs === null
-        ? `${secondsOfMs(standsMs)} or more`
+        ? `${formatMsAsSeconds(standsMs)} or more`
         : standsMs === 0
-          ? `less than ${secondsOfMs(breaksMs)}`
-          : `up to ${secondsOfMs(standsMs)}`;
+          ? `less than ${formatMsAsSeconds(breaksMs)}`
+          : `up to ${formatMsAsSeconds(standsMs)}`;
     margins.push({ fault, told: say(howMuch), standsMs, breaksMs });
   }
   return margins;
@@ -157,7 +157,7 @@ export async function findMargins(
  * Varies the fault size in a failing schedule whose only fault is the one being measured. The search may have found a worse
  * injection time for it.
  */
-function variedFinding(schedule: Schedule, name: string): Pick<Varied, "schedules" | "lengthsMs"> | undefined {
+function variedFinding(schedule: Schedule, name: string): Pick<VariedFault, "schedules" | "lengthsMs"> | undefined {
   const [fault, ...others] = schedule.faults;
   if (!fault || others.length > 0) return undefined;
   const varied = (sizeMs: number, resized: (ms: number) => Fault) => ({
@@ -170,7 +170,7 @@ function variedFinding(schedule: Schedule, name: string): Pick<Varied, "schedule
 }
 
 async function smallestBreaking(
-  { schedules, lengthsMs = LENGTHS_MS }: Pick<Varied, "schedules" | "lengthsMs">,
+  { schedules, lengthsMs = LENGTHS_MS }: Pick<VariedFault, "schedules" | "lengthsMs">,
   breaks: (schedule: Schedule) => Promise<boolean>,
 ): Promise<number | null> {
   // Only injection times that broke the lock are retried with a smaller fault.
@@ -198,12 +198,12 @@ async function smallestBreaking(
 }
 
 /** Says how long the key of a dead worker stays, if the lock chooses a much longer lease than it was asked for. */
-export function longLease(leaseMs: number): Margin[] {
+export function describeLongLease(leaseMs: number): ToleranceMargin[] {
   if (leaseMs < 2 * TTL_MS) return [];
   return [
     {
       fault: "worker-kill",
-      told: `If a worker dies, nobody gets its lock for up to ${secondsOfMs(leaseMs)}: the lock set this TTL instead of ${secondsOfMs(TTL_MS)}.`,
+      told: `If a worker dies, nobody gets its lock for up to ${formatMsAsSeconds(leaseMs)}: the lock set this TTL instead of ${formatMsAsSeconds(TTL_MS)}.`,
       standsMs: leaseMs,
       breaksMs: null,
     },

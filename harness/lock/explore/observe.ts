@@ -10,20 +10,20 @@ import { findKeys, readTtlMs } from "../../redis/commands.ts";
 import { tagOf } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 import type { LockRound } from "../checks/round.ts";
-import { askingDuring } from "../checks/trace.ts";
+import { acquiresDuring } from "../checks/trace.ts";
 import { faultsToShow } from "../matrix/judge-cell.ts";
-import type { Target } from "./aimed-at-warnings.ts";
-import { contention } from "./aimed-schedules.ts";
-import type { Holder } from "./faults-at-commands.ts";
+import type { SuspiciousRequest } from "./aimed-at-warnings.ts";
+import { contentionSchedule } from "./aimed-schedules.ts";
+import type { FirstHolder } from "./faults-at-commands.ts";
 import { type Aftereffect, listAftereffects } from "./leftovers.ts";
-import { type OwnTimes, observeOwnTimes } from "./own-times.ts";
-import type { PlayedSchedule, Player } from "./play.ts";
+import { type LockTimings, observeLockTimings } from "./own-times.ts";
+import type { PlayedSchedule, SchedulePlayer } from "./play.ts";
 import type { SuspiciousMoment } from "./random-schedules.ts";
 import { LONG_JOB } from "./schedule.ts";
 
 // What the search needs to know of a history. The events themselves stay in the process that ran the schedule.
 
-export interface Outcome extends Omit<PlayedSchedule, "round" | "leftovers"> {
+export interface ScheduleOutcome extends Omit<PlayedSchedule, "round" | "leftovers"> {
   aftereffects?: Aftereffect[];
   /** The sequence of lock calls and their outcomes, as a coverage key. Undefined if no worker acquired the lock. */
   order: string | undefined;
@@ -32,12 +32,12 @@ export interface Outcome extends Omit<PlayedSchedule, "round" | "leftovers"> {
   /** By finding or warning tag: the times at which a follow-up schedule should add a competing acquire. */
   moments: Record<string, SuspiciousMoment[]>;
   /** By warning tag: the Redis command that caused the warning, if any. */
-  targets: Record<string, Target | undefined>;
+  targets: Record<string, SuspiciousRequest | undefined>;
   /** The start and end of each fault, for a finding's timeline. */
   faults: CellFault[];
 }
 
-export function outcomeOf({ round, leftovers, ...judged }: PlayedSchedule): Outcome {
+export function outcomeOf({ round, leftovers, ...judged }: PlayedSchedule): ScheduleOutcome {
   const { findings, warnings } = judged;
   const { armRound } = round.index;
   return {
@@ -52,34 +52,34 @@ export function outcomeOf({ round, leftovers, ...judged }: PlayedSchedule): Outc
 }
 
 /** A lock's behavior in the initial probe runs, from which the search derives its schedules. */
-export interface Observed {
+export interface ObservedLockBehavior {
   /** Who renews the lock while a job runs. */
   renewal: LockCapabilities["renewal"];
   /** The first worker to acquire the lock, and its commands. Undefined if none did. */
-  holder: Holder | undefined;
+  holder: FirstHolder | undefined;
   /** The TTL that the lock gave its key, if it chooses the TTL itself. Otherwise 0. */
   ownLeaseMs: number;
-  ownTimes: OwnTimes;
+  ownTimes: LockTimings;
   /** What the search cannot test, as sentences. */
   warnings: string[];
   /** Why the lock cannot pass even if no defect is found. */
   doubt: string | undefined;
 }
 
-export async function observe(lock: ScenarioLock, play: Player): Promise<Observed> {
+export async function observeLock(lock: ScenarioLock, play: SchedulePlayer): Promise<ObservedLockBehavior> {
   const { renewal, warnings } = await observeRenewal(lock, play);
-  const { round } = (await play(contention(withRenewal(lock, renewal))))!;
+  const { round } = (await play(contentionSchedule(withRenewal(lock, renewal))))!;
   return {
     renewal,
-    holder: holderIn(round),
+    holder: findFirstHolder(round),
     ownLeaseMs: round.chosenTtlMs ?? 0,
-    ownTimes: await observeOwnTimes(round, play),
+    ownTimes: await observeLockTimings(round, play),
     warnings,
     doubt: whyInconclusive(round),
   };
 }
 
-export const withRenewal = (lock: ScenarioLock, renewal: Observed["renewal"]): ScenarioLock => ({
+export const withRenewal = (lock: ScenarioLock, renewal: ObservedLockBehavior["renewal"]): ScenarioLock => ({
   ...lock,
   capabilities: { ...lock.capabilities, renewal },
 });
@@ -92,7 +92,10 @@ export function whyInconclusive({ index }: LockRound): string | undefined {
 }
 
 /** Runs one job that outlives the lease. This shows whether the lock renews itself, and whether it can tell the job of a loss. */
-async function observeRenewal(lock: ScenarioLock, play: Player): Promise<Pick<Observed, "renewal" | "warnings">> {
+async function observeRenewal(
+  lock: ScenarioLock,
+  play: SchedulePlayer,
+): Promise<Pick<ObservedLockBehavior, "renewal" | "warnings">> {
   if (lock.capabilities.renewal === "manual") return { renewal: "manual", warnings: [] };
   const { holds, renewal, capabilities } = (await play(LONG_JOB))!.round;
   if (holds.length === 0) return { renewal, warnings: [] };
@@ -104,7 +107,7 @@ const LOSS_NOT_TOLD =
   "This lock renews its key, but cannot tell a job that the lock is lost. Call work(signal) with an AbortSignal, and abort it when no renewal " +
   "has succeeded for almost one TTL. The search will then test that signal too.";
 
-export function holderIn(round: LockRound): Holder | undefined {
+export function findFirstHolder(round: LockRound): FirstHolder | undefined {
   const { index } = round;
   const grant = index.armRound.events.find(({ op, phase }) => op === "acquire" && phase === "ok");
   if (!grant) return undefined;
@@ -128,7 +131,7 @@ export function holderIn(round: LockRound): Holder | undefined {
 
 function acquiresInSteps(round: LockRound): boolean {
   const commands = commandsOf(round);
-  return askingDuring(round.index)({ startNs: 0, endNs: Number.POSITIVE_INFINITY }).some(
+  return acquiresDuring(round.index)({ startNs: 0, endNs: Number.POSITIVE_INFINITY }).some(
     ({ execution, startNs, endNs }) => {
       const own = commands.filter(
         ({ atNs, detail }) => detail.worker === execution.worker && atNs >= startNs && atNs <= endNs,
@@ -157,7 +160,7 @@ function momentsOf({ evidence }: Finding, round: ArmRound): SuspiciousMoment[] {
 }
 
 /** Finds the client request behind a warning's last annotated Redis command, or else behind its last command. */
-function targetOf({ evidence }: Finding, round: LockRound): Target | undefined {
+function targetOf({ evidence }: Finding, round: LockRound): SuspiciousRequest | undefined {
   const commands = evidence.filter(({ detail }) => detail?.kind === "command" && detail.worker !== undefined);
   const shown = commands.findLast(({ note }) => note !== undefined) ?? commands.at(-1);
   const worker = shown?.detail?.worker as number;

@@ -6,12 +6,12 @@ import { loadStartNs } from "../../history/fault-windows.ts";
 import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import { placeOfCaller } from "../../traffic/places/caller.ts";
 import type { LockRound } from "../checks/round.ts";
-import { withMore } from "./aimed-at-warnings.ts";
-import { at, type Fault, type Servers, WAITS_MS } from "./faults.ts";
+import { extendSchedule } from "./aimed-at-warnings.ts";
+import { at, COMMAND_FAULT_WINDOW_MS, type Fault, type ServerRange } from "./faults.ts";
 import { SAME_CALL_MS } from "./faults-at-commands.ts";
 import { jobAt, LONGEST_WAIT_MS, type Schedule } from "./schedule.ts";
 
-export interface OwnTimer {
+export interface LockTimer {
   /** The source file and line that set the timer. */
   place: string;
   worker: number;
@@ -38,7 +38,7 @@ const OF_HOLDFAST = [builtFile(""), fileURLToPath(import.meta.url)];
 
 /** Notes the long timers that the lock sets in one schedule. */
 export class TimerMonitor {
-  private readonly seen: (Omit<OwnTimer, "atMs"> & { atNs: number })[] = [];
+  private readonly seen: (Omit<LockTimer, "atMs"> & { atNs: number })[] = [];
   private left = MAX_TRACED;
 
   watch({ time }: VirtualWorld): void {
@@ -51,7 +51,7 @@ export class TimerMonitor {
     };
   }
 
-  timersIn({ index }: LockRound): OwnTimer[] {
+  timersIn({ index }: LockRound): LockTimer[] {
     return this.seen.map(({ atNs, ...timer }) => ({ atMs: Math.floor((atNs - loadStartNs(index)) / 1e6), ...timer }));
   }
 }
@@ -61,13 +61,13 @@ export class TimerFollower {
   private readonly known = new Set<string>();
   private followed = 0;
   private readonly unfollowedMs: number[] = [];
-  private readonly servers: Servers;
+  private readonly servers: ServerRange;
 
   constructor(nodes: number) {
     this.servers = { from: 1, to: nodes };
   }
 
-  follow(schedule: Schedule, timers: readonly OwnTimer[]): Schedule[] {
+  follow(schedule: Schedule, timers: readonly LockTimer[]): Schedule[] {
     // Skip schedules with a custom TTL, in which every timer derived from the TTL would look new.
     if (schedule.ttlMs !== undefined) return [];
     return timers.flatMap((timer) => {
@@ -93,7 +93,7 @@ export class TimerFollower {
  * Extends a schedule so that rivals hold the key when a timer fires. In one variant Redis is unreachable until then, so that a
  * timeout expires.
  */
-function untilItFires(schedule: Schedule, { worker, atMs, forMs }: OwnTimer, servers: Servers): Schedule[] {
+function untilItFires(schedule: Schedule, { worker, atMs, forMs }: LockTimer, servers: ServerRange): Schedule[] {
   const jobs = schedule.jobs.filter((job, index) => index === 0 || job.atMs <= atMs);
   const past = { ...schedule, jobs, ownTimerMs: Math.max(forMs, schedule.ownTimerMs ?? 0) };
   const { key } = jobs[0]!;
@@ -103,6 +103,6 @@ function untilItFires(schedule: Schedule, { worker, atMs, forMs }: OwnTimer, ser
   const fromMs = Math.max(0, atMs - SAME_CALL_MS);
   const cut: Fault = { name: "partition", worker, servers, when: at(fromMs), forMs: firesMs + 300 - fromMs };
   // If the queue gave the waiting job to another worker meanwhile, its first worker would drop it.
-  const visibilityMs = forMs + WAITS_MS;
-  return [withMore(past, rivals), withMore({ ...past, visibilityMs }, rivals, cut)];
+  const visibilityMs = forMs + COMMAND_FAULT_WINDOW_MS;
+  return [extendSchedule(past, rivals), extendSchedule({ ...past, visibilityMs }, rivals, cut)];
 }

@@ -4,12 +4,12 @@ import { duration } from "../../core/words.ts";
 import { isUnsuccessful } from "../../history/round-index.ts";
 import { isRequest } from "../../history/trace-events.ts";
 import type { LockRound } from "../checks/round.ts";
-import { askingDuring } from "../checks/trace.ts";
+import { acquiresDuring } from "../checks/trace.ts";
 import { at, type Fault, nthCommand } from "./faults.ts";
-import type { Player } from "./play.ts";
+import type { SchedulePlayer } from "./play.ts";
 import { jobAt, LONGEST_WAIT_MS, PAST_LEASE_MS, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
-export interface OwnTimes {
+export interface LockTimings {
   /** The TTL that the lock gives its key in the usual schedules. */
   leaseMs: number;
   /** How long a schedule can let a worker wait without becoming slow to play. */
@@ -36,7 +36,7 @@ const FIRST_HOLD_MS = 7_000;
 export const RIVAL_AT_MS = 100;
 
 /** @param contended a round in which workers have asked for a taken key */
-export async function observeOwnTimes(contended: LockRound, play: Player): Promise<OwnTimes> {
+export async function observeLockTimings(contended: LockRound, play: SchedulePlayer): Promise<LockTimings> {
   const times = await observeWaits(contended, play);
   if (contended.holds.length === 0) return times;
   const jobRetryMs = contended.capabilities.tellsLoss ? undefined : await measureJobRetryMs(play);
@@ -60,22 +60,22 @@ function measureCallMs({ index }: LockRound, calls: "acquires" | "releases"): nu
   return tookMs > AT_ONCE_MS ? tookMs : undefined;
 }
 
-const measureJobRetryMs = async (play: Player): Promise<number | undefined> =>
+const measureJobRetryMs = async (play: SchedulePlayer): Promise<number | undefined> =>
   measureCallMs((await play({ ...ALONE, jobsThrow: true }))!.round, "releases");
 
-async function measureReplyTimeoutMs(play: Player): Promise<number | undefined> {
+async function measureReplyTimeoutMs(play: SchedulePlayer): Promise<number | undefined> {
   const stall: Fault = { name: "latency", worker: 1, forMs: LONGEST_OUTAGE_MS, when: at(0) };
   const tookMs = measureCallMs((await play({ ...ALONE, faults: [stall] }))!.round, "acquires");
   return tookMs !== undefined && tookMs < LONGEST_OUTAGE_MS - TTL_MS ? tookMs : undefined;
 }
 
 /** Any schedule may end a job with an error, so each must wait for the lock's retry. */
-export const withTimeToRetry = (schedule: Schedule, times: OwnTimes | undefined): Schedule =>
+export const withTimeToRetry = (schedule: Schedule, times: LockTimings | undefined): Schedule =>
   times?.jobRetryMs === undefined
     ? schedule
     : { ...schedule, ownTimerMs: Math.max(times.jobRetryMs, schedule.ownTimerMs ?? 0) };
 
-async function observeWaits(contended: LockRound, play: Player): Promise<OwnTimes> {
+async function observeWaits(contended: LockRound, play: SchedulePlayer): Promise<LockTimings> {
   const { ttlMs: leaseMs, capabilities, renewal } = contended;
   const everyMs = measureTryIntervalMs(contended);
   if (everyMs === undefined || contended.holds.length === 0) return { leaseMs, longestWaitMs: LONGEST_WAIT_MS };
@@ -88,8 +88,8 @@ async function observeWaits(contended: LockRound, play: Player): Promise<OwnTime
   }
 }
 
-async function measureWait(holdMs: number, play: Player): Promise<OwnTimes["wait"]> {
-  const { index } = (await play(withWaiter(holdMs)))!.round;
+async function measureWait(holdMs: number, play: SchedulePlayer): Promise<LockTimings["wait"]> {
+  const { index } = (await play(waiterSchedule(holdMs)))!.round;
   const acquire = [...index.executions.values()].find(({ job }) => job === "j2")?.acquires[0];
   if (!acquire?.invoke || !acquire.end) return undefined;
   return { forMs: Math.ceil((acquire.end.atNs - acquire.invoke.atNs) / 1e6), hasGivenUp: isUnsuccessful(acquire) };
@@ -97,7 +97,7 @@ async function measureWait(holdMs: number, play: Player): Promise<OwnTimes["wait
 
 /** The mean time between the commands of the longest acquire. Undefined: none waited. */
 function measureTryIntervalMs(round: LockRound): number | undefined {
-  const calls = askingDuring(round.index)({ startNs: 0, endNs: Number.POSITIVE_INFINITY });
+  const calls = acquiresDuring(round.index)({ startNs: 0, endNs: Number.POSITIVE_INFINITY });
   const [longest] = calls
     .filter(({ execution }) => execution.acquires[0]?.end)
     .sort((a, b) => b.endNs - b.startNs - (a.endNs - a.startNs));
@@ -113,7 +113,7 @@ function measureTryIntervalMs(round: LockRound): number | undefined {
  * A schedule in which one worker holds the lock within its lease, and another requests it once. The refused job is redelivered only
  * at the end.
  */
-export function withWaiter(holdMs: number, lateAtMs?: number): Schedule {
+export function waiterSchedule(holdMs: number, lateAtMs?: number): Schedule {
   const roundMs = (lateAtMs === undefined ? holdMs : lateAtMs + holdMs) + TTL_MS;
   const late = lateAtMs === undefined ? [] : [jobAt(lateAtMs, 100)];
   const jobs = [jobAt(0, holdMs), jobAt(RIVAL_AT_MS, 100), ...late];
@@ -131,7 +131,7 @@ const LONG_OUTAGE: Schedule = {
 };
 
 /** @param holder the worker that gets the first job of `usual` */
-export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule): Generator<Schedule> {
+export function* schedulesForLockTimings(times: LockTimings, holder: number, usual: Schedule): Generator<Schedule> {
   const { leaseMs, longestWaitMs, wait } = times;
   yield LONG_OUTAGE;
   if (wait) {
@@ -146,7 +146,7 @@ export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule):
   if (wait?.hasGivenUp) {
     // The key is freed after the waiter has given up. A third job arrives once a stray retry has had time to take the key.
     const holdMs = RIVAL_AT_MS + Math.ceil(1.1 * wait.forMs) + TTL_MS;
-    for (const afterMs of [300, holdMs]) yield withWaiter(holdMs, holdMs + afterMs);
+    for (const afterMs of [300, holdMs]) yield waiterSchedule(holdMs, holdMs + afterMs);
   }
   if (leaseMs <= PAST_LEASE_MS) return;
   if (leaseMs <= longestWaitMs) {
@@ -172,7 +172,7 @@ export function* withOwnTimes(times: OwnTimes, holder: number, usual: Schedule):
 }
 
 /** Describes the leases and waits that were too long to test, for the result's `leftOut` list. */
-export function listUnawaited({ leaseMs, longestWaitMs, wait }: OwnTimes): string[] {
+export function listUntestedWaits({ leaseMs, longestWaitMs, wait }: LockTimings): string[] {
   return [
     ...(leaseMs > longestWaitMs
       ? [`what happens when a crashed holder's ${duration(leaseMs * 1e6)} lease expires`]

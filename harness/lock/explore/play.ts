@@ -9,24 +9,24 @@ import type { MatrixLock, MatrixWorkloads } from "../../lock/matrix/cells.ts";
 import { jobOf } from "../../lock/worker/lock-worker.ts";
 import type { VirtualWorld } from "../../simulation/servers/world.ts";
 import type { Property } from "../../verdict/property.ts";
-import { callIn } from "../call/call.ts";
+import { readCallOption } from "../call/call.ts";
 import { type LockRound, lockRoundOf } from "../checks/round.ts";
 import { validGrant } from "../checks/valid-grant.ts";
 import { hostNameOf } from "../host-name.ts";
 import { judgeLock } from "../judge.ts";
 import { loadChecks } from "../own-checks.ts";
-import { type LoadWorkloads, loadCopies } from "../virtual/load-copies.ts";
+import { type LoadWorkloads, loadModuleCopies } from "../virtual/load-copies.ts";
 import { simulateRounds } from "../virtual/simulate.ts";
 import type { StartProcess } from "../virtual/worker.ts";
-import { type Fault, written } from "./faults.ts";
+import { type Fault, serializeFault } from "./faults.ts";
 import { KeyspaceMonitor, removeItem } from "./keyspace-monitor.ts";
 import { type Leftover, listLeftovers } from "./leftovers.ts";
 import type { FaultCall, LockCalls } from "./lock-calls.ts";
-import { type OwnTimer, TimerMonitor } from "./own-timers.ts";
+import { type LockTimer, TimerMonitor } from "./own-timers.ts";
 import { MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
 
 /** The lock under test, with the queue, jobs and checks that a search needs to run it. */
-export interface Subject {
+export interface LockUnderSearch {
   lock: MatrixLock;
   /** The queue's module. `jobs` has the job modules, by name. */
   queue: ModuleRef;
@@ -39,9 +39,9 @@ export interface Subject {
  * Converts a schedule to a plan, for either virtual time or real processes.
  * @throws UsageError if its faults conflict
  */
-export function planOf(schedule: Schedule, subject: Subject): LockPlan {
+export function planOfSchedule(schedule: Schedule, subject: LockUnderSearch): LockPlan {
   // Without the proxy a schedule is played in half the time.
-  const proxied = schedule.faults.some((fault) => /client:|on=command|failover/.test(written(fault).plan));
+  const proxied = schedule.faults.some((fault) => /client:|on=command|failover/.test(serializeFault(fault).plan));
   return {
     ...planOfCell(cellOf(schedule, subject), workloadsOf(subject)),
     proxied,
@@ -53,20 +53,20 @@ export function planOf(schedule: Schedule, subject: Subject): LockPlan {
   };
 }
 
-function planIfPossible(schedule: Schedule, subject: Subject): LockPlan | undefined {
+function planIfPossible(schedule: Schedule, subject: LockUnderSearch): LockPlan | undefined {
   // A failover ends the primary for good. Another fault of this server would wait for it for ever.
   const names = schedule.faults.map(({ name }) => name);
   const ofRedis = names.filter((name) => name.startsWith("redis-"));
   if (ofRedis.length > 1 && ofRedis.includes("redis-failover")) return undefined;
   try {
-    return planOf(schedule, subject);
+    return planOfSchedule(schedule, subject);
   } catch (error) {
     if (error instanceof UsageError) return undefined;
     throw error;
   }
 }
 
-const cellOf = (schedule: Schedule, { lock }: Subject) => ({
+const cellOf = (schedule: Schedule, { lock }: LockUnderSearch) => ({
   id: "explored",
   repeat: 1,
   lock,
@@ -74,7 +74,7 @@ const cellOf = (schedule: Schedule, { lock }: Subject) => ({
   seed: schedule.seed,
 });
 
-const workloadsOf = ({ queue, jobs }: Subject): MatrixWorkloads => ({
+const workloadsOf = ({ queue, jobs }: LockUnderSearch): MatrixWorkloads => ({
   queue: () => ({ module: queue, ack: ["inside", "after"] }),
   job: (name) => jobs[name]!,
   scenarios: "",
@@ -95,7 +95,7 @@ export interface PlayedSchedule {
   /** Set if a check threw an error, as a sentence. Then the schedule may have a defect that nobody saw. */
   checkError: string | undefined;
   /** The long timers that the lock set. Absent: they were not watched. */
-  timers?: OwnTimer[] | undefined;
+  timers?: LockTimer[] | undefined;
   /** The lock call that each fault hit. Absent if no stack traces were captured. */
   faultCalls?: (FaultCall | undefined)[] | undefined;
 }
@@ -108,10 +108,10 @@ interface PlayOptions {
 }
 
 /** Runs a schedule in virtual time. Resolves with undefined if its faults conflict. */
-export type Player = (schedule: Schedule, options?: PlayOptions) => Promise<PlayedSchedule | undefined>;
+export type SchedulePlayer = (schedule: Schedule, options?: PlayOptions) => Promise<PlayedSchedule | undefined>;
 
 /** @param defect a finding tag that counts as a violation, even if it is normally a warning or not guaranteed */
-export function createPlayer(subject: Subject, defect?: string): Player {
+export function createSchedulePlayer(subject: LockUnderSearch, defect?: string): SchedulePlayer {
   let checks: ReturnType<typeof loadChecks> | undefined;
   // A package may read the host name while loading, so workers with separate host names need separate module copies.
   const copiesByHosts = new Map<boolean, Promise<LoadWorkloads[]>>();
@@ -121,7 +121,10 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     const { module } = subject.lock;
     const hosts = Array.from({ length: MAX_WORKERS }, (_, index) => hostNameOf({ hasOwnHosts }, index + 1));
     const loaded = await remembered(copiesByHosts, hasOwnHosts, () =>
-      loadCopies({ lock: module.path, call: callIn(module.options), job: path, workers: MAX_WORKERS }, hosts),
+      loadModuleCopies(
+        { lock: module.path, call: readCallOption(module.options), job: path, workers: MAX_WORKERS },
+        hosts,
+      ),
     );
     const job = jobOf(await loadModule(path), path);
     return async (worker) => ({ ...(await loaded[worker - 1]!()), job });
@@ -151,7 +154,7 @@ export function createPlayer(subject: Subject, defect?: string): Player {
     }).finally(() => calls?.stop());
     const { events } = armRounds[0]!;
     calls?.addPlaces(events);
-    const planAlone = (fault: Fault) => planOf({ ...schedule, faults: [fault] }, subject).rounds[0]!.faults[0]!;
+    const planAlone = (fault: Fault) => planOfSchedule({ ...schedule, faults: [fault] }, subject).rounds[0]!.faults[0]!;
     const { findings, limits, checkErrors, ...judged } = judgeLock(
       { plan, armRounds },
       { defect, checks: await checks },

@@ -1,9 +1,8 @@
 import type { LockSearchFaultName } from "../../contracts/command-fault.ts";
 import type { ScenarioJob, ScenarioLock } from "../../contracts/scenario.ts";
 import type { RandomStream } from "../../core/random-stream.ts";
-import { at, type Fault, type Moment, nthCommand, PROXY_FAULTS, type Servers } from "./faults.ts";
+import { at, type Fault, type FaultStart, nthCommand, PROXY_FAULTS, type ServerRange } from "./faults.ts";
 import {
-  inOrder,
   jobAt,
   LONGEST_WITHIN_LEASE_MS,
   MAX_WORKERS,
@@ -11,6 +10,7 @@ import {
   PAST_LEASE_MS,
   RENEW_EVERY_MS,
   type Schedule,
+  sortJobsByArrival,
 } from "./schedule.ts";
 
 /** The lock, and the names of the commands that it was seen to send. */
@@ -39,7 +39,9 @@ export function drawSchedule(random: RandomStream, lock: KnownLock): Schedule {
     renewEveryMs: isRenewedByUser ? RENEW_EVERY_MS : undefined,
     commandTimeoutMs: random.float() < 0.2 ? random.pick([50, 300]) : undefined,
     jobsThrow: fencing === "none" && random.float() < 0.1 ? true : undefined,
-    jobs: inOrder(Array.from({ length: random.whole(2, 6) }, () => ({ ...draw(random), key: random.pick(keys) }))),
+    jobs: sortJobsByArrival(
+      Array.from({ length: random.whole(2, 6) }, () => ({ ...draw(random), key: random.pick(keys) })),
+    ),
     faults: Array.from({ length: faults }, () => drawFault(random, random.pick(names), workers, lock)),
     seed: random.whole(0, 0x7fff_ffff),
   };
@@ -55,7 +57,7 @@ export function varySchedule(schedule: Schedule, random: RandomStream, lock: Kno
     return { ...schedule, seed, faults: faults.with(random.whole(0, faults.length - 1), fault) };
   if (chance < 0.7 && faults.length < MAX_FAULTS) return { ...schedule, seed, faults: [...faults, fault] };
   const draw = jobs.some(outlivesLease) ? drawRenewedJob : drawJob;
-  return { ...schedule, seed, jobs: inOrder(jobs.with(random.whole(0, jobs.length - 1), draw(random))) };
+  return { ...schedule, seed, jobs: sortJobsByArrival(jobs.with(random.whole(0, jobs.length - 1), draw(random))) };
 }
 
 /** A time at which a check saw suspicious lock behavior. */
@@ -71,13 +73,13 @@ export interface SuspiciousMoment {
  * Variants of a schedule in which a suspicious command would do harm. Other workers want the key right after the moment.
  * In addition, the holder keeps the key for longer, or a worker dies, or the command arrives after the lease has ended.
  */
-export function provoke(schedule: Schedule, moment: SuspiciousMoment, random: RandomStream): Schedule[] {
+export function followUpSchedules(schedule: Schedule, moment: SuspiciousMoment, random: RandomStream): Schedule[] {
   const { atMs, holders, sent } = moment;
   const { jobs, faults } = schedule;
   const withRivals = (holdMs: number, ...more: Fault[]): Schedule => ({
     ...schedule,
     workers: random.pick([schedule.workers, MAX_WORKERS]),
-    jobs: inOrder([
+    jobs: sortJobsByArrival([
       ...jobs.map((job, index) =>
         holders.includes(`j${index + 1}`) ? { ...job, forMs: Math.max(job.forMs, holdMs) } : job,
       ),
@@ -165,7 +167,7 @@ export function drawFault(random: RandomStream, name: LockSearchFaultName, worke
       return { name, worker, forMs, command: nthCommand(nth, names, atMs) };
   }
 
-  function drawMoment(): Moment {
+  function drawMoment(): FaultStart {
     if (isKnown && random.float() < 0.5) return { command: names, nth };
     if (random.float() < 0.4) return at(atMs);
     const event = random.pick(["grant", "release", "effect"] as const);
@@ -176,7 +178,7 @@ export function drawFault(random: RandomStream, name: LockSearchFaultName, worke
 }
 
 /** Draws a range of the first or last servers, never all of them. */
-function someOf(random: RandomStream, nodes: number): Servers {
+function someOf(random: RandomStream, nodes: number): ServerRange {
   const count = random.whole(1, nodes - 1);
   return random.pick([
     { from: 1, to: count },

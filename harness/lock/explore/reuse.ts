@@ -1,7 +1,7 @@
 // Leftover state is harmless only if the lock still works afterwards, so these schedules use the lock again.
 import type { LockCapabilities } from "../../contracts/lock-adapter.ts";
 import type { Aftereffect } from "./leftovers.ts";
-import type { OwnTimes } from "./own-times.ts";
+import type { LockTimings } from "./own-times.ts";
 import { jobAt, LONG_JOB, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts";
 
 /** The most kinds of leftover state for which a search adds a schedule. */
@@ -13,9 +13,9 @@ export class ReusePlanner {
   private known: Set<string> | undefined;
   private differences = 0;
   private readonly holdMs: number;
-  private readonly ownTimes: OwnTimes | undefined;
+  private readonly ownTimes: LockTimings | undefined;
 
-  constructor({ renewal }: LockCapabilities, ownTimes: OwnTimes | undefined) {
+  constructor({ renewal }: LockCapabilities, ownTimes: LockTimings | undefined) {
     // Only a job that outlasts the lease shows whether the renewals still work.
     this.holdMs = renewal === "auto" ? LONG_JOB.jobs[0]!.forMs : GAP_MS;
     this.ownTimes = ownTimes;

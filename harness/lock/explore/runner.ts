@@ -2,25 +2,25 @@ import { withCpuMs } from "../../search/pool.ts";
 import { measureCosts } from "./costs.ts";
 import { withTestedCauses } from "./cures.ts";
 import { LockCalls } from "./lock-calls.ts";
-import { type Observed, type Outcome, observe, outcomeOf } from "./observe.ts";
-import { createPlayer, type Player, type Subject } from "./play.ts";
+import { type ObservedLockBehavior, observeLock, outcomeOf, type ScheduleOutcome } from "./observe.ts";
+import { createSchedulePlayer, type LockUnderSearch, type SchedulePlayer } from "./play.ts";
 import { LONG_JOB, type Schedule } from "./schedule.ts";
-import { findPlainFailure, PLAIN_USE } from "./unsimulated.ts";
+import { findUncontendedFailure, UNCONTENDED_SCHEDULE } from "./unsimulated.ts";
 
-export interface Ran {
+export interface ScheduleRun {
   /** Undefined if the schedule could not run because its faults conflict. */
-  outcome: Outcome | undefined;
+  outcome: ScheduleOutcome | undefined;
   /** The CPU time spent running the schedule. */
   cpuMs: number;
 }
 
 /** The functions of a process that runs schedules for a search. */
 export class ScheduleRunner {
-  private loaded: { subject: Subject; play: Player } | undefined;
+  private loaded: { subject: LockUnderSearch; play: SchedulePlayer } | undefined;
 
   /** Loads fresh copies of the lock. @param defect the tag that an emitted test names */
-  async load(subject: Subject, defect?: string): Promise<void> {
-    this.loaded = { subject, play: createPlayer(subject, defect) };
+  async load(subject: LockUnderSearch, defect?: string): Promise<void> {
+    this.loaded = { subject, play: createSchedulePlayer(subject, defect) };
     await this.loaded.play({ ...LONG_JOB, jobs: [] });
   }
 
@@ -29,7 +29,7 @@ export class ScheduleRunner {
    * failure, if any.
    */
   async tryPlainUse(): Promise<string | undefined> {
-    const once = async () => findPlainFailure((await this.loaded!.play(PLAIN_USE))!.round);
+    const once = async () => findUncontendedFailure((await this.loaded!.play(UNCONTENDED_SCHEDULE))!.round);
     return (await once()) ?? (await once());
   }
 
@@ -37,12 +37,12 @@ export class ScheduleRunner {
     return measureCosts(this.loaded!.play);
   }
 
-  observe(): Promise<Observed> {
-    return observe(this.loaded!.subject.lock, this.loaded!.play);
+  observe(): Promise<ObservedLockBehavior> {
+    return observeLock(this.loaded!.subject.lock, this.loaded!.play);
   }
 
   /** @param explains true: the commands get their lines of code, and experiments look for the causes. Both are slow */
-  run(schedule: Schedule, explains = false): Promise<Ran> {
+  run(schedule: Schedule, explains = false): Promise<ScheduleRun> {
     return withCpuMs(async () => {
       const { play } = this.loaded!;
       const played = await play(schedule, explains ? { calls: new LockCalls() } : {});

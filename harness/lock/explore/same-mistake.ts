@@ -1,13 +1,13 @@
 import type { Finding } from "../../contracts/check.ts";
 import { HARM, tagOf, WITHOUT_KEY } from "../../results/causes.ts";
-import { classOf } from "../checks/registry.ts";
+import { findingClassOf } from "../checks/registry.ts";
 import { outlivesLease, type Schedule } from "./schedule.ts";
 
 // One bug in a lock can have several symptoms, and the checks do not always see their cause. These rules let the search report the
 // bug once.
 
 /** The findings that share a root cause, and the schedule that produced them. */
-export interface Seen {
+export interface FindingGroup {
   /** The tag of the root-cause finding. */
   tag: string;
   findings: readonly Finding[];
@@ -15,26 +15,27 @@ export interface Seen {
 }
 
 /** True if `seen` is only another symptom of the `known` defect. */
-export const isSameMistake = (seen: Seen, known: Seen): boolean =>
+export const isSameMistake = (seen: FindingGroup, known: FindingGroup): boolean =>
   isConsequence(seen, known) ||
   hasSameFix(seen, known) ||
   (waitsForServers(known) && waitsForServers(seen)) ||
   MISTAKES.some(({ tags, explains }) => hasRoot(known, ...tags) && explains(seen, known));
 
 /** True if a job outlived its lease. No lock can prevent that, so it is reported once, whatever the cause and the symptom. */
-export const outlivedLease = (seen: Seen): boolean =>
-  classOf(rootOf(seen))?.outlivedLease === true || HARM.includes(seen.tag);
+export const outlivedLease = (seen: FindingGroup): boolean =>
+  findingClassOf(rootOf(seen))?.outlivedLease === true || HARM.includes(seen.tag);
 
 /** True if the finding may be a consequence, so that another schedule may show its reason. */
-export const mayHaveReason = (seen: Seen): boolean => reasonsOf(seen).length > 0 || rootOf(seen).kind === "warning";
+export const mayBeConsequence = (seen: FindingGroup): boolean =>
+  reasonsOf(seen).length > 0 || rootOf(seen).kind === "warning";
 
 /** True if both findings have a proven cause, and the same fix. */
-export function hasSameFix(seen: Seen, known: Seen): boolean {
+export function hasSameFix(seen: FindingGroup, known: FindingGroup): boolean {
   const [one, other] = [seen, known].map((each) => rootOf(each).diagnosis);
   return one?.certainty === "proven" && other?.certainty === "proven" && one.fix !== undefined && one.fix === other.fix;
 }
 
-function isConsequence(seen: Seen, known: Seen): boolean {
+function isConsequence(seen: FindingGroup, known: FindingGroup): boolean {
   // Mutual exclusion can fail for several independent reasons, so such a finding is not assumed to be a consequence.
   if (hasRoot(seen, "exclusion")) return false;
   // A failure without faults cannot follow from a bug that needs a fault. Likewise, a clock bug explains only schedules with a clock
@@ -48,7 +49,7 @@ function isConsequence(seen: Seen, known: Seen): boolean {
 }
 
 /** Bugs with many symptoms. Each explains a finding only if the schedule has the condition that triggers the bug. */
-const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen, known: Seen): boolean }[] = [
+const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup, known: FindingGroup): boolean }[] = [
   {
     tags: ["exclusion: worker's clock"],
     explains: (seen) => hasFault(seen, "worker-clock") && !hasRoot(seen, "fencing", "hang", "hygiene"),
@@ -85,27 +86,28 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: Seen, known: 
   },
 ];
 
-const showsDeletion = (seen: Seen): boolean =>
+const showsDeletion = (seen: FindingGroup): boolean =>
   rootOf(seen).evidence.some(({ detail }) => detail?.command === "DEL" || detail?.command === "UNLINK");
 
 /** Calls that hang while servers do not answer have one reason: the commands of the lock have no time limit. */
-const waitsForServers = (seen: Seen): boolean => hasRoot(seen, "hang") && hasFault(seen, "redis-pause", "partition");
+const waitsForServers = (seen: FindingGroup): boolean =>
+  hasRoot(seen, "hang") && hasFault(seen, "redis-pause", "partition");
 
 const isNamed = (finding: Finding, names: readonly string[]): boolean =>
   names.includes(finding.check) || names.includes(tagOf(finding));
 
-const rootOf = ({ tag, findings }: Seen): Finding => findings.find((finding) => tagOf(finding) === tag)!;
+const rootOf = ({ tag, findings }: FindingGroup): Finding => findings.find((finding) => tagOf(finding) === tag)!;
 
-const reasonsOf = (seen: Seen): readonly string[] => classOf(rootOf(seen))?.followsFrom ?? [];
+const reasonsOf = (seen: FindingGroup): readonly string[] => findingClassOf(rootOf(seen))?.followsFrom ?? [];
 
-const hasRoot = (seen: Seen, ...names: string[]): boolean => isNamed(rootOf(seen), names);
+const hasRoot = (seen: FindingGroup, ...names: string[]): boolean => isNamed(rootOf(seen), names);
 
-const hasFinding = ({ findings }: Seen, ...names: string[]): boolean =>
+const hasFinding = ({ findings }: FindingGroup, ...names: string[]): boolean =>
   findings.some((finding) => isNamed(finding, names));
 
-const hasFault = ({ schedule }: Seen, ...names: string[]): boolean =>
+const hasFault = ({ schedule }: FindingGroup, ...names: string[]): boolean =>
   schedule.faults.some(({ name }) => names.includes(name));
 
-const hasErrors = (seen: Seen): boolean =>
+const hasErrors = (seen: FindingGroup): boolean =>
   hasFault(seen, "error-reply", "redis-oom", "reset", "redis-restart", "redis-kill") ||
   seen.schedule.commandTimeoutMs !== undefined;

@@ -1,8 +1,8 @@
 import { z } from "zod";
 import type { Scenario, ScenarioJob } from "../../contracts/scenario.ts";
 import { UsageError } from "../../core/errors.ts";
-import { classOf } from "../checks/registry.ts";
-import { type Fault, measureRoomMs, secondsOfMs, written } from "./faults.ts";
+import { findingClassOf } from "../checks/registry.ts";
+import { type Fault, formatMsAsSeconds, minRoundMsForFault, serializeFault } from "./faults.ts";
 
 /** A schedule as an emitted test has it: its faults are text. */
 export type WrittenSchedule = Readonly<z.infer<typeof scheduleSchema>>;
@@ -94,13 +94,13 @@ export function parseSchedule(given: unknown): Schedule {
 
 /** Extends the round to fit its faults, because planning rejects a fault that outlasts its round. */
 function makeRoomForFaults(schedule: Schedule): Schedule {
-  const neededMs = Math.max(...schedule.faults.map(measureRoomMs));
+  const neededMs = Math.max(...schedule.faults.map(minRoundMsForFault));
   return neededMs > (schedule.roundMs ?? ROUND_MS) ? { ...schedule, roundMs: neededMs } : schedule;
 }
 
 export const writtenSchedule = (schedule: Schedule): WrittenSchedule => ({
   ...makeRoomForFaults(schedule),
-  faults: schedule.faults.map(written),
+  faults: schedule.faults.map(serializeFault),
 });
 
 /**
@@ -110,7 +110,7 @@ export const writtenSchedule = (schedule: Schedule): WrittenSchedule => ({
 export function parseKnownDefect(given: unknown, hasOwnChecks = false): KnownDefect {
   const isKnown = ({ tag }: KnownDefect) => {
     const [check = "", kind = ""] = tag.split(": ");
-    return hasOwnChecks || classOf({ check, class: kind }) !== undefined;
+    return hasOwnChecks || findingClassOf({ check, class: kind }) !== undefined;
   };
   return parse(
     knownDefectSchema.refine(isKnown, { path: ["tag"], error: "no check reports this kind of finding" }),
@@ -137,19 +137,20 @@ export const LONG_JOB: Schedule = {
 };
 
 /** For a lock that refuses a key whose work is done: each job has a key of its own. */
-export const withOwnKeys = (schedule: Schedule): Schedule => ({
+export const withKeyPerJob = (schedule: Schedule): Schedule => ({
   ...schedule,
   jobs: schedule.jobs.map((job, index) => ({ ...job, key: `k${index + 1}` })),
 });
 
 export const jobAt = (atMs: number, forMs: number, key = "k1"): ScenarioJob => ({ key, atMs, forMs });
 
-export const inOrder = (jobs: readonly ScenarioJob[]): ScenarioJob[] => jobs.toSorted((a, b) => a.atMs - b.atMs);
+export const sortJobsByArrival = (jobs: readonly ScenarioJob[]): ScenarioJob[] =>
+  jobs.toSorted((a, b) => a.atMs - b.atMs);
 
 export const outlivesLease = ({ forMs }: ScenarioJob): boolean => forMs >= TTL_MS;
 
 /** Describes each of a schedule's faults and unusual conditions in a sentence. */
-export const stepsOf = ({
+export const describeScheduleSteps = ({
   hasOwnHosts,
   ttlMs,
   commandTimeoutMs,
@@ -159,8 +160,8 @@ export const stepsOf = ({
   faults,
 }: Schedule): string[] => [
   ...(hasOwnHosts ? ["Each worker ran on a host of its own."] : []),
-  ...(ttlMs ? [`The lease was ${secondsOfMs(ttlMs)} long.`] : []),
-  ...(commandTimeoutMs ? [`Each command had a timeout of ${secondsOfMs(commandTimeoutMs)}.`] : []),
+  ...(ttlMs ? [`The lease was ${formatMsAsSeconds(ttlMs)} long.`] : []),
+  ...(commandTimeoutMs ? [`Each command had a timeout of ${formatMsAsSeconds(commandTimeoutMs)}.`] : []),
   ...(concurrency ? [`Each worker did up to ${concurrency} jobs at the same time.`] : []),
   ...(concurrency && jobs.some(outlivesLease) ? ["A job lasted longer than the lease."] : []),
   ...jobs
@@ -168,7 +169,7 @@ export const stepsOf = ({
     .slice(0, 1)
     .map(({ atMs }) => `Nobody used the lock for ${roughly(atMs)}.`),
   ...(jobsThrow ? ["Each job threw an error on its first attempt."] : []),
-  ...faults.map((fault) => written(fault).told),
+  ...faults.map((fault) => serializeFault(fault).told),
 ];
 
 function roughly(ms: number): string {
@@ -179,7 +180,7 @@ function roughly(ms: number): string {
 /** The schedule as a scenario of the matrix, from which a plan is made. */
 export function scenarioOf(schedule: Schedule): Scenario {
   const { jobs, workers, concurrency = 1, ttlMs = TTL_MS, roundMs = ROUND_MS } = makeRoomForFaults(schedule);
-  const faults = schedule.faults.map((fault) => written(fault).plan).join(", ");
+  const faults = schedule.faults.map((fault) => serializeFault(fault).plan).join(", ");
   return {
     name: "explored",
     summary: "A schedule of a search",

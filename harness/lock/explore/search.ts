@@ -6,23 +6,23 @@ import { randomStream } from "../../core/random-stream.ts";
 import { count } from "../../core/words.ts";
 import { type Budget, type Runner, runInOrder, type SearchProgress } from "../../search/pool.ts";
 import type { Property } from "../../verdict/property.ts";
-import { aimedAt, contention } from "./aimed-schedules.ts";
-import { atDeadlines } from "./deadlines.ts";
-import { type Defect, Defects, type DefectsOptions, type Example } from "./defects.ts";
+import { contentionSchedule, targetedSchedules } from "./aimed-schedules.ts";
+import { deadlineSchedules } from "./deadlines.ts";
+import { type Defect, DefectCollector, type DefectCollectorOptions, type FindingExample } from "./defects.ts";
 import type { Fault } from "./faults.ts";
-import type { Holder } from "./faults-at-commands.ts";
-import type { Outcome } from "./observe.ts";
+import type { FirstHolder } from "./faults-at-commands.ts";
+import type { ScheduleOutcome } from "./observe.ts";
 import { TimerFollower } from "./own-timers.ts";
-import { listUnawaited, type OwnTimes, withOwnTimes, withTimeToRetry } from "./own-times.ts";
-import { races } from "./races.ts";
+import { type LockTimings, listUntestedWaits, schedulesForLockTimings, withTimeToRetry } from "./own-times.ts";
+import { raceSchedules } from "./races.ts";
 import { drawSchedule, varySchedule } from "./random-schedules.ts";
 import { ReusePlanner } from "./reuse.ts";
-import type { Ran } from "./runner.ts";
-import { type KnownDefect, type Schedule, withOwnKeys } from "./schedule.ts";
+import type { ScheduleRun } from "./runner.ts";
+import { type KnownDefect, type Schedule, withKeyPerJob } from "./schedule.ts";
 import { SearchTable } from "./table.ts";
 import { isBeyondSimulation } from "./unsimulated.ts";
 
-export interface Tried {
+export interface SearchCoverage {
   schedules: number;
   /** The search's coverage: how many distinct sequences of lock calls and outcomes it has seen. */
   takeOverOrders: number;
@@ -30,23 +30,23 @@ export interface Tried {
   lastNewOrder: number;
 }
 
-export interface SearchOptions extends Pick<DefectsOptions, "confirm" | "onDefects" | "isBrief"> {
+export interface SearchOptions extends Pick<DefectCollectorOptions, "confirm" | "onDefects" | "isBrief"> {
   lock: ScenarioLock;
   /** The first holder's commands, at which faults are aimed. Undefined if no worker can acquire the lock. */
-  holder: Holder | undefined;
-  ownTimes?: OwnTimes | undefined;
+  holder: FirstHolder | undefined;
+  ownTimes?: LockTimings | undefined;
   seed: number;
   budget: Budget;
   /** The faults to exclude from all schedules. */
   skipFaults?: readonly LockSearchFaultName[] | undefined;
   /** True: a violation may be a known finding, so the search must be complete even after one. */
   hasKnownFindings?: boolean | undefined;
-  runners: readonly (Runner<Schedule, Ran> | Promise<Runner<Schedule, Ran>>)[];
+  runners: readonly (Runner<Schedule, ScheduleRun> | Promise<Runner<Schedule, ScheduleRun>>)[];
   onProgress?(progress: SearchProgress): void;
 }
 
-export interface Searched {
-  tried: Tried;
+export interface LockSearchResult {
+  tried: SearchCoverage;
   defects: readonly Defect[];
   properties: Property[];
   leftOut: string[];
@@ -55,7 +55,7 @@ export interface Searched {
   /** One example of each failure that no lock can prevent. */
   limits: Finding[];
   /** Examples of warnings, which do not fail the run. */
-  suspicions: Example[];
+  suspicions: FindingExample[];
   /** Why the lock cannot pass even if no defect was found, as a sentence. */
   doubt: string | undefined;
   /** True: the lock has failed, and further schedules were too slow or could not run. */
@@ -72,16 +72,21 @@ const AFTER_VIOLATION_MS = 20_000;
  * First runs the aimed schedules, beginning with those without a fault, and the provocations that test whether their warnings lead to harm. These depend on the lock alone.
  * Then random schedules take turns with further provocations. A seed and a number of schedules give the same verdict on any machine.
  */
-export async function search(options: SearchOptions, accepts?: DefectsOptions["accepts"]): Promise<Searched> {
+export async function search(
+  options: SearchOptions,
+  accepts?: DefectCollectorOptions["accepts"],
+): Promise<LockSearchResult> {
   const { lock, holder, ownTimes, seed, budget } = options;
   const run = new Search(options, { accepts });
   const { tried, defects, kept, commands } = run;
-  const faultFree = contention(lock);
+  const faultFree = contentionSchedule(lock);
   const long =
-    holder && ownTimes ? [...withOwnTimes(ownTimes, holder.worker, faultFree), ...atDeadlines(ownTimes, holder)] : [];
+    holder && ownTimes
+      ? [...schedulesForLockTimings(ownTimes, holder.worker, faultFree), ...deadlineSchedules(ownTimes, holder)]
+      : [];
   const aimed = [
     faultFree,
-    ...(holder ? [...aimedAt(holder, faultFree, lock), ...races(holder, faultFree)] : []),
+    ...(holder ? [...targetedSchedules(holder, faultFree, lock), ...raceSchedules(holder, faultFree)] : []),
     ...long,
   ]
     .filter(({ faults }) => faults.every(run.isWanted))
@@ -92,7 +97,7 @@ export async function search(options: SearchOptions, accepts?: DefectsOptions["a
 
   const isOver = () => ("timeMs" in budget ? run.cpuMs >= budget.timeMs : tried.schedules >= budget.schedules);
   let draws = 0;
-  const next = (): Planned => {
+  const next = (): PlannedSchedule => {
     const random = randomStream(seed, "schedule", ++draws);
     const provocation = draws % 2 === 0 ? (ofWarning() ?? run.provocation("limits")) : undefined;
     if (provocation) return provocation;
@@ -114,12 +119,12 @@ const MAX_SCHEDULES_AGAIN = 500;
  * Checks for a known defect. Its stored schedule targets the lock's old commands and timing, so a changed lock can pass it and still
  * have the bug. If the schedule passes, the original search is repeated, and only this defect counts.
  */
-export async function searchAgain(
+export async function searchForKnownDefect(
   { schedule, defect }: { schedule: Schedule; defect: KnownDefect },
   options: SearchOptions,
-): Promise<Searched> {
+): Promise<LockSearchResult> {
   const once = new Search(options, { keepsSchedules: true });
-  const given: Planned[] = [{ schedule, role: "given" }];
+  const given: PlannedSchedule[] = [{ schedule, role: "given" }];
   await once.all(() => given.pop());
   await once.defects.reportWaiting();
   if (once.defects.all.some(({ inherent }) => !inherent)) return await once.result();
@@ -132,7 +137,7 @@ export async function searchAgain(
 /** The classes of `ownership` differ only in the command that changed the key of another worker. */
 const mistakeOf = (tag: string): string => (tag.startsWith("ownership: ") ? "ownership" : tag);
 
-interface Planned {
+interface PlannedSchedule {
   schedule: Schedule;
   role: "aimed" | "random" | "provocation" | "given";
   /** True if this follow-up schedule decides whether a warning or a long timer is harmless. */
@@ -141,8 +146,8 @@ interface Planned {
 
 /** The state of one search. */
 class Search {
-  readonly tried: Tried = { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 };
-  readonly defects: Defects;
+  readonly tried: SearchCoverage = { schedules: 0, takeOverOrders: 0, lastNewOrder: 0 };
+  readonly defects: DefectCollector;
   readonly kept: Schedule[] = [];
   readonly commands = new Set<string>();
   cpuMs = 0;
@@ -151,7 +156,7 @@ class Search {
   private readonly table = new SearchTable();
   private readonly timers: TimerFollower;
   private readonly reuses: ReusePlanner;
-  private readonly accepts: DefectsOptions["accepts"];
+  private readonly accepts: DefectCollectorOptions["accepts"];
   /** How many targeted schedules could not run because their faults conflict. Random schedules are simply redrawn. */
   private unplayed = 0;
   private checkError: string | undefined;
@@ -160,7 +165,7 @@ class Search {
   /** The error that ended a process. No further schedule runs, but the violations so far are still confirmed. */
   private failure: HarnessError | undefined;
 
-  constructor(options: SearchOptions, rules: Pick<DefectsOptions, "accepts" | "keepsSchedules">) {
+  constructor(options: SearchOptions, rules: Pick<DefectCollectorOptions, "accepts" | "keepsSchedules">) {
     this.options = options;
     this.accepts = rules.accepts;
     this.timers = new TimerFollower(options.lock.capabilities.nodes);
@@ -174,7 +179,7 @@ class Search {
       if (outcome) this.table.addIncidents(schedule, outcome);
       return outcome;
     };
-    this.defects = new Defects({ ...options, ...rules, play, cpuMs: () => this.cpuMs });
+    this.defects = new DefectCollector({ ...options, ...rules, play, cpuMs: () => this.cpuMs });
   }
 
   readonly isWanted = ({ name }: Fault): boolean => name === "written" || !this.options.skipFaults?.includes(name);
@@ -204,18 +209,18 @@ class Search {
     if (defects.hasViolation) this.earlyEnd ??= "the lock had already failed";
   }
 
-  provocation(of: keyof Defects["provocations"]): Planned | undefined {
+  provocation(of: keyof DefectCollector["provocations"]): PlannedSchedule | undefined {
     const schedule = this.defects.provocations[of].pop();
     return schedule && { schedule, role: "provocation", testsWarning: of === "aimed" };
   }
 
   /** Runs schedules until there is none, or until `isOver`. */
-  async all(next: () => Planned | undefined, isOver = () => false): Promise<void> {
+  async all(next: () => PlannedSchedule | undefined, isOver = () => false): Promise<void> {
     if (this.earlyEnd) return;
     const { lock, runners, ownTimes } = this.options;
     const ofPlanned = runners.map(async (runner) => {
       const run = await runner;
-      return ({ schedule }: Planned) => run(schedule);
+      return ({ schedule }: PlannedSchedule) => run(schedule);
     });
     await runInOrder(ofPlanned, {
       next: () => {
@@ -225,7 +230,7 @@ class Search {
           { ...planned.schedule, faults: planned.schedule.faults.filter(this.isWanted) },
           ownTimes,
         );
-        return { ...planned, schedule: lock.capabilities.oncePerKey ? withOwnKeys(schedule) : schedule };
+        return { ...planned, schedule: lock.capabilities.oncePerKey ? withKeyPerJob(schedule) : schedule };
       },
       consume: async (planned, { outcome, cpuMs }) => {
         this.cpuMs += cpuMs;
@@ -242,7 +247,7 @@ class Search {
     onProgress?.({ phase: "searching", schedules: this.tried.schedules, cpuMs: this.cpuMs, budget });
   }
 
-  private async learn({ schedule, role }: Planned, outcome: Outcome): Promise<void> {
+  private async learn({ schedule, role }: PlannedSchedule, outcome: ScheduleOutcome): Promise<void> {
     const { tried, orders, kept, defects } = this;
     const { order } = outcome;
     tried.schedules += 1;
@@ -269,7 +274,7 @@ class Search {
     if (kept.length > MAX_KEPT) kept.shift();
   }
 
-  async result(): Promise<Searched> {
+  async result(): Promise<LockSearchResult> {
     const { tried, defects, table } = this;
     const suspicions = await defects.suspicions();
     if (this.failure && !defects.hasViolation) throw this.failure;
@@ -278,7 +283,7 @@ class Search {
     const { leftOut, ...judged } = table.result(defects.all);
     const { skipFaults = [], ownTimes } = this.options;
     if (this.earlyEnd) leftOut.push(`the remaining schedules, because ${this.earlyEnd}`);
-    if (ownTimes) leftOut.push(...listUnawaited(ownTimes));
+    if (ownTimes) leftOut.push(...listUntestedWaits(ownTimes));
     leftOut.push(...this.timers.listUnfollowed(), ...this.reuses.listUnfollowed());
     if (this.unplayed > 0)
       leftOut.push(`${count(this.unplayed, "aimed schedule")} whose faults are mutually exclusive`);

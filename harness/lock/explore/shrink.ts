@@ -1,20 +1,20 @@
 import { randomStream } from "../../core/random-stream.ts";
 import { memoizeBySchedule, shrink } from "../../search/shrink.ts";
 import { at, type Fault } from "./faults.ts";
-import { outlivesLease, type Schedule, stepsOf } from "./schedule.ts";
+import { describeScheduleSteps, outlivesLease, type Schedule } from "./schedule.ts";
 
 /** Any result that carries the schedule which produced it. */
-interface Shown {
+interface HasSchedule {
   schedule: Schedule;
 }
 
 /** Runs a schedule, and looks for one known cause in it. Undefined: the schedule does not show this cause. */
-export type FindAgain<Found> = (schedule: Schedule) => Promise<Found | undefined>;
+export type ReproduceFinding<Found> = (schedule: Schedule) => Promise<Found | undefined>;
 
 /** True if a schedule is short enough for a reader to follow. Otherwise the search tries harder to find a smaller one. */
-export const hasFewSteps = ({ schedule }: Shown): boolean => stepsOf(schedule).length <= 3;
+export const hasFewSteps = ({ schedule }: HasSchedule): boolean => describeScheduleSteps(schedule).length <= 3;
 
-export const isFaultFree = ({ schedule }: Shown): boolean => schedule.faults.length === 0;
+export const isFaultFree = ({ schedule }: HasSchedule): boolean => schedule.faults.length === 0;
 
 /** A schedule is reliable if it shows its defect with this many other timings, too. */
 const OTHER_TIMINGS = 6;
@@ -23,16 +23,18 @@ const OTHER_TIMINGS = 6;
 const MAX_SCHEDULES = 400;
 
 /** Removes the jobs, faults and workers that a schedule does not need to reproduce its findings. */
-export const shrinkSchedule = <Found extends Shown>(found: Found, findAgain: FindAgain<Found>): Promise<Found> =>
-  shrink(found, smallerThan, findAgain);
+export const shrinkSchedule = <Found extends HasSchedule>(
+  found: Found,
+  findAgain: ReproduceFinding<Found>,
+): Promise<Found> => shrink(found, smallerThan, findAgain);
 
 /**
  * Shrinks a schedule for replay on real processes, preferring a reliable one to a smaller one that fails only by luck. Testing every
  * candidate under all timing variants is slow, so it tries with none first, then a few, then all.
  */
-export async function shrinkForReplay<Found extends Shown>(
+export async function shrinkForReplay<Found extends HasSchedule>(
   found: Found,
-  play: FindAgain<Found>,
+  play: ReproduceFinding<Found>,
   isTimeOver = () => false,
 ): Promise<Found & { needsExactTiming: boolean }> {
   let left = MAX_SCHEDULES;
@@ -42,12 +44,12 @@ export async function shrinkForReplay<Found extends Shown>(
   });
   let smallest: Found | undefined;
   for (const timings of [0, 2, OTHER_TIMINGS]) {
-    if (!(await isReliable(found, findAgain, timings))) break;
+    if (!(await reproducesReliably(found, findAgain, timings))) break;
     const small = await shrinkSchedule(found, async (schedule) => {
       const smaller = left < 0 || isTimeOver() ? undefined : await findAgain(schedule);
-      return smaller && (await isReliable(smaller, findAgain, timings)) ? smaller : undefined;
+      return smaller && (await reproducesReliably(smaller, findAgain, timings)) ? smaller : undefined;
     });
-    if (await isReliable(small, findAgain)) return { ...small, needsExactTiming: false };
+    if (await reproducesReliably(small, findAgain)) return { ...small, needsExactTiming: false };
     smallest ??= small;
     // A fault that only makes a race more likely would be taken for its cause.
     if (isTimeOver() || (isFaultFree(small) && !isFaultFree(found))) break;
@@ -55,9 +57,9 @@ export async function shrinkForReplay<Found extends Shown>(
   return { ...smallest!, needsExactTiming: true };
 }
 
-export async function isReliable<Found>(
-  { schedule }: Shown,
-  findAgain: FindAgain<Found>,
+export async function reproducesReliably<Found>(
+  { schedule }: HasSchedule,
+  findAgain: ReproduceFinding<Found>,
   timings = OTHER_TIMINGS,
 ): Promise<boolean> {
   for (let variant = 1; variant <= timings; variant++)

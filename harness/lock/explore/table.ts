@@ -6,9 +6,9 @@ import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
 import { checkers } from "../checks/registry.ts";
 import type { Defect } from "./defects.ts";
-import type { Outcome } from "./observe.ts";
-import { isSameMistake, type Seen } from "./same-mistake.ts";
-import { type Schedule, stepsOf } from "./schedule.ts";
+import type { ScheduleOutcome } from "./observe.ts";
+import { type FindingGroup, isSameMistake } from "./same-mistake.ts";
+import { describeScheduleSteps, type Schedule } from "./schedule.ts";
 
 /** Merges the property results of all schedules in a search. */
 export class SearchTable {
@@ -20,10 +20,10 @@ export class SearchTable {
   /** The first violation of each property. */
   private readonly violations = new Map<string, Finding>();
   /** The incidents of each property. `seen` is undefined if the schedule has no finding tagged with the incident's cause. */
-  private readonly incidents = new Map<string, (Incident & { seen: Seen | undefined })[]>();
+  private readonly incidents = new Map<string, (Incident & { seen: FindingGroup | undefined })[]>();
 
   /** Records a schedule's incidents. The shrinker's schedules are included, because they show which faults an incident does not need. */
-  addIncidents(schedule: Schedule, { properties, findings }: Outcome): void {
+  addIncidents(schedule: Schedule, { properties, findings }: ScheduleOutcome): void {
     for (const row of properties) {
       if (row.state !== "violated" || !row.incidents) continue;
       const added = row.incidents.map((incident) => {
@@ -50,7 +50,7 @@ export class SearchTable {
   /** @param counts whether a violation with this tag is looked for */
   add(
     schedule: Schedule,
-    { properties, findings, leftOut }: Outcome,
+    { properties, findings, leftOut }: ScheduleOutcome,
     counts: (tag: string) => boolean = () => true,
   ): void {
     const rows = properties.flatMap((row): Property[] => {
@@ -63,7 +63,10 @@ export class SearchTable {
       const { inherent, property = finding.check, limit = tagOf(finding) } = finding;
       if (inherent && !this.limits.has(limit)) this.limits.set(limit, finding);
       if (isViolation(finding) && counts(tagOf(finding)) && !this.violations.has(property))
-        this.violations.set(property, { ...finding, message: [finding.message, ...stepsOf(schedule)].join(" ") });
+        this.violations.set(property, {
+          ...finding,
+          message: [finding.message, ...describeScheduleSteps(schedule)].join(" "),
+        });
     }
   }
 

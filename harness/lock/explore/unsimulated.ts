@@ -10,7 +10,7 @@ export const isBeyondSimulation = (error: unknown): error is HarnessError =>
   (error instanceof HarnessError && error.exitCode === 69) || isStuck(error);
 
 /** Each worker takes a lock that nobody else wants, without any fault. They run sequentially, because the lock may have a fixed key. */
-export const PLAIN_USE: Schedule = {
+export const UNCONTENDED_SCHEDULE: Schedule = {
   workers: MAX_WORKERS,
   roundMs: 500,
   // A long visibility timeout keeps a refused job from being redelivered repeatedly.
@@ -20,8 +20,8 @@ export const PLAIN_USE: Schedule = {
   seed: 0,
 };
 
-/** What went wrong in a round of `PLAIN_USE`, as a clause. Undefined: nothing. */
-export function findPlainFailure({ index, trace, holds, capabilities }: LockRound): string | undefined {
+/** What went wrong in a round of `UNCONTENDED_SCHEDULE`, as a clause. Undefined: nothing. */
+export function findUncontendedFailure({ index, trace, holds, capabilities }: LockRound): string | undefined {
   for (const { acquires, releases, worker } of index.executions.values()) {
     const [acquired, released] = [acquires[0]?.end, releases[0]?.end];
     if (!acquired) return "acquire did not return";
@@ -32,7 +32,7 @@ export function findPlainFailure({ index, trace, holds, capabilities }: LockRoun
     if (capabilities.usesRedis && !trace.some((event) => isRequest(event) && event.detail.worker === worker))
       return "a worker got the lock without a command of its own";
   }
-  return holds.length < PLAIN_USE.jobs.length ? "a job did not get its lock" : undefined;
+  return holds.length < UNCONTENDED_SCHEDULE.jobs.length ? "a job did not get its lock" : undefined;
 }
 
 /** Strips the advice to use real processes from a simulation error, once the run has done so. */

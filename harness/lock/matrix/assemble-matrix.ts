@@ -23,7 +23,7 @@ interface MatrixRun {
   cells: readonly Cell[];
   outcomes: ReadonlyMap<string, CellOutcome>;
   /** For a self-test: the expected outcomes of the cells. */
-  expectations?: readonly Expectation[] | undefined;
+  expectations?: readonly SelfTestExpectation[] | undefined;
   meta: MatrixMeta;
 }
 
@@ -170,7 +170,7 @@ function whyNoVerdict(cells: readonly MatrixCell[]): string | undefined {
   return `${what}, such as ${example.lock} in ${example.scenario}: ${example.reason}`;
 }
 
-interface SelfTestCase extends Expectation {
+interface SelfTestCase extends SelfTestExpectation {
   /**
    * `missed`: the checks did not find what is wrong with a broken lock. `false alarm`: they found something in a sound
    * one. `not reached`: something that the scenario needs did not happen.
@@ -192,8 +192,8 @@ interface SelfTestOutcome {
  * @param outcomeOf undefined: the cell did not run
  */
 export function judgeSelfTest(
-  expectations: readonly Expectation[],
-  outcomeOf: (expectation: Expectation) => Pick<CellOutcome, "verdict" | "reason" | "checks"> | undefined,
+  expectations: readonly SelfTestExpectation[],
+  outcomeOf: (expectation: SelfTestExpectation) => Pick<CellOutcome, "verdict" | "reason" | "checks"> | undefined,
 ): SelfTestOutcome {
   const cases = expectations.flatMap((expectation): SelfTestCase[] => {
     const outcome = outcomeOf(expectation);
@@ -215,7 +215,7 @@ export function judgeSelfTest(
 }
 
 function judge(
-  { isHarmless, ...expectation }: Expectation,
+  { isHarmless, ...expectation }: SelfTestExpectation,
   outcome: Pick<CellOutcome, "verdict" | "reason" | "checks"> | undefined,
 ): SelfTestCase {
   const { checks } = expectation;
@@ -242,7 +242,7 @@ function describeCases(cases: readonly SelfTestCase[]): string {
 }
 
 /** What the checks must find for one lock in one scenario. */
-export interface Expectation {
+export interface SelfTestExpectation {
   lock: string;
   scenario: string;
   /** Checks that must find something; none: no check may find anything. */
@@ -258,8 +258,8 @@ export interface Expectation {
 export function expectationsOf(
   locks: readonly LockRegistryEntry[],
   scenarios: readonly { name: string }[],
-): Expectation[] {
-  return locks.flatMap(({ name: lock, caughtBy, soundBut }): Expectation[] => {
+): SelfTestExpectation[] {
+  return locks.flatMap(({ name: lock, caughtBy, soundBut }): SelfTestExpectation[] => {
     if (caughtBy) {
       const { scenario, check, and = [], isHarmless } = caughtBy;
       return [{ lock, scenario, checks: [check, ...and], isHarmless }];

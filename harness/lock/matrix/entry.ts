@@ -1,6 +1,6 @@
 import { setPriority } from "node:os";
 import { Channel, parentProcessPort } from "../../core/channel.ts";
-import type { JudgeFunctions, JudgeOrder } from "./judge-process.ts";
+import type { JudgeFunctions, JudgeRequest } from "./judge-process.ts";
 import { judgeRecordedCell } from "./judge-stored.ts";
 
 /**
@@ -14,7 +14,7 @@ setPriority(NICENESS);
 let last: Promise<unknown> = Promise.resolve();
 
 /** Judges one cell after the other. Two at once would not be faster, and would take twice the memory. */
-function judge(order: JudgeOrder) {
+function judge(order: JudgeRequest) {
   const judgement = last.then(() => judgeRecordedCell(order));
   last = judgement.catch(() => {});
   return judgement;

@@ -6,7 +6,7 @@ import { indexRound } from "../../history/round-index.ts";
 import { capital, groupByCause } from "../../results/causes.ts";
 import type { CellFault } from "../../results/matrix-schema.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
-import { classOf } from "../checks/registry.ts";
+import { findingClassOf } from "../checks/registry.ts";
 import { judgeLock } from "../judge.ts";
 import type { CellOutcome } from "./cells.ts";
 
@@ -37,7 +37,7 @@ export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord)
       };
     case "passed": {
       const notes = noticed.map(
-        (one) => ` ${one.kind === "limit" ? "Not guaranteed" : "Warning"}: ${classOf(one)?.title}.`,
+        (one) => ` ${one.kind === "limit" ? "Not guaranteed" : "Warning"}: ${findingClassOf(one)?.title}.`,
       );
       return {
         verdict: "held",
@@ -48,7 +48,7 @@ export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord)
   }
 }
 
-const isHang = (finding: Finding): boolean => classOf(finding)?.hang === true;
+const isHang = (finding: Finding): boolean => findingClassOf(finding)?.hang === true;
 
 /** True if a hanging call explains all findings: it also blocks other workers, and leaves jobs undone. */
 const onlyHung = (findings: readonly Finding[]): boolean =>
@@ -57,7 +57,7 @@ const onlyHung = (findings: readonly Finding[]): boolean =>
 
 /** Describes the most severe finding, followed by the titles of the others. */
 function describeFindings(findings: readonly Finding[]): string {
-  const [worst, ...others] = groupByCause(findings, classOf);
+  const [worst, ...others] = groupByCause(findings, findingClassOf);
   if (worst === undefined) return "";
   const also = others.length > 0 ? ` Also: ${others.map(({ title }) => title).join("; ")}.` : "";
   return `${worst.title}. ${capital(worst.findings[0].message)}${also}`;

@@ -16,12 +16,12 @@ export interface JudgeProcess {
    * Merges the journals of a cell, and judges it. Returns undefined if the order has no `judge`.
    * @throws StorageError when the history cannot be written
    */
-  judge(order: JudgeOrder): Promise<JudgedCell | undefined>;
+  judge(order: JudgeRequest): Promise<JudgedCell | undefined>;
   close(): void;
 }
 
 export interface JudgeFunctions {
-  judge(order: JudgeOrder): Promise<JudgedCell | undefined>;
+  judge(order: JudgeRequest): Promise<JudgedCell | undefined>;
 }
 
 const STDERR_TAIL = 2_000;
@@ -64,7 +64,7 @@ function startJudge(supervisor: Supervisor): NodeChild {
 }
 
 /** Asks for the journals of a cell to be merged into one history, and for the history to be judged. */
-export interface JudgeOrder {
+export interface JudgeRequest {
   /** The cell's own folder, with its plan and its journals. */
   folder: string;
   header: HistoryHeader;

@@ -6,11 +6,11 @@ import { loadModule } from "../../core/load-module.ts";
 import { readHistoryOfAnyVersion } from "../../faults/older-history.ts";
 import { HISTORY_FILE, JOURNALS_FOLDER, journalsOf, mergeJournals } from "../../history/journal.ts";
 import { explainIncompleteHistory } from "../../history/read.ts";
-import { whyTooLate } from "../checks/as-planned.ts";
+import { whyMachineTooBusy } from "../checks/as-planned.ts";
 import { readPlan } from "../result/recheck.ts";
 import type { Cell, CellOutcome } from "./cells.ts";
 import { judgeCell } from "./judge-cell.ts";
-import type { JudgedCell, JudgeOrder } from "./judge-process.ts";
+import type { JudgedCell, JudgeRequest } from "./judge-process.ts";
 import { cellFolder, storedOutcome } from "./stored-cells.ts";
 
 /**
@@ -44,7 +44,7 @@ async function recheckCell(folder: string, cell: Cell, stored: CellOutcome): Pro
  * Makes one history of a cell's journals and judges it.
  * @throws StorageError when the history cannot be written; the journals are as they were
  */
-export async function judgeRecordedCell({ folder, header, judge }: JudgeOrder): Promise<JudgedCell | undefined> {
+export async function judgeRecordedCell({ folder, header, judge }: JudgeRequest): Promise<JudgedCell | undefined> {
   await mergeJournals(journalsOf(folder), { to: join(folder, HISTORY_FILE), header });
   rmSync(join(folder, JOURNALS_FOLDER), { recursive: true, force: true });
   if (!judge) return undefined;
@@ -52,7 +52,7 @@ export async function judgeRecordedCell({ folder, header, judge }: JudgeOrder): 
   const scenario = await scenarioNamed(judge.scenario, scenarios);
   const plan = readPlan(folder);
   const { armRounds } = await readHistoryOfAnyVersion(folder);
-  const late = whyTooLate(armRounds, plan);
+  const late = whyMachineTooBusy(armRounds, plan);
   const outcome = judgeCell({ plan, scenario, armRounds, durationMs });
   return {
     outcome,

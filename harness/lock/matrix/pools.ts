@@ -4,7 +4,7 @@ import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { remembered } from "../../core/remembered.ts";
 import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { RedisInstallation } from "../../redis/find-system.ts";
-import { CLIENTS_AT_LEAST, needsOwnPorts } from "../run/run-network.ts";
+import { MIN_PROXY_CLIENTS, needsOwnPorts } from "../run/run-network.ts";
 import {
   prepareServerEnvironment,
   type RunServers,
@@ -82,5 +82,5 @@ export function createServerPool(
 /** Two plans of the same kind can use the same servers. */
 function kindOf(plan: LockPlan, environment: ServerEnvironment): string {
   const { topology, queueOn, workers } = plan;
-  return JSON.stringify([topology, queueOn, Math.max(workers, CLIENTS_AT_LEAST), needsOwnPorts(plan), environment]);
+  return JSON.stringify([topology, queueOn, Math.max(workers, MIN_PROXY_CLIENTS), needsOwnPorts(plan), environment]);
 }

@@ -18,11 +18,11 @@ import { createJudge, type JudgeProcess } from "./judge-process.ts";
 import type { ServerPoolOptions } from "./pools.ts";
 import { createServerPool, type ServerPool } from "./pools.ts";
 import {
-  createCapacity,
+  createAdaptiveCapacity,
   createSemaphore,
   orderOfCells,
   type Rerun,
-  runSideBySide,
+  runWeightedTasks,
   watchTimers,
   weightOf,
 } from "./schedule.ts";
@@ -103,7 +103,7 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
     reportProgress({ cell, outcome });
   }
 
-  const adaptive = createCapacity(capacity);
+  const adaptive = createAdaptiveCapacity(capacity);
   const timers = watchTimers();
   const tries = new Map<Cell, number>();
 
@@ -129,7 +129,7 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
   }
 
   try {
-    await runSideBySide(orderOfCells(cells.filter(({ id }) => !outcomes.has(id))), {
+    await runWeightedTasks(orderOfCells(cells.filter(({ id }) => !outcomes.has(id))), {
       capacity: adaptive.capacity,
       weightOf: (cell) => weightOf(cell, tries.get(cell) ?? 0, adaptive.capacity()),
       waitsFor: () => (timers.areLate() ? sleepUnlessAborted(POLL_MS, signal) : undefined),

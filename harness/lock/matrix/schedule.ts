@@ -3,7 +3,7 @@ import type { Cell } from "./cells.ts";
 /** Whether a task is retried next, retried after all others, or not retried (undefined). */
 export type Rerun = "again" | "at the end" | undefined;
 
-interface SideBySideOptions<Item> {
+interface WeightedTaskOptions<Item> {
   /** The total weight that may run at once. A heavier item runs alone. Called before each item begins. */
   capacity(): number;
   weightOf(item: Item): number;
@@ -19,13 +19,13 @@ interface SideBySideOptions<Item> {
  * Runs items side by side, as many as the capacity allows, in their order. An item that is too heavy for the free room waits,
  * and lighter ones may begin before it, up to a limit. Resolves when all items have ended. Rejects with the first error.
  */
-export async function runSideBySide<Item>(
+export async function runWeightedTasks<Item>(
   items: readonly Item[],
-  { capacity, weightOf, run, waitsFor, signal }: SideBySideOptions<Item>,
+  { capacity, weightOf, run, waitsFor, signal }: WeightedTaskOptions<Item>,
 ): Promise<void> {
-  const again: Waiting<Item>[] = [];
-  const first = items.map((item): Waiting<Item> => ({ item, overtaken: 0 }));
-  const last: Waiting<Item>[] = [];
+  const again: QueuedTask<Item>[] = [];
+  const first = items.map((item): QueuedTask<Item> => ({ item, overtaken: 0 }));
+  const last: QueuedTask<Item>[] = [];
   const running = new Set<Promise<void>>();
   let used = 0;
   let failure: { error: unknown } | undefined;
@@ -53,7 +53,7 @@ export async function runSideBySide<Item>(
       if (later) break;
       const room = running.size === 0 ? Number.POSITIVE_INFINITY : capacity() - used;
       const queues = again.length + first.length > 0 ? [again, first] : [last];
-      const next = nextToBegin(queues, room, weightOf);
+      const next = takeNextTask(queues, room, weightOf);
       if (!next) break;
       begin(next);
     }
@@ -81,7 +81,7 @@ export function createSemaphore(places: number): () => Promise<() => void> {
   };
 }
 
-export interface Waiting<Item> {
+export interface QueuedTask<Item> {
   item: Item;
   /** How many later items have begun before this one. */
   overtaken: number;
@@ -94,12 +94,12 @@ const MAX_OVERTAKEN = 12;
  * Removes the next item from its queue: the first one that fits into the free room. Earlier queues come first. Undefined:
  * nothing may begin now. Without the limit for overtaking, heavy items would all run at the end, one by one, on an idle machine.
  */
-export function nextToBegin<Item>(
-  queues: readonly Waiting<Item>[][],
+export function takeNextTask<Item>(
+  queues: readonly QueuedTask<Item>[][],
   room: number,
   weightOf: (item: Item) => number,
 ): Item | undefined {
-  const passed: Waiting<Item>[] = [];
+  const passed: QueuedTask<Item>[] = [];
   for (const queue of queues) {
     for (const [position, waiting] of queue.entries()) {
       if (weightOf(waiting.item) <= room) {
@@ -186,7 +186,7 @@ const GROWS_BY = 0.3;
 /** The adaptive concurrency limit never falls below this fraction of its maximum. */
 const MIN_PART = 0.4;
 
-export function createCapacity(most: number, nowMs: () => number = () => performance.now()): Capacity {
+export function createAdaptiveCapacity(most: number, nowMs: () => number = () => performance.now()): Capacity {
   const least = Math.max(1, most * MIN_PART);
   let capacity = most;
   let changedMs = Number.NEGATIVE_INFINITY;

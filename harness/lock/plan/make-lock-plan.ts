@@ -11,7 +11,7 @@ import { count } from "../../core/words.ts";
 import { expandFaults, type FaultPlan, type PlanContext } from "../../faults/plan-language/fault-plan.ts";
 import { formatFaults } from "../../faults/plan-language/parse.ts";
 import type { Handler } from "../../results/lock-schema.ts";
-import { callIn } from "../call/call.ts";
+import { readCallOption } from "../call/call.ts";
 import { HOT_KEY_DEFAULTS, type LockValues } from "../options.ts";
 import { formatJobTime } from "./job-time.ts";
 import { lockName } from "./lock-name.ts";
@@ -195,7 +195,7 @@ function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boo
 export function armName(lock: LockChoice): string {
   const { name, options } = lock;
   const hidden = [
-    ...(callIn(options) === undefined ? [] : ["call", "renews"]),
+    ...(readCallOption(options) === undefined ? [] : ["call", "renews"]),
     ...(isBridged(lock) ? ["interpreter"] : []),
   ];
   const shown = Object.entries(options).filter(([key]) => !hidden.includes(key));

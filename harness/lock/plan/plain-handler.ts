@@ -16,13 +16,13 @@ export const PLAIN_BASELINE = "none-literal";
 export const PLAIN_KEY_PREFIX = "plain-handler:";
 
 /** The history records the plain handler's rounds under this name. */
-export const plainNameOf = ({ name, role }: Pick<PlannedArm, "name" | "role">): string =>
+export const plainHandlerArmName = ({ name, role }: Pick<PlannedArm, "name" | "role">): string =>
   role === "lock" ? `${name}, plain handler` : PLAIN_BASELINE;
 
 /** An extra arm for each lock, whose handler has no "already done?" check. These arms are not in `plan.arms`, so they are not judged. */
-export function plainArmsOf({ arms, hasPlainHandler }: LockPlan): PlannedArm[] {
+export function plainHandlerArms({ arms, hasPlainHandler }: LockPlan): PlannedArm[] {
   const locks = hasPlainHandler ? arms.filter(({ role }) => role === "lock") : [];
-  return locks.map((arm) => ({ ...arm, name: plainNameOf(arm), role: "control", look: false }));
+  return locks.map((arm) => ({ ...arm, name: plainHandlerArmName(arm), role: "control", look: false }));
 }
 
 /** Advice on adding an "already done?" check to the job handler, specific to the plan's queue. */

@@ -3,13 +3,13 @@ import { linksBetween, withDefaults } from "../../faults/plan-language/parse.ts"
 import { faultNamed } from "../../faults/registry.ts";
 
 /** Gives each parameter that a stored fault lacks its default, as the plan language does. */
-export const completeFault = (fault: PlannedFault): PlannedFault => ({
+export const withFaultDefaults = (fault: PlannedFault): PlannedFault => ({
   ...fault,
   parameters: withDefaults(faultNamed(fault.name) ?? {}, fault.parameters),
 });
 
 /** What is wrong with a fault of a stored plan. People edit plans by hand, so its values have not passed the plan language. */
-export function* mistakesOfFault(fault: PlannedFault, description: FaultDescription): Generator<string> {
+export function* listFaultErrors(fault: PlannedFault, description: FaultDescription): Generator<string> {
   const names = Object.keys(description.parameters);
   for (const name of Object.keys(fault.parameters).filter((one) => !names.includes(one)))
     yield `it has no parameter ${name}${names.length > 0 ? `, only ${names.join(", ")}` : ""}`;

@@ -9,18 +9,18 @@ import { exitWithoutJournal, type WorkerAssignment, type WorkerExit } from "../m
 import type { RunServers } from "../run/run-servers.ts";
 import { connectProcess, type ProcessHandle, type WorkerProcessOptions } from "../run/worker-process.ts";
 import { type EffectLogClock, trackEffectLogClock } from "./effect-log-clock.ts";
-import { passOn, targetOf } from "./tunnel.ts";
+import { forwardSocket, resolveTunnelTarget } from "./tunnel.ts";
 import {
-  type FromHost,
   fromHostSchema,
-  isProof,
+  type Handshake,
+  handshakeSchema,
+  type MessageFromHost,
+  type MessageToHost,
   newNonce,
-  type Opening,
-  openingSchema,
   readJsonLines,
   type SentModule,
   sendLine,
-  type ToHost,
+  verifyNonceSignature,
 } from "./wire.ts";
 
 interface HostsOptions {
@@ -136,9 +136,9 @@ export class RemoteHosts {
       (value, stop) => {
         const rest = stop();
         clearTimeout(timer);
-        const opening = openingSchema.safeParse(value);
-        if (!opening.success || !isProof(opening.data.proof, this.options.token, nonce)) {
-          sendLine(socket, { type: "refused", reason: "the token does not match this run" } satisfies ToHost);
+        const opening = handshakeSchema.safeParse(value);
+        if (!opening.success || !verifyNonceSignature(opening.data.proof, this.options.token, nonce)) {
+          sendLine(socket, { type: "refused", reason: "the token does not match this run" } satisfies MessageToHost);
           socket.end();
           return;
         }
@@ -150,10 +150,10 @@ export class RemoteHosts {
     sendLine(socket, { type: "challenge", nonce });
   }
 
-  private accept(opening: Opening, socket: Socket, rest: Buffer): void {
+  private accept(opening: Handshake, socket: Socket, rest: Buffer): void {
     if (opening.type === "tunnel") {
-      const target = this.servers && targetOf(this.servers, opening.target, opening.worker);
-      if (target) passOn(socket, rest, target);
+      const target = this.servers && resolveTunnelTarget(this.servers, opening.target, opening.worker);
+      if (target) forwardSocket(socket, rest, target);
       else socket.destroy();
       return;
     }
@@ -166,7 +166,7 @@ export class RemoteHosts {
           : undefined;
     if (reason !== undefined) {
       this.options.tell(`${opening.name} was sent away: ${reason}.`);
-      sendLine(socket, { type: "refused", reason } satisfies ToHost);
+      sendLine(socket, { type: "refused", reason } satisfies MessageToHost);
       socket.end();
       return;
     }
@@ -177,12 +177,12 @@ export class RemoteHosts {
     if (rest.length > 0) socket.unshift(rest);
     socket.resume();
     socket.on("close", () => this.lostHost(host));
-    sendLine(socket, { type: "welcome" } satisfies ToHost);
+    sendLine(socket, { type: "welcome" } satisfies MessageToHost);
     this.options.tell(`${opening.name} has joined, for ${free.map((worker) => `worker:${worker}`).join(", ")}.`);
     this.resolveIfComplete();
   }
 
-  private receive(host: Host, message: FromHost): void {
+  private receive(host: Host, message: MessageFromHost): void {
     if (message.type === "clock") host.trips.push(message);
     else host.children.get(message.child)?.receive(message);
   }
@@ -209,7 +209,7 @@ export class RemoteHosts {
       baseSeconds,
       onTrip: (trip) => this.ownTrips.push(trip),
     });
-    for (const { socket } of this.hosts) sendLine(socket, { type: "begin", baseSeconds } satisfies ToHost);
+    for (const { socket } of this.hosts) sendLine(socket, { type: "begin", baseSeconds } satisfies MessageToHost);
   }
 
   private readonly now = (): number => Number(process.hrtime.bigint() - this.startNs);
@@ -259,7 +259,7 @@ export class RemoteHosts {
     this.over = true;
     this.clock?.close();
     for (const { socket } of this.hosts) {
-      sendLine(socket, { type: "over" } satisfies ToHost);
+      sendLine(socket, { type: "over" } satisfies MessageToHost);
       socket.end();
     }
     const closed = new Promise<void>((resolve) => this.server.close(() => resolve()));
@@ -334,7 +334,7 @@ class RemoteWorker implements ProcessHandle {
     this.sendToHost({ type: "start", child: id, zeroNs, modules, load: load as never });
   }
 
-  private sendToHost(message: ToHost): void {
+  private sendToHost(message: MessageToHost): void {
     sendLine(this.options.host.socket, message);
   }
 
@@ -355,7 +355,7 @@ class RemoteWorker implements ProcessHandle {
     await done;
   }
 
-  receive(message: Exclude<FromHost, { type: "clock" }>): void {
+  receive(message: Exclude<MessageFromHost, { type: "clock" }>): void {
     switch (message.type) {
       case "said":
         this.onMessage(message.message);

@@ -13,12 +13,12 @@ import { clockFromNow, type EffectLogClock, trackEffectLogClock } from "./effect
 import { openTunnel, type Tunnel } from "./tunnel.ts";
 import {
   challengeSchema,
-  type FromHost,
-  proofOf,
+  type MessageFromHost,
+  type MessageToHost,
   readJsonLines,
   type SentModule,
   sendLine,
-  type ToHost,
+  signNonce,
   toHostSchema,
 } from "./wire.ts";
 
@@ -102,18 +102,18 @@ class JoinedRun {
       const { nonce } = challengeSchema.parse(value);
       const rest = stop();
       const { token, build, name, slots } = options;
-      sendLine(socket, { type: "join", proof: proofOf(token, nonce), build, name, slots });
+      sendLine(socket, { type: "join", proof: signNonce(token, nonce), build, name, slots });
       readJsonLines(socket, (message) => this.receive(toHostSchema.parse(message)));
       if (rest.length > 0) socket.unshift(rest);
       socket.resume();
     });
   }
 
-  private send(message: FromHost): void {
+  private send(message: MessageFromHost): void {
     sendLine(this.socket, message);
   }
 
-  private receive(message: ToHost): void {
+  private receive(message: MessageToHost): void {
     switch (message.type) {
       case "refused":
         this.completion.reject(
@@ -160,7 +160,7 @@ class JoinedRun {
     return tunnel;
   }
 
-  private async start({ child, zeroNs, load, modules }: Extract<ToHost, { type: "start" }>): Promise<void> {
+  private async start({ child, zeroNs, load, modules }: Extract<MessageToHost, { type: "start" }>): Promise<void> {
     const { folder, supervisor } = this.options;
     const journalFile = join(folder, `${child}.ndjson`);
     const local = await this.localAssignment(load.args[0] as unknown as WorkerAssignment, modules);
@@ -205,7 +205,7 @@ class JoinedRun {
     };
   }
 
-  private async signal({ child, id, signal }: Extract<ToHost, { type: "signal" }>): Promise<void> {
+  private async signal({ child, id, signal }: Extract<MessageToHost, { type: "signal" }>): Promise<void> {
     // A signal may come while the tunnels of its worker are still being opened.
     await this.starts.get(child);
     try {

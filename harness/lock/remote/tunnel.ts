@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 import type { RunServers } from "../run/run-servers.ts";
-import { challengeSchema, proofOf, readJsonLines, sendLine } from "./wire.ts";
+import { challengeSchema, readJsonLines, sendLine, signNonce } from "./wire.ts";
 
 /**
  * The server at the end of a tunnel. Servers and proxies of a run listen on loopback only. Workers on other hosts connect to the
@@ -16,7 +16,7 @@ interface TunnelTarget {
 }
 
 /** Where a connection of a worker to `node:2`, `queue` or `witness` goes. */
-export function targetOf(servers: RunServers, name: string, worker: number): TunnelTarget | undefined {
+export function resolveTunnelTarget(servers: RunServers, name: string, worker: number): TunnelTarget | undefined {
   const node = nodeOf(servers, name);
   if (!node) return undefined;
   const { host, port } = node;
@@ -34,7 +34,7 @@ function nodeOf({ lockNodes, queueNodes, witnessNode }: RunServers, name: string
 }
 
 /** Connects a socket with a server, both ways, until either ends. */
-export function passOn(socket: Socket, first: Buffer, target: TunnelTarget): void {
+export function forwardSocket(socket: Socket, first: Buffer, target: TunnelTarget): void {
   const upstream = connect({ ...target, noDelay: true });
   join(socket, upstream);
   upstream.write(first);
@@ -96,7 +96,7 @@ function forwardToOrchestrator(socket: Socket, { host, port, token, worker, targ
   readJsonLines(upstream, (value, stop) => {
     const { nonce } = challengeSchema.parse(value);
     const rest = stop();
-    sendLine(upstream, { type: "tunnel", proof: proofOf(token, nonce), worker, target });
+    sendLine(upstream, { type: "tunnel", proof: signNonce(token, nonce), worker, target });
     socket.write(rest);
     join(socket, upstream);
   });

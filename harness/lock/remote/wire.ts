@@ -12,7 +12,7 @@ export const challengeSchema = z.object({ type: z.literal("challenge"), nonce: z
 const shared = { proof: z.string() };
 
 /** The first line of a new connection. It comes from a host that joins, or opens a tunnel to a server of the run. */
-export const openingSchema = z.discriminatedUnion("type", [
+export const handshakeSchema = z.discriminatedUnion("type", [
   z.object({
     type: z.literal("join"),
     ...shared,
@@ -24,7 +24,7 @@ export const openingSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("tunnel"), ...shared, worker: z.int(), target: z.string() }),
 ]);
 
-export type Opening = z.infer<typeof openingSchema>;
+export type Handshake = z.infer<typeof handshakeSchema>;
 
 const moduleRef = z.looseObject({ name: z.string(), path: z.string() });
 const node = z.looseObject({ host: z.string(), port: z.int(), db: z.int() });
@@ -77,7 +77,7 @@ export const toHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("over") }),
 ]);
 
-export type ToHost = z.infer<typeof toHostSchema>;
+export type MessageToHost = z.infer<typeof toHostSchema>;
 
 export const fromHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("clock"), sentNs: z.number(), receivedNs: z.number(), serverNs: z.number() }),
@@ -104,18 +104,18 @@ export const fromHostSchema = z.discriminatedUnion("type", [
   }),
 ]);
 
-export type FromHost = z.infer<typeof fromHostSchema>;
+export type MessageFromHost = z.infer<typeof fromHostSchema>;
 
 export const newToken = (): string => randomBytes(16).toString("base64url");
 
 export const newNonce = (): string => randomBytes(24).toString("base64url");
 
 /** Proves that the sender knows the token. */
-export const proofOf = (token: string, nonce: string): string =>
+export const signNonce = (token: string, nonce: string): string =>
   createHmac("sha256", token).update(nonce).digest("base64url");
 
-export function isProof(given: string, token: string, nonce: string): boolean {
-  const [one, other] = [Buffer.from(given), Buffer.from(proofOf(token, nonce))];
+export function verifyNonceSignature(given: string, token: string, nonce: string): boolean {
+  const [one, other] = [Buffer.from(given), Buffer.from(signNonce(token, nonce))];
   return one.length === other.length && timingSafeEqual(one, other);
 }
 

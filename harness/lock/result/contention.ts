@@ -5,7 +5,7 @@ import { summariseLatencies } from "../../statistics/histogram.ts";
 import { sum } from "../../statistics/sums.ts";
 import { type Hold, holdsOf, isGranted } from "../checks/holds.ts";
 import { longestOrphanNs } from "../checks/release.ts";
-import { commandsOfHold } from "../checks/renewal.ts";
+import { countCommandsInHold } from "../checks/renewal.ts";
 import type { LockRound } from "../checks/round.ts";
 import { lateGrantOf } from "../checks/valid-grant.ts";
 
@@ -37,7 +37,7 @@ export function contentionOf(round: LockRound): RoundContention {
         ? [...byKey].reduce((sum, [key, own]) => sum + splitVotes(own, holds.get(key) ?? []), 0)
         : 0,
     commandsOfHolds: isTraced
-      ? round.holds.map((hold) => commandsOfHold(round, hold)).filter((count) => count > 0)
+      ? round.holds.map((hold) => countCommandsInHold(round, hold)).filter((count) => count > 0)
       : undefined,
     unseenDeadGrants: round.holds.filter((hold) => lateGrantOf(round, hold)?.isPaused).length,
     longestOrphanNs: isTraced ? longestOrphanNs(round) : undefined,
@@ -45,7 +45,7 @@ export function contentionOf(round: LockRound): RoundContention {
 }
 
 /** A call of acquire that returned. */
-interface Try {
+interface AcquireAttempt {
   execution: Execution;
   key: string;
   startNs: number;
@@ -54,8 +54,8 @@ interface Try {
 }
 
 /** All calls of acquire that returned, in the order in which they began. */
-function triesOf(index: RoundIndex): Try[] {
-  const tries: Try[] = [];
+function triesOf(index: RoundIndex): AcquireAttempt[] {
+  const tries: AcquireAttempt[] = [];
   for (const execution of index.executions.values()) {
     for (const acquire of execution.acquires) {
       const { invoke, end } = acquire;
@@ -68,7 +68,7 @@ function triesOf(index: RoundIndex): Try[] {
   return tries.sort((a, b) => a.startNs - b.startNs);
 }
 
-function waitsOf(tries: readonly Try[]): number[] {
+function waitsOf(tries: readonly AcquireAttempt[]): number[] {
   const waits: number[] = [];
   const firstFailedNs = new Map<string, number>();
   const granted = new Set<string>();
@@ -87,7 +87,7 @@ function waitsOf(tries: readonly Try[]): number[] {
 }
 
 /** Measures one key's delays from a release to the next grant under contention. Both lists must be sorted by start time. */
-function nextGrants(holds: readonly Hold[], tries: readonly Try[]): number[] {
+function nextGrants(holds: readonly Hold[], tries: readonly AcquireAttempt[]): number[] {
   const failed = tries.filter(({ outcome }) => outcome !== "granted");
   const took: number[] = [];
   let next = 0;
@@ -101,9 +101,9 @@ function nextGrants(holds: readonly Hold[], tries: readonly Try[]): number[] {
 }
 
 /** How often several workers asked for a free key at the same time, and none got it, because each had the key on some of the servers. */
-function splitVotes(tries: readonly Try[], holds: readonly Hold[]): number {
+function splitVotes(tries: readonly AcquireAttempt[], holds: readonly Hold[]): number {
   let votes = 0;
-  let together: Try[] = [];
+  let together: AcquireAttempt[] = [];
   let untilNs = Number.NEGATIVE_INFINITY;
   const count = () => {
     const [first] = together;

@@ -9,7 +9,7 @@ import { mean, sorted } from "../../statistics/quantiles.ts";
 import { sum } from "../../statistics/sums.ts";
 import { type Hold, isGranted } from "../checks/holds.ts";
 import type { LockRound } from "../checks/round.ts";
-import { goneNs } from "../checks/taken-times.ts";
+import { processOrRoundEndNs } from "../checks/taken-times.ts";
 
 /** The figures of a round in which workers competed for a few keys. Undefined: the round had another load. */
 export function measureHotKeys(round: LockRound, load: Span): HotKeyFigures | undefined {
@@ -41,7 +41,7 @@ const firstCallNs = ({ acquires, last }: Execution): number => (acquires[0]?.inv
 
 /** How long an execution waited for its lock. Without a grant, the wait lasts until the worker exits. */
 function findWait(round: LockRound, execution: Execution): Span {
-  const endNs = execution.acquires.find(isGranted)?.end.atNs ?? goneNs(round, execution);
+  const endNs = execution.acquires.find(isGranted)?.end.atNs ?? processOrRoundEndNs(round, execution);
   return { startNs: firstCallNs(execution), endNs };
 }
 

@@ -7,7 +7,7 @@ import type { DuplicateExample, LockResult } from "../../results/lock-schema.ts"
 import { sum } from "../../statistics/sums.ts";
 import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
-import { plainNameOf } from "../plan/plain-handler.ts";
+import { plainHandlerArmName } from "../plan/plain-handler.ts";
 
 const roundsNamed = (name: string, armRounds: readonly ArmRound[]): RoundIndex[] =>
   armRounds.filter(({ arm }) => arm === name).map(indexRound);
@@ -17,7 +17,7 @@ export function countPlainDuplicates(plan: LockPlan, armRounds: readonly ArmRoun
   return plan.arms
     .filter(({ look }) => look)
     .map((arm) => {
-      const rounds = roundsNamed(plainNameOf(arm), armRounds);
+      const rounds = roundsNamed(plainHandlerArmName(arm), armRounds);
       return {
         arm: arm.name,
         executed: sum(rounds, (index) => effectsByJob(index).size),
@@ -33,7 +33,7 @@ export function chooseDuplicateExample(
 ): DuplicateExample | undefined {
   const baseline = arms.findLast(({ role }) => role === "control");
   for (const arm of [...arms.filter(({ role }) => role === "lock"), ...(baseline ? [baseline] : [])]) {
-    const duplicates = roundsNamed(arm === baseline ? arm.name : plainNameOf(arm), armRounds)
+    const duplicates = roundsNamed(arm === baseline ? arm.name : plainHandlerArmName(arm), armRounds)
       .flatMap(duplicatesOf)
       .filter(({ pair }) => pair.every(({ steps }) => steps?.deliver));
     const chosen = duplicates.find(({ pair: [a, b] }) => a.steps?.worker !== b.steps?.worker) ?? duplicates[0];

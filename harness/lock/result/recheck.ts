@@ -86,7 +86,7 @@ function recordedMs(armRounds: readonly ArmRound[]): number {
 }
 
 /** If a run was killed, its result does not say how long it took. This adds the time that its journals show. */
-export async function withKnownLength<Any extends Result>(result: Any, folder: string): Promise<Any> {
+export async function withRecordedDuration<Any extends Result>(result: Any, folder: string): Promise<Any> {
   if (!lacksLength(result)) return result;
   try {
     const { armRounds } = await readHistoryOfAnyVersion(folder);

@@ -14,10 +14,10 @@ import { verdictOf } from "../../verdict/verdict.ts";
 import { hasFixedKey } from "../call/call.ts";
 import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
 import { effectsByJob } from "../checks/effects.ts";
-import { classOf } from "../checks/registry.ts";
+import { findingClassOf } from "../checks/registry.ts";
 import { type InconclusiveReason, markInconclusive } from "../judge.ts";
 
-interface Concluding {
+interface RunStatusInput {
   plan: LockPlan;
   arms: readonly ArmResult[];
   findings: readonly ShownFinding[];
@@ -31,8 +31,12 @@ interface Concluding {
 }
 
 /** Marks a run's inconclusive properties, and derives its status from the property table. */
-export function conclude(input: Concluding): { properties: Property[]; status: Status; statusReason: string } {
-  const weak = whyWithoutPower(input);
+export function decideRunStatus(input: RunStatusInput): {
+  properties: Property[];
+  status: Status;
+  statusReason: string;
+} {
+  const weak = whyUnderpowered(input);
   const doubts = [...input.doubts, ...(weak ? [{ property: "jobs", message: weak }] : [])];
   const properties = markInconclusive(
     input.properties,
@@ -57,25 +61,25 @@ export function conclude(input: Concluding): { properties: Property[]; status: S
 }
 
 function listed(failures: readonly ShownFinding[]): string {
-  return groupByCause(failures, classOf)
+  return groupByCause(failures, findingClassOf)
     .map((cause) => `${cause.arm}: ${cause.title}${timesText(cause)}.`)
     .join(" ");
 }
 
-export const NO_CONTROL =
+export const NO_BASELINE_MESSAGE =
   "The baseline without a lock was skipped, so it is unknown whether these faults can make a job run twice. Only a run with a baseline can pass.";
 
 /**
  * Explains why the run lacks statistical power: zero duplicates prove nothing unless the baseline without a lock had some. Undefined
  * if it had enough, or the run measures only performance.
  */
-export function whyWithoutPower({
+export function whyUnderpowered({
   plan,
   power,
   interrupted,
-}: Pick<Concluding, "plan" | "power" | "interrupted">): string | undefined {
-  if (costOnly(plan)) return undefined;
-  if (!power) return NO_CONTROL;
+}: Pick<RunStatusInput, "plan" | "power" | "interrupted">): string | undefined {
+  if (isPerformanceOnly(plan)) return undefined;
+  if (!power) return NO_BASELINE_MESSAGE;
   if (power.enough) return undefined;
   // With a fixed key, any two overlapping jobs expose a lock that does nothing, and "mutual exclusion" requires such contention.
   if (plan.arms.some(({ lock }) => hasFixedKey(lock.options))) return undefined;
@@ -119,9 +123,9 @@ function adviseOnNoOverlap({ roundMs, visibilityMs, profile, queue, usesDoneMark
 /** A safety factor for the suggested `--duration`, which is extrapolated from few duplicates. */
 const DURATION_FACTOR = 1.5;
 
-function passedReason({ plan, arms, bounds }: Concluding): string {
+function passedReason({ plan, arms, bounds }: RunStatusInput): string {
   if (findHotKeys(plan)) return "No faults were injected. `harness matrix` shows which faults a lock survives.";
-  if (costOnly(plan)) {
+  if (isPerformanceOnly(plan)) {
     const tookLonger = arms.some(({ role, jobs }) => role === "control" && jobs.duplicated > 0);
     const why = ` Some jobs took longer than the visibility timeout of ${duration(plan.visibilityMs * 1e6)}. The queue delivered them again, and without a lock they ran twice.`;
     return `No faults were injected, so this run measures only performance and says nothing about safety.${tookLonger ? why : ""}`;
@@ -130,12 +134,12 @@ function passedReason({ plan, arms, bounds }: Concluding): string {
   return `No violation was found in ${count(windows, "fault window")} (periods with an active fault). \`harness explore\` tests hundreds of schedules in ten seconds.`;
 }
 
-export function costOnly({ rounds, load }: LockPlan): boolean {
+export function isPerformanceOnly({ rounds, load }: LockPlan): boolean {
   return load.kind === "max" || rounds.every(({ faults }) => faults.length === 0);
 }
 
 /** Measures the test's power from the baseline: how many jobs ran twice concurrently, and during how many faults. */
-export function powerOf(control: readonly RoundIndex[]): Power {
+export function statisticalPowerOf(control: readonly RoundIndex[]): Power {
   let concurrentDuplicatesInControl = 0;
   let faultWindowsHit = 0;
   for (const index of control) {
@@ -147,7 +151,7 @@ export function powerOf(control: readonly RoundIndex[]): Power {
 }
 
 /** Upper bounds for the rate of duplicates of an arm: for each job, for each job that ran during a fault, and for each fault window. */
-export function boundsOf(arm: string, rounds: readonly RoundIndex[]): Bounds {
+export function duplicateRateBounds(arm: string, rounds: readonly RoundIndex[]): Bounds {
   const perRound = rounds.map((index) => {
     const blamed = duplicatesOf(index).filter((duplicate) => duplicate.class !== "inherent");
     const faults = joinOverlapping(judgedFaults(index));

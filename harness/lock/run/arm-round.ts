@@ -13,7 +13,7 @@ import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import type { RunningTopology } from "../../redis/topologies/topology.ts";
 import type { KeyTemplate } from "../trace/key-templates.ts";
 import type { EffectLogReader } from "./effect-log.ts";
-import { produce, warmUpProducer } from "./load-generator.ts";
+import { produceJobs, warmUpProducer } from "./load-generator.ts";
 import { type ServerCounters, usageBetween } from "./server-counters.ts";
 import type { RoundWorkers } from "./worker-process.ts";
 
@@ -129,7 +129,9 @@ async function runLoad(options: ArmRoundOptions, journal: Journal): Promise<Serv
     mark(journal, "load-start", loadStartNs);
     driver.start(loadStartNs);
     const loads = handlersIn(options).flatMap(({ round, queue, journal }) =>
-      queue ? { queue, journal, ...produce(round.arrivals, { queue, journal, loadStartNs, signal, waitUntil }) } : [],
+      queue
+        ? { queue, journal, ...produceJobs(round.arrivals, { queue, journal, loadStartNs, signal, waitUntil }) }
+        : [],
     );
     onPhase("load");
     await sleepUnlessAborted(plan.roundMs - (journal.now() - loadStartNs) / 1e6, signal);

@@ -38,7 +38,7 @@ interface Production {
  * The open loop: sends each job at its planned moment, whether or not the jobs before it are done.
  * @param loadStartNs start of the round's load, ns since the start of the run
  */
-export function produce(
+export function produceJobs(
   arrivals: readonly PlannedArrival[],
   {
     queue,
@@ -121,7 +121,7 @@ export async function warmUpProducer(): Promise<void> {
     atUs: index * WARM_UP_EVERY_US,
   }));
   const { signal } = new AbortController();
-  const production = produce(arrivals, { queue: nowhere, journal, loadStartNs: journal.now(), signal });
+  const production = produceJobs(arrivals, { queue: nowhere, journal, loadStartNs: journal.now(), signal });
   await production.sent;
   await production.settled();
 }

@@ -12,7 +12,7 @@ import { journalPath } from "../../history/journal.ts";
 import { keyPrefixOf } from "../../redis/leftover-keys.ts";
 import { loadWorkload } from "../call/project.ts";
 import type { WorkerAssignment } from "../messages.ts";
-import { PLAIN_KEY_PREFIX, plainArmsOf, plainNameOf } from "../plan/plain-handler.ts";
+import { PLAIN_KEY_PREFIX, plainHandlerArmName, plainHandlerArms } from "../plan/plain-handler.ts";
 import type { RemoteHosts } from "../remote/hosts.ts";
 import type { RunServers } from "./run-servers.ts";
 import {
@@ -59,7 +59,7 @@ function shareWorkers(plannedRounds: readonly PlannedArmRound[]): PlannedArmRoun
     if (!plan.hasPlainHandler || !arm.look || ![arm.lock, plan.job, plan.queue].every(isBuiltIn)) return armRound;
     return {
       ...armRound,
-      plainHandler: plannedRounds.find((other) => other.round === round && other.arm.name === plainNameOf(arm)),
+      plainHandler: plannedRounds.find((other) => other.round === round && other.arm.name === plainHandlerArmName(arm)),
     };
   });
   return shared.filter((armRound) => !shared.some(({ plainHandler }) => plainHandler === armRound));
@@ -94,7 +94,7 @@ function listOwnRounds(plan: LockPlan): PlannedArmRound[] {
   const releasingFirst: LockPlan = { ...plan, ack: "after" };
   return plan.rounds.flatMap((round) => [
     ...round.order.map((armIndex) => ({ plan, round, arm: plan.arms[armIndex] as PlannedArm, armIndex })),
-    ...plainArmsOf(plan).map((arm, index) => ({
+    ...plainHandlerArms(plan).map((arm, index) => ({
       plan: releasingFirst,
       round,
       arm,

@@ -45,13 +45,13 @@ export function openNetwork(options: RunNetworkOptions): Promise<RunNetwork> {
 }
 
 /** The proxy can tell at least this many clients apart, so that the cells of a matrix can share it. */
-export const CLIENTS_AT_LEAST = 8;
+export const MIN_PROXY_CLIENTS = 8;
 
 /** The system reuses ports, so one address can have several owners in a round. Only the latest ones are kept. */
 const MAX_OWNERS = 8;
 
 async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNetwork> {
-  const clients = numbered("client", Math.max(plan.workers, CLIENTS_AT_LEAST));
+  const clients = numbered("client", Math.max(plan.workers, MIN_PROXY_CLIENTS));
   const hasAddresses = await canComeFrom([...clients, "node:1", "node:2", "sentinel:1"].map(sourceAddress));
   if (!hasAddresses) refuseServerLinks(plan);
   const proxy = await startFaultProxy({ supervisor, seed: plan.seed });

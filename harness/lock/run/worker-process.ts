@@ -20,7 +20,7 @@ import type { CallSchedule, TimedCycle } from "../benchmark/time-calls.ts";
 import type { SliceSchedule, TimedJobs } from "../benchmark/time-jobs.ts";
 import { hostNameFlag, hostNameOf } from "../host-name.ts";
 import {
-  endFromOutside,
+  externalKillError,
   type OrchestratorFunctions,
   recordingFailure,
   type WorkerAssignment,
@@ -120,7 +120,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
   const asRefusal = (doing: string, late: (error: NoAnswer) => string) => (error: unknown) => {
     if (error instanceof WorkerEnded) {
       throw (
-        endFromOutside(assignment.worker, error.exit) ??
+        externalKillError(assignment.worker, error.exit) ??
         new WorkerRefusal(`the worker that ${doing} ${path} ${error.how}`)
       );
     }
@@ -417,7 +417,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
     const unrecorded = recordingFailure(exit);
     if (unrecorded) breakWith(unrecorded);
     const planned = ending || endedByFault.has(process);
-    const fromOutside = planned ? undefined : endFromOutside(process.assignment.worker, exit);
+    const fromOutside = planned ? undefined : externalKillError(process.assignment.worker, exit);
     const detail = { code, signal, planned, stderr: planned || stderr === "" ? undefined : stderr };
     record(process, endedByFault.has(process) || fromOutside ? "killed" : planned ? "exited" : "crashed", detail);
     if (fromOutside) breakWith(fromOutside);

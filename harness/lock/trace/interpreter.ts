@@ -3,7 +3,7 @@ import type { CommandDetail, TraceDetail } from "../../contracts/history.ts";
 import { findKeys, isScript } from "../../redis/commands.ts";
 import type { MonitorLine } from "../../redis/monitor-line.ts";
 import { PLAIN_KEY_PREFIX } from "../plan/plain-handler.ts";
-import type { ReadKey } from "./key-templates.ts";
+import type { LockNameReader } from "./key-templates.ts";
 
 /** One traced Redis command. A multi-key command produces one entry per key. */
 export interface TracedLine {
@@ -17,7 +17,7 @@ export type RecordTrace = (atNs: number, entry: { key?: string | undefined; deta
 
 interface InterpreterOptions {
   node: number;
-  readKey: ReadKey;
+  readKey: LockNameReader;
   /** Identifies a connection's owner: a worker's number, a fault, or the tracer itself (`own`, not recorded). Undefined if unknown. */
   senderOf(client: string): number | "own" | "fault" | undefined;
   timeErrorNs?: number;
@@ -30,7 +30,7 @@ export const workerOf = (source: string | undefined): number | undefined =>
 /** Longer texts of scripts are cut to this many characters. */
 const SCRIPT_LENGTH = 64;
 /** Longer arguments are cut to this many characters. The token may stand at the end of a long JSON value. */
-export const ARGUMENT_LENGTH = 512;
+export const MAX_ARGUMENT_LENGTH = 512;
 const ON_ALL_KEYS = new Set(["FLUSHALL", "FLUSHDB"]);
 const OF_TRANSACTIONS = new Set(["MULTI", "EXEC", "DISCARD", "UNWATCH"]);
 
@@ -41,7 +41,7 @@ const OF_QUEUE = /^holdfast:[^:]+:(queue$|bull:)/;
  * Creates a parser for one node's MONITOR lines, which must arrive in order. A command inside a script inherits the script's sender
  * and arguments.
  */
-export function createInterpreter(options: InterpreterOptions): (line: MonitorLine) => TracedLine[] {
+export function createMonitorInterpreter(options: InterpreterOptions): (line: MonitorLine) => TracedLine[] {
   const { node, readKey, senderOf, timeErrorNs } = options;
   let sender: ReturnType<typeof senderOf>;
   let scriptArgs: readonly string[] | undefined;
@@ -89,7 +89,7 @@ export function createInterpreter(options: InterpreterOptions): (line: MonitorLi
   };
 }
 
-const cut = (text: string) => (text.length > ARGUMENT_LENGTH ? text.slice(0, ARGUMENT_LENGTH) : text);
+const cut = (text: string) => (text.length > MAX_ARGUMENT_LENGTH ? text.slice(0, MAX_ARGUMENT_LENGTH) : text);
 
 /** A short name for a script: its beginning and its digest. Scripts that release and scripts that renew often begin alike. */
 function nameOf(script: string): string {

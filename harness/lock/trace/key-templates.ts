@@ -15,7 +15,7 @@ const PROBES = ["holdfast-key-1", "holdfast-other-key-23"] as const;
  * Infers how a lock builds its Redis keys, from two sample names. Undefined if the keys do not contain the name, as when it is
  * hashed.
  */
-export function templatesOf(lock: Pick<Lock, "redisKeys">): KeyTemplate[] | undefined {
+export function inferKeyTemplates(lock: Pick<Lock, "redisKeys">): KeyTemplate[] | undefined {
   const [first, second] = PROBES.map((probe) =>
     lock
       .redisKeys(probe)
@@ -49,7 +49,7 @@ const SIMILAR_NAMES: readonly (readonly string[])[] = [
 ];
 
 /** Looks for two names that have the same Redis key. Undefined: none were found. */
-export function namesOfOneKey(lock: Pick<Lock, "redisKeys">): { names: [string, string]; key: string } | undefined {
+export function findKeyCollision(lock: Pick<Lock, "redisKeys">): { names: [string, string]; key: string } | undefined {
   for (const names of SIMILAR_NAMES) {
     const seen = new Map<string, string>();
     for (const name of names) {
@@ -74,10 +74,10 @@ function keysFor(lock: Pick<Lock, "redisKeys">, name: string): PhysicalKey[] {
 }
 
 /** Returns the name of the lock that a Redis key stands for. Undefined for other keys, such as a fencing counter. */
-export type ReadKey = (db: number, physicalKey: string) => string | undefined;
+export type LockNameReader = (db: number, physicalKey: string) => string | undefined;
 
 /** Creates a function that maps one node's Redis keys to lock names. The longest matching template wins. */
-export function keyReader(templates: readonly KeyTemplate[], node: number): ReadKey {
+export function createLockNameReader(templates: readonly KeyTemplate[], node: number): LockNameReader {
   const own = templates
     .filter((template) => template.node === node)
     .sort((a, b) => lengthOf(b) - lengthOf(a) || Number(b.role === "lock") - Number(a.role === "lock"));

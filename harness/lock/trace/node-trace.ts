@@ -10,8 +10,8 @@ import { parseMonitorLine } from "../../redis/monitor-line.ts";
 import type { RedisNodeHandle } from "../../redis/node-handle.ts";
 import { clientOptions } from "../../redis/topologies/external.ts";
 import { PLAIN_KEY_PREFIX } from "../plan/plain-handler.ts";
-import { ARGUMENT_LENGTH, createInterpreter, type RecordTrace } from "./interpreter.ts";
-import { type KeyTemplate, keyReader } from "./key-templates.ts";
+import { createMonitorInterpreter, MAX_ARGUMENT_LENGTH, type RecordTrace } from "./interpreter.ts";
+import { createLockNameReader, type KeyTemplate } from "./key-templates.ts";
 import type { ProxyTrace } from "./proxy-trace.ts";
 
 /** The trace of one node: what happens to the keys of locks there. */
@@ -52,13 +52,13 @@ const NEEDED_EVENTS = "Exe";
  */
 async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
   const { handle, node, isCluster, templates, stamp, record, ownersOf, startNs } = options;
-  const readKey = keyReader(templates, node);
+  const readKey = createLockNameReader(templates, node);
   const client = watchingClient(handle);
   const events = watchingClient(handle);
   const own = [connectionsOf(client), connectionsOf(events)];
   const harness = connectionsOf(handle.admin);
   const seenAddresses = new Set<string>();
-  const interpret = createInterpreter({
+  const interpret = createMonitorInterpreter({
     node,
     readKey,
     senderOf(address) {
@@ -260,14 +260,14 @@ interface Poller {
   saw(command: CommandDetail, key: string | undefined): void;
   /** True if the ECHO marker belongs to a key poll that is not recorded yet. */
   awaits(marker: string): boolean;
-  carriedOut(marker: string, place: Place): void;
+  carriedOut(marker: string, place: PollTime): void;
   /** The trace had a gap. Readings whose markers were lost in it are dropped. */
   dropPendingReadings(): void;
   stop(): void;
 }
 
 /** When a key poll ran, relative to the server's other commands. */
-interface Place {
+interface PollTime {
   atNs: number;
   serverMs: number;
 }
@@ -295,7 +295,7 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
   /** The keys to poll, by `keyIdOf`, least recently read first. */
   const polled = new Map<string, PolledKey>();
   /** The key polls whose ECHO marker has not appeared in MONITOR yet. */
-  const unplaced = new Map<string, (place: Place | undefined) => void>();
+  const unplaced = new Map<string, (place: PollTime | undefined) => void>();
   const name = `holdfast-poll-${randomBytes(6).toString("hex")}`;
   let readings = 0;
   let ended = false;
@@ -320,7 +320,7 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
   async function pollDatabase(db: number, keys: readonly PolledKey[]): Promise<void> {
     readings += 1;
     const marker = `${name}-${readings}`;
-    const placed = new Promise<Place | undefined>((resolve) => unplaced.set(marker, resolve));
+    const placed = new Promise<PollTime | undefined>((resolve) => unplaced.set(marker, resolve));
     const transaction = client.multi().select(db).echo(marker);
     for (const { physicalKey } of keys) transaction.get(physicalKey).pttl(physicalKey);
     try {
@@ -338,7 +338,7 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
     }
   }
 
-  function note({ atNs, serverMs }: Place, polledKey: PolledKey, value: unknown, pttlMs: unknown): void {
+  function note({ atNs, serverMs }: PollTime, polledKey: PolledKey, value: unknown, pttlMs: unknown): void {
     if (typeof pttlMs !== "number") return;
     const { key, db, physicalKey } = polledKey;
     const gone = pttlMs === -2;
@@ -347,7 +347,7 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
     // Only string keys have a value that can be compared with an owner's token.
     if (!gone && (typeof value !== "string" || polledKey.isRecorded)) return;
     polledKey.isRecorded = true;
-    const text = typeof value === "string" ? value.slice(0, ARGUMENT_LENGTH) : null;
+    const text = typeof value === "string" ? value.slice(0, MAX_ARGUMENT_LENGTH) : null;
     const read = { value: gone ? null : text, pttlMs };
     record(atNs, { key, detail: { kind: "state", node, db, serverMs, physicalKey, ...read } });
   }

@@ -4,8 +4,8 @@ import { type Answer, readAnswer } from "../../faults/proxy/connection/flow.ts";
 import { findKeys } from "../../redis/commands.ts";
 import { encodeRequest } from "../../redis/encode-request.ts";
 import { type CommandLine, type Connection, RedisModel } from "../../simulation/redis/model.ts";
-import { createInterpreter, type RecordTrace, workerOf } from "./interpreter.ts";
-import { type KeyTemplate, keyReader } from "./key-templates.ts";
+import { createMonitorInterpreter, type RecordTrace, workerOf } from "./interpreter.ts";
+import { createLockNameReader, type KeyTemplate } from "./key-templates.ts";
 
 /**
  * The keyless commands that are replayed in the Redis model, because they affect later commands. Others, such as AUTH, are neither
@@ -28,7 +28,7 @@ export class ProxyTrace {
   private lines: CommandLine[] = [];
   private reply: Buffer | undefined;
   private round:
-    | { interpret: ReturnType<typeof createInterpreter>; record: RecordTrace; stamp(atNs: bigint): number }
+    | { interpret: ReturnType<typeof createMonitorInterpreter>; record: RecordTrace; stamp(atNs: bigint): number }
     | undefined;
 
   constructor(node: number) {
@@ -46,7 +46,11 @@ export class ProxyTrace {
     const { node } = this;
     this.model.start(Number.NEGATIVE_INFINITY);
     this.unknownKeys.clear();
-    const interpret = createInterpreter({ node, readKey: keyReader(templates, node), senderOf: workerOf });
+    const interpret = createMonitorInterpreter({
+      node,
+      readKey: createLockNameReader(templates, node),
+      senderOf: workerOf,
+    });
     this.round = { interpret, ...recorder };
   }
 

@@ -17,7 +17,7 @@ const byFolder = new Map<string, boolean>();
 const byFile = new Map<string, boolean>();
 
 /** True: the file is slow to evaluate and holds no state of a lock, so the processes of one worker may share it. */
-export const isLasting = (file: string): boolean =>
+export const isCachedAcrossProcesses = (file: string): boolean =>
   remembered(byFile, file, () => {
     const folder = PACKAGE_FOLDER.exec(file)?.[0];
     if (folder === undefined) return validatesSettings(file);

@@ -17,14 +17,14 @@ import { currentSimulation, setSimulation } from "../../simulation/time/current-
 import { type VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
 import { ownGlobals } from "../../simulation/virtual/own-globals.ts";
 import { openProject } from "../call/imports.ts";
-import { chooseVariables, offerVariables } from "../call/own-address.ts";
-import { type Exports, isOfHoldfast, loadPolyfills } from "../call/project.ts";
+import { chooseRedisEnv, setMissingEnv } from "../call/own-address.ts";
+import { type Exports, isHoldfastFile, loadPolyfills } from "../call/project.ts";
 import { redirectInNetwork } from "../call/redirect-virtual.ts";
 import { answerRestCalls } from "../call/rest/fetch.ts";
 import type { Workloads } from "../worker/connected-worker.ts";
 import { createLockOf, jobOf } from "../worker/lock-worker.ts";
 import { endListenersWithProcess, HostedProcess, separateEnvironments } from "./hosted-process.ts";
-import { isLasting } from "./lasting-modules.ts";
+import { isCachedAcrossProcesses } from "./lasting-modules.ts";
 
 // Real processes share no variables, so simulated ones get copies of their modules. Each copy takes time, so there are as few as possible:
 //
@@ -55,7 +55,7 @@ export type LoadWorkloads = () => Promise<Workloads>;
 const ALSO_SHARED = /[/\\]node_modules[/\\](holdfast|redis3|msgpackr)[/\\]/;
 
 const host: LoaderHost = {
-  isShared: (file) => isOfHoldfast(file) || SLOW_TO_LOAD.test(file) || ALSO_SHARED.test(file),
+  isShared: (file) => isHoldfastFile(file) || SLOW_TO_LOAD.test(file) || ALSO_SHARED.test(file),
   // Node's ES module loader bypasses `node:fs`, so it cannot use descriptors from the in-memory file system.
   outside: onDisk,
   provided: {
@@ -79,7 +79,7 @@ function createOwnHost(): LoaderHost {
     reportProgress();
     return onDisk(work);
   };
-  return withTransports({ ...host, outside, global: ownGlobals, isLasting });
+  return withTransports({ ...host, outside, global: ownGlobals, isLasting: isCachedAcrossProcesses });
 }
 
 const builtIns = new Map<string, Exports>();
@@ -89,7 +89,7 @@ const libraryLoaders = new WeakMap<VirtualProcess, Loader>();
 let copies = 0;
 
 /** Loads the lock, the job and the queue for each worker, with everything that they import. @param hosts their host names */
-export async function loadCopies(
+export async function loadModuleCopies(
   { workers, ...paths }: Paths & { workers: number },
   hosts: readonly (string | undefined)[] = [],
 ): Promise<LoadWorkloads[]> {
@@ -97,8 +97,8 @@ export async function loadCopies(
   await copyLibrariesOfBuiltIns();
   const files = [paths.lock, paths.job, paths.queue].filter((file) => file !== undefined);
   // Node's own `import` takes real time, for which a simulated process cannot wait.
-  for (const file of files.filter(isOfHoldfast)) builtIns.set(file, await loadModule(file));
-  const own = files.filter((file) => !isOfHoldfast(file));
+  for (const file of files.filter(isHoldfastFile)) builtIns.set(file, await loadModule(file));
+  const own = files.filter((file) => !isHoldfastFile(file));
   if (own.length === 0) {
     const shared = await load(paths, new Loader(host));
     return Array.from({ length: workers }, () => async () => shared);
@@ -107,7 +107,7 @@ export async function loadCopies(
   withoutEncryption();
   syncBuiltinESMExports();
   for (const file of own) onDisk(() => loadPolyfills(file));
-  const variables = await chooseVariables(paths.lock);
+  const variables = await chooseRedisEnv(paths.lock);
   const loaded: LoadWorkloads[] = [];
   while (loaded.length < workers)
     loaded.push(await loadForWorker(paths, { number: ++copies, host: hosts[loaded.length], variables }));
@@ -148,7 +148,7 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
   // If fewer timers start without the packages, a package started the others. Each process needs these timers, so it must load the package, too.
   let keepsPackages = own !== undefined && own.timers >= whole.timers;
   async function loadForProcess(): Promise<Workloads> {
-    offerVariables(copy.variables);
+    setMissingEnv(copy.variables);
     if (keepsPackages) {
       Object.assign(process.env, setByPackages);
       try {
@@ -193,7 +193,7 @@ async function observeLoad(path: string, copy: Copy, loadAll: LoadWorkloads): Pr
   let isLoaded = false;
   let pending = 0;
   const start = async () => {
-    offerVariables(copy.variables);
+    setMissingEnv(copy.variables);
     offered = { ...process.env };
     await loadAll();
     isLoaded = true;

@@ -9,7 +9,7 @@ import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
 import type { InconclusiveReason } from "../judge.ts";
 import type { LockRunMeta } from "../judge-run.ts";
-import { conclude, whyWithoutPower } from "../result/status.ts";
+import { decideRunStatus, whyUnderpowered } from "../result/status.ts";
 import { onAllCores } from "./process.ts";
 import type { JudgedPart } from "./simulation-server.ts";
 
@@ -39,7 +39,7 @@ export function runLaterParts(
  * Appends one part's result to a long run. To save memory, the previous part's histograms and findings are merged into the new one,
  * leaving only its counts. The first part and any failed part stay whole, because the report shows them.
  */
-export function addPart(parts: LockResult[], part: LockResult): void {
+export function addPartResult(parts: LockResult[], part: LockResult): void {
   const [first, last] = [parts[0]!, parts.at(-1)!];
   if (part.status === "failed") return void parts.push(part);
   const { status, statusReason, properties, power, bounds, removed, warnings } = part;
@@ -75,7 +75,7 @@ interface WholeRun {
  * The result of a long run. Figures, findings and verdict are those of all parts. Rounds, faults and charts are those of the last part
  * that failed, or else of the first part.
  */
-export function uniteParts(parts: readonly LockResult[], { plan, planned, interrupted }: WholeRun): LockResult {
+export function mergePartResults(parts: readonly LockResult[], { plan, planned, interrupted }: WholeRun): LockResult {
   const [first] = parts as [LockResult];
   const shown = parts.findLast(({ status }) => status === "failed") ?? first;
   const whole = {
@@ -98,7 +98,7 @@ export function uniteParts(parts: readonly LockResult[], { plan, planned, interr
     properties.map((row): Property => {
       if (row.state !== "not tested") return row;
       const jobs = arms.find(({ name }) => name === row.arm)?.jobs.executed ?? 0;
-      if (row.message === whyWithoutPower({ plan, power, interrupted: undefined }))
+      if (row.message === whyUnderpowered({ plan, power, interrupted: undefined }))
         return weighEvidence({ arm: row.arm, name: row.name }, { claim: "lock: jobs", evidence: { jobs } });
       doubts.push({ arm: row.arm, property: row.name, message: `In part ${index + 1}: ${row.message}` });
       return row;
@@ -107,6 +107,6 @@ export function uniteParts(parts: readonly LockResult[], { plan, planned, interr
   const wholePlan = { ...plan, rounds: parts.flatMap(() => plan.rounds) };
   return {
     ...whole,
-    ...conclude({ ...whole, plan: wholePlan, properties: mergeProperties(rows), doubts, interrupted }),
+    ...decideRunStatus({ ...whole, plan: wholePlan, properties: mergeProperties(rows), doubts, interrupted }),
   };
 }

@@ -32,7 +32,7 @@ interface Consumer {
 }
 
 /** True if the much faster `SimulatedQueue` can replace the plan's queue. Other queues run their real code and scripts. */
-export const hasModel = ({ queue, faultsReachQueue }: LockPlan): boolean =>
+export const usesSimulatedQueue = ({ queue, faultsReachQueue }: LockPlan): boolean =>
   queue.name === "streams" && !faultsReachQueue;
 
 /**

@@ -21,11 +21,11 @@ import { sentinelAddress } from "../run/run-servers.ts";
 import { hasOnlyOwnCommands, type ServerCounters } from "../run/server-counters.ts";
 import { createRoundWorkers } from "../run/worker-process.ts";
 import { SimulatedEffectLog } from "./effect-log.ts";
-import { hasModel, SimulatedQueue } from "./queue.ts";
+import { SimulatedQueue, usesSimulatedQueue } from "./queue.ts";
 import { traceServers } from "./trace.ts";
 import { type StartProcess, startSimulatedWorker } from "./worker.ts";
 
-export interface ToSimulate extends Pick<RoundToSimulate, "areTimersExact" | "onWorld"> {
+export interface PlanToSimulate extends Pick<RoundToSimulate, "areTimersExact" | "onWorld"> {
   plan: LockPlan;
   /** The simulation's random seed. Default: the plan's seed. */
   seed?: number;
@@ -35,7 +35,12 @@ export interface ToSimulate extends Pick<RoundToSimulate, "areTimersExact" | "on
 }
 
 /** Carries out a lock plan in virtual time. The same input gives the same output, to the byte. `prepareThread` must have been called. */
-export async function simulateRounds({ plan, seed = plan.seed, onEvent, ...rest }: ToSimulate): Promise<ArmRound[]> {
+export async function simulateRounds({
+  plan,
+  seed = plan.seed,
+  onEvent,
+  ...rest
+}: PlanToSimulate): Promise<ArmRound[]> {
   const armRounds: ArmRound[] = [];
   for (const armRound of listArmRounds(plan)) {
     const events: HistoryEvent[] = [];
@@ -69,7 +74,7 @@ export interface RoundToSimulate {
  * the one before them. The same input gives the same events, to the byte.
  */
 export async function streamRound(options: RoundToSimulate, onEvent: OnEvent): Promise<void> {
-  const connectProducer = hasModel(options.plan) ? undefined : await loadProducer(options.plan);
+  const connectProducer = usesSimulatedQueue(options.plan) ? undefined : await loadProducer(options.plan);
   // A client stored in the user's module keeps its simulation reachable forever. Clearing the listener lets the events be
   // garbage-collected.
   let listener: OnEvent | undefined = onEvent;

@@ -9,17 +9,17 @@ import { remembered } from "../../core/remembered.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
 import type { LockResult } from "../../results/lock-schema.ts";
 import { sum } from "../../statistics/sums.ts";
-import { callIn } from "../call/call.ts";
+import { readCallOption } from "../call/call.ts";
 import { hostNameOf } from "../host-name.ts";
 import type { LockRunMeta } from "../judge-run.ts";
 import type { CellOutcome } from "../matrix/cells.ts";
 import { judgeCell } from "../matrix/judge-cell.ts";
-import type { JudgeOrder } from "../matrix/judge-process.ts";
+import type { JudgeRequest } from "../matrix/judge-process.ts";
 import { scenarioNamed } from "../matrix/judge-stored.ts";
 import { loadChecks } from "../own-checks.ts";
 import { listArmRounds } from "../run/planned-rounds.ts";
-import { type LoadWorkloads, loadCopies } from "./load-copies.ts";
-import { hasModel } from "./queue.ts";
+import { type LoadWorkloads, loadModuleCopies } from "./load-copies.ts";
+import { usesSimulatedQueue } from "./queue.ts";
 import { streamRound } from "./simulate.ts";
 import type { StartProcess } from "./worker.ts";
 
@@ -29,8 +29,8 @@ export interface JudgedPart {
   lines?: string;
 }
 
-type CellOrder = Omit<JudgeOrder, "judge"> &
-  Omit<NonNullable<JudgeOrder["judge"]>, "durationMs"> & {
+type CellOrder = Omit<JudgeRequest, "judge"> &
+  Omit<NonNullable<JudgeRequest["judge"]>, "durationMs"> & {
     /** If false, no history is written for a matrix cell that passed. */
     writesAnyHistory: boolean;
   };
@@ -114,9 +114,9 @@ export class SimulationServer {
     const { workers, job, queue } = plan;
     const paths = {
       lock: lock.path,
-      call: callIn(lock.options),
+      call: readCallOption(lock.options),
       job: job.path,
-      queue: hasModel(plan) ? undefined : queue.path,
+      queue: usesSimulatedQueue(plan) ? undefined : queue.path,
     };
     const { loaded, startProcess } = remembered(
       this.copies,
@@ -128,7 +128,7 @@ export class SimulationServer {
     );
     const missing = workers - loaded.length;
     const hosts = Array.from({ length: missing }, (_, index) => hostNameOf(plan, loaded.length + index + 1));
-    if (missing > 0) loaded.push(...(await loadCopies({ ...paths, workers: missing }, hosts)));
+    if (missing > 0) loaded.push(...(await loadModuleCopies({ ...paths, workers: missing }, hosts)));
     return startProcess;
   }
 }

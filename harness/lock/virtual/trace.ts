@@ -6,8 +6,8 @@ import type { SimulatedProxy } from "../../simulation/servers/proxy.ts";
 import type { SimulatedServer } from "../../simulation/servers/servers.ts";
 import type { VirtualProcess } from "../../simulation/time/virtual-time.ts";
 import type { ArmRoundTrace } from "../run/arm-round.ts";
-import { ARGUMENT_LENGTH, createInterpreter, workerOf } from "../trace/interpreter.ts";
-import { type KeyTemplate, keyReader } from "../trace/key-templates.ts";
+import { createMonitorInterpreter, MAX_ARGUMENT_LENGTH, workerOf } from "../trace/interpreter.ts";
+import { createLockNameReader, type KeyTemplate } from "../trace/key-templates.ts";
 
 /** The command trace of a round. It has no gaps, and each command has its sender and its exact time. */
 export function traceServers(
@@ -53,7 +53,12 @@ function traceServer(
   { templates, record, harness, senderOf }: TraceOptions,
 ): void {
   const { time } = harness;
-  const interpret = createInterpreter({ node, readKey: keyReader(templates, node), senderOf, timeErrorNs: 0 });
+  const interpret = createMonitorInterpreter({
+    node,
+    readKey: createLockNameReader(templates, node),
+    senderOf,
+    timeErrorNs: 0,
+  });
   /** The keys that a command has changed, and when each expires. */
   const changed = new Map<string, { db: number; physicalKey: string; key: string | undefined; expiresAtMs: number }>();
 
@@ -80,7 +85,7 @@ function traceServer(
       else if (typeof entry.value !== "string") record({ kind: "unknown", ...at }, key);
       else {
         const pttlMs = entry.expiresAtMs === Number.POSITIVE_INFINITY ? -1 : entry.expiresAtMs - serverMs;
-        record({ kind: "state", ...at, serverMs, value: entry.value.slice(0, ARGUMENT_LENGTH), pttlMs }, key);
+        record({ kind: "state", ...at, serverMs, value: entry.value.slice(0, MAX_ARGUMENT_LENGTH), pttlMs }, key);
       }
       watchExpiry(name);
     }

@@ -3,12 +3,12 @@ import { type ArmedTrigger, createTriggers, type TriggerLine, type Triggers } fr
 import type { Journal } from "../../history/journal.ts";
 import type { VirtualNetwork } from "../../simulation/net/network.ts";
 import type { VirtualProcess, VirtualTime } from "../../simulation/time/virtual-time.ts";
-import { watchOwnAddresses } from "../call/own-address.ts";
+import { watchRedisAddresses } from "../call/own-address.ts";
 import type { RedirectedProcesses } from "../call/redirect-virtual.ts";
 import { hostNameOf } from "../host-name.ts";
 import type { WorkerExit } from "../messages.ts";
 import { type WorkerProcess, type WorkerProcessOptions, WorkerRefusal } from "../run/worker-process.ts";
-import { type KeyTemplate, templatesOf } from "../trace/key-templates.ts";
+import { inferKeyTemplates, type KeyTemplate } from "../trace/key-templates.ts";
 import { runSaturation } from "../worker/closed-loop.ts";
 import { type ConnectedWorker, connectWorker, type Workloads } from "../worker/connected-worker.ts";
 import { lockFactsOf, tryLock } from "../worker/lock-worker.ts";
@@ -57,7 +57,7 @@ export function startSimulatedWorker(
   const breach = (message: string) => time.at(time.nowNs, () => onBreach(new WorkerRefusal(message)), orchestrator);
   world.redirected.set(
     process,
-    watchOwnAddresses(assignment.arm.lock.path, (reason) => breach(`${reason}.`)),
+    watchRedisAddresses(assignment.arm.lock.path, (reason) => breach(`${reason}.`)),
   );
   let connected: ConnectedWorker | undefined;
   let tellExit: (exit: WorkerExit) => void = () => {};
@@ -102,7 +102,7 @@ export function startSimulatedWorker(
     const { lock } = connected;
     const detail = remembered(knownFacts, startProcess, () => ({ simulated: true as const, ...lockFactsOf(lock) }));
     journal.record({ op: "worker", phase: "info", outcome: "ready", detail });
-    return worker === 1 ? (templatesOf(lock) ?? null) : null;
+    return worker === 1 ? (inferKeyTemplates(lock) ?? null) : null;
   }
 
   function takeJobs(triggers: readonly ArmedTrigger[]): Promise<void> | void {

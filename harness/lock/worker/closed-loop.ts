@@ -8,7 +8,14 @@ import { sleepUnlessAborted } from "../../core/waiting.ts";
 import type { DeliveryFields } from "../../history/journal.ts";
 import { lockName } from "../plan/lock-name.ts";
 import type { ConnectedWorker } from "./connected-worker.ts";
-import { acquireAnswer, ContractBreach, promised, readError, readOwnTime, releaseAnswer } from "./contract-answers.ts";
+import {
+  ContractBreach,
+  callAsPromise,
+  readError,
+  readReportedDuration,
+  validateAcquire,
+  validateRelease,
+} from "./contract-answers.ts";
 
 /** Maps each outcome of acquire and release to its history event's `phase`. */
 const PHASES = {
@@ -61,8 +68,8 @@ export function runSaturation(
       const key = `${worker}.${incarnation}-${lane}-${cycle}`;
       const invokedAtNs = journal.now();
       if (holds) journal.recordJson(`"op":"acquire","phase":"invoke","key":"${key}"`);
-      const grant = acquireAnswer(await lock.acquire(key, plan.ttlMs, { signal }), path);
-      const took = formatTook(readOwnTime(grant)?.tookNs ?? (holds ? undefined : journal.now() - invokedAtNs));
+      const grant = validateAcquire(await lock.acquire(key, plan.ttlMs, { signal }), path);
+      const took = formatTook(readReportedDuration(grant)?.tookNs ?? (holds ? undefined : journal.now() - invokedAtNs));
       if (grant.outcome !== "granted") {
         const phase = PHASES[grant.outcome];
         journal.recordJson(`"op":"acquire","phase":"${phase}","outcome":"${grant.outcome}","key":"${key}"${took}`);
@@ -74,9 +81,9 @@ export function runSaturation(
       reference?.sample("acquire");
       if (holds) await sleep((holdMs ?? 0) * spread(begun));
       journal.recordJson(`"op":"release","phase":"invoke",${hold}`);
-      const answer = releaseAnswer(await lock.release(key, grant.token), path);
+      const answer = validateRelease(await lock.release(key, grant.token), path);
       const { outcome } = answer;
-      const end = hold + formatTook(readOwnTime(answer)?.tookNs);
+      const end = hold + formatTook(readReportedDuration(answer)?.tookNs);
       journal.recordJson(`"op":"release","phase":"${PHASES[outcome]}","outcome":"${outcome}",${end}`);
       reference?.sample("release");
     }
@@ -110,11 +117,11 @@ async function competeForKeys(worker: ConnectedWorker, lane: number, hotKeys: Ho
 async function tryAcquire(worker: ConnectedWorker, cycle: Cycle): Promise<string | undefined> {
   const { lock, journal, assignment, ending: signal } = worker;
   journal.record({ op: "acquire", phase: "invoke" }, cycle);
-  const answer = await promised(() => lock.acquire(cycle.key, assignment.plan.ttlMs, { signal })).catch(
+  const answer = await callAsPromise(() => lock.acquire(cycle.key, assignment.plan.ttlMs, { signal })).catch(
     (error: unknown): AcquireOutcome => ({ outcome: "failed", error }),
   );
-  const { outcome } = acquireAnswer(answer, assignment.arm.lock.path);
-  const entry = { op: "acquire", phase: PHASES[outcome], outcome, detail: readOwnTime(answer) } as const;
+  const { outcome } = validateAcquire(answer, assignment.arm.lock.path);
+  const entry = { op: "acquire", phase: PHASES[outcome], outcome, detail: readReportedDuration(answer) } as const;
   if (answer.outcome === "granted") {
     journal.record({ ...entry, token: answer.token, fencingToken: answer.fencingToken }, cycle);
     return answer.token;
@@ -128,10 +135,13 @@ async function release({ lock, journal, assignment }: ConnectedWorker, cycle: Cy
   journal.record({ op: "release", phase: "invoke", token }, cycle);
   // Flush first: if the process died before recording the release, it would appear to still hold the lock.
   journal.flush();
-  const answer = await promised(() => lock.release(cycle.key, token)).catch(
+  const answer = await callAsPromise(() => lock.release(cycle.key, token)).catch(
     (error: unknown): ReleaseOutcome => ({ outcome: "unknown", error }),
   );
-  const { outcome } = releaseAnswer(answer, assignment.arm.lock.path);
+  const { outcome } = validateRelease(answer, assignment.arm.lock.path);
   const error = readError(answer);
-  journal.record({ op: "release", phase: PHASES[outcome], outcome, token, error, detail: readOwnTime(answer) }, cycle);
+  journal.record(
+    { op: "release", phase: PHASES[outcome], outcome, token, error, detail: readReportedDuration(answer) },
+    cycle,
+  );
 }

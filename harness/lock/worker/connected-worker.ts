@@ -12,8 +12,8 @@ import { type CallCounts, withCallCounts } from "../benchmark/count-calls.ts";
 import type { WorkerAssignment } from "../messages.ts";
 import { PLAIN_KEY_PREFIX } from "../plan/plain-handler.ts";
 import type { EffectLogClient } from "../run/effect-log.ts";
-import { ContractBreach, lostNotice, promised } from "./contract-answers.ts";
-import { type ExecutionTools, execute } from "./execution.ts";
+import { ContractBreach, callAsPromise, validateLostNotice } from "./contract-answers.ts";
+import { type ExecutionTools, executeDelivery } from "./execution.ts";
 import type { ReferenceProbe } from "./reference.ts";
 import { verifyLock } from "./verify-lock.ts";
 
@@ -29,8 +29,8 @@ export interface ConnectedWorker extends Pick<ExecutionTools, "lock" | "journal"
   /** The number of acquires and releases, which is counted only in a benchmark. */
   callCounts: CallCounts;
   takeJobs(triggers: readonly ArmedTrigger[]): Promise<void>;
-  /** Jobs that begin from now on are passed to this function instead of `execute`. */
-  runJobsWith(run: typeof execute): void;
+  /** Jobs that begin from now on are passed to this function instead of `executeDelivery`. */
+  runJobsWith(run: typeof executeDelivery): void;
   /** Adds a function that is called, and awaited, before the connections close. */
   beforeClose(end: () => Promise<void>): void;
   /** Takes no more jobs, ends those that run, closes every connection. */
@@ -85,7 +85,7 @@ export async function connectWorker(
   const { load, commandTimeoutMs } = plan;
   const { path, options } = assignment.arm.lock;
   const lock = verifyLock(
-    await promised(async () =>
+    await callAsPromise(async () =>
       createLock({
         nodes: assignment.lockNodes,
         options,
@@ -104,7 +104,7 @@ export async function connectWorker(
   // Locks may listen to this signal in every acquire.
   setMaxListeners(0, ending.signal);
   const lose: LostListener = (notice) => {
-    const { key, token, reason } = lostNotice(notice, path);
+    const { key, token, reason } = validateLostNotice(notice, path);
     const { journal: ofHolder } = plainHandler && key.includes(PLAIN_KEY_PREFIX) ? plainHandler : { journal };
     ofHolder.record({ op: "lost", phase: "info", key, token, error: reason });
     ofHolder.flush();
@@ -129,7 +129,7 @@ export async function connectWorker(
   }));
   const consumers = handlers.flatMap(({ consumer }): QueueConsumer[] => (consumer ? [consumer] : []));
   const reference = plan.timesReference ? connectReference?.() : undefined;
-  let runJob = execute;
+  let runJob = executeDelivery;
   const callCounts: CallCounts = { acquires: 0, releases: 0 };
   const calledLock = assignment.isBenchmark ? withCallCounts(lock, callCounts) : lock;
   const shared = { lock: calledLock, job, clock, triggers, holds, breach, ending: ending.signal };
@@ -167,7 +167,7 @@ export async function connectWorker(
       stopSampling();
       reference?.close();
       for (const consumer of consumers) await consumer.close();
-      const closed = promised(() => lock.close()).catch((error: unknown) => {
+      const closed = callAsPromise(() => lock.close()).catch((error: unknown) => {
         journal.record({ op: "sample", phase: "info", detail: { closeError: messageOf(error) } });
       });
       if ((await withinWait(CLOSE_LIMIT_MS, closed)) === LATE) {

@@ -18,7 +18,7 @@ const EXTEND = ["extended", "not-owner", "failed", "unknown"];
 const RELEASE = ["released", "not-owner", "failed", "unknown"];
 
 /** Validates the answer of acquire. @throws ContractBreach */
-export function acquireAnswer(answer: AcquireOutcome, path: string): AcquireOutcome {
+export function validateAcquire(answer: AcquireOutcome, path: string): AcquireOutcome {
   refuseUnknown("acquire", answer, ACQUIRE, path);
   if (answer.outcome === "granted" && (typeof answer.token !== "string" || answer.token === "")) {
     throw new ContractBreach(
@@ -29,12 +29,12 @@ export function acquireAnswer(answer: AcquireOutcome, path: string): AcquireOutc
 }
 
 /** Validates the answer of extend. @throws ContractBreach */
-export function extendAnswer(answer: ExtendOutcome, path: string): ExtendOutcome {
+export function validateExtend(answer: ExtendOutcome, path: string): ExtendOutcome {
   return refuseUnknown("extend", answer, EXTEND, path);
 }
 
 /** Validates the answer of release. @throws ContractBreach */
-export function releaseAnswer(answer: ReleaseOutcome, path: string): ReleaseOutcome {
+export function validateRelease(answer: ReleaseOutcome, path: string): ReleaseOutcome {
   refuseUnknown("release", answer, RELEASE, path);
   if (answer.outcome === "unknown" && messageOf(answer.error) === CALLED_TWICE) {
     throw new ContractBreach(`${path}: ${CALLED_TWICE}. So it does jobs twice`);
@@ -43,7 +43,7 @@ export function releaseAnswer(answer: ReleaseOutcome, path: string): ReleaseOutc
 }
 
 /** The call duration that the lock measured itself, if any, as an event's `detail`. */
-export const readOwnTime = ({ tookNs }: { tookNs?: number | undefined }): { tookNs: number } | undefined =>
+export const readReportedDuration = ({ tookNs }: { tookNs?: number | undefined }): { tookNs: number } | undefined =>
   Number.isSafeInteger(tookNs) ? { tookNs: tookNs! } : undefined;
 
 /** The error message of an extend or release result. A lock may always include the field, and leave it empty on success. */
@@ -54,7 +54,7 @@ export function readError(answer: ExtendOutcome | ReleaseOutcome): string | unde
 }
 
 /** Validates the argument with which a lock calls its `onLost` listener. @throws ContractBreach */
-export function lostNotice(notice: Parameters<LostListener>[0], path: string): Parameters<LostListener>[0] {
+export function validateLostNotice(notice: Parameters<LostListener>[0], path: string): Parameters<LostListener>[0] {
   if (typeof notice?.key === "string" && typeof notice.token === "string") return notice;
   throw new ContractBreach(
     `${path} called the onLost listener with ${shown(notice)}; the argument must be { key, token, reason }`,
@@ -62,7 +62,7 @@ export function lostNotice(notice: Parameters<LostListener>[0], path: string): P
 }
 
 /** Calls a function of the user that should return a promise, but may throw or return a plain value. */
-export function promised<Value>(call: () => Promise<Value>): Promise<Value> {
+export function callAsPromise<Value>(call: () => Promise<Value>): Promise<Value> {
   try {
     return Promise.resolve(call());
   } catch (error) {

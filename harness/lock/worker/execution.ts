@@ -16,13 +16,13 @@ import type { DeliveryFields, Journal, JournalEntry } from "../../history/journa
 import type { WorkerAssignment } from "../messages.ts";
 import type { EffectLogClient } from "../run/effect-log.ts";
 import {
-  acquireAnswer,
   ContractBreach,
-  extendAnswer,
-  promised,
+  callAsPromise,
   readError,
-  readOwnTime,
-  releaseAnswer,
+  readReportedDuration,
+  validateAcquire,
+  validateExtend,
+  validateRelease,
 } from "./contract-answers.ts";
 import type { ReferenceProbe } from "./reference.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
@@ -56,7 +56,7 @@ const ACK_RETRY_MS = 20;
  * plain              acquire, work, release, acknowledge
  * ```
  */
-export async function execute(delivery: Delivery, tools: ExecutionTools): Promise<void> {
+export async function executeDelivery(delivery: Delivery, tools: ExecutionTools): Promise<void> {
   const { assignment, journal } = tools;
   const { job, key, attempt } = delivery;
   const execution = `${job}/${attempt}@${assignment.worker}.${assignment.incarnation}`;
@@ -117,7 +117,7 @@ async function acquire(delivery: Delivery, tools: ExecutionTools, record: Record
   journal.flush();
   const invokedAtNs = journal.now();
   const { outcome, atNs } = await answerOf(() => lock.acquire(delivery.key, assignment.plan.ttlMs, { signal }), tools);
-  const tookNs = readOwnTime(outcome)?.tookNs ?? atNs - invokedAtNs;
+  const tookNs = readReportedDuration(outcome)?.tookNs ?? atNs - invokedAtNs;
   if (outcome.outcome === "granted") {
     const { token, fencingToken, validUntil, watchesLease } = outcome;
     record({
@@ -161,7 +161,7 @@ async function answerOf(
   try {
     const answer = await call();
     atNs = journal.now();
-    return { outcome: acquireAnswer(answer, assignment.arm.lock.path), atNs };
+    return { outcome: validateAcquire(answer, assignment.arm.lock.path), atNs };
   } catch (error) {
     if (error instanceof ContractBreach) breach(error);
     return { outcome: { outcome: "failed", error }, atNs: atNs ?? journal.now() };
@@ -174,7 +174,7 @@ function renew(hold: HeldLock, { key }: Delivery, tools: ExecutionTools, record:
   const { renewEveryMs, ttlMs } = assignment.plan;
   if (renewEveryMs === undefined || capabilitiesOfLock(lock).renewal !== "manual") return;
   const { token, invokedAtNs } = hold;
-  hold.renewal = renewByHand({
+  hold.renewal = startManualRenewal({
     lock,
     key,
     token,
@@ -375,15 +375,22 @@ async function release(
   journal.flush();
   endHold(hold, tools);
   await triggers.happened("release", atNs);
-  const outcome = await promised(() => lock.release(key, hold.token, options))
-    .then((answer) => releaseAnswer(answer, tools.assignment.arm.lock.path))
+  const outcome = await callAsPromise(() => lock.release(key, hold.token, options))
+    .then((answer) => validateRelease(answer, tools.assignment.arm.lock.path))
     .catch((error: unknown): ReleaseOutcome => {
       if (error instanceof ContractBreach) tools.breach(error);
       return { outcome: "failed", error };
     });
   const phase = outcome.outcome === "released" ? "ok" : outcome.outcome === "unknown" ? "info" : "fail";
   const error = readError(outcome);
-  record({ op: "release", phase, outcome: outcome.outcome, token: hold.token, error, detail: readOwnTime(outcome) });
+  record({
+    op: "release",
+    phase,
+    outcome: outcome.outcome,
+    token: hold.token,
+    error,
+    detail: readReportedDuration(outcome),
+  });
   tools.reference?.sample("release");
 }
 
@@ -428,7 +435,7 @@ interface RenewalOptions {
 }
 
 /** Extends a lock every `everyMs`, until stopped or until the lease ends. A failed renewal is retried at the next interval. */
-export function renewByHand(options: RenewalOptions): { stop(): void } {
+export function startManualRenewal(options: RenewalOptions): { stop(): void } {
   const { lock, key, token, ttlMs, everyMs, nowNs, record } = options;
   let leaseEndsNs = options.leasedAtNs + ttlMs * 1e6;
   let over = false;
@@ -455,8 +462,8 @@ export function renewByHand(options: RenewalOptions): { stop(): void } {
   async function turn(): Promise<void> {
     const atNs = nowNs();
     record({ atNs, op: "extend", phase: "invoke", token });
-    const outcome = await promised(() => lock.extend?.(key, token, ttlMs) ?? noExtend())
-      .then((answer) => extendAnswer(answer, options.path))
+    const outcome = await callAsPromise(() => lock.extend?.(key, token, ttlMs) ?? noExtend())
+      .then((answer) => validateExtend(answer, options.path))
       .catch((error: unknown): ExtendOutcome => {
         if (error instanceof ContractBreach) options.breach(error);
         return { outcome: "failed", error };

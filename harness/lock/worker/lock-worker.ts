@@ -27,29 +27,29 @@ import { type Journal, nullJournal, openJournal } from "../../history/journal.ts
 import type { CallCounts } from "../benchmark/count-calls.ts";
 import type { Leaks } from "../benchmark/leaks.ts";
 import {
-  type Caller,
+  type BenchmarkCaller,
   type CallSchedule,
-  countLeaksOf,
-  lockOfPings,
+  countWorkerLeaks,
+  createPingLock,
   type TimedCycle,
   timeCalls,
 } from "../benchmark/time-calls.ts";
 import { type SliceSchedule, type TimedJobs, timeJobs } from "../benchmark/time-jobs.ts";
-import { findBaseline } from "../bridge/languages.ts";
+import { findNoOpLock } from "../bridge/languages.ts";
 import { recordStderrIn } from "../bridge/stderr.ts";
-import { adaptByCall, callIn } from "../call/call.ts";
+import { createAdapterFromCall, readCallOption } from "../call/call.ts";
 import { needsRelay, startLoginRelay } from "../call/login-relay.ts";
-import { chooseVariables, watchOwnAddresses } from "../call/own-address.ts";
+import { chooseRedisEnv, watchRedisAddresses } from "../call/own-address.ts";
 import { loadWorkload, type Project } from "../call/project.ts";
-import { asLock, createAsLock, endRedirection, redirectLock } from "../call/redirect-real.ts";
+import { bindToLockContext, endRedirection, redirectLock, runInLockContext } from "../call/redirect-real.ts";
 import { type ClientMark, endWithoutJournal, type OrchestratorFunctions, type WorkerAssignment } from "../messages.ts";
 import { connectEffectLog } from "../run/effect-log.ts";
-import { type KeyTemplate, namesOfOneKey, templatesOf } from "../trace/key-templates.ts";
+import { findKeyCollision, inferKeyTemplates, type KeyTemplate } from "../trace/key-templates.ts";
 import { batchWrites } from "./batch-writes.ts";
 import { runSaturation } from "./closed-loop.ts";
 import { refuseSingleNodeClient } from "./cluster-client.ts";
 import { type ConnectedWorker, connectWorker, type Workloads, watchOpenResources } from "./connected-worker.ts";
-import { promised } from "./contract-answers.ts";
+import { callAsPromise } from "./contract-answers.ts";
 import { connectReference } from "./reference.ts";
 import { capabilitiesOfLock } from "./verify-lock.ts";
 
@@ -72,7 +72,7 @@ export class LockWorker {
   private hasOwnClient = false;
   private connected: ConnectedWorker | undefined;
   private baselineLock: Lock | undefined;
-  private reference: Caller | undefined;
+  private reference: BenchmarkCaller | undefined;
   private stopReporting = (): void => {};
   private begun: Promise<void> | undefined;
 
@@ -95,15 +95,15 @@ export class LockWorker {
     const { arm, plan, lockNodes, queueNode, witnessNode, discoverable = [] } = assignment;
     const { host, port, sentinel, cluster } = lockNodes[0]!;
     const others = [...discoverable, ...(sentinel?.sentinels ?? []), ...(cluster?.nodes ?? [])];
-    const noteAddress = watchOwnAddresses(arm.lock.path, (reason) => this.reportBreach(`${reason}.`));
+    const noteAddress = watchRedisAddresses(arm.lock.path, (reason) => this.reportBreach(`${reason}.`));
     const relay = needsRelay(lockNodes[0]!) ? await startLoginRelay(lockNodes[0]!) : undefined;
     redirectLock({
       to: relay?.address ?? { host, port },
       relay,
       given: [...lockNodes, queueNode, witnessNode, ...others],
-      isAdapter: callIn(arm.lock.options) === undefined,
+      isAdapter: readCallOption(arm.lock.options) === undefined,
       sharesProcess: !isBuiltIn(plan.job) || !isBuiltIn(plan.queue),
-      variables: await chooseVariables(arm.lock.path),
+      variables: await chooseRedisEnv(arm.lock.path),
       onUse: noteAddress,
       onOwnAddress: () => {
         this.hasOwnClient = true;
@@ -158,7 +158,7 @@ export class LockWorker {
     const ready = { op: "worker", phase: "info", outcome: "ready", detail: lockFactsOf(lock) } as const;
     journal.record(ready);
     plainHandler?.journal.record(ready);
-    return templatesOf(lock) ?? null;
+    return inferKeyTemplates(lock) ?? null;
   }
 
   /** Acquires a key and releases it. Throws where the lock cannot reach its server or log in. */
@@ -187,7 +187,7 @@ export class LockWorker {
   }
 
   countLeaks(): Promise<Leaks> {
-    return countLeaksOf(this.connectedWorker());
+    return countWorkerLeaks(this.connectedWorker());
   }
 
   async timeJobs(schedule: SliceSchedule): Promise<TimedJobs> {
@@ -242,10 +242,10 @@ export class LockWorker {
   }
 }
 
-function connectAsReference(assignment: WorkerAssignment): Caller {
+function connectAsReference(assignment: WorkerAssignment): BenchmarkCaller {
   if (assignment.mark) markConnections(assignment.mark);
   const journal = nullJournal(BigInt(assignment.startedAtMonotonicNs));
-  const lock = lockOfPings(connectReference(assignment.lockNodes[0]!, journal));
+  const lock = createPingLock(connectReference(assignment.lockNodes[0]!, journal));
   return { assignment, journal, lock, ending: new AbortController().signal };
 }
 
@@ -262,7 +262,7 @@ const measuresCycles = ({ load }: WorkerAssignment["plan"]): boolean =>
 /** Describes a lock for the checks, which judge it by its declared capabilities. */
 export const lockFactsOf = (lock: Lock) => ({
   capabilities: capabilitiesOfLock(lock),
-  sameKey: namesOfOneKey(lock),
+  sameKey: findKeyCollision(lock),
   isWrapped: lock.isWrapped,
 });
 
@@ -326,7 +326,7 @@ async function tryOnce(
   key: string,
 ): Promise<string | undefined> {
   const { path } = arm.lock;
-  const acquired = promised(() => lock.acquire(key, plan.ttlMs, { signal: new AbortController().signal }));
+  const acquired = callAsPromise(() => lock.acquire(key, plan.ttlMs, { signal: new AbortController().signal }));
   const outcome = await withinWait(
     TRY_LIMIT_MS,
     acquired.catch((error: unknown): AcquireOutcome => ({ outcome: "failed", error })),
@@ -342,7 +342,7 @@ async function tryOnce(
   if (outcome.outcome === "granted") {
     const released = await withinWait(
       TRY_LIMIT_MS,
-      promised(() => lock.release(key, outcome.token)).catch((error: unknown) => ({ error })),
+      callAsPromise(() => lock.release(key, outcome.token)).catch((error: unknown) => ({ error })),
     );
     if (released === LATE) {
       throw new Error(
@@ -368,7 +368,7 @@ export function createLockOf(
   call?: string,
   project?: Project,
 ): CreateLock {
-  if (call !== undefined) return adaptByCall(module, call, path, project).createLock;
+  if (call !== undefined) return createAdapterFromCall(module, call, path, project).createLock;
   const create = exportedFunction<CreateLock>(module, "createLock", path);
   const { nodes = 1 } = (module as Partial<LockModule>).capabilities ?? {};
   return nodes === 1 ? create : (context) => create({ ...context, nodes: context.nodes.slice(0, nodes) });
@@ -379,14 +379,16 @@ async function createBaselineLock(assignment: WorkerAssignment, clock: WallClock
   const { plan, arm, lockNodes, keyPrefix } = assignment;
   const baseline = plan.arms.find(({ role }) => role === "control");
   if (!baseline) throw new Error("The worker was told to run without the lock, but the plan has no baseline");
-  const lock = findBaseline(arm.lock) ?? baseline.lock;
+  const lock = findNoOpLock(arm.lock) ?? baseline.lock;
   const createLock = await loadLockOf({ ...assignment, arm: { ...baseline, lock } });
   return await createLock({ nodes: lockNodes, options: {}, keyPrefix, clock });
 }
 
 async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<CreateLock> {
   if (!isBridged(lock))
-    return createAsLock(createLockOf(await asLock(() => loadWorkload(lock.path)), lock.path, callIn(lock.options)));
+    return bindToLockContext(
+      createLockOf(await runInLockContext(() => loadWorkload(lock.path)), lock.path, readCallOption(lock.options)),
+    );
   const { createBridgedLock } = await import("../bridge/bridged-lock.ts");
   // A bridge process cannot mark its connections for the proxy, so it connects to this worker's dedicated ports.
   const ownPorts = mark && "ownPorts" in mark ? mark.ownPorts : {};

@@ -24,7 +24,7 @@ export function verifyLock(lock: unknown, path: string): Lock {
   if (typeof capabilities !== "object" || capabilities === null) {
     throw new Error(`the lock created by ${path} has no \`capabilities\``);
   }
-  const flaw = flawOfCapabilities(capabilities);
+  const flaw = findCapabilityError(capabilities);
   if (flaw !== undefined) throw new Error(`the \`capabilities\` of ${path} say ${flaw}`);
   if (capabilities.renewal === "manual" && typeof made.extend !== "function") {
     throw new Error(`${path} declares manual renewal, but its lock has no \`extend\` method`);
@@ -79,7 +79,7 @@ const CHOICES: Readonly<Record<string, readonly string[]>> = {
 const FLAGS = ["decides", "tellsLoss", "usesRedis", "oncePerKey", "keepsTtl", "sentinel", "cluster"];
 
 /** Says what is wrong with capabilities: `renewal: "sometimes", and it must be ...`. Undefined if nothing is wrong. */
-export function flawOfCapabilities(capabilities: object): string | undefined {
+export function findCapabilityError(capabilities: object): string | undefined {
   const said = capabilities as Readonly<Record<string, unknown>>;
   const given = Object.keys(said).filter((name) => said[name] !== undefined);
   for (const name of given) {

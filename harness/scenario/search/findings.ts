@@ -5,7 +5,7 @@ import { blankSecretsIn } from "../../core/secrets.ts";
 import type { ConfirmedViolation, SearchOptions } from "../../search/explored.ts";
 import type { MatchedKnownFinding } from "../../search/known-findings.ts";
 import type { Violation } from "../../search/properties.ts";
-import { covers, type FindingKey, nameFaults, pickKey } from "../../verdict/finding-key.ts";
+import { coversFinding, type FindingKey, pickFindingKey, uniqueFaultNames } from "../../verdict/finding-key.ts";
 import { listChangedFields } from "../judge/harm.ts";
 import { formatTestCaseName, PAUSE, type Schedule } from "../trial.ts";
 import {
@@ -94,7 +94,9 @@ export class Findings {
 
   /** The violations that occurred once, could not be reproduced, and do not match any confirmed bug. */
   get unconfirmed(): Violation[] {
-    return this.seenOnce.filter((once) => !this.violations.some((violation) => covers(pickKey(violation), once)));
+    return this.seenOnce.filter(
+      (once) => !this.violations.some((violation) => coversFinding(pickFindingKey(violation), once)),
+    );
   }
 
   /** Whether a planned test run can be skipped, because it could only find a bug that is already reported or in the known-findings file. */
@@ -105,12 +107,14 @@ export class Findings {
       schedule,
     );
     const settled = [...this.violations.filter(({ rank }) => !rank), ...this.passedOver.keys()];
-    return settled.some((other) => covers(pickKey(other), key));
+    return settled.some((other) => coversFinding(pickFindingKey(other), key));
   }
 
   /** Whether the violation is in the user's known-findings file, or this run is generating that file. It then does not have to be reproduced. */
   isKnown(violation: Violation, schedule: Schedule): boolean {
-    return this.options.collects === true || this.known.some((key) => covers(key, toFindingKey(violation, schedule)));
+    return (
+      this.options.collects === true || this.known.some((key) => coversFinding(key, toFindingKey(violation, schedule)))
+    );
   }
 
   /** Records a violation, and resolves with true if it is confirmed as a new finding. @param repairWaitMs replaces the full recovery time */
@@ -122,11 +126,19 @@ export class Findings {
     repairWaitMs?: number,
   ): Promise<boolean> {
     const { schedule } = judged;
-    if (this.options.collects && !this.known.some((key) => covers(key, toFindingKey(violation, schedule))))
-      this.known.push({ ...pickKey(violation), faults: nameFaults(schedule.faults).filter((name) => name !== PAUSE) });
-    const known = this.known.find((key) => covers(key, toFindingKey(violation, schedule)));
+    if (this.options.collects && !this.known.some((key) => coversFinding(key, toFindingKey(violation, schedule))))
+      this.known.push({
+        ...pickFindingKey(violation),
+        faults: uniqueFaultNames(schedule.faults).filter((name) => name !== PAUSE),
+      });
+    const known = this.known.find((key) => coversFinding(key, toFindingKey(violation, schedule)));
     if (known) {
-      this.passedOver.set(known, { ...pickKey(known), message: violation.message, rank: violation.rank, foundAfter });
+      this.passedOver.set(known, {
+        ...pickFindingKey(known),
+        message: violation.message,
+        rank: violation.rank,
+        foundAfter,
+      });
       return false;
     }
     const occurrence = { profiler, schedule, violation, foundAfter };
@@ -254,11 +266,12 @@ export class Findings {
 const toFindingKey = ({ property, kind }: FindingKey, { faults }: Schedule): FindingKey => ({
   property,
   kind,
-  faults: [...nameFaults(faults), ...(property === SERIALIZABLE ? [PAUSE] : [])],
+  faults: [...uniqueFaultNames(faults), ...(property === SERIALIZABLE ? [PAUSE] : [])],
 });
 
 /** Identifies a violation that the service later repaired. The key includes the fault, because a service may recover from a broken connection but not from a kill. */
-const toViolationKey = ({ message }: Violation, { faults }: Schedule): string => `${nameFaults(faults)} ${message}`;
+const toViolationKey = ({ message }: Violation, { faults }: Schedule): string =>
+  `${uniqueFaultNames(faults)} ${message}`;
 
 /** Replays a schedule until the violation has recurred `times` times. Resolves with the last run, or undefined if it does not recur. */
 async function reproduceViolation(

@@ -15,7 +15,7 @@ import type { Violation } from "../../search/properties.ts";
 import { countShardSchedules, SINGLE_SHARD } from "../../search/split.ts";
 import { Tally } from "../../search/tally.ts";
 import { medianOf } from "../../statistics/significance.ts";
-import { covers } from "../../verdict/finding-key.ts";
+import { coversFinding } from "../../verdict/finding-key.ts";
 import { LONG_PAUSE, type ScenarioOutline } from "../trial.ts";
 import { shortenBackgroundWaits } from "./background-windows.ts";
 import { Coverage, formatActionNames, selectShardTasks } from "./coverage.ts";
@@ -332,7 +332,7 @@ export class ScenarioSearch {
     this.isEnded = true;
     this.tally.add(run);
     if (!run.violation) return;
-    if (this.options.known?.some((key) => covers(key, run.violation!))) {
+    if (this.options.known?.some((key) => coversFinding(key, run.violation!))) {
       this.tally.noteKnown([run.violation]);
       return void this.tally.markUntested(
         REQUIRED_TESTS_LABEL,

@@ -5,7 +5,7 @@ import { addDepths } from "../../results/simulation-suite.ts";
 import { describeTooFewSchedules, FIRST_PASS } from "../../search/first-pass.ts";
 import { NOT_REACHED } from "../../search/tally.ts";
 import { sum } from "../../statistics/sums.ts";
-import { describeKey } from "../../verdict/finding-key.ts";
+import { describeFindingKey } from "../../verdict/finding-key.ts";
 import type { Property } from "../../verdict/property.ts";
 import { isKnownViolation, isNewViolation, mergeProperties } from "../../verdict/verdict.ts";
 
@@ -58,7 +58,7 @@ export function mergeSearches(parts: readonly SimulationResult[]): Merged {
     ),
     passedOver: dropRepeats(
       parts.flatMap(({ passedOver = [] }) => passedOver),
-      describeKey,
+      describeFindingKey,
     ),
   };
 }

@@ -33,7 +33,7 @@ import {
 } from "../../search/strategy.ts";
 import { Tally } from "../../search/tally.ts";
 import { nameCall } from "../../traffic/places/quote-source.ts";
-import { covers, pickKey } from "../../verdict/finding-key.ts";
+import { coversFinding, pickFindingKey } from "../../verdict/finding-key.ts";
 import type { Limit } from "../../verdict/property.ts";
 import type { ProcessOwner } from "../process/simulation-process.ts";
 import type { SimulationRef } from "../scene/definition.ts";
@@ -432,8 +432,8 @@ class Search {
       if (isBusy) stored.budget = this.budget;
       if (run.hasWaitedForStart) stored.waitsForStarts = true;
       if (run.hasKeptHttpAlive) stored.keepsHttpAlive = true;
-      const passed = this.known.keys.filter((key) => run.passedOver?.some((one) => covers(key, one)));
-      if (passed.length > 0) stored.passesOver = passed.map((key) => ({ ...pickKey(key), causes: key.causes }));
+      const passed = this.known.keys.filter((key) => run.passedOver?.some((one) => coversFinding(key, one)));
+      if (passed.length > 0) stored.passesOver = passed.map((key) => ({ ...pickFindingKey(key), causes: key.causes }));
       return {
         schedule: stored,
         violation,

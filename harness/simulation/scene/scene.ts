@@ -19,8 +19,8 @@ import {
 } from "../../search/properties.ts";
 import { findOwnPlace, listFrames } from "../../traffic/places/places.ts";
 import { type RecordedEntry, Timeline, withScriptTitles } from "../../traffic/timeline.ts";
-import type { Support } from "../../verdict/evidence.ts";
-import { covers, nameFaults } from "../../verdict/finding-key.ts";
+import type { PropertyEvidence } from "../../verdict/evidence.ts";
+import { coversFinding, uniqueFaultNames } from "../../verdict/finding-key.ts";
 import type { Actor, ActorEvents } from "./actor.ts";
 import { AimedFaults } from "./aimed-faults.ts";
 import { BoundedLog } from "./bounded-log.ts";
@@ -62,7 +62,7 @@ export class Scene {
   readonly situations: { name: string; isReached: () => unknown; wasReached: boolean }[] = [];
   readonly checked = new Set([RUNS_TO_END]);
   /** The evidence of this run, by the name of its property. */
-  readonly support = new Map<string, Support>();
+  readonly support = new Map<string, PropertyEvidence>();
   readonly timeoutsMs = new Set<number>();
   /** Called when a process begins to listen, or ends. */
   readonly onListening = new Set<() => void>();
@@ -218,8 +218,8 @@ export class Scene {
   }
 
   private passOver(violation: Violation): boolean {
-    const found = { ...blankSecretsIn(violation), faults: nameFaults(this.traffic.struck) };
-    if (!this.order.schedule.passesOver?.some((known) => covers(known, found))) return false;
+    const found = { ...blankSecretsIn(violation), faults: uniqueFaultNames(this.traffic.struck) };
+    if (!this.order.schedule.passesOver?.some((known) => coversFinding(known, found))) return false;
     this.passedOver.push(found);
     return true;
   }

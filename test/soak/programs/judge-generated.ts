@@ -7,15 +7,15 @@ import { drawRecipe, MISTAKES, type Mistake, type Recipe, whyWrong } from "../..
 import type { Answer } from "../generated.ts";
 
 await prepareThread();
-const { aimedAt, contention } = await import("../../../harness/lock/explore/aimed-schedules.ts");
-const { holderIn } = await import("../../../harness/lock/explore/observe.ts");
-const { createPlayer } = await import("../../../harness/lock/explore/play.ts");
-const { stepsOf } = await import("../../../harness/lock/explore/schedule.ts");
+const { targetedSchedules, contentionSchedule } = await import("../../../harness/lock/explore/aimed-schedules.ts");
+const { findFirstHolder } = await import("../../../harness/lock/explore/observe.ts");
+const { createSchedulePlayer } = await import("../../../harness/lock/explore/play.ts");
+const { describeScheduleSteps } = await import("../../../harness/lock/explore/schedule.ts");
 const { drawSchedule } = await import("../../../harness/lock/explore/random-schedules.ts");
 
 const [json = "", seed, count] = process.argv.slice(2);
 const subject = JSON.parse(json);
-const play = createPlayer(subject);
+const play = createSchedulePlayer(subject);
 
 /** Of the aimed schedules, and of random ones, a sound lock gets this many each. */
 const SAMPLE = 2;
@@ -47,7 +47,7 @@ async function judgeGenerated(number: number): Promise<Answer> {
   subject.lock.module.options = recipe;
   const renewal = recipe.renewalsPerLease > 0 ? "auto" : "none";
   const capabilities = { renewal, fencing: "none", nodes: 1, client: recipe.client } as const;
-  const calm = contention({ capabilities });
+  const calm = contentionSchedule({ capabilities });
   const violations: Finding[] = [];
   let schedules = 0;
   const judge = async (schedule: Schedule) => {
@@ -56,11 +56,11 @@ async function judgeGenerated(number: number): Promise<Answer> {
     schedules += 1;
     for (const finding of judged?.findings ?? [])
       if (finding.kind === "violation")
-        violations.push({ ...finding, message: [finding.message, ...stepsOf(schedule)].join(" ") });
+        violations.push({ ...finding, message: [finding.message, ...describeScheduleSteps(schedule)].join(" ") });
     return judged;
   };
-  const holder = holderIn((await judge(calm))!.round)!;
-  const aimed = [...aimedAt(holder, calm, { capabilities })];
+  const holder = findFirstHolder((await judge(calm))!.round)!;
+  const aimed = [...targetedSchedules(holder, calm, { capabilities })];
   if (mistake === "none") {
     const commands = holder.commands.map(({ name }) => name);
     for (let left = SAMPLE; left > 0; left -= 1) {

@@ -1,20 +1,20 @@
 // Plays the schedules of `harness explore` one after the other: node play-schedules.mjs SUBJECT SEED COUNT HASHES. Prints a line for each part:
 // how many were played, what they found, and a hash of all events.
 import { createHash } from "node:crypto";
-import type { Subject } from "../../../harness/lock/explore/play.ts";
+import type { LockUnderSearch } from "../../../harness/lock/explore/play.ts";
 import { prepareThread } from "../../../harness/simulation/node/replace-globals.ts";
 import type { PlayedPart } from "../virtual.ts";
 
 await prepareThread();
-const { createPlayer } = await import("../../../harness/lock/explore/play.ts");
+const { createSchedulePlayer } = await import("../../../harness/lock/explore/play.ts");
 const { drawSchedule } = await import("../../../harness/lock/explore/random-schedules.ts");
 const { randomStream } = await import("../../../harness/core/random-stream.ts");
 const { tagOf } = await import("../../../harness/results/causes.ts");
 
 const PART = 250;
 const [json = "", seed, count, hashes] = process.argv.slice(2);
-const subject: Subject = JSON.parse(json);
-const play = createPlayer(subject);
+const subject: LockUnderSearch = JSON.parse(json);
+const play = createSchedulePlayer(subject);
 let part: PlayedPart = { played: 0, found: [], hash: "" };
 let hash = createHash("sha256");
 for (let draw = 1, left = Number(count); left > 0; draw++) {

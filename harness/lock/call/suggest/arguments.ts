@@ -1,7 +1,7 @@
 // Guesses what to pass for each parameter. The guesses only decide what is tried first: a call is suggested after it has worked.
-import { type Parameter, plain, readUses } from "./parameters.ts";
+import { type Parameter, parameterNamed, readVariableUses } from "./parameters.ts";
 
-export interface Situation {
+export interface ArgumentContext {
   /** The lock file's source text, including its type annotations. */
   source: string;
   /** The placeholders that the function may get. `name` and `work` go to one parameter each. */
@@ -42,7 +42,7 @@ const MEANINGS = [
 
 type Meaning = (typeof MEANINGS)[number][0];
 
-export function meaningOf({ name, isCalled, members }: Parameter): Meaning | undefined {
+export function guessParameterRole({ name, isCalled, members }: Parameter): Meaning | undefined {
   const words = name
     .replace(/(?<=[a-z])(?=[A-Z])/g, "_")
     .replace(/^_+/, "")
@@ -51,7 +51,7 @@ export function meaningOf({ name, isCalled, members }: Parameter): Meaning | und
   const byName = MEANINGS.find(([, pattern]) => pattern.test(words))?.[0];
   if (byName || isCalled) return byName ?? "work";
   // A context or an application object carries the client, as in `ctx.redis`.
-  return members.some((member) => meaningOf(member) === "client") ? "options" : undefined;
+  return members.some((member) => guessParameterRole(member) === "client") ? "options" : undefined;
 }
 
 const NOTHING = "undefined";
@@ -74,22 +74,24 @@ function combine(lists: readonly string[][]): string[][] {
 }
 
 /** Replaces each options object in a parameter list with its members. */
-export const flatten = (parameters: readonly Parameter[]): Parameter[] =>
-  parameters.flatMap((parameter) => (meaningOf(parameter) === "options" ? flatten(parameter.members) : [parameter]));
+export const flattenParameters = (parameters: readonly Parameter[]): Parameter[] =>
+  parameters.flatMap((parameter) =>
+    guessParameterRole(parameter) === "options" ? flattenParameters(parameter.members) : [parameter],
+  );
 
 /** Lists of arguments, such as `redis, name, ttlMs, work`, the likeliest first. */
-export function guessArguments(given: readonly Parameter[], situation: Situation): string[] {
+export function guessArguments(given: readonly Parameter[], situation: ArgumentContext): string[] {
   const { source, offers, tokens, dependencies, grantFields = [] } = situation;
   const parameters = given.map((parameter) => withDeclaredMembers(parameter, source));
-  const all = flatten(parameters);
+  const all = flattenParameters(parameters);
   const isOptional = ({ name, hasDefault }: Parameter) =>
     hasDefault || new RegExp(String.raw`\b${name}\?:`).test(source);
   const find = (meaning: Meaning | undefined) =>
-    all.find((one) => meaningOf(one) === meaning && !grantFields.includes(one.name));
+    all.find((one) => guessParameterRole(one) === meaning && !grantFields.includes(one.name));
   const work =
-    offers.includes("work") && (all.find((one) => one.isCalled && meaningOf(one) === "work") ?? find("work"));
+    offers.includes("work") && (all.find((one) => one.isCalled && guessParameterRole(one) === "work") ?? find("work"));
   // A parameter named `job` or `task` that is not the work callback is taken to be the lock name.
-  const job = all.find((one) => meaningOf(one) === "work" && one !== work && !one.isCalled);
+  const job = all.find((one) => guessParameterRole(one) === "work" && one !== work && !one.isCalled);
   const name = offers.includes("name") && (find("name") ?? find(undefined) ?? job ?? find("prefix") ?? find("token"));
   // A release may have any name for its token, such as `session` or `lease`.
   const handles = situation.grantFields ? tokens : [];
@@ -97,7 +99,7 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
   function guess(parameter: Parameter): string[] {
     if (parameter === work) return ["work"];
     if (grantFields.includes(parameter.name)) return [`lock.${parameter.name}`, "name"];
-    const meaning = meaningOf(parameter);
+    const meaning = guessParameterRole(parameter);
     const shapes = /[^s]s$/.test(parameter.name) ? ["[name]", "name"] : ["name", "[name]"];
     if (parameter === name) {
       const fields = [...parameter.members.map((member) => member.name), "id", "path"].map(
@@ -178,11 +180,11 @@ export function guessArguments(given: readonly Parameter[], situation: Situation
 
 /** Adds the members from an options parameter's declared type, because a function may forward its options without reading them. */
 function withDeclaredMembers(parameter: Parameter, source: string): Parameter {
-  if (meaningOf(parameter) !== "options" || parameter.name === "") return parameter;
+  if (guessParameterRole(parameter) !== "options" || parameter.name === "") return parameter;
   const type = findTypeName(parameter.name, source);
   const body = new RegExp(String.raw`(?:interface|type) ${type}\b[^{;]*\{([^}]*)`).exec(source)?.[1] ?? "";
   const declared = [...body.matchAll(/(?:^|;)\s*(?:readonly )?(\w+)\??:/gm)]
-    .map(([, name]) => plain(name!))
+    .map(([, name]) => parameterNamed(name!))
     .filter(({ name }) => !parameter.members.some((member) => member.name === name));
   return { ...parameter, members: [...parameter.members, ...declared] };
 }
@@ -209,7 +211,7 @@ function guessClient(parameter: Parameter, source: string, isOwnClass: boolean):
   const services = [
     writeService(parameter, () => "redis"),
     // The client may be one level deeper, as in `cache.store.client`.
-    writeService(parameter, (member) => writeService(readUses(member, source), () => "redis") ?? "redis"),
+    writeService(parameter, (member) => writeService(readVariableUses(member, source), () => "redis") ?? "redis"),
   ].filter((service) => service !== undefined);
   if (isCalled || /^(get|create)/.test(name)) return ["() => redis", "async () => redis", "redis"];
   const shapes = /(clients|array|nodes)$/i.test(name) ? ["[redis]", "redis"] : ["redis", "[redis]"];
@@ -219,7 +221,7 @@ function guessClient(parameter: Parameter, source: string, isOwnClass: boolean):
 /** An object with the members from which the code takes a client, such as `{ getClient: () => redis }`. Undefined: there are none. */
 function writeService({ members }: Parameter, writeValue: (member: string) => string): string | undefined {
   const accessors = members
-    .filter((member) => meaningOf(member) === "client" || /^get(OrThrow|OrNil|Instance)$/.test(member.name))
+    .filter((member) => guessParameterRole(member) === "client" || /^get(OrThrow|OrNil|Instance)$/.test(member.name))
     .filter((member) => !/^(is|(dis)?connect$)/.test(member.name))
     .map(({ name, isCalled }) => `${name}: ${isCalled ? "() => redis" : writeValue(name)}`);
   return accessors.length > 0 ? `{ ${accessors.join(", ")} }` : undefined;

@@ -1,7 +1,7 @@
 // Guesses how to build an instance of a class, with the services that its constructor needs.
-import { findOwnFile, listImports, type Project, readSource } from "../imports.ts";
-import { findTypeName, guessArguments, meaningOf, type Situation } from "./arguments.ts";
-import { isClass, readParameters, readUses } from "./parameters.ts";
+import { listImports, type Project, readSource, resolveProjectFile } from "../imports.ts";
+import { type ArgumentContext, findTypeName, guessArguments, guessParameterRole } from "./arguments.ts";
+import { isClass, readParameters, readVariableUses } from "./parameters.ts";
 
 export interface Construction {
   /** The statements that build the constructor's dependencies. */
@@ -27,19 +27,21 @@ export const toStatements = ({ before, code, after }: Construction, variable: st
 
 export async function guessConstructions(
   { name, value }: { name: string; value: unknown },
-  situation: Situation,
+  situation: ArgumentContext,
   lock: { file: string; project: Project },
   depth = 0,
 ): Promise<Construction[]> {
   const { prototype } = value as { prototype: object };
   const parameters = readParameters(value) ?? [];
-  const injected = listInjectedFields(String(value)).filter((field) => !(field.name in prototype) && meaningOf(field));
+  const injected = listInjectedFields(String(value)).filter(
+    (field) => !(field.name in prototype) && guessParameterRole(field),
+  );
   const dependencies = new Map<string, string[]>();
   const statementsByVariable = new Map<string, string[]>();
   for (const parameter of depth < MAX_DEPTH ? [...parameters, ...injected] : []) {
     const type = findTypeName(parameter.name, situation.source) ?? "";
     const binding = listImports(lock.file).get(type);
-    const file = binding && findOwnFile(binding);
+    const file = binding && resolveProjectFile(binding);
     if (!file || !/redis|valkey|cache|store|lock|config|env/i.test(type)) continue;
     const service = { name: type, value: await lock.project.importName(type).catch(() => undefined) };
     if (!isClass(service.value)) continue;
@@ -75,10 +77,10 @@ export async function guessConstructions(
 }
 
 /** The fields that a class uses but never sets, because a framework injects them. A base class may set any field. */
-function listInjectedFields(source: string): ReturnType<typeof readUses>[] {
+function listInjectedFields(source: string): ReturnType<typeof readVariableUses>[] {
   if (/^[^{]*\bextends\b/.test(source)) return [];
   const used = new Set([...source.matchAll(/\bthis\.(\w+)\./g)].map(([, field]) => field!));
   return [...used]
     .filter((field) => !new RegExp(String.raw`\b${field} *(\?\?|\|\|)?=[^=]`).test(source))
-    .map((field) => readUses(field, source));
+    .map((field) => readVariableUses(field, source));
 }

@@ -1,10 +1,10 @@
 // Lists the objects that may have a lock's functions: the module, its exports, their instances, and what its factories return.
 import { type Exports, isSuppliedClient, listImports, type Project, readSource } from "../imports.ts";
-import { flatten, guessArguments, meaningOf, type Situation } from "./arguments.ts";
+import { type ArgumentContext, flattenParameters, guessArguments, guessParameterRole } from "./arguments.ts";
 import { guessConstructions, toStatements } from "./instances.ts";
 import { isClass, readParameters } from "./parameters.ts";
 
-export interface Owner {
+export interface MethodOwner {
   /** The statements that create the object. */
   setup: string[];
   /** What precedes the name of a method: `locks.`. Empty for the module. */
@@ -41,9 +41,9 @@ export function listMembers(value: unknown): [string, unknown][] {
   return [...own, ...listMembers(Object.getPrototypeOf(value))];
 }
 
-export async function* listOwners(lock: LockFile): AsyncGenerator<Owner> {
-  const situation: Situation = { source: readSource(lock.file), offers: [], tokens: [WORKER_ID] };
-  const owners: Owner[] = [];
+export async function* listMethodOwners(lock: LockFile): AsyncGenerator<MethodOwner> {
+  const situation: ArgumentContext = { source: readSource(lock.file), offers: [], tokens: [WORKER_ID] };
+  const owners: MethodOwner[] = [];
   for await (const owner of expand({ setup: [], prefix: "", value: lock.module }, situation, lock, 0)) {
     owners.push(owner);
     yield owner;
@@ -68,12 +68,17 @@ export async function* listOwners(lock: LockFile): AsyncGenerator<Owner> {
   }
 }
 
-const listStarters = (members: readonly [string, unknown][], prefix: string, situation: Situation): string[] =>
+const listStarters = (members: readonly [string, unknown][], prefix: string, situation: ArgumentContext): string[] =>
   members
     .filter(([name, value]) => STARTER.test(name) && typeof value === "function")
     .map(([name, value]) => `${prefix}${name}(${guessArguments(readParameters(value) ?? [], situation)[0]})`);
 
-async function* expand(owner: Owner, situation: Situation, lock: LockFile, depth: number): AsyncGenerator<Owner> {
+async function* expand(
+  owner: MethodOwner,
+  situation: ArgumentContext,
+  lock: LockFile,
+  depth: number,
+): AsyncGenerator<MethodOwner> {
   yield owner;
   if (depth === 2) return;
   // Prefer instances that the application builds itself to classes whose constructor arguments must be guessed.
@@ -88,8 +93,10 @@ async function* expand(owner: Owner, situation: Situation, lock: LockFile, depth
       yield* expand({ ...owner, prefix: `${name}.`, value }, situation, lock, depth + 1);
     if (typeof value !== "function" || !(isClass(value) || FACTORY.test(member))) continue;
     const parameters = readParameters(value) ?? [];
-    const hasName = flatten(parameters).some((parameter) => meaningOf(parameter) === "name" && !parameter.hasDefault);
-    const given: Situation = hasName ? { ...situation, offers: ["name", "ttl"], tokens: ["token"] } : situation;
+    const hasName = flattenParameters(parameters).some(
+      (parameter) => guessParameterRole(parameter) === "name" && !parameter.hasDefault,
+    );
+    const given: ArgumentContext = hasName ? { ...situation, offers: ["name", "ttl"], tokens: ["token"] } : situation;
     const variable = hasName ? "mutex" : "locks";
     const ways = isClass(value)
       ? (await guessConstructions({ name, value }, given, lock)).map((construction) =>

@@ -40,7 +40,7 @@ export function readParameters(callable: unknown): Parameter[] | undefined {
 }
 
 function readPattern(pattern: Acorn.Pattern, source: string): Parameter[] {
-  if (pattern.type === "Identifier") return [readUses(pattern.name, source)];
+  if (pattern.type === "Identifier") return [readVariableUses(pattern.name, source)];
   if (pattern.type === "AssignmentPattern")
     return readPattern(pattern.left, source).map((parameter) => ({ ...parameter, hasDefault: true }));
   if (pattern.type !== "ObjectPattern") return [];
@@ -53,12 +53,12 @@ function readPattern(pattern: Acorn.Pattern, source: string): Parameter[] {
 }
 
 /** Finds whether `source` calls a variable or field with this name, and which of its properties it reads. */
-export function readUses(name: string, source: string): Parameter {
+export function readVariableUses(name: string, source: string): Parameter {
   const variable = String.raw`(?<![\w$])${name.replaceAll("$", "\\$")}\b`;
   const findAll = (pattern: string) => [...source.matchAll(new RegExp(pattern, "g"))];
   const read = findAll(String.raw`${variable}(\?)?\.(\w+)(\()?( *(?:\?\?|\|\|))?`).map(
     ([, optional, member = "", call, fallback]) => ({
-      ...plain(member),
+      ...parameterNamed(member),
       hasDefault: !!(optional ?? fallback),
       isCalled: !!call,
     }),
@@ -78,4 +78,4 @@ export function readUses(name: string, source: string): Parameter {
 }
 
 /** A parameter of which only the name is known. */
-export const plain = (name: string): Parameter => ({ name, hasDefault: false, isCalled: false, members: [] });
+export const parameterNamed = (name: string): Parameter => ({ name, hasDefault: false, isCalled: false, members: [] });

@@ -2,9 +2,9 @@
 import { GRANT_FLAGS } from "../call.ts";
 import { readSource } from "../imports.ts";
 import { type Exports, projectOf } from "../project.ts";
-import { flatten, guessArguments, meaningOf, type Situation } from "./arguments.ts";
-import { listMembers, listOwners, type Owner } from "./owners.ts";
-import { isClass, type Parameter, plain, readParameters } from "./parameters.ts";
+import { type ArgumentContext, flattenParameters, guessArguments, guessParameterRole } from "./arguments.ts";
+import { listMembers, listMethodOwners, type MethodOwner } from "./owners.ts";
+import { isClass, type Parameter, parameterNamed, readParameters } from "./parameters.ts";
 
 /** The result of running a candidate `--call` once, without contention or faults. */
 export interface CallTrial {
@@ -61,7 +61,7 @@ export async function suggestCall(module: Exports, file: string, tryCall: TryCal
   const working = new Map<string, string>();
   let failuresLeft = MAX_LATER_FAILURES;
   const isSettled = ({ id }: Method): boolean => working.has(id) || failuresLeft <= 0;
-  for await (const owner of listOwners({ file, module, project: projectOf(file), evaluate })) {
+  for await (const owner of listMethodOwners({ file, module, project: projectOf(file), evaluate })) {
     for await (const [method, ...statements] of guessStatements(owner, readSource(file), tryCall, isSettled)) {
       if (isSettled(method)) continue;
       const call = [...owner.setup, ...statements].join("; ");
@@ -82,7 +82,7 @@ export async function suggestCall(module: Exports, file: string, tryCall: TryCal
 
 /** Yields a function that may acquire the lock, with the statements that use it. */
 async function* guessStatements(
-  owner: Owner,
+  owner: MethodOwner,
   source: string,
   tryCall: TryCall,
   isSettled: (method: Method) => boolean,
@@ -100,8 +100,12 @@ async function* guessStatements(
     )
     // Prefer short names: a general lock function usually has a shorter name than its wrappers for specific resources.
     .sort((a, b) => Number(takes(b, "time")) - Number(takes(a, "time")) || a.name.length - b.name.length);
-  const callsOf = ({ path, parameters }: Method, usual: string[], { offers, ...more }: Omit<Situation, "source">) =>
-    (parameters ? [parameters] : usual.map((names) => names.split(" ").map(plain)))
+  const callsOf = (
+    { path, parameters }: Method,
+    usual: string[],
+    { offers, ...more }: Omit<ArgumentContext, "source">,
+  ) =>
+    (parameters ? [parameters] : usual.map((names) => names.split(" ").map(parameterNamed)))
       .flatMap((list) =>
         guessArguments(list, { source, offers: owner.hasName ? offers : ["name", ...offers], ...more }),
       )
@@ -141,11 +145,11 @@ async function* guessStatements(
   }
 }
 
-const takes = ({ parameters = [] }: Method, meaning: ReturnType<typeof meaningOf>): boolean =>
-  flatten(parameters).some((parameter) => meaningOf(parameter) === meaning);
+const takes = ({ parameters = [] }: Method, meaning: ReturnType<typeof guessParameterRole>): boolean =>
+  flattenParameters(parameters).some((parameter) => guessParameterRole(parameter) === meaning);
 
 const callsWork = ({ parameters = [] }: Method): boolean =>
-  flatten(parameters).some((parameter) => parameter.isCalled && meaningOf(parameter) === "work");
+  flattenParameters(parameters).some((parameter) => parameter.isCalled && guessParameterRole(parameter) === "work");
 
 /** True if the method's last parameter is a Node-style `(error, result)` callback, and not the work to run under the lock. */
 const hasNodeCallback = ({ parameters }: Method, source: string): boolean =>

@@ -1,18 +1,18 @@
 import { dirname, relative, resolve } from "node:path";
-import { DEFAULT, readSteps } from "../call-syntax.ts";
+import { DEFAULT_EXPORT_ALIAS, parseCallSteps } from "../call-syntax.ts";
 import { type Exports, isSuppliedClient, listImports } from "../imports.ts";
-import { PLACEHOLDERS } from "../parse-call.ts";
+import { CALL_PLACEHOLDERS } from "../parse-call.ts";
 
 export const WRAPPER_CALL = "withLock = setUp(redis, config, stub); withLock(name, ttlMs, work)";
 
 /** Writes a call as a module for the lock's folder, in which the user can complete it. `WRAPPER_CALL` runs that module. */
 export function writeWrapper(call: string, module: Exports, file: string): string[] {
-  const steps = readSteps(call);
+  const steps = parseCallSteps(call);
   const namesOf = ({ references }: (typeof steps)[number]) => references.map(({ path }) => path[0]!);
   const names = new Set(steps.flatMap(namesOf));
   const near = (path: string) => relative(dirname(file), path).replace(/^(?!\.\.)/, "./");
   const imports = [...names].flatMap((name) => {
-    if (name === "default") return [`import ${DEFAULT} from "${near(file)}";`];
+    if (name === "default") return [`import ${DEFAULT_EXPORT_ALIAS} from "${near(file)}";`];
     if (name in module) return [`import { ${name} } from "${near(file)}";`];
     if (name === Object(module.default).name) return [`import ${name} from "${near(file)}";`];
     const binding = name === "config" || isSuppliedClient(name, file) ? undefined : listImports(file).get(name);
@@ -25,7 +25,7 @@ export function writeWrapper(call: string, module: Exports, file: string): strin
     ({ code, result }) =>
       `${result ? `const ${result} = ` : ""}${/^new |^[\w.]+ = /.test(code) ? "" : "await "}${code};`,
   );
-  const job = lines.splice(steps.findIndex((step) => namesOf(step).some((name) => PLACEHOLDERS.includes(name))));
+  const job = lines.splice(steps.findIndex((step) => namesOf(step).some((name) => CALL_PLACEHOLDERS.includes(name))));
   if (!names.has("work"))
     job.splice(
       -2,

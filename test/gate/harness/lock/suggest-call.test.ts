@@ -5,7 +5,7 @@ import { describeSuppliedClient } from "../../../../harness/commands/module-prob
 import { createCallTester } from "../../../../harness/commands/module-probe/try-call.ts";
 import { loadWorkload, projectOf } from "../../../../harness/lock/call/project.ts";
 import { suggestCall } from "../../../../harness/lock/call/suggest/suggest-call.ts";
-import { isLasting } from "../../../../harness/lock/virtual/lasting-modules.ts";
+import { isCachedAcrossProcesses } from "../../../../harness/lock/virtual/lasting-modules.ts";
 import { CORE, writeProject } from "../../../fixtures/locks/application/project.ts";
 
 const STORE = "export class RedisStore { constructor(private redis) {} onModuleInit() { this.ready = this.redis; } }";
@@ -175,7 +175,7 @@ test.each([
     "node_modules/some/package.json": JSON.stringify({ peerDependencies }),
     "node_modules/some/lib/index.js": " ".repeat(bytes),
   });
-  expect(isLasting(join(folder, "node_modules/some/lib/index.js"))).toBe(lasts);
+  expect(isCachedAcrossProcesses(join(folder, "node_modules/some/lib/index.js"))).toBe(lasts);
 });
 
 test.each([
@@ -184,7 +184,7 @@ test.each([
 ])("a small package with %d dependencies is cached across simulated processes: %s", (length, lasts) => {
   const dependencies = Object.fromEntries(Array.from({ length }, (_, index) => [`part${index}`, "1"]));
   const folder = writeProject({ "node_modules/some/package.json": JSON.stringify({ dependencies }) });
-  expect(isLasting(join(folder, "node_modules/some/index.js"))).toBe(lasts);
+  expect(isCachedAcrossProcesses(join(folder, "node_modules/some/index.js"))).toBe(lasts);
 });
 
 test.each([
@@ -193,5 +193,5 @@ test.each([
   ["export const instanceId = crypto.randomUUID();", false],
 ])("a settings schema with %j is cached across simulated processes: %s", (more, lasts) => {
   const folder = writeProject({ "env.ts": `import { z } from "zod"; ${more}` });
-  expect(isLasting(join(folder, "env.ts"))).toBe(lasts);
+  expect(isCachedAcrossProcesses(join(folder, "env.ts"))).toBe(lasts);
 });

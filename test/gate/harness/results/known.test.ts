@@ -9,7 +9,7 @@ import {
   selectAccepted,
 } from "../../../../harness/results/known.ts";
 import { readFindingsAndCoverage } from "../../../../harness/results/tested.ts";
-import { covers } from "../../../../harness/verdict/finding-key.ts";
+import { coversFinding } from "../../../../harness/verdict/finding-key.ts";
 import { findReporter } from "../../../../reports/registry.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
 import { benchResult } from "../../../fixtures/results/bench-result.ts";
@@ -46,7 +46,7 @@ test.each([
 
 test("a known finding covers a violation that needs an extra fault, but not the reverse", () => {
   const [one, two] = [["a"], ["a", "b"]].map((faults) => ({ property: "p", faults }));
-  expect([covers(one!, two!), covers(two!, one!)]).toEqual([true, false]);
+  expect([coversFinding(one!, two!), coversFinding(two!, one!)]).toEqual([true, false]);
 });
 
 test("an untested property makes a run UNKNOWN even if its violation is known", () => {

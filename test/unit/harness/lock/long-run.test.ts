@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
-import { addPart } from "../../../../harness/lock/virtual/long-run.ts";
+import { addPartResult } from "../../../../harness/lock/virtual/long-run.ts";
 import { addFigures } from "../../../../harness/results/add-figures.ts";
 import { lockResult } from "../../../fixtures/results/lock-result.ts";
 
 test("a long run keeps histograms only in its first and last parts, without losing samples", () => {
   const all = [1, 2, 3, 4].map((seed) => lockResult({ seed, rounds: 1 }));
   const kept = [all[0]];
-  for (const part of structuredClone(all.slice(1))) addPart(kept, part);
+  for (const part of structuredClone(all.slice(1))) addPartResult(kept, part);
   const sumOf = (parts) =>
     addFigures(
       parts.map(({ arms }) => arms[2]),

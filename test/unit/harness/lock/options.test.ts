@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { fromFlags, resolveOptions } from "../../../../harness/core/config/option.ts";
 import { UsageError } from "../../../../harness/core/errors.ts";
-import { countParts, lockOptions, refuseImpossible } from "../../../../harness/lock/options.ts";
+import { countParts, lockOptions, rejectConflictingOptions } from "../../../../harness/lock/options.ts";
 
 const check = (flags: Readonly<Record<string, readonly string[]>>) => {
   const { values, origins } = resolveOptions(lockOptions, [fromFlags(flags)]);
-  refuseImpossible(values, origins);
+  rejectConflictingOptions(values, origins);
 };
 
 test.each([

@@ -1,7 +1,11 @@
 import { expect, test } from "vitest";
 import { summariseCpu } from "../../../../harness/lock/benchmark/cpu-time.ts";
 import { needsMoreSamples, summariseCycles } from "../../../../harness/lock/benchmark/latency.ts";
-import { countDueInStalls, countStalled, selectUndisturbed } from "../../../../harness/lock/benchmark/stalls.ts";
+import {
+  countDueInStalls,
+  countStalledCycles,
+  selectUndisturbedCycles,
+} from "../../../../harness/lock/benchmark/stalls.ts";
 
 const cycleAt = (atMs, tookMs = 1, cpuMs = 0.5) => ({
   dueNs: atMs * 1e6,
@@ -26,7 +30,7 @@ test.each([
   ["lay between two stalls of a burst", cycleAt(1_000), [stallAt(970), stallAt(1_030)], false],
   ["lay between two distant stalls", cycleAt(1_000), [stallAt(500), stallAt(1_500)], true],
 ])("the stall filter classifies a call that %s", (_, cycle, stalls, isKept) => {
-  expect(selectUndisturbed([...usual, cycle], stalls).includes(cycle)).toBe(isKept);
+  expect(selectUndisturbedCycles([...usual, cycle], stalls).includes(cycle)).toBe(isKept);
 });
 
 test.each([
@@ -66,7 +70,7 @@ test.each([
 test("without CPU times, a stall during which no call started is attributed to the machine", () => {
   const slow = cycleAt(1_000, 6, null);
   const others = usual.filter(({ calledNs }) => calledNs !== 1_002e6);
-  expect(selectUndisturbed([...others, slow], [stallAt(1_001)])).not.toContain(slow);
+  expect(selectUndisturbedCycles([...others, slow], [stallAt(1_001)])).not.toContain(slow);
 });
 
 test.each([
@@ -75,7 +79,7 @@ test.each([
   ["timed out just after a stall", 50, stallAt(940, 50), 0],
   ["waited a hundred times as long as a stall", 500, stallAt(1_010, 5), 0],
 ])("decides whether a stall explains a failed call that %s", (_, tookMs, stall, explained) => {
-  expect(countStalled([{ dueNs: 1e9, calledNs: 1e9, returnedNs: 1e9 + tookMs * 1e6 }], [stall])).toBe(explained);
+  expect(countStalledCycles([{ dueNs: 1e9, calledNs: 1e9, returnedNs: 1e9 + tookMs * 1e6 }], [stall])).toBe(explained);
 });
 
 test("stalls explain only as many unfinished requests as were due in them", () => {

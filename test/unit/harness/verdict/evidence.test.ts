@@ -1,18 +1,18 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { addEvidence, weighEvidence } from "../../../../harness/verdict/evidence.ts";
-import { NEEDS } from "../../../../harness/verdict/needs.ts";
+import { REQUIRED_EVIDENCE } from "../../../../harness/verdict/needs.ts";
 
 const named = { name: "it" };
 
-test.each(Object.keys(NEEDS))("%s passes only with all of its required evidence", (claim) => {
-  const units = Object.keys(NEEDS[claim]);
+test.each(Object.keys(REQUIRED_EVIDENCE))("%s passes only with all of its required evidence", (claim) => {
+  const units = Object.keys(REQUIRED_EVIDENCE[claim]);
   const all = Object.fromEntries(units.map((unit) => [unit, 1]));
   expect(weighEvidence(named, { claim, evidence: all })).toEqual({ ...named, state: "held", tested: all });
   for (const unit of units)
     expect(weighEvidence(named, { claim, evidence: { ...all, [unit]: 0 } })).toMatchObject({
       state: "not tested",
-      message: NEEDS[claim][unit],
+      message: REQUIRED_EVIDENCE[claim][unit],
       missing: [unit],
     });
   expect(weighEvidence(named, { claim, evidence: { schedules: 9999, rounds: 9 } }).state).toBe("not tested");

@@ -1,5 +1,10 @@
 import { expect, test } from "vitest";
-import { covers, describeKey, nameFaults, pickKey } from "../../../../harness/verdict/finding-key.ts";
+import {
+  coversFinding,
+  describeFindingKey,
+  pickFindingKey,
+  uniqueFaultNames,
+} from "../../../../harness/verdict/finding-key.ts";
 
 test.each([
   [{}, {}, true],
@@ -15,16 +20,16 @@ test.each([
   [{ faults: ["a"] }, { faults: [] }, false],
   [{ faults: ["a"] }, {}, false],
 ])("the known finding %j covers the finding %j: %s", (known, found, expected) => {
-  expect(covers({ property: "p", ...known }, { property: "p", ...found })).toBe(expected);
+  expect(coversFinding({ property: "p", ...known }, { property: "p", ...found })).toBe(expected);
 });
 
 test("fault names are sorted and deduplicated", () => {
-  expect(nameFaults([{ name: "b" }, { name: "a" }, { name: "b" }])).toEqual(["a", "b"]);
+  expect(uniqueFaultNames([{ name: "b" }, { name: "a" }, { name: "b" }])).toEqual(["a", "b"]);
 });
 
 test("a finding's key omits fields that vary between runs", () => {
   const key = { property: "p", kind: "k", faults: ["a"] };
-  expect(pickKey({ ...key, message: "job 7" } as never)).toEqual(key);
+  expect(pickFindingKey({ ...key, message: "job 7" } as never)).toEqual(key);
 });
 
 test.each([
@@ -32,5 +37,5 @@ test.each([
   [{ faults: [] }, '"p" without a fault'],
   [{ kind: "k", faults: ["a", "b"] }, '"p" (k) with a + b'],
 ])("the finding key %j is described as %s", (key, text) => {
-  expect(describeKey({ property: "p", ...key })).toBe(text);
+  expect(describeFindingKey({ property: "p", ...key })).toBe(text);
 });

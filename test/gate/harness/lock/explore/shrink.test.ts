@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from "node:util";
 import { expect, test } from "vitest";
 import { at } from "../../../../../harness/lock/explore/faults.ts";
 import type { Schedule } from "../../../../../harness/lock/explore/schedule.ts";
-import { isReliable, shrinkForReplay, shrinkSchedule } from "../../../../../harness/lock/explore/shrink.ts";
+import { reproducesReliably, shrinkForReplay, shrinkSchedule } from "../../../../../harness/lock/explore/shrink.ts";
 
 const job = (atMs: number, forMs = 300) => ({ key: "k1", atMs, forMs });
 const showsIf = (shows: (schedule: Schedule) => boolean) => async (schedule: Schedule) =>
@@ -36,8 +36,8 @@ test("shrinking shortens a concurrent job that need not outlive its lease", asyn
 test("a schedule that needs a distance of a few milliseconds between two jobs is not reliable", async () => {
   const isSecondLater = showsIf(({ jobs: [first, second] }) => second!.atMs > first!.atMs + first!.forMs);
   const startingAt = (atMs: number) => ({ schedule: { workers: 2, jobs: [job(100), job(atMs)], faults: [], seed: 0 } });
-  expect(await isReliable(startingAt(401), isSecondLater)).toBe(false);
-  expect(await isReliable(startingAt(450), isSecondLater)).toBe(true);
+  expect(await reproducesReliably(startingAt(401), isSecondLater)).toBe(false);
+  expect(await reproducesReliably(startingAt(450), isSecondLater)).toBe(true);
 });
 
 const plain = { workers: 1, jobs: [job(0)], faults: [], seed: 0 };
@@ -77,7 +77,7 @@ test("shrinking tries other seeds to remove a fourth fault, but not a third", as
 test("a schedule is reliable only if it reproduces under six timing variants, none of which lengthens a job", async () => {
   const timings = [];
   const schedule = { ...plain, jobs: [job(0), job(1, 1), job(500)] };
-  expect(await isReliable({ schedule }, async (one) => timings.push(one) < 6)).toBe(false);
+  expect(await reproducesReliably({ schedule }, async (one) => timings.push(one) < 6)).toBe(false);
   expect(new Set(timings.map(({ seed }) => seed)).size).toBe(6);
   expect(timings.filter(({ areTimersExact }) => areTimersExact)).toHaveLength(3);
   for (const {

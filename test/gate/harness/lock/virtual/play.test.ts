@@ -6,7 +6,7 @@ const { findMatrixLocks } = await import("../../../../../harness/commands/worklo
 const subject = await subjectOf((await findMatrixLocks(["set-nx"], "."))[0]);
 // Every test file runs in a process of its own, so that this harms no other.
 await prepareThread();
-const { planOf } = await import("../../../../../harness/lock/explore/play.ts");
+const { planOfSchedule } = await import("../../../../../harness/lock/explore/play.ts");
 const { ScheduleRunner } = await import("../../../../../harness/lock/explore/runner.ts");
 
 const jobs = [0, 1_300].map((atMs) => ({ key: "k1", atMs, forMs: 300 }));
@@ -63,8 +63,8 @@ test.each([
 });
 
 test("a plan has the proxy only if a fault needs it", () => {
-  const isProxied = (...faults) => planOf(scheduleOf(...faults), subject).proxied;
+  const isProxied = (...faults) => planOfSchedule(scheduleOf(...faults), subject).proxied;
   expect([isProxied(), isProxied(fault("worker-stop"))]).toEqual([false, false]);
   expect(isProxied(fault("worker-stop"), fault("reset"))).toBe(true);
-  expect(planOf(scheduleOf(), subject)).toMatchObject({ excusesLimits: true, slowsFloods: true });
+  expect(planOfSchedule(scheduleOf(), subject)).toMatchObject({ excusesLimits: true, slowsFloods: true });
 });

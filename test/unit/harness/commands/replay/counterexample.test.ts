@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
 import { focusOnDefect, outcomeOf } from "../../../../../harness/commands/replay/defect.ts";
 import type { LockPlan } from "../../../../../harness/contracts/lock-plan.ts";
-import { NO_CONTROL } from "../../../../../harness/lock/result/status.ts";
+import { NO_BASELINE_MESSAGE } from "../../../../../harness/lock/result/status.ts";
 import type { LockResult } from "../../../../../harness/results/lock-schema.ts";
 import { headline } from "../../../../../reports/summary/lock.ts";
 import { lockResult, overlapFinding } from "../../../../fixtures/results/lock-result.ts";
 
 const defect = { tag: "ownership: deleted", title: "A worker deleted the lock of another worker", inherent: false };
-const unknown: LockResult = { ...lockResult(), status: "unknown", statusReason: NO_CONTROL, findings: [] };
+const unknown: LockResult = { ...lockResult(), status: "unknown", statusReason: NO_BASELINE_MESSAGE, findings: [] };
 
 test("a replay's headline names the replayed defect", () => {
   const findings = ["extended", "deleted"].map((kind) => ({ ...overlapFinding(), check: "ownership", class: kind }));

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
-import { Defects } from "../../../../../harness/lock/explore/defects.ts";
+import { DefectCollector } from "../../../../../harness/lock/explore/defects.ts";
 import { finding, outcomeWith } from "./fake-outcomes.ts";
 
 const twoHolders = finding("exclusion", "broken promise");
@@ -19,7 +19,7 @@ const scheduleWith = (count, name = "redis-pause", seed = 0) => ({
 function collection(behave, { isAimed, ...options } = {}) {
   const seen = { played: 0, schedules: 0 };
   const play = async (schedule) => ++seen.played && outcomeWith({ moments, ...behave(schedule) });
-  const defects = new Defects({ play, confirm: play, cpuMs: () => seen.played, ...options });
+  const defects = new DefectCollector({ play, confirm: play, cpuMs: () => seen.played, ...options });
   const see = async (schedule) => {
     if (!isAimed) await defects.reportWaiting();
     const outcome = await play(schedule);

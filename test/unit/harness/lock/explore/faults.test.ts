@@ -4,15 +4,17 @@ import { findMatrixLocks } from "../../../../../harness/commands/workloads.ts";
 import { COMMAND_FAULTS, LOCK_SEARCH_FAULTS, SEARCH_FAULTS } from "../../../../../harness/contracts/command-fault.ts";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
 import { faultNamed } from "../../../../../harness/faults/registry.ts";
-import { aimedAt, contention } from "../../../../../harness/lock/explore/aimed-schedules.ts";
-import { written } from "../../../../../harness/lock/explore/faults.ts";
-import { planOf } from "../../../../../harness/lock/explore/play.ts";
+import { contentionSchedule, targetedSchedules } from "../../../../../harness/lock/explore/aimed-schedules.ts";
+import { serializeFault } from "../../../../../harness/lock/explore/faults.ts";
+import { planOfSchedule } from "../../../../../harness/lock/explore/play.ts";
 import { drawFault, faultNamesOf } from "../../../../../harness/lock/explore/random-schedules.ts";
 
 test("a fault's description names only commands that the lock has sent", () => {
   const random = randomStream(1, "faults");
   const lock = { capabilities: { nodes: 1 }, commands: ["SET", "EVAL"] };
-  const steps = Array.from({ length: 50 }, () => written(drawFault(random, "error-reply", 1, lock)).told).join(" ");
+  const steps = Array.from({ length: 50 }, () => serializeFault(drawFault(random, "error-reply", 1, lock)).told).join(
+    " ",
+  );
   expect(new Set(steps.match(/[A-Z]{3,}/g))).toEqual(new Set(lock.commands));
 });
 
@@ -22,8 +24,12 @@ test.each(["set-nx-renewing", "set-nx-fenced", "redlock"])(
   async (name) => {
     const subject = await subjectOf((await findMatrixLocks([name], "."))[0]);
     const commands = [0, 1, 400, 2_520].map((atMs) => ({ name: atMs === 0 ? "SET" : "EVAL", atMs }));
-    const aimed = [...aimedAt({ worker: 1, commands, longestTtlMs: 0 }, contention(subject.lock), subject.lock)];
-    const planned = aimed.flatMap((schedule) => planOf(schedule, subject).rounds[0].faults.map((fault) => fault.name));
+    const aimed = [
+      ...targetedSchedules({ worker: 1, commands, longestTtlMs: 0 }, contentionSchedule(subject.lock), subject.lock),
+    ];
+    const planned = aimed.flatMap((schedule) =>
+      planOfSchedule(schedule, subject).rounds[0].faults.map((fault) => fault.name),
+    );
     expect(planned).toContain("reset-after-apply");
     // Only a single server has a replica.
     expect(COMMAND_FAULTS.filter((fault) => !SEARCH_FAULTS[fault].needs && !planned.includes(fault))).toEqual(

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { findMargins, longLease } from "../../../../../harness/lock/explore/margins.ts";
-import { stepsOf } from "../../../../../harness/lock/explore/schedule.ts";
+import { describeLongLease, findToleranceMargins } from "../../../../../harness/lock/explore/margins.ts";
+import { describeScheduleSteps } from "../../../../../harness/lock/explore/schedule.ts";
 
 const commands = [
   { name: "SET", atMs: 0 },
@@ -16,7 +16,7 @@ const breaksIf =
 test("the tolerated fault size is the minimum over all injection times, less the rival's 100 ms polling interval", async () => {
   // The least of the lease is left right before the renewal.
   const pauses = ({ name, when, forMs }) => name === "worker-stop" && forMs > (when.atMs === 396 ? 820 : 1_200);
-  const [stop, ...others] = await findMargins(renewing, breaksIf(pauses));
+  const [stop, ...others] = await findToleranceMargins(renewing, breaksIf(pauses));
   expect(stop).toEqual({
     fault: "worker-stop",
     told: "The lock tolerates a worker pause of up to 0.7 s.",
@@ -28,7 +28,7 @@ test("the tolerated fault size is the minimum over all injection times, less the
 });
 
 test("clock jump tolerance is also measured on the waiting worker", async () => {
-  const margins = await findMargins(
+  const margins = await findToleranceMargins(
     renewing,
     breaksIf(({ worker, stepMs }) => worker === 2 && stepMs > 10),
   );
@@ -39,12 +39,14 @@ test("clock jump tolerance is also measured on the waiting worker", async () => 
 
 test("a lock that refuses a very late reply may still break with a slightly late one", async () => {
   const late = ({ name, forMs }) => name === "delay-reply" && forMs >= 1_150 && forMs < 1_200;
-  expect(await findMargins(renewing, breaksIf(late))).toContainEqual(expect.objectContaining({ breaksMs: 1_150 }));
+  expect(await findToleranceMargins(renewing, breaksIf(late))).toContainEqual(
+    expect.objectContaining({ breaksMs: 1_150 }),
+  );
 });
 
 test("the remaining fault tolerances are skipped when time runs out", async () => {
   let asked = 0;
-  const margins = await findMargins(
+  const margins = await findToleranceMargins(
     renewing,
     async () => false,
     () => ++asked > 1,
@@ -53,7 +55,10 @@ test("the remaining fault tolerances are skipped when time runs out", async () =
 });
 
 test("without renewal a job may last a little less than the lease", async () => {
-  const [margin] = await findMargins({ ...renewing, renewal: "none" }, async ({ jobs }) => jobs[0].forMs > 1_000);
+  const [margin] = await findToleranceMargins(
+    { ...renewing, renewal: "none" },
+    async ({ jobs }) => jobs[0].forMs > 1_000,
+  );
   expect(margin).toMatchObject({
     told: "The lock tolerates a job duration of up to 0.9 s.",
     breaksMs: 1_050,
@@ -61,21 +66,21 @@ test("without renewal a job may last a little less than the lease", async () => 
 });
 
 test("fault tolerance is not measured for a lock that fails without faults", async () => {
-  expect(await findMargins(renewing, async () => true)).toEqual([]);
+  expect(await findToleranceMargins(renewing, async () => true)).toEqual([]);
 });
 
 test("fault tolerance is not measured for a semaphore, because one rival does not fill it", async () => {
-  expect(await findMargins({ ...renewing, holders: 2 }, async () => false)).toEqual([]);
+  expect(await findToleranceMargins({ ...renewing, holders: 2 }, async () => false)).toEqual([]);
 });
 
 async function triedFor(lock) {
   const tried = [];
-  await findMargins(lock, async (schedule) => !tried.push(schedule));
+  await findToleranceMargins(lock, async (schedule) => !tried.push(schedule));
   return tried;
 }
 
 test("a tolerance of 3 s or more is reported only after the fault was tried at every injection time", async () => {
-  const steps = (await triedFor(renewing)).flatMap(stepsOf);
+  const steps = (await triedFor(renewing)).flatMap(describeScheduleSteps);
   expect(steps.filter((step) => / 3 s/.test(step))).toMatchInlineSnapshot(`
     [
       "At the first SET, worker 1 paused for 3 s.",
@@ -123,15 +128,15 @@ test.each([
 );
 
 test("a lock's own TTL is reported if it is at least twice the requested one", () => {
-  expect(longLease(2_399)).toEqual([]);
-  expect(longLease(2_400)).toMatchObject([{ fault: "worker-kill", standsMs: 2_400, breaksMs: null }]);
+  expect(describeLongLease(2_399)).toEqual([]);
+  expect(describeLongLease(2_400)).toMatchObject([{ fault: "worker-kill", standsMs: 2_400, breaksMs: null }]);
 });
 
 test("no reported tolerance contradicts a failure that the search found", async () => {
   const pause = { name: "worker-stop", worker: 1, when: { atMs: 777 }, forMs: 1_300 };
   const broken = [{ workers: 3, jobs: [], faults: [pause], seed: 0 }];
   const atThatMoment = breaksIf(({ when, forMs }) => when?.atMs === 777 && forMs >= 600);
-  const [stop] = await findMargins({ ...renewing, broken }, atThatMoment);
+  const [stop] = await findToleranceMargins({ ...renewing, broken }, atThatMoment);
   expect(stop).toMatchObject({ told: "The lock tolerates a worker pause of up to 0.45 s.", breaksMs: 600 });
-  expect(await findMargins({ ...renewing, failsWithoutFault: true }, atThatMoment)).toEqual([]);
+  expect(await findToleranceMargins({ ...renewing, failsWithoutFault: true }, atThatMoment)).toEqual([]);
 });

@@ -1,6 +1,11 @@
 import { expect, test } from "vitest";
 import { lockRoundOf } from "../../../../../harness/lock/checks/round.ts";
-import { holderIn, observe, outcomeOf, whyInconclusive } from "../../../../../harness/lock/explore/observe.ts";
+import {
+  findFirstHolder,
+  observeLock,
+  outcomeOf,
+  whyInconclusive,
+} from "../../../../../harness/lock/explore/observe.ts";
 import { attempt, command, event, execution, fault, milestone, planOf, ready, runOf } from "../checks/hand-written.ts";
 import { finding, lock } from "./fake-outcomes.ts";
 
@@ -37,12 +42,12 @@ test("the holder is the first worker with a grant, with the commands that it sen
     { name: "EXPIRE", atMs: 31 },
     { name: "DEL", atMs: 202 },
   ];
-  expect(holderIn(round)).toEqual({ worker: 2, commands, longestTtlMs: 60_000 });
-  expect(holderIn(roundOf(second, sent(900, "PEXPIRE k1 9000", { worker: 1 })))).toMatchObject({
+  expect(findFirstHolder(round)).toEqual({ worker: 2, commands, longestTtlMs: 60_000 });
+  expect(findFirstHolder(roundOf(second, sent(900, "PEXPIRE k1 9000", { worker: 1 })))).toMatchObject({
     commands: [{ atMs: 800 }],
     longestTtlMs: 9_000,
   });
-  expect(holderIn(roundOf(attempt(1, [105, 106])))).toBeUndefined();
+  expect(findFirstHolder(roundOf(attempt(1, [105, 106])))).toBeUndefined();
 });
 
 const outcomeIn = (round, more = {}) => outcomeOf({ round, leftovers: [], findings: [], warnings: [], ...more });
@@ -103,7 +108,7 @@ test.each([
   const played = [];
   const play = async (schedule) => played.push(schedule) && { round: roundOf(ready(0, 2, capabilities), events) };
   const isManual = capabilities.renewal === "manual";
-  const observed = await observe(isManual ? { capabilities } : lock, play);
+  const observed = await observeLock(isManual ? { capabilities } : lock, play);
   expect(observed).toMatchObject({ renewal: capabilities.renewal, warnings: { length: count }, ownLeaseMs: 0 });
   // The search goes by the renewal that was seen, and not by the declared one.
   expect(played[isManual ? 0 : 1].jobs[0].forMs > 1_200).toBe(capabilities.renewal !== "none");

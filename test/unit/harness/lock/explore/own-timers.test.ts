@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { TimerFollower } from "../../../../../harness/lock/explore/own-timers.ts";
-import { stepsOf } from "../../../../../harness/lock/explore/schedule.ts";
+import { describeScheduleSteps } from "../../../../../harness/lock/explore/schedule.ts";
 
 const jobs = [0, 100, 700].map((atMs) => ({ key: "k1", atMs, forMs: 300 }));
 const calm = { workers: 2, jobs, faults: [], seed: 0 };
@@ -12,7 +12,9 @@ test.each([3_000, 30_000, 600_000])(
     const [answered, cutOff] = new TimerFollower(1).follow(calm, [timer(ms)]);
     expect(answered).toMatchObject({ faults: [], ownTimerMs: ms, roundMs: ms + 3_700 });
     expect(answered.jobs.map(({ atMs }) => atMs)).toEqual([0, 100, ms + 200, ms + 220, ms + 700]);
-    expect(stepsOf(cutOff).at(-1)).toBe(`After 0.28 s, worker 2 could not reach server 1 for ${(ms + 320) / 1_000} s.`);
+    expect(describeScheduleSteps(cutOff).at(-1)).toBe(
+      `After 0.28 s, worker 2 could not reach server 1 for ${(ms + 320) / 1_000} s.`,
+    );
   },
 );
 

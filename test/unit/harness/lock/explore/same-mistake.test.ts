@@ -1,12 +1,17 @@
 import { expect, test } from "vitest";
 import type { Finding } from "../../../../../harness/contracts/check.ts";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
-import { isSameMistake, type Seen } from "../../../../../harness/lock/explore/same-mistake.ts";
+import { type FindingGroup, isSameMistake } from "../../../../../harness/lock/explore/same-mistake.ts";
 import type { Schedule } from "../../../../../harness/lock/explore/schedule.ts";
 import { command, keyspace } from "../../lock/checks/hand-written.ts";
 
 /** @param tags of the findings, with the root first */
-function seen(tags: string[], faults: string[], settings: Partial<Schedule> = {}, events: HistoryEvent[] = []): Seen {
+function seen(
+  tags: string[],
+  faults: string[],
+  settings: Partial<Schedule> = {},
+  events: HistoryEvent[] = [],
+): FindingGroup {
   const findings = tags.map((tag): Finding => {
     const [check = "", kind = ""] = tag.split(": ");
     return { check, class: kind, arm: "set-nx", count: 1, message: "", evidence: events };

@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
-import { aimAtWarning } from "../../../../../harness/lock/explore/aimed-at-warnings.ts";
-import { aimedAt, contention } from "../../../../../harness/lock/explore/aimed-schedules.ts";
-import { written } from "../../../../../harness/lock/explore/faults.ts";
-import { drawSchedule, provoke, varySchedule } from "../../../../../harness/lock/explore/random-schedules.ts";
+import { schedulesForWarning } from "../../../../../harness/lock/explore/aimed-at-warnings.ts";
+import { contentionSchedule, targetedSchedules } from "../../../../../harness/lock/explore/aimed-schedules.ts";
+import { serializeFault } from "../../../../../harness/lock/explore/faults.ts";
+import { drawSchedule, followUpSchedules, varySchedule } from "../../../../../harness/lock/explore/random-schedules.ts";
 import {
+  describeScheduleSteps,
   parseKnownDefect,
   parseSchedule,
   scenarioOf,
-  stepsOf,
   writtenSchedule,
 } from "../../../../../harness/lock/explore/schedule.ts";
 
@@ -34,7 +34,7 @@ const calm = { workers: 2, jobs: [job(0), job(100)], faults: [], seed: 0 };
 function listed({ jobs, faults, ...settings }, usual) {
   const set = Object.entries(settings).flatMap(([name, value]) => (value === usual?.[name] ? [] : `${name}=${value}`));
   const load = jobs === usual?.jobs ? [] : jobs.map(({ key, atMs, forMs }) => `${key}@${atMs}+${forMs}`);
-  return `- ${[[...set, ...load].join(" "), ...faults.map((fault) => written(fault).plan)].filter(Boolean).join("\n  ")}\n`;
+  return `- ${[[...set, ...load].join(" "), ...faults.map((fault) => serializeFault(fault).plan)].filter(Boolean).join("\n  ")}\n`;
 }
 
 // A lock that passes has passed these schedules, and an emitted test finds its defect again by a seed and a count. So a change of
@@ -42,8 +42,8 @@ function listed({ jobs, faults, ...settings }, usual) {
 describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
   test("match their snapshot", async () => {
     const lock = known(name);
-    const usual = contention(lock);
-    const aimed = [...aimedAt({ worker: 1, commands: locks[name][1], longestTtlMs: 90_000 }, usual, lock)];
+    const usual = contentionSchedule(lock);
+    const aimed = [...targetedSchedules({ worker: 1, commands: locks[name][1], longestTtlMs: 90_000 }, usual, lock)];
     const random = drawn(name, 25);
     const varied = random
       .slice(0, 10)
@@ -81,15 +81,17 @@ describe.each(Object.keys(locks))("the schedules of a %s lock", (name) => {
 
 test("a follow-up schedule lengthens the holder's job, adds rivals, and kills a worker or delays a command", () => {
   const moment = { atMs: 300, holders: ["j2"], sent: { command: "DEL", worker: 2 } };
-  const [longer, death, late] = provoke(calm, moment, randomStream(1, "test"));
+  const [longer, death, late] = followUpSchedules(calm, moment, randomStream(1, "test"));
   const rivals = [305, 400, 900, 1_500].map((atMs) => job(atMs, 300));
   expect([longer.faults, longer.jobs[1].forMs >= 600, longer.workers >= 2]).toEqual([[], true, true]);
   expect(death).toMatchObject({
     jobs: [job(0), job(100, 600), ...rivals],
     faults: [{ name: "worker-kill", when: { atMs: 301 } }],
   });
-  expect(stepsOf(late)).toEqual(["Worker 2 sent its first DEL after 0.299 s, and it reached Redis 1.3 s late."]);
-  expect(provoke(calm, { ...moment, sent: undefined }, randomStream(1, "test"))).toHaveLength(2);
+  expect(describeScheduleSteps(late)).toEqual([
+    "Worker 2 sent its first DEL after 0.299 s, and it reached Redis 1.3 s late.",
+  ]);
+  expect(followUpSchedules(calm, { ...moment, sent: undefined }, randomStream(1, "test"))).toHaveLength(2);
 });
 
 const target = {
@@ -102,12 +104,12 @@ const target = {
   lastGrantedJob: 1,
   leaseMs: 1_200,
 };
-const aimedWith = (over) => aimAtWarning(calm, { ...target, ...over });
+const aimedWith = (over) => schedulesForWarning(calm, { ...target, ...over });
 
 test("a warning's follow-up schedules delay its command until the next holder has the key, or kill its sender", () => {
   const [late, paused, asked, death, ...withRefusedJobs] = aimedWith({});
   expect(late.jobs).toEqual([job(0), job(1_220, 300), job(1_240, 300)]);
-  expect([late, paused, asked, death].map(stepsOf)).toEqual([
+  expect([late, paused, asked, death].map(describeScheduleSteps)).toEqual([
     ["Worker 1 sent its second DEL after 0.38 s, and it reached Redis 1 s late."],
     ["After 0.38 s, worker 1 paused for 1.02 s."],
     [],
@@ -131,7 +133,10 @@ test.each([
 
 test("a follow-up schedule's delay and round length scale with the lock's own TTL", () => {
   const [{ faults, roundMs }] = aimedWith({ freeAtMs: 30_000, leaseMs: 30_000 });
-  expect([written(faults[0]).plan, roundMs]).toEqual([expect.stringMatching(/for=32800ms, delay=29800ms/), 33_040]);
+  expect([serializeFault(faults[0]).plan, roundMs]).toEqual([
+    expect.stringMatching(/for=32800ms, delay=29800ms/),
+    33_040,
+  ]);
   expect(aimedWith({ freeAtMs: Infinity }).flatMap(({ faults }) => faults.map(({ name }) => name))).toEqual([
     "worker-kill",
     "worker-kill",
@@ -169,26 +174,31 @@ test.each([
     "Worker 1 sent its fourth SET, SETNX or EVAL, and the reply was lost.",
   ],
 ])("each fault is described in a sentence: %#", (fault, told) => {
-  expect(written(fault).told).toBe(told);
+  expect(serializeFault(fault).told).toBe(told);
 });
 
 test("a schedule's description lists each unusual setting", () => {
   const jobs = [job(0, 1_200), job(65_000), job(70_000)];
-  expect(stepsOf({ ...calm, jobs, ttlMs: 1_900, commandTimeoutMs: 50, concurrency: 3 })).toEqual([
+  expect(describeScheduleSteps({ ...calm, jobs, ttlMs: 1_900, commandTimeoutMs: 50, concurrency: 3 })).toEqual([
     "The lease was 1.9 s long.",
     "Each command had a timeout of 0.05 s.",
     "Each worker did up to 3 jobs at the same time.",
     "A job lasted longer than the lease.",
     "Nobody used the lock for 1 min.",
   ]);
-  expect(stepsOf({ ...calm, jobs: [job(0, 1_200), job(7_200_000)] })).toEqual(["Nobody used the lock for 2 h."]);
-  expect(stepsOf({ ...calm, jobs: [job(0, 1_199), job(64_999)], concurrency: 2 })).toHaveLength(1);
+  expect(describeScheduleSteps({ ...calm, jobs: [job(0, 1_200), job(7_200_000)] })).toEqual([
+    "Nobody used the lock for 2 h.",
+  ]);
+  expect(describeScheduleSteps({ ...calm, jobs: [job(0, 1_199), job(64_999)], concurrency: 2 })).toHaveLength(1);
 });
 
 test("a schedule keeps its plan and description through a JSON round trip", () => {
   for (const schedule of [...drawn("plain", 30), { ...calm, workers: 1, concurrency: 2, ttlMs: 1_900 }]) {
     const read = parseSchedule(JSON.parse(JSON.stringify(writtenSchedule(schedule))));
-    expect([scenarioOf(read).plan(), stepsOf(read)]).toEqual([scenarioOf(schedule).plan(), stepsOf(schedule)]);
+    expect([scenarioOf(read).plan(), describeScheduleSteps(read)]).toEqual([
+      scenarioOf(schedule).plan(),
+      describeScheduleSteps(schedule),
+    ]);
   }
 });
 

@@ -2,9 +2,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
 import type { Finding } from "../../../../../harness/contracts/check.ts";
 import { HarnessError } from "../../../../../harness/core/errors.ts";
-import { written } from "../../../../../harness/lock/explore/faults.ts";
-import { parseSchedule, type Schedule, stepsOf } from "../../../../../harness/lock/explore/schedule.ts";
-import { search, searchAgain } from "../../../../../harness/lock/explore/search.ts";
+import { serializeFault } from "../../../../../harness/lock/explore/faults.ts";
+import { describeScheduleSteps, parseSchedule, type Schedule } from "../../../../../harness/lock/explore/schedule.ts";
+import { search, searchForKnownDefect } from "../../../../../harness/lock/explore/search.ts";
 import { finding, holder, lock, outcomeWith } from "./fake-outcomes.ts";
 
 /** A search whose schedules take a millisecond each. A finding with `isWarning` is a warning at 300 ms. */
@@ -43,7 +43,7 @@ async function searched(findingsOf: (schedule: Schedule) => Finding[], more = {}
 }
 
 const has = (name: string) => (schedule: Schedule) =>
-  schedule.faults.some((fault) => written(fault).plan.startsWith(`${name}(`));
+  schedule.faults.some((fault) => serializeFault(fault).plan.startsWith(`${name}(`));
 
 test("a defect is reported once, with a minimal schedule", async () => {
   const { defects } = await searched((schedule) =>
@@ -116,7 +116,7 @@ async function foundAgain(
   const plan = "delay-request(at=0ms, nth=1, command='DEL', target=client:1, delay=1300ms, for=3s)";
   const schedule = parseSchedule({ workers: 2, jobs: [], faults: [{ plan, told: "" }], seed: 1 });
   const { options } = fakeSearch(findingsOf, { holder });
-  const { defects, tried } = await searchAgain({ schedule, defect: { tag, seed: 1, foundAfter } }, options);
+  const { defects, tried } = await searchForKnownDefect({ schedule, defect: { tag, seed: 1, foundAfter } }, options);
   return { tags: defects.map(({ tag }) => tag), schedules: tried.schedules };
 }
 
@@ -154,12 +154,12 @@ test("a defect with many steps is reported again when a later schedule shows it 
   let played = 0;
   const { defects } = await searched(
     (schedule) => {
-      const isShown = ++played > 1_000 || stepsOf(schedule).length > 3;
+      const isShown = ++played > 1_000 || describeScheduleSteps(schedule).length > 3;
       return isShown && schedule.faults.length > 0 ? [finding("exclusion", "broken promise")] : [];
     },
     { budget: { timeMs: 1_200 } },
   );
-  expect(defects.map(({ schedule }) => stepsOf(schedule).length)).toEqual([4, 1]);
+  expect(defects.map(({ schedule }) => describeScheduleSteps(schedule).length)).toEqual([4, 1]);
 });
 
 test("a symptom is reported under the cause that a later targeted schedule reveals", async () => {
@@ -314,8 +314,8 @@ test("before any random schedule, each of the holder's commands is hit by each k
   );
   const withFaults = played.slice(played.findIndex(({ faults }) => faults.length > 0));
   expect(withFaults.filter(({ faults }) => faults.length === 0)).toEqual([]);
-  expect(withFaults.slice(0, 12).flatMap(stepsOf)).toEqual([...each("DEL"), ...between, ...each("SET")]);
-  expect(withFaults.slice(14, 23).flatMap(stepsOf)).toEqual([
+  expect(withFaults.slice(0, 12).flatMap(describeScheduleSteps)).toEqual([...each("DEL"), ...between, ...each("SET")]);
+  expect(withFaults.slice(14, 23).flatMap(describeScheduleSteps)).toEqual([
     "After 0.28 s, worker 2 could not reach server 1 for 1.3 s.",
     "After 0.28 s, Redis went down for 1.3 s.",
     "After 0.32 s, Redis restarted with its keys.",
@@ -357,7 +357,7 @@ test("random faults are aimed at the commands that the lock was seen to send", a
     ...options,
     runners: [(one) => run(one).then(() => ({ outcome: outcomeWith({ commands: ["ZADD"] }), cpuMs: 1 }))],
   });
-  expect(seen.played.flatMap(stepsOf).join()).toContain("ZADD");
+  expect(seen.played.flatMap(describeScheduleSteps).join()).toContain("ZADD");
 });
 
 test("a once-per-key lock gets a new key for each job", async () => {

@@ -2,10 +2,10 @@ import { describe, expect, test } from "vitest";
 import { checkRegistry } from "../../../../../harness/lock/checks/registry.ts";
 import {
   assembleMatrixResult,
-  type Expectation,
   expectationsOf,
   judgeSelfTest,
   type MatrixMeta,
+  type SelfTestExpectation,
 } from "../../../../../harness/lock/matrix/assemble-matrix.ts";
 import { type CellOutcome, cellsOf } from "../../../../../harness/lock/matrix/cells.ts";
 import { matrixResultSchema } from "../../../../../harness/results/matrix-schema.ts";
@@ -135,8 +135,8 @@ const held: Outcome = { verdict: "held", reason: "Held.", checks: [] };
 const broke = (...checks: string[]): Outcome => ({ verdict: "broke", reason: `${checks.join()} broke.`, checks });
 const unreached: Outcome = { verdict: "unknown", reason: "Not reached.", checks: [] };
 
-const broken: Expectation = { lock: "b", scenario: "s", checks: ["ownership"] };
-const sound: Expectation = { lock: "m", scenario: "s", checks: [] };
+const broken: SelfTestExpectation = { lock: "b", scenario: "s", checks: ["ownership"] };
+const sound: SelfTestExpectation = { lock: "m", scenario: "s", checks: [] };
 const judged = (outcomes: Record<string, Outcome>) => {
   const { status, cases } = judgeSelfTest([broken, sound], ({ lock }) => outcomes[lock]);
   return [status, ...cases.map(({ verdict }) => verdict)];

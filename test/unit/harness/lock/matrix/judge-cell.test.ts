@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { HistoryEvent } from "../../../../../harness/contracts/history.ts";
 import type { Scenario } from "../../../../../harness/contracts/scenario.ts";
-import { LATE_MS, whyTooLate } from "../../../../../harness/lock/checks/as-planned.ts";
+import { MAX_START_DELAY_MS, whyMachineTooBusy } from "../../../../../harness/lock/checks/as-planned.ts";
 import { judgeCell } from "../../../../../harness/lock/matrix/judge-cell.ts";
 import { armOf, type ExecutionScript, event, execution, type Line, planOf } from "../checks/hand-written.ts";
 import { scenarioOf } from "./matrix-under-test.ts";
@@ -152,10 +152,12 @@ describe("detecting a busy machine", () => {
   ];
 
   test("reports the fault or job that started with the longest delay", () => {
-    expect(whyTooLate(round([fault(1_000 + LATE_MS + 1, 1_000)]), plan)).toMatch(/redis-pause started 151 ms late/);
-    expect(whyTooLate(round([[900, "arrive", "invoke", { job: "j1", detail: { plannedAtNs: 100e6 } }]]), plan)).toMatch(
-      /j1 started 800 ms late/,
+    expect(whyMachineTooBusy(round([fault(1_000 + MAX_START_DELAY_MS + 1, 1_000)]), plan)).toMatch(
+      /redis-pause started 151 ms late/,
     );
+    expect(
+      whyMachineTooBusy(round([[900, "arrive", "invoke", { job: "j1", detail: { plannedAtNs: 100e6 } }]]), plan),
+    ).toMatch(/j1 started 800 ms late/);
   });
 
   test("reports a trace that was read late according to the server's clock", () => {
@@ -165,13 +167,13 @@ describe("detecting a busy machine", () => {
       "info",
       { detail: { kind: "command", node: 1, serverMs: 1_700_000_000_000 + serverMs, command: "SET" } },
     ];
-    expect(whyTooLate(round([command(100, 99), command(1_200, 400)]), plan)).toMatch(/read up to 798 ms late/);
-    expect(whyTooLate(round([command(100, 99), command(500, 400)]), plan)).toBeUndefined();
+    expect(whyMachineTooBusy(round([command(100, 99), command(1_200, 400)]), plan)).toMatch(/read up to 798 ms late/);
+    expect(whyMachineTooBusy(round([command(100, 99), command(500, 400)]), plan)).toBeUndefined();
   });
 
   test("ignores slightly late, initial and event-triggered faults", () => {
-    expect(whyTooLate(round([fault(1_000 + LATE_MS - 1, 1_000)]), plan)).toBeUndefined();
-    expect(whyTooLate(round([fault(900, null)]), plan)).toBeUndefined();
-    expect(whyTooLate(round([fault(900, 0)]), plan)).toBeUndefined();
+    expect(whyMachineTooBusy(round([fault(1_000 + MAX_START_DELAY_MS - 1, 1_000)]), plan)).toBeUndefined();
+    expect(whyMachineTooBusy(round([fault(900, null)]), plan)).toBeUndefined();
+    expect(whyMachineTooBusy(round([fault(900, 0)]), plan)).toBeUndefined();
   });
 });

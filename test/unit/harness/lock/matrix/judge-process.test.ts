@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { childProcessPort } from "../../../../../harness/core/channel.ts";
 import { STORAGE_ERROR_CODE, StorageError } from "../../../../../harness/core/storage-error.ts";
 import type { Supervisor } from "../../../../../harness/core/supervisor/parent.ts";
-import { createJudge, type JudgeOrder } from "../../../../../harness/lock/matrix/judge-process.ts";
+import { createJudge, type JudgeRequest } from "../../../../../harness/lock/matrix/judge-process.ts";
 
 class FakeChild extends EventEmitter {
   connected = true;
@@ -40,7 +40,7 @@ function judgeUnderTest() {
   return { judge, children };
 }
 
-const order: JudgeOrder = {
+const order: JudgeRequest = {
   folder: "/cell",
   header: { schema: "harness.history/1", runId: "r", startedAt: "", startedAtMonotonicNs: "0" },
 };

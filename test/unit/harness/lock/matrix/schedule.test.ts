@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
 import type { Cell } from "../../../../../harness/lock/matrix/cells.ts";
 import {
-  createCapacity,
+  createAdaptiveCapacity,
   createSemaphore,
-  nextToBegin,
   orderOfCells,
+  type QueuedTask,
   type Rerun,
-  runSideBySide,
-  type Waiting,
+  runWeightedTasks,
+  takeNextTask,
   watchTimers,
   weightOf,
 } from "../../../../../harness/lock/matrix/schedule.ts";
@@ -57,7 +57,7 @@ async function play(cells: readonly Cell[], tookS: (cell: Cell) => number, late 
   const tries = new Map<Cell, number>();
   const spans: { cell: Cell; fromS: number; toS: number }[] = [];
   const ends: { atS: number; end(): void }[] = [];
-  const all = runSideBySide(orderOfCells(cells), {
+  const all = runWeightedTasks(orderOfCells(cells), {
     capacity: () => CAPACITY,
     weightOf: (cell) => weightOf(cell, tries.get(cell) ?? 0, CAPACITY),
     signal: new AbortController().signal,
@@ -138,7 +138,7 @@ function workshop(
   waitsFor?: () => Promise<void> | undefined,
 ) {
   const running = new Map<string, { resolve(then?: Rerun): void; reject(error: Error): void }>();
-  const all = runSideBySide(items, {
+  const all = runWeightedTasks(items, {
     capacity: () => capacity,
     weightOf: ({ weight }) => weight,
     run: ({ name }) =>
@@ -256,25 +256,25 @@ test("a semaphore admits the next waiter on release, and ignores a second releas
   third();
 });
 
-const queueOf = (...weights: number[]): Waiting<number>[] => weights.map((item) => ({ item, overtaken: 0 }));
+const queueOf = (...weights: number[]): QueuedTask<number>[] => weights.map((item) => ({ item, overtaken: 0 }));
 const itself = (weight: number) => weight;
 
 test("the scheduler takes the first task that fits, from the earliest queue", () => {
   const [again, first] = [queueOf(5, 2), queueOf(1, 3)];
-  expect(nextToBegin([again, first], 3, itself)).toBe(2);
-  expect(nextToBegin([again, first], 3, itself)).toBe(1);
-  expect(nextToBegin([again, first], 2, itself)).toBeUndefined();
+  expect(takeNextTask([again, first], 3, itself)).toBe(2);
+  expect(takeNextTask([again, first], 3, itself)).toBe(1);
+  expect(takeNextTask([again, first], 2, itself)).toBeUndefined();
   expect([again, first].map((queue) => queue.map(({ item }) => item))).toEqual([[5], [3]]);
 });
 
 test("a heavy task is overtaken only a limited number of times", () => {
   const queue = queueOf(4, ...Array.from({ length: 30 }, () => 1));
   let overtook = 0;
-  while (nextToBegin([queue], 3, itself) !== undefined) overtook += 1;
+  while (takeNextTask([queue], 3, itself) !== undefined) overtook += 1;
   expect(overtook).toBeGreaterThan(1);
   expect(overtook).toBeLessThan(30);
-  expect(nextToBegin([queue], 4, itself)).toBe(4);
-  expect(nextToBegin([queue], 1, itself)).toBe(1);
+  expect(takeNextTask([queue], 4, itself)).toBe(4);
+  expect(takeNextTask([queue], 1, itself)).toBe(1);
 });
 
 const scenario = (name: string, roundMs: number, weight?: number) =>
@@ -335,7 +335,7 @@ test("a late cell's weight grows with each retry, but stays below the full capac
 
 test("the concurrency limit shrinks once per batch of late cells, and grows while cells are on time", () => {
   let now = 0;
-  const room = createCapacity(8, () => now);
+  const room = createAdaptiveCapacity(8, () => now);
   expect(room.capacity()).toBe(8);
   now = 10;
   room.wasLate(0);

@@ -3,7 +3,7 @@ import { type FaultParameters, type PlannedFault, withSides } from "../../../../
 import { randomStream } from "../../../../../harness/core/random-stream.ts";
 import { expandFaults, readFaultPlan } from "../../../../../harness/faults/plan-language/fault-plan.ts";
 import { definitionOf, faultRegistry } from "../../../../../harness/faults/registry.ts";
-import { completeFault, mistakesOfFault } from "../../../../../harness/lock/plan/stored-fault.ts";
+import { listFaultErrors, withFaultDefaults } from "../../../../../harness/lock/plan/stored-fault.ts";
 
 const LINK = "client:1-node:1";
 
@@ -36,19 +36,19 @@ test.each<[string, string, FaultParameters, string | undefined]>([
   ["worker-stop", "worker:any", {}, 'its target must be a worker, not "worker:any"'],
 ])("validates the stored fault %s on %s with %o: %s", (name, target, parameters, mistake) => {
   const fault = faultOf(name, target, parameters);
-  const [first] = mistakesOfFault(fault, definitionOf(name));
+  const [first] = listFaultErrors(fault, definitionOf(name));
   expect(first).toEqual(mistake && expect.stringContaining(mistake));
 });
 
 test("an instantaneous fault cannot have a duration", () => {
   const fault = { ...faultOf("worker-kill", "worker:1", {}), forMs: 5 };
-  expect([...mistakesOfFault(fault, definitionOf(fault.name))]).toEqual([
+  expect([...listFaultErrors(fault, definitionOf(fault.name))]).toEqual([
     expect.stringContaining("cannot have a duration (forMs)"),
   ]);
 });
 
 test("a stored fault's missing parameters get their defaults", () => {
-  const { parameters } = completeFault(faultOf("partition", LINK, { direction: "replies" }));
+  const { parameters } = withFaultDefaults(faultOf("partition", LINK, { direction: "replies" }));
   expect(parameters).toEqual({ way: "both", direction: "replies", mode: "hold", toxicity: 1 });
 });
 
@@ -59,5 +59,5 @@ test("every fault that the plan language generates passes validation", () => {
   const faults = Array.from({ length: 30 }, (_, seed) =>
     expandFaults(plan, context, () => randomStream(seed, "faults")),
   );
-  expect(faults.flat().flatMap((fault) => [...mistakesOfFault(fault, definitionOf(fault.name))])).toEqual([]);
+  expect(faults.flat().flatMap((fault) => [...listFaultErrors(fault, definitionOf(fault.name))])).toEqual([]);
 });

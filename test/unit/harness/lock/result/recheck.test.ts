@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { withKnownLength } from "../../../../../harness/lock/result/recheck.ts";
+import { withRecordedDuration } from "../../../../../harness/lock/result/recheck.ts";
 import { lockResult } from "../../../../fixtures/results/lock-result.ts";
 
 function folderOfKilledRun(...timesMs: number[]): string {
@@ -28,11 +28,11 @@ function folderOfKilledRun(...timesMs: number[]): string {
 const killed = { ...lockResult({ status: "interrupted" }), durationMs: 0 };
 
 test("a killed run's duration ends at its last recorded event", async () => {
-  expect((await withKnownLength(killed, folderOfKilledRun(3_200, 4_100, 17))).durationMs).toBe(4_100);
+  expect((await withRecordedDuration(killed, folderOfKilledRun(3_200, 4_100, 17))).durationMs).toBe(4_100);
 });
 
 test("a run's duration is unchanged if it has no events, or is already known", async () => {
-  expect(await withKnownLength(killed, folderOfKilledRun())).toBe(killed);
+  expect(await withRecordedDuration(killed, folderOfKilledRun())).toBe(killed);
   const whole = { ...killed, durationMs: 9_000 };
-  expect(await withKnownLength(whole, folderOfKilledRun(3_200))).toBe(whole);
+  expect(await withRecordedDuration(whole, folderOfKilledRun(3_200))).toBe(whole);
 });

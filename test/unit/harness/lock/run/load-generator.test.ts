@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { QueuedJob, QueueProducer } from "../../../../../harness/contracts/queue.ts";
 import type { Journal, JournalEntry } from "../../../../../harness/history/journal.ts";
-import { produce, warmUpProducer } from "../../../../../harness/lock/run/load-generator.ts";
+import { produceJobs, warmUpProducer } from "../../../../../harness/lock/run/load-generator.ts";
 
 const startNs = process.hrtime.bigint();
 const now = () => Number(process.hrtime.bigint() - startNs);
@@ -29,7 +29,7 @@ const arrival = (job: string, atUs: number) => ({ job, key: job, atUs, durationU
 test("no job is sent early, and each is recorded with its planned time", async () => {
   const { events, options } = harness(async () => {});
   const arrivals = [arrival("a", 500), arrival("b", 3_000), arrival("c", 12_000)];
-  const production = produce(arrivals, options);
+  const production = produceJobs(arrivals, options);
   await production.sent;
   await production.settled();
   for (const { job, atUs } of arrivals) {
@@ -42,7 +42,7 @@ test("no job is sent early, and each is recorded with its planned time", async (
 
 test("the load is an open loop: an unresponsive queue does not delay later jobs", async () => {
   const { events, options } = harness(() => new Promise(() => {}));
-  const production = produce([arrival("a", 0), arrival("b", 2_000)], options);
+  const production = produceJobs([arrival("a", 0), arrival("b", 2_000)], options);
   await production.sent;
   expect(events.filter(({ phase }) => phase === "invoke")).toHaveLength(2);
   expect(events.filter(({ phase }) => phase === "ok")).toHaveLength(0);
@@ -61,7 +61,7 @@ const refusals: [string, () => Promise<void>][] = [
 
 test.each(refusals)("a job that the queue refused %s is unknown, with the reason", async (_when, refuse) => {
   const { events, options } = harness(refuse);
-  const production = produce([arrival("a", 0)], options);
+  const production = produceJobs([arrival("a", 0)], options);
   await production.sent;
   await production.settled();
   expect(events[0]).toMatchObject({ op: "arrive", phase: "invoke", job: "a" });

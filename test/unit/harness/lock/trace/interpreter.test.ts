@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { createInterpreter, type TracedLine } from "../../../../../harness/lock/trace/interpreter.ts";
-import { type KeyTemplate, keyReader } from "../../../../../harness/lock/trace/key-templates.ts";
+import { createMonitorInterpreter, type TracedLine } from "../../../../../harness/lock/trace/interpreter.ts";
+import { createLockNameReader, type KeyTemplate } from "../../../../../harness/lock/trace/key-templates.ts";
 
 const template = (role: KeyTemplate["role"], before: string): KeyTemplate => ({
   node: 1,
@@ -13,9 +13,9 @@ const templates = [template("lock", "p:lock:"), template("counter", "p:fence:")]
 
 /** Interprets lines of `client command arguments...`, words one space apart. */
 function traced(...lines: string[]): TracedLine[] {
-  const interpret = createInterpreter({
+  const interpret = createMonitorInterpreter({
     node: 1,
-    readKey: keyReader(templates, 1),
+    readKey: createLockNameReader(templates, 1),
     senderOf: (client) => (client === "watcher" ? "own" : client === "admin" ? "fault" : 1),
   });
   return lines.flatMap((line, index) => {

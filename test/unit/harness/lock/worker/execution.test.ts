@@ -9,7 +9,11 @@ import type { Delivery } from "../../../../../harness/contracts/queue.ts";
 import { createTriggers } from "../../../../../harness/faults/triggers.ts";
 import type { Journal, JournalEntry } from "../../../../../harness/history/journal.ts";
 import type { WorkerAssignment } from "../../../../../harness/lock/messages.ts";
-import { type ExecutionTools, execute, renewByHand } from "../../../../../harness/lock/worker/execution.ts";
+import {
+  type ExecutionTools,
+  executeDelivery,
+  startManualRenewal,
+} from "../../../../../harness/lock/worker/execution.ts";
 
 interface Situation {
   grant?: AcquireOutcome;
@@ -115,7 +119,7 @@ async function steps(
       },
     },
   };
-  await Promise.all(Array.from({ length: deliveries }, () => execute(delivery, tools)));
+  await Promise.all(Array.from({ length: deliveries }, () => executeDelivery(delivery, tools)));
   expect(holds.size).toBe(0);
   return log;
 }
@@ -259,7 +263,7 @@ function renewing(...outcomes: (ExtendOutcome | Promise<ExtendOutcome>)[]) {
   const log: string[] = [];
   const start = Date.now();
   let calls = 0;
-  const renewal = renewByHand({
+  const renewal = startManualRenewal({
     lock: {
       extend: async () => {
         calls += 1;

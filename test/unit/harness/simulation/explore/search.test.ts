@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { searchSimulation } from "../../../../../harness/simulation/explore/search.ts";
-import { covers } from "../../../../../harness/verdict/finding-key.ts";
+import { coversFinding } from "../../../../../harness/verdict/finding-key.ts";
 import { verdictOf } from "../../../../../harness/verdict/verdict.ts";
 import { commandsNamed, observed } from "../../search/fake-runs.ts";
 
@@ -373,7 +373,7 @@ describe("a search that goes on", () => {
     const behave = ({ faults, passesOver = [] }) => {
       if (faults.length === 0) return {};
       const violation = { ...broken().violation, kind: "stuck", causes: faults.map(causeOf) };
-      return passesOver.some((key) => covers(key, violation)) ? { passedOver: [violation] } : { violation };
+      return passesOver.some((key) => coversFinding(key, violation)) ? { passedOver: [violation] } : { violation };
     };
     const { confirmed, further = [] } = await searched(behave, { goesOn: true, faults: ["reset", "lose-reply"] });
     return [confirmed, ...further].map(({ violation }) => violation.causes.join());

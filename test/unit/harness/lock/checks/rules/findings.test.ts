@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { checkers, gravestFirst } from "../../../../../../harness/lock/checks/registry.ts";
+import { checkers, sortBySeverity } from "../../../../../../harness/lock/checks/registry.ts";
 import { attempt, during, event, execution, hold, script, sent, witnessed, worker } from "../hand-written.ts";
 import { about, has, judge, row, rule } from "./rule.ts";
 
@@ -58,7 +58,7 @@ describe("finding classes", () => {
       "exclusion: expired hold",
       "ownership: unguarded",
     ].map((tag) => ({ check: tag.split(": ")[0], class: tag.split(": ")[1] }));
-    expect(gravestFirst(order.toReversed())).toEqual(order);
+    expect(sortBySeverity(order.toReversed())).toEqual(order);
   });
 });
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { limitLines, markInconclusive } from "../../../../../../harness/lock/judge.ts";
+import { listNotGuaranteed, markInconclusive } from "../../../../../../harness/lock/judge.ts";
 import {
   answered,
   arrival,
@@ -262,7 +262,7 @@ describe("the property table", () => {
       of("a", undefined, "p"),
       of("a", undefined, "q"),
     ];
-    expect(limitLines(limits)).toEqual([
+    expect(listNotGuaranteed(limits)).toEqual([
       { arm: "a", message: has("loses writes") },
       { arm: "b", property: "p", message: has("longer than the TTL") },
       { arm: "a", property: "p", message: has("longer than the TTL") },

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { commandsOfHold } from "../../../../../../harness/lock/checks/renewal.ts";
+import { countCommandsInHold } from "../../../../../../harness/lock/checks/renewal.ts";
 import { lockRoundOf } from "../../../../../../harness/lock/checks/round.ts";
 import { answered, attempt, blind, during, hold, keyspace, sample, script, sent } from "../hand-written.ts";
 import { about, has, row, rule, runWith } from "./rule.ts";
@@ -354,7 +354,7 @@ describe("a lock's background activity", () => {
     ];
     const { armRounds, plan } = runWith(events, { lock: { nodes: 3 } });
     const round = lockRoundOf(armRounds[0]!, plan);
-    expect(commandsOfHold(round, round.holds[0]!)).toBe(4);
+    expect(countCommandsInHold(round, round.holds[0]!)).toBe(4);
   });
   const LOST = "warning: lost after release";
   rule(
