@@ -5,8 +5,8 @@ import type { ArmResult, Latency, LockResult, SweepPoint } from "../harness/resu
 import type { Result } from "../harness/results/result-schema.ts";
 import type { BuiltInReporter } from "./document.ts";
 import { ratioText } from "./documents/bench.ts";
-import { whoRan } from "./summary/converge.ts";
-import { nameValue } from "./summary/sweep.ts";
+import { describeParallelism } from "./summary/converge.ts";
+import { formatSweptValue } from "./summary/sweep.ts";
 
 export const benchmark: BuiltInReporter = {
   name: "benchmark",
@@ -38,7 +38,7 @@ export function lockEntries(result: LockResult): BenchmarkEntry[] {
   const extra = `seed ${seed}, ${environment.cpu}, ${environment.cores} cores, Node ${environment.node}, Redis ${environment.redis?.version ?? "none"}`;
   const measured = sweep?.points.map((point) => ({
     ...point,
-    name: `${point.name} at ${nameValue(sweep.of, point.value)}`,
+    name: `${point.name} at ${formatSweptValue(sweep.of, point.value)}`,
   }));
   return (measured ?? arms)
     .filter(({ role }) => role === "lock")
@@ -98,7 +98,7 @@ function convergeEntries(result: ConvergeResult): BenchmarkEntry[] {
         unit: "µs",
         value: 1e6 / schedulesPerSecond,
         range,
-        extra: `seed ${seed}, ${whoRan(result)}, ${environment.cpu}, Node ${environment.node}`,
+        extra: `seed ${seed}, ${describeParallelism(result)}, ${environment.cpu}, Node ${environment.node}`,
       };
     });
 }

@@ -6,7 +6,7 @@ import { documentOf } from "./documents/registry.ts";
 import { readLineNumber } from "./evidence/source.ts";
 import { visible } from "./format.ts";
 import { metricWithEffect } from "./summary/compare.ts";
-import { cellWeights, onPurposeOf } from "./summary/matrix.ts";
+import { cellWeights, deliberatelyBrokenLocks } from "./summary/matrix.ts";
 import { propertyTableOf } from "./summary/properties.ts";
 import { spokenVerdict } from "./summary/verdict.ts";
 
@@ -70,7 +70,7 @@ function annotationsByKind(result: Result): Annotation[] {
 
 /** An error for each cell that fails the command, and a warning for the others that broke. */
 function matrixAnnotations(result: MatrixResult): Annotation[] {
-  const onPurpose = onPurposeOf(result);
+  const onPurpose = deliberatelyBrokenLocks(result);
   const weightOf = cellWeights(result);
   const cells = result.cells.flatMap((cell): Annotation[] => {
     const { lock, scenario, verdict, reason } = cell;

@@ -2,7 +2,7 @@ import { exampleOf } from "../../reports/documents/converge.ts";
 import { documentOf } from "../../reports/documents/registry.ts";
 import { causesOf } from "../../reports/evidence/describe.ts";
 import { shownFolder } from "../../reports/format.ts";
-import { namesIn, propertyTableOf } from "../../reports/summary/properties.ts";
+import { namePropertiesIn, propertyTableOf } from "../../reports/summary/properties.ts";
 import { renderProperties } from "../../reports/terminal/properties.ts";
 import { renderBlock, renderCauses } from "../../reports/terminal/reporter.ts";
 import { createPaint } from "../../reports/terminal/text.ts";
@@ -12,7 +12,7 @@ import type { ConvergeResult } from "../results/converge-schema.ts";
 import type { ExploreResult } from "../results/explore-schema.ts";
 import type { LockResult } from "../results/lock-schema.ts";
 import type { MatrixResult } from "../results/matrix-schema.ts";
-import { withTable } from "../results/older-table.ts";
+import { withPropertyTable } from "../results/older-table.ts";
 import { type Result, resultSchema } from "../results/result-schema.ts";
 import type { SimulationResult } from "../results/simulation-schema.ts";
 import { isKnownViolation, isNewViolation, verdictOf } from "../verdict/verdict.ts";
@@ -39,7 +39,7 @@ const maxCounterexamples = 3;
 export function judgeHold(result: HoldResult, name?: string): AssertionOutcome {
   if (result.kind === "matrix") return judgeMatrix(result, name);
   const member = result.kind === "simulation" && result.simulations?.find(({ simulation }) => simulation === name);
-  const judged = withTable(member || result);
+  const judged = withPropertyTable(member || result);
   return judged.properties?.length ? judgeProperties(judged, name) : unknown(result, judged.statusReason);
 }
 
@@ -59,13 +59,14 @@ function judgeProperties(result: Result, name: string | undefined): AssertionOut
     const broken = new Set(properties.filter(isNewViolation).map(({ arm = subject }) => arm));
     const causes = table.groups.flatMap(({ rows }) => rows.flatMap((row) => row.causes));
     const onceEach = causes.filter(({ root }, index) => causes.findIndex((one) => one.root === root) === index);
-    const words = `${list([...broken])} did not hold: ${namesIn("violated", properties.filter(isNewViolation))} violated.`;
+    const words = `${list([...broken])} did not hold: ${namePropertiesIn("violated", properties.filter(isNewViolation))} violated.`;
     const lanes =
       result.kind === "simulation" ? documentOf(result).evidence.map((block) => renderBlock(block, paint, width)) : [];
     return no(result, words, [shown, ...lanes, renderCauses(onceEach, paint, width)].filter(Boolean));
   }
   if (result.status === "interrupted") return unknown(result, result.statusReason);
-  if (verdict === "unknown") return unknown(result, `not tested: ${namesIn("not tested", properties)}`, [shown]);
+  if (verdict === "unknown")
+    return unknown(result, `not tested: ${namePropertiesIn("not tested", properties)}`, [shown]);
   if (result.kind === "lock" && result.power === null) return unknown(result, ONLY_COST);
   const outcome = properties.some(isKnownViolation) ? "had only known findings" : "passed";
   return {

@@ -6,7 +6,7 @@ import { count } from "../core/words.ts";
 import { isPage, readEmbeddedResults } from "../results/in-page.ts";
 import type { Result, RunResult } from "../results/result-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../results/store.ts";
-import { hintOfRuns } from "../results/stored-document.ts";
+import { suggestRunFolder } from "../results/stored-document.ts";
 import { commonOptions } from "./config/common-options.ts";
 
 /**
@@ -29,7 +29,7 @@ export function findRunFolder(
   try {
     const real = realpathSync(path);
     if (!statSync(real).isDirectory()) return dirname(real);
-    const hint = isRun(real) ? undefined : hintOfRuns(path);
+    const hint = isRun(real) ? undefined : suggestRunFolder(path);
     if (hint !== undefined) throw new UsageError(`${hint}.`, { code: "NO_RUN" });
     return real;
   } catch (error) {

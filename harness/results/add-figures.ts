@@ -20,14 +20,14 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
   const valuesOf = <Key extends keyof ArmFigures>(key: Key) => rounds.map((round) => round[key]);
   const cycles = rounds.flatMap(({ cyclesPerSecond }) => cyclesPerSecond ?? []);
   const [backlogs, grants, usages] = [
-    ofAll(valuesOf("backlog")),
-    ofAll(valuesOf("grant")),
-    ofAll(valuesOf("redisUsage")),
+    ifAllDefined(valuesOf("backlog")),
+    ifAllDefined(valuesOf("grant")),
+    ifAllDefined(valuesOf("redisUsage")),
   ];
-  const bursts = ofAll(valuesOf("acquireInBursts"));
-  const releases = ofAll(valuesOf("release"));
-  const references = ofAll(valuesOf("reference"));
-  const [hotKeys, machines] = [ofAll(valuesOf("hotKeys")), ofAll(valuesOf("machine"))];
+  const bursts = ifAllDefined(valuesOf("acquireInBursts"));
+  const releases = ifAllDefined(valuesOf("release"));
+  const references = ifAllDefined(valuesOf("reference"));
+  const [hotKeys, machines] = [ifAllDefined(valuesOf("hotKeys")), ifAllDefined(valuesOf("machine"))];
   return {
     jobs: addJobs(valuesOf("jobs")),
     throughputPerMin: mean(valuesOf("throughputPerMin")) ?? 0,
@@ -54,13 +54,13 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
 }
 
 /** The values, if each round has one. A sum of only some rounds would be wrong. */
-function ofAll<Value>(values: readonly (Value | undefined)[]): Value[] | undefined {
+function ifAllDefined<Value>(values: readonly (Value | undefined)[]): Value[] | undefined {
   const known = values.filter((value) => value !== undefined);
   return known.length > 0 && known.length === values.length ? known : undefined;
 }
 
 function addUsages(rounds: readonly RedisUsage[]): RedisUsage {
-  const cpuMs = ofAll(rounds.map(({ cpuMs }) => cpuMs));
+  const cpuMs = ifAllDefined(rounds.map(({ cpuMs }) => cpuMs));
   return { ...sumsOf(rounds, "commands"), cpuMs: cpuMs && sum(cpuMs, (ms) => ms) };
 }
 
@@ -96,11 +96,15 @@ export const commandsPerJob = (figures: ArmFigures): number | undefined =>
   perJob(figures.redisUsage?.commands, figures);
 
 /** The smallest backlog growth that is not noise, in jobs and as a share of the arrivals. */
-const GROWING = { jobs: 5, share: 0.05 } as const;
+const MIN_BACKLOG_GROWTH = { jobs: 5, share: 0.05 } as const;
 
 /** Whether jobs arrived faster than the workers began them. */
 export function hasGrowingBacklog({ backlog }: Pick<ArmFigures, "backlog">): boolean {
-  return backlog !== undefined && backlog.grewBy >= GROWING.jobs && backlog.grewBy > GROWING.share * backlog.arrived;
+  return (
+    backlog !== undefined &&
+    backlog.grewBy >= MIN_BACKLOG_GROWTH.jobs &&
+    backlog.grewBy > MIN_BACKLOG_GROWTH.share * backlog.arrived
+  );
 }
 
 function addContention(rounds: readonly Contention[]): Pick<ArmFigures, "contention"> {
@@ -124,7 +128,7 @@ function addContention(rounds: readonly Contention[]): Pick<ArmFigures, "content
 function addJobs(rounds: readonly JobCounts[]): JobCounts {
   const clusters = rounds.map(({ duplicated, executed }) => ({ seen: duplicated, n: executed }));
   const { rate, interval } = rateOverRounds(clusters);
-  const causes = ofAll(rounds.map(({ duplicatesByCause }) => duplicatesByCause));
+  const causes = ifAllDefined(rounds.map(({ duplicatesByCause }) => duplicatesByCause));
   const optional = (count: "lostUpdates" | "harmedRows") =>
     rounds.some((jobs) => jobs[count] !== undefined) ? sum(rounds, (jobs) => jobs[count] ?? 0) : undefined;
   return {
@@ -140,7 +144,7 @@ function addJobs(rounds: readonly JobCounts[]): JobCounts {
 }
 
 /** The minimum evidence from the no-lock baseline. 0 duplicates with a lock against 5 without one give a one-sided p of 0.03. */
-export const ENOUGH = { concurrentDuplicates: 5, faultWindows: 2 } as const;
+export const MIN_BASELINE_EVIDENCE = { concurrentDuplicates: 5, faultWindows: 2 } as const;
 
 /** Decides whether the baseline had enough duplicates. With too few, even a no-op lock would pass. */
 export function powerOfCounts(counts: Omit<Power, "enough">): Power {
@@ -148,6 +152,8 @@ export function powerOfCounts(counts: Omit<Power, "enough">): Power {
   return {
     concurrentDuplicatesInControl,
     faultWindows,
-    enough: concurrentDuplicatesInControl >= ENOUGH.concurrentDuplicates && faultWindows >= ENOUGH.faultWindows,
+    enough:
+      concurrentDuplicatesInControl >= MIN_BASELINE_EVIDENCE.concurrentDuplicates &&
+      faultWindows >= MIN_BASELINE_EVIDENCE.faultWindows,
   };
 }

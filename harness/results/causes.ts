@@ -31,19 +31,23 @@ export interface Cause {
 export const tagOf = ({ check, class: kind }: Pick<Finding, "check" | "class">): string => `${check}: ${kind}`;
 
 /** The consequences if two workers hold one lock. */
-export const HARM: readonly string[] = ["duplicates: concurrent", "lost work: lost update"];
+export const OVERLAP_SYMPTOM_TAGS: readonly string[] = ["duplicates: concurrent", "lost work: lost update"];
 
 /** The cause of a lock that fails open. */
 export const GRANT_WITHOUT_KEY = "validity: no key";
 
 /** Tags for a grant without a matching Redis key. They describe one defect, and differ only in what else Redis held at the time. */
-export const WITHOUT_KEY: readonly string[] = [GRANT_WITHOUT_KEY, "validity: no majority", "validity: another's key"];
+export const KEYLESS_GRANT_TAGS: readonly string[] = [
+  GRANT_WITHOUT_KEY,
+  "validity: no majority",
+  "validity: another's key",
+];
 
 /** The titles of these findings also say why two workers held one lock. */
 const WITH_REASON = ["exclusion: same holder", "exclusion: released early", "exclusion: worker's clock"];
 
 /** The findings that can supply a cause's title, most descriptive first. */
-const titleOrder = [...WITH_REASON, ...HARM, "exclusion"];
+const titleOrder = [...WITH_REASON, ...OVERLAP_SYMPTOM_TAGS, "exclusion"];
 
 /** Returns what is known about a class of findings. Undefined: only an older version has this class. */
 type ClassOf = (finding: ShownFinding) => (Omit<FindingClass, "fix"> & { fix?: string }) | undefined;
@@ -82,7 +86,8 @@ function causeOf(root: ShownFinding, group: readonly ShownFinding[], classOf: Cl
   const shown = find("exclusion") ?? root;
   const reason = told === root || root.check === "exclusion" ? "" : `${text?.title ?? tagOf(root)}. `;
   // A duplicate or lost update may come from a different incident than the displayed overlap, so use the overlap's diagnosis.
-  const diagnosis = (HARM.includes(tagOf(told)) ? shown : told).diagnosis ?? told.diagnosis ?? root.diagnosis;
+  const diagnosis =
+    (OVERLAP_SYMPTOM_TAGS.includes(tagOf(told)) ? shown : told).diagnosis ?? told.diagnosis ?? root.diagnosis;
   const hedge = diagnosis?.certainty === "likely" ? "Likely cause: " : "";
   const why = diagnosis?.cause ?? text?.why;
   return {
@@ -104,7 +109,7 @@ export function timesText({ told: { count } }: Cause): string {
 }
 
 /** The fields that say whether two findings are the same, and how often each happened. */
-interface Counted {
+interface CountedFinding {
   arm: string;
   check: string;
   class: string;
@@ -113,7 +118,7 @@ interface Counted {
 }
 
 /** Joins the findings of several runs: one for each arm, check and class, with the sum of the counts and the first evidence. */
-export function uniteFindings<Found extends Counted>(lists: readonly (readonly Found[])[]): Found[] {
+export function uniteFindings<Found extends CountedFinding>(lists: readonly (readonly Found[])[]): Found[] {
   const united = new Map<string, Found>();
   for (const finding of lists.flat()) {
     const key = [finding.arm, finding.check, finding.class, finding.inherent === true].join("\n");

@@ -8,9 +8,9 @@ import { convergeResultSchema, withGenerator } from "./converge-schema.ts";
 import { exploreResultSchema } from "./explore-schema.ts";
 import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
-import { withTable } from "./older-table.ts";
+import { withPropertyTable } from "./older-table.ts";
 import { simulationResultSchema } from "./simulation-schema.ts";
-import { whatIs } from "./stored-document.ts";
+import { describeDocument } from "./stored-document.ts";
 
 /** A result of any kind. `harness schema` prints the JSON Schema of each. */
 export const resultSchema = z.discriminatedUnion("kind", [
@@ -51,7 +51,8 @@ export function parseResult(text: string, source: string): Result {
     );
   }
   const parsed = resultSchema.safeParse(value);
-  if (parsed.success) return withTable(parsed.data.kind === "converge" ? withGenerator(parsed.data) : parsed.data);
+  if (parsed.success)
+    return withPropertyTable(parsed.data.kind === "converge" ? withGenerator(parsed.data) : parsed.data);
   throw broken(source, `${describeIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
 }
 
@@ -67,7 +68,7 @@ function versionOf(value: unknown, source: string): number {
   const version = typeof schema === "string" ? /^harness\.result\/(\d+)$/.exec(schema)?.[1] : undefined;
   if (version === undefined) {
     throw new UsageError(
-      `${source} is not a result: it is ${whatIs(value)}. Name the folder of a run, or its result.json.`,
+      `${source} is not a result: it is ${describeDocument(value)}. Name the folder of a run, or its result.json.`,
       { code: "BAD_RESULT" },
     );
   }

@@ -68,7 +68,7 @@ export function completeShards<Part extends { shard: Shard; source: string }>(pa
  * @param whole returns the values that must be the same in all parts
  * @throws UsageError that names the first difference
  */
-export function refuseDifferent<Part extends { source: string }>(
+export function assertSameRun<Part extends { source: string }>(
   parts: readonly Part[],
   whole: (part: Part) => Readonly<Record<string, unknown>>,
 ): void {

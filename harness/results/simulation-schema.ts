@@ -75,7 +75,7 @@ const counterexampleSchema = z.object({
 });
 
 /** One shard's search progress, which is needed to merge shards. */
-const shareSchema = z.object({
+const shardProgressSchema = z.object({
   /** A hash of the run without faults and of the faults to try. Only shards that agree in it have split the same first pass. */
   fingerprint: z.string(),
   /** Indexes of the command kinds, and of the commands, at which this shard still has faults to inject. */
@@ -152,7 +152,7 @@ export const oneSimulationSchema = z.object({
   further: z.array(counterexampleSchema.extend({ folder: z.string().regex(/^finding-\d+$/) })).optional(),
   /** Only with `--shard`. `index` begins at 0. */
   shard: shardSchema.optional(),
-  share: shareSchema.optional(),
+  share: shardProgressSchema.optional(),
   /** The parts, if the result was merged or agents ran it. */
   shards: z.array(mergedShardSchema).optional(),
   warnings: z.array(z.string()),
@@ -168,7 +168,7 @@ export const simulationResultSchema = oneSimulationSchema.extend({
 });
 
 export type RouteRow = z.infer<typeof routeRowSchema>;
-export type Share = z.infer<typeof shareSchema>;
+export type ShardProgress = z.infer<typeof shardProgressSchema>;
 export type TimelineEntry = z.infer<typeof timelineEntrySchema>;
 export type SimulationCounterexample = z.infer<typeof counterexampleSchema>;
 export type SimulationResult = z.infer<typeof simulationResultSchema>;

@@ -7,10 +7,10 @@ import type { SimulationResult, SuiteMember } from "./simulation-schema.ts";
 /** Statuses by severity. A combined result takes the most severe status of its parts. */
 const GRAVEST_FIRST: readonly Status[] = ["failed", "interrupted", "unknown", "passed"];
 
-export const findGravest = (parts: readonly { status: Status }[]): Status =>
+export const findWorstStatus = (parts: readonly { status: Status }[]): Status =>
   GRAVEST_FIRST.find((wanted) => parts.some(({ status }) => status === wanted)) ?? "unknown";
 
-export function addDepths(parts: readonly Pick<SimulationResult, "schedulesByFaults">[]): number[] {
+export function sumSchedulesByFaults(parts: readonly Pick<SimulationResult, "schedulesByFaults">[]): number[] {
   const lists = parts.map(({ schedulesByFaults = [] }) => schedulesByFaults);
   const length = Math.max(...lists.map((list) => list.length));
   return Array.from({ length }, (_, faults) => sum(lists, (list) => list[faults] ?? 0));
@@ -34,7 +34,7 @@ export function uniteSimulations(
     mode: "search",
     shard: whole.shard,
     shards: whole.shards,
-    status: findGravest(members),
+    status: findWorstStatus(members),
     statusReason: [countVerdicts(members), interruption].filter(Boolean).join(" "),
     findings: [],
     properties: members.flatMap((member) => listProperties(member).map((one) => ({ ...one, arm: member.simulation }))),
@@ -49,7 +49,7 @@ export function uniteSimulations(
     limits: members.flatMap(({ simulation: arm, limits = [] }) => limits.map((limit) => ({ ...limit, arm }))),
     warnings: members.flatMap(({ simulation, warnings }) => warnings.map((text) => `${simulation}: ${text}`)),
     schedules: sum(members, ({ schedules }) => schedules),
-    schedulesByFaults: addDepths(members),
+    schedulesByFaults: sumSchedulesByFaults(members),
     simulations: [...members],
   };
 }

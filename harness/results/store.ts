@@ -7,7 +7,7 @@ import { machineErrorOf, makeFolders, storageErrorOf, writeWhole, writing } from
 import { readTextFile } from "../core/text-file.ts";
 import { tryOr } from "../core/try-or.ts";
 import { parseResult, type Result, resultSchema } from "./result-schema.ts";
-import { hintOfRuns } from "./stored-document.ts";
+import { suggestRunFolder } from "./stored-document.ts";
 
 export const PLAN_FILE = "plan.json";
 export const RESULT_FILE = "result.json";
@@ -112,7 +112,7 @@ export function readResult(path: string): Result {
     }
     return parseResult(text, file);
   }
-  const next = hintOfRuns(path) ?? `Name the folder of a run, or a ${RESULT_FILE}`;
+  const next = suggestRunFolder(path) ?? `Name the folder of a run, or a ${RESULT_FILE}`;
   throw new UsageError(`There is no result at ${resolve(path)}. ${next}.`, { code: "NO_RESULT" });
 }
 

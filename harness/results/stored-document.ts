@@ -39,7 +39,7 @@ export function parsePlan<Plan>(
     throw refused(`${messageOf(error)}. Use the plan.json of another run`);
   }
   if (schemaOf(value) !== PLAN_SCHEMA || kindOf(value) !== kind)
-    throw refused(`it is ${whatIs(value)}. ${whatToDoWith(value, file)}`, schemaOf(value) === PLAN_SCHEMA);
+    throw refused(`it is ${describeDocument(value)}. ${whatToDoWith(value, file)}`, schemaOf(value) === PLAN_SCHEMA);
   try {
     return parse(value);
   } catch (error) {
@@ -57,7 +57,7 @@ export const isCounterexample = (value: unknown): boolean =>
   schemaOf(value)?.startsWith("harness.counterexample/") === true;
 
 /** Says what a value from a JSON file is: `a result`, `the plan of a matrix`, `a list`. */
-export function whatIs(value: unknown): string {
+export function describeDocument(value: unknown): string {
   if (Array.isArray(value)) return "a list";
   if (typeof value !== "object" || value === null) return `the value ${JSON.stringify(value)}`;
   const schema = schemaOf(value);
@@ -128,7 +128,7 @@ function readText(file: string): string {
     const command = storedCommand(folder);
     const next =
       command === undefined
-        ? (hintOfRuns(folder) ?? "Name the folder of a run, or a plan.json")
+        ? (suggestRunFolder(folder) ?? "Name the folder of a run, or a plan.json")
         : `This run stored no plan. Run it again with: ${command}`;
     const missing = (error as NodeJS.ErrnoException).code === "ENOENT";
     throw new UsageError(
@@ -139,7 +139,7 @@ function readText(file: string): string {
 }
 
 /** A hint for a user who passed the parent of several run folders instead of one run. */
-export function hintOfRuns(folder: string): string | undefined {
+export function suggestRunFolder(folder: string): string | undefined {
   const latest = join(folder, "latest");
   if (!existsSync(latest)) return undefined;
   return `${resolve(folder)} contains several runs. Choose one of them, such as ${latest}`;

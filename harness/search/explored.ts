@@ -1,7 +1,7 @@
 // The options and result types shared by all searches of fault schedules.
 import type { CommandFaultName } from "../contracts/command-fault.ts";
 import type { Shard } from "../results/shards.ts";
-import type { RouteRow, Share } from "../results/simulation-schema.ts";
+import type { RouteRow, ShardProgress } from "../results/simulation-schema.ts";
 import type { FindingKey } from "../verdict/finding-key.ts";
 import type { Assumption, Limit, Property } from "../verdict/property.ts";
 import type { MatchedKnownFinding } from "./known-findings.ts";
@@ -68,7 +68,7 @@ export interface Explored {
   confirmed?: ConfirmedViolation | undefined;
   /** The remaining violations, most severe first, if the search continued after the first. */
   further?: ConfirmedViolation[] | undefined;
-  share?: Share | undefined;
+  share?: ShardProgress | undefined;
   scheduleMs?: number | undefined;
   routes?: RouteRow[] | undefined;
   /** What happened in a replay, even if nothing was violated. */

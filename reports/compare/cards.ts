@@ -1,6 +1,6 @@
 import type { ComparedLock, LockCard } from "../../harness/results/compare-schema.ts";
 import type { ArmResult, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
-import { mainControl } from "../summary/lock.ts";
+import { mainBaseline } from "../summary/lock.ts";
 import { matchLocks } from "./losses.ts";
 import { findBenchmarks, hasSameThroughputMethod } from "./stored-speed.ts";
 
@@ -22,7 +22,7 @@ function withTimings(arm: ArmResult, benchmark: LatencyBenchmark | undefined): A
 
 function cardOf(arm: ArmResult, result: LockResult): LockCard {
   const { name, acquire, acquireOutsideFaults, release, reference, throughputPerMin, cyclesPerSecond } = arm;
-  const baseline = mainControl(result);
+  const baseline = mainBaseline(result);
   const duplicatesOf = ({ jobs: { executed, duplicated } }: ArmResult) => ({ executed, duplicated });
   const fullLoadOf = (wanted: string | undefined) => result.fullLoad?.find((one) => one.arm === wanted);
   return {

@@ -21,7 +21,7 @@ import {
   matchMetrics,
 } from "./losses.ts";
 import { searchWarnings } from "./searches.ts";
-import { differsOnlyByDraw, leaveOutDrawn, listSeedDependent } from "./seeds.ts";
+import { differsOnlyByDraw, listSeedDependent, ungateSeedDependent } from "./seeds.ts";
 import { hasSameThroughputMethod, judgeStoredSpeed } from "./stored-speed.ts";
 import { conclude, isAdjustedForMachine } from "./verdict.ts";
 
@@ -135,7 +135,7 @@ function judgeUnpaired(
 ): ComparedMetric[] {
   if (base.kind !== "lock" || head.kind !== "lock") return metrics;
   const judged = judgeStoredSpeed(metrics, base, head, options);
-  return base.seed === head.seed ? judged : leaveOutDrawn(judged);
+  return base.seed === head.seed ? judged : ungateSeedDependent(judged);
 }
 
 /** Whether two Holdfast versions generated different jobs or faults from the same seed and profile. Such rounds cannot be paired. */

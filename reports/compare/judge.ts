@@ -30,7 +30,7 @@ interface ComparedMetrics {
 /** The lower and the upper end of log(head / base). */
 type LogRange = readonly [lowest: number, highest: number];
 
-interface Measured {
+interface MeasuredPair {
   pair: MetricPair;
   /** How the metric is judged: by a rank test, or as an exact count. If undefined, only a drastic regression can fail it. */
   by: "test" | "count" | undefined;
@@ -62,15 +62,15 @@ export function judgeMetrics(pairs: readonly MetricPair[], options: CompareOptio
   const fewest = (side: "base" | "head") =>
     considered.length === 0 ? 0 : Math.min(...considered.map((one) => one[side].length));
   return {
-    metrics: withoutEchoes(metrics),
+    metrics: withoutRepeatedSlowdowns(metrics),
     rounds: { base: fewest("base"), head: fewest("head"), needed: roundsNeeded(tested.length, options) },
   };
 }
 
-const tendsToHarm = (one: Measured): boolean => harmOf(one, [one.shift.estimate, one.shift.estimate])[0] > 0;
+const tendsToHarm = (one: MeasuredPair): boolean => harmOf(one, [one.shift.estimate, one.shift.estimate])[0] > 0;
 
 /** Clears `looksWorse` on a lock's ungated metrics if a gated metric already reports a slowdown. */
-function withoutEchoes(metrics: readonly ComparedMetric[]): ComparedMetric[] {
+function withoutRepeatedSlowdowns(metrics: readonly ComparedMetric[]): ComparedMetric[] {
   const shown = metrics.filter(({ gated, verdict, looksWorse }) => gated && (verdict === "regressed" || looksWorse));
   const groups = new Set(shown.map(({ group }) => group));
   return metrics.map((metric) =>
@@ -88,7 +88,7 @@ function roundsNeeded(gated: number, { paired, simulated }: CompareOptions): num
   return rounds;
 }
 
-function measure(pair: MetricPair, options: CompareOptions): Measured | undefined {
+function measure(pair: MetricPair, options: CompareOptions): MeasuredPair | undefined {
   const { simulated = false, warmupRounds = 0 } = options;
   const paired = options.paired || simulated;
   const rounds = (series: MetricSeries) => [...series.rounds].sort(([a], [b]) => a - b).slice(warmupRounds);
@@ -121,7 +121,7 @@ function measure(pair: MetricPair, options: CompareOptions): Measured | undefine
 }
 
 /** Chooses how to judge a metric from the base alone. Otherwise the head could evade the test with fewer requests or a varying count. */
-function chooseMethod(base: MetricSeries, rounds: readonly number[], threshold: number): Measured["by"] {
+function chooseMethod(base: MetricSeries, rounds: readonly number[], threshold: number): MeasuredPair["by"] {
   if (!base.gated) return undefined;
   if (!base.isCount) return "test";
   return isSteady(rounds, threshold) ? "count" : undefined;
@@ -158,7 +158,7 @@ interface Judged {
 }
 
 function judge(
-  one: Measured,
+  one: MeasuredPair,
   pAdjusted: number | undefined,
   testedMetrics: number,
   options: CompareOptions,
@@ -205,7 +205,7 @@ function judge(
   };
 }
 
-function judgeByMethod(one: Measured, pAdjusted: number, testedMetrics: number, options: CompareOptions): Judged {
+function judgeByMethod(one: MeasuredPair, pAdjusted: number, testedMetrics: number, options: CompareOptions): Judged {
   if (one.by === undefined) return { verdict: "inconclusive", note: whyNotJudged(one.pair) };
   if (one.by === "count") return judgeByEnds(one, one.range);
   if (one.smallestP * testedMetrics <= level) return judgeByTest(one, pAdjusted, options);
@@ -214,11 +214,11 @@ function judgeByMethod(one: Measured, pAdjusted: number, testedMetrics: number, 
 }
 
 /** Orients a log-ratio interval so that positive means that the head is worse, and negative that it is better. */
-const harmOf = ({ pair }: Measured, [lowest, highest]: LogRange): LogRange =>
+const harmOf = ({ pair }: MeasuredPair, [lowest, highest]: LogRange): LogRange =>
   pair.base.better === "lower" ? [lowest, highest] : [-highest, -lowest];
 
 /** Judges an interval against a threshold that is symmetric as a factor: +10% corresponds to -9.1%. */
-function judgeByEnds(one: Measured, ends: LogRange): Judged {
+function judgeByEnds(one: MeasuredPair, ends: LogRange): Judged {
   const [least, most] = harmOf(one, ends);
   const limit = Math.log1p(one.threshold);
   if (least > limit) return { verdict: "regressed", note: null };
@@ -227,7 +227,7 @@ function judgeByEnds(one: Measured, ends: LogRange): Judged {
   return { verdict: "inconclusive", note: tooNoisy };
 }
 
-function judgeByTest(one: Measured, pAdjusted: number, options: CompareOptions): Judged {
+function judgeByTest(one: MeasuredPair, pAdjusted: number, options: CompareOptions): Judged {
   const { estimate, lo, hi } = one.shift;
   const { verdict } = judgeByEnds(one, [estimate, estimate]);
   if (pAdjusted < level && (verdict === "regressed" || verdict === "improved")) {
@@ -249,7 +249,7 @@ const FAR_WORSE: Judged = { verdict: "regressed", note: "far beyond the threshol
  * Whether a metric's whole interval lies far beyond the threshold, which waives the minimum numbers of requests and pairs. In
  * virtual time, it suffices that every round is that far out, or the estimated shift of a rank-tested metric.
  */
-function isFarWorse(one: Measured, options: CompareOptions): boolean {
+function isFarWorse(one: MeasuredPair, options: CompareOptions): boolean {
   const { pair, by, shift, range, threshold } = one;
   const canFail = by === "test" || pair.base.requests !== undefined || pair.base.isExtreme;
   if (!canFail || pair.base.hasTooFewSamples || !mayFailOnSpeed(options)) return false;
@@ -274,7 +274,7 @@ function fewerRequests({ base, head }: MetricPair): MetricSeries["requests"] {
  * Does all the evidence show a change for the worse? This is so if the whole interval lies beyond the threshold.
  * Where the rounds are too few for an interval, each round must be at least twice as bad.
  */
-function looksWorse(one: Measured): boolean {
+function looksWorse(one: MeasuredPair): boolean {
   const { pair, base, head, shift, range, threshold } = one;
   if (pair.base.isInformational || pair.base.hasTooFewSamples) return false;
   if (Number.isFinite(shift.lo)) return harmOf(one, [shift.lo, shift.hi])[0] > Math.log1p(threshold);

@@ -30,7 +30,7 @@ export type Sides = readonly [base: Measurements, head: Measurements];
 export type LockRow = Omit<ComparedMetric, "group">;
 
 /** Whether both runs recorded the stalls of their machines. Runs from before 0.7 did not. */
-export const areMetered = (sides: Sides): boolean => sides.every(({ latency }) => latency?.stalls !== undefined);
+export const haveStallRecords = (sides: Sides): boolean => sides.every(({ latency }) => latency?.stalls !== undefined);
 
 export const judgeCounts = (sides: Sides, thresholds: Thresholds = {}): LockRow[] =>
   allLockMetrics.flatMap((metric) => {
@@ -144,7 +144,7 @@ function judgeCount(
   thresholds: Thresholds,
 ): LockRow[] {
   const [base, head] = sides.map(read);
-  if (!base || !head || (base.seen + head.seen === 0 && !(phase === "rounds" && areMetered(sides)))) return [];
+  if (!base || !head || (base.seen + head.seen === 0 && !(phase === "rounds" && haveStallRecords(sides)))) return [];
   const threshold = ownThresholdOf(name, thresholds) ?? COUNT_THRESHOLD;
   const change: Change = {
     metric: name,

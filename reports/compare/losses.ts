@@ -9,7 +9,7 @@ import { findKnee } from "../../harness/results/sweep.ts";
 import type { Property } from "../../harness/verdict/property.ts";
 import { isNewViolation } from "../../harness/verdict/verdict.ts";
 import { plural } from "../format.ts";
-import { nameValue } from "../summary/sweep.ts";
+import { formatSweptValue } from "../summary/sweep.ts";
 import { NOT_TESTED } from "./findings.ts";
 import { type CompareOptions, type MetricPair, mayFailOnSpeed, thresholdOf } from "./judge.ts";
 import { comparedArms, type MetricSeries, seriesOf } from "./series.ts";
@@ -115,7 +115,7 @@ export function listLostSteps(base: LockResult, head: LockResult, options: Compa
         ? (failedPerSecond ?? Number.POSITIVE_INFINITY) <= value && factor * (heldPerSecond ?? 0) < value
         : others.some((other) => readValue(other) === value && hasGrowingBacklog(other));
     if (!isLost || !wasHeld(load, base)) return [];
-    const what = base.sweep ? `the load at ${nameValue(base.sweep.of, value)}` : "the load";
+    const what = base.sweep ? `the load at ${formatSweptValue(base.sweep.of, value)}` : "the load";
     return [{ change: "worsened", group: load.name, what, base: "held", head: "not held", fails, blocks: !fails }];
   });
 }

@@ -22,12 +22,12 @@ export const hasSameNetwork = (base: LockResult, head: LockResult): boolean =>
   withoutTargets(base) === withoutTargets(head) && base.config.queueOn === head.config.queueOn;
 
 /** Metrics that depend on the seed, which determines each job's duration and key. */
-const DRAWN = /^(response|grant)\./;
+const SEED_DEPENDENT = /^(response|grant)\./;
 
 /** Excludes seed-dependent metrics from the verdict. */
-export const leaveOutDrawn = (metrics: readonly ComparedMetric[]): ComparedMetric[] =>
+export const ungateSeedDependent = (metrics: readonly ComparedMetric[]): ComparedMetric[] =>
   metrics.map((metric) => {
-    if (!DRAWN.test(metric.metric)) return metric;
+    if (!SEED_DEPENDENT.test(metric.metric)) return metric;
     const { requests: _, ...rest } = metric;
     return { ...rest, gated: false, verdict: "inconclusive", looksWorse: false, note: "not tested: the seeds differ" };
   });

@@ -18,7 +18,7 @@ import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import { medianOf, SAMPLES_FOR } from "../../harness/statistics/significance.ts";
 import { sum } from "../../harness/statistics/sums.ts";
 import { chooseFigures, labelFigure } from "../summary/load-figures.ts";
-import { nameValue } from "../summary/sweep.ts";
+import { formatSweptValue } from "../summary/sweep.ts";
 
 /** A smaller change of a latency is ignored, ms. */
 export const latencyFloorMs = 0.05;
@@ -126,7 +126,7 @@ function sweepSeries({ of, points, knees = [] }: Sweep, side: Side): MetricSerie
     ),
     ...locks
       .filter((point) => side === "head" || !hasGrowingBacklog(point))
-      .flatMap((point) => figureSeries(point, nameValue(of, point.value))),
+      .flatMap((point) => figureSeries(point, formatSweptValue(of, point.value))),
   ];
 }
 

@@ -9,7 +9,7 @@ import { medianOf } from "../../harness/statistics/significance.ts";
 import { sum } from "../../harness/statistics/sums.ts";
 import { callsWithReference, type LockCall } from "../summary/reference.ts";
 import { type CompareOptions, ownThresholdOf } from "./judge.ts";
-import { areMetered, judgeTimings, type LockRow, nameRows } from "./lock-rules.ts";
+import { haveStallRecords, judgeTimings, type LockRow, nameRows } from "./lock-rules.ts";
 import { findGroup, matchLocks } from "./losses.ts";
 import { hasSameNetwork } from "./seeds.ts";
 import { comparedArms } from "./series.ts";
@@ -132,7 +132,7 @@ export function judgeStoredSpeed(
 ): ComparedMetric[] {
   const locks = matchLocks(base, head).filter(([{ lock }]) => lock && canUseReference(base, head));
   const referenced = locks.flatMap((sides) => {
-    if (areMetered(sides)) return nameRows(judgeTimings(sides, options.thresholds), sides);
+    if (haveStallRecords(sides)) return nameRows(judgeTimings(sides, options.thresholds), sides);
     const [before, after] = findBenchmarks([base, sides[0].arm], [head, sides[1].arm]);
     return nameRows(judgeLock({ ...sides[0], benchmark: before }, { ...sides[1], benchmark: after }, options), sides);
   });

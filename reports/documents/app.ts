@@ -21,7 +21,7 @@ import {
 } from "../format.ts";
 import { runOverTime } from "../html/charts/over-time.ts";
 import { html, type Markup } from "../html/markup.ts";
-import { namesIn } from "../summary/properties.ts";
+import { namePropertiesIn } from "../summary/properties.ts";
 import { causeBlocks, faultDetails } from "./lock.ts";
 import { showFindings } from "./simulation.ts";
 
@@ -187,7 +187,7 @@ export function appHeadline(result: AppResult): string {
   const { status, jobs, faults, properties, findings } = result;
   const { expected, done, twice, lost } = jobs;
   if (status === "interrupted") return interruptedHeadline;
-  if (status === "unknown") return `Not tested: ${namesIn("not tested", properties)}.`;
+  if (status === "unknown") return `Not tested: ${namePropertiesIn("not tested", properties)}.`;
   const all = formatNumber(Math.max(expected ?? 0, done));
   if (status === "passed") {
     const crashPoints = listCrashes(result.crashSteps).length;

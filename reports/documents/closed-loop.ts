@@ -32,7 +32,7 @@ export function closedLoopTable({ arms }: LockResult): Table {
 /** The explanatory notes below the `--rate max` table. */
 export function explainClosedLoop(result: LockResult): string[] {
   const { arms, plan } = result;
-  if (!plan.hotKeys) return [...describeTerms(result), ...nameBottlenecks(result)];
+  if (!plan.hotKeys) return [...describeBenchmarkConditions(result), ...nameBottlenecks(result)];
   return [
     describeCeiling(result),
     ...describeRetries(arms, plan.hotKeys.retryAfterMs),
@@ -43,7 +43,7 @@ export function explainClosedLoop(result: LockResult): string[] {
 }
 
 /** Describes the benchmark conditions: command batching, and which locks ran through a wrapper. */
-export function describeTerms({ arms }: LockResult): string[] {
+export function describeBenchmarkConditions({ arms }: LockResult): string[] {
   // Results without machine usage come from older versions, which batched only the built-in locks.
   if (arms.some(({ machine }) => machine === undefined)) return [];
   const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(nameColumn);

@@ -6,8 +6,8 @@ import {
   describeSensitivity,
   effectText,
   failureWords,
-  isContrary,
   largestFirst,
+  mediansContradictEffect,
   metricTones,
   shortNames,
   sideValue,
@@ -89,7 +89,7 @@ function metricRow(metric: ComparedMetric, name = metric.name): Cell[] {
   const { gated, looksWorse, verdict, judgedBy, effect, base, head } = metric;
   const isTested = gated || looksWorse;
   const values = (["base", "head"] as const).map((side) =>
-    isTested && isContrary(metric) ? "" : sideValue(metric, side),
+    isTested && mediansContradictEffect(metric) ? "" : sideValue(metric, side),
   );
   if (!isTested) return [visible(name, 80), ...values, "", "Not tested"];
   const plain = base && head !== null ? `${formatChange(head / base - 1)} ` : "";

@@ -4,7 +4,7 @@ import { isAdjustedForMachine } from "../compare/verdict.ts";
 import type { Block, Cell, ReportDocument, Section, Table } from "../document.ts";
 import { causesOf } from "../evidence/describe.ts";
 import { formatChange, formatInstant, formatNumber, formatShare, plural, visible } from "../format.ts";
-import { areaSwatch, drawing, figure, type Size } from "../html/charts/figure.ts";
+import { areaSwatch, type ChartSize, drawing, figure } from "../html/charts/figure.ts";
 import { percentileSpectrum } from "../html/charts/percentiles.ts";
 import { clip, html, type Markup } from "../html/markup.ts";
 import {
@@ -238,7 +238,7 @@ export function forestPlot(id: string, title: string, metrics: readonly Compared
   });
 }
 
-function drawForest(size: Size, title: string, metrics: readonly ComparedMetric[]): Markup {
+function drawForest(size: ChartSize, title: string, metrics: readonly ComparedMetric[]): Markup {
   const rowHeight = size.compact ? 44 : 28;
   const left = size.compact ? 8 : 340;
   const right = size.width - (size.compact ? 8 : 190);
@@ -336,7 +336,7 @@ function roundPairs(metrics: readonly ComparedMetric[], paired: boolean): Markup
   return charts.length === 0 ? html`` : html`<div class="triple">${charts}</div>`;
 }
 
-function drawRounds(size: Size, metric: ComparedMetric, paired: boolean): Markup {
+function drawRounds(size: ChartSize, metric: ComparedMetric, paired: boolean): Markup {
   const height = 150;
   const [left, right, top, bottom] = [88, size.width - 12, 12, height - 22];
   const [base, head] = [metric.baseRounds.slice(0, maxRounds), metric.headRounds.slice(0, maxRounds)];

@@ -22,14 +22,14 @@ import {
   convergeSetting,
   counterexamplesOf,
   crdtVerdict,
+  describeCoverageGaps,
   describeDifferences,
+  describeWriteWaits,
   type Example,
   endText,
   exhaustiveSentences,
-  neverMet,
   oraclesOf,
   oracleTitle,
-  priceSentences,
   reachedSentences,
   regionIdsOf,
   type ShownStep,
@@ -66,7 +66,7 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
         blocks: [
           ...(others.length > 0 ? [{ table: typeTable(others, result) }] : []),
           ...(mutants.length > 0 ? [{ table: mutantTable(mutants) }] : []),
-          { list: priceSentences(result) },
+          { list: describeWriteWaits(result) },
         ],
       },
       ...agreementSections(result),
@@ -223,7 +223,7 @@ function coverage(result: ConvergeResult): Block[] {
   const all: readonly Counted[] = shown.length > 0 ? shown : [together(crdts)];
   const left = all.length - maxCharts;
   return [
-    { list: [...exhaustiveSentences(result), ...reachedSentences(result), ...neverMet(result)] },
+    { list: [...exhaustiveSentences(result), ...reachedSentences(result), ...describeCoverageGaps(result)] },
     ...all.slice(0, maxCharts).flatMap((crdt, index): Block[] => {
       const counts = countsOf(crdt, index);
       return index === 0 ? counts : [{ details: `Coverage of ${visible(crdt.name, 60)}`, blocks: counts }];

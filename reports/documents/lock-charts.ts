@@ -8,7 +8,7 @@ import { CARD_WIDTH, type HistogramSeries, latencyHistogram } from "../html/char
 import type { TimedArm } from "../html/charts/over-time.ts";
 import { html, type Markup } from "../html/markup.ts";
 import { describePhase, explainPause } from "../summary/lock-benchmarks.ts";
-import { firstArms } from "../summary/lock-figures.ts";
+import { headlineArms } from "../summary/lock-figures.ts";
 import { summariseThroughput } from "../summary/throughput.ts";
 import { drawDuplicateExample, drawHandlerGrid } from "./lock-duplicates.ts";
 import { chooseAcquire, chooseTail, nameSide, TAIL_NAMES } from "./lock-metric-table.ts";
@@ -20,7 +20,7 @@ type DrawnArms = readonly TimedArm<ArmResult>[];
  * duplicate.
  */
 export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocument["charts"] {
-  const arms = timed.filter(({ arm }) => firstArms(result).includes(arm));
+  const arms = timed.filter(({ arm }) => headlineArms(result).includes(arm));
   const locks = arms.filter(({ arm }) => arm.role === "lock");
   if (!arms.some(({ arm }) => arm.jobs.offered > 0)) return undefined;
   // The locks come first, as in the chart of throughput.
@@ -62,7 +62,7 @@ function histogramSeries({ read }: LatencyMetric, result: LockResult, arms: Draw
 }
 
 function drawFullLoad(result: LockResult, locks: DrawnArms): Markup {
-  const baseline = firstArms(result).find(({ role }) => role === "control");
+  const baseline = headlineArms(result).find(({ role }) => role === "control");
   const withoutLock = baseline && lockMetrics.fullLoad.read(measurementsOf(result, baseline));
   const bars = locks.flatMap(({ arm, series }) => {
     const { fullLoad } = measurementsOf(result, arm);

@@ -9,7 +9,7 @@ import { html, type Markup } from "../html/markup.ts";
 import { DONE_CHECK, judgedHandler } from "../summary/handler.ts";
 import { lockArms } from "../summary/lock.ts";
 import { describePhase } from "../summary/lock-benchmarks.ts";
-import { type Duplicates, firstArms } from "../summary/lock-figures.ts";
+import { type Duplicates, headlineArms } from "../summary/lock-figures.ts";
 import { nameSide } from "./lock-metric-table.ts";
 import { toneOfDuplicates } from "./lock-tables.ts";
 
@@ -20,7 +20,7 @@ const CAREFUL_HEADING = html`<th scope="row">Careful<small>checks "already done?
 export function drawHandlerGrid(result: LockResult): Markup {
   const { plainHandler } = result;
   const { label } = lockMetrics.duplicates;
-  const arms = firstArms(result);
+  const arms = headlineArms(result);
   const head = html`<tr><th scope="col"><span class="sr">Handler</span></th>${arms.map((arm) => html`<th scope="col">${nameSide(arm)}</th>`)}</tr>`;
   const plainCells = arms.map(({ name }) => drawCell(plainHandler?.find(({ arm }) => arm === name)));
   const judgedCells = arms.map((arm) => drawCell(arm.jobs, arm.role === "lock" ? toneOfDuplicates(arm) : "plain"));

@@ -17,7 +17,7 @@ import { formatMs, formatNumber, formatPercentile } from "../format.ts";
 import { DONE_CHECK } from "../summary/handler.ts";
 import { binLatencies, writeHistogram } from "../summary/histogram.ts";
 import { describePhase } from "../summary/lock-benchmarks.ts";
-import { describeDuplicates, firstArms, listCauses, nameCause, nameColumn } from "../summary/lock-figures.ts";
+import { describeDuplicates, headlineArms, listCauses, nameCause, nameColumn } from "../summary/lock-figures.ts";
 import { describeThroughputChange, formatJobsPerSecond, summariseThroughput } from "../summary/throughput.ts";
 import { count, plain, quiet, toneOfDuplicates } from "./lock-tables.ts";
 
@@ -42,7 +42,8 @@ export function chooseAcquire(result: LockResult): LatencyMetric {
   return [acquire, acquireOutsideFaults].find((metric) => isOnScreen(metric, result)) ?? acquireInRounds;
 }
 
-const columnsOf = (result: LockResult): Measurements[] => firstArms(result).map((arm) => measurementsOf(result, arm));
+const columnsOf = (result: LockResult): Measurements[] =>
+  headlineArms(result).map((arm) => measurementsOf(result, arm));
 
 const isOnScreen = (metric: LockMetric, result: LockResult): boolean =>
   columnsOf(result).some((from) => metric.read(from) !== undefined && metric.isOnScreen?.(from));
@@ -56,7 +57,7 @@ function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed 
     if (metric === chooseAcquire(result) && !isDetailed) return histogramRows(metric, columns);
     if (metric === lockMetrics.fullLoad) return changeRows(columns);
     if (metric !== lockMetrics.duplicates) return [];
-    return [...(isDetailed ? causeRows(firstArms(result)) : []), ...plainHandlerRows(result)];
+    return [...(isDetailed ? causeRows(headlineArms(result)) : []), ...plainHandlerRows(result)];
   };
   const indent = ([label, ...cells]: Row): Row => [INDENT + label, ...cells];
   const rows = PHASES.flatMap((phase): Cell[][] => {
@@ -66,7 +67,7 @@ function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed 
     return own.length === 0 ? [] : [[{ text: describePhase(phase, result), tone: "strong" }], ...own.map(indent)];
   });
   if (rows.length === 0) return undefined;
-  const table = { head: ["", ...firstArms(result).map(nameSide)], align: `l${"r".repeat(columns.length)}`, rows };
+  const table = { head: ["", ...headlineArms(result).map(nameSide)], align: `l${"r".repeat(columns.length)}`, rows };
   return { ...table, narrow: { ...table, align: table.align.replace("l", "t") } };
 }
 
@@ -91,7 +92,7 @@ function countCell(metric: CountMetric, from: Measurements): Cell {
 }
 
 function plainHandlerRows(result: LockResult): Row[] {
-  const counts = firstArms(result).map(({ name }) => result.plainHandler?.find(({ arm }) => arm === name));
+  const counts = headlineArms(result).map(({ name }) => result.plainHandler?.find(({ arm }) => arm === name));
   if (!counts.some(Boolean)) return [];
   return [[`without ${DONE_CHECK}`, ...counts.map((jobs) => (jobs ? plain(describeDuplicates(jobs)) : quiet()))]];
 }

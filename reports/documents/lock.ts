@@ -16,7 +16,7 @@ import {
   armTitle,
   boundsSentences,
   footnotes,
-  isLiteral,
+  isUncheckedBaseline,
   removedSentences,
   trialSentences,
 } from "../summary/lock.ts";
@@ -194,8 +194,12 @@ function timedArms({ arms }: LockResult): TimedArm<ArmResult>[] {
   let locks = 0;
   return arms.slice(0, maxArms).map((arm) => {
     const series: SeriesName =
-      arm.role === "lock" ? (`s${(locks++ % 6) + 1}` as SeriesName) : isLiteral(arm) ? "s-literal" : "s-control";
-    const control = isLiteral(arm) ? "No lock, no redelivery check" : "No lock";
+      arm.role === "lock"
+        ? (`s${(locks++ % 6) + 1}` as SeriesName)
+        : isUncheckedBaseline(arm)
+          ? "s-literal"
+          : "s-control";
+    const control = isUncheckedBaseline(arm) ? "No lock, no redelivery check" : "No lock";
     return { arm, series, label: arm.role === "lock" ? armTitle(arm).name : control };
   });
 }

@@ -6,7 +6,15 @@ import { cellFaultsNear } from "../evidence/lanes.ts";
 import { enumerate, formatDuration, formatNumber, visible } from "../format.ts";
 import { causeCards, command, disclosure, folded, scrolling } from "../html/components.ts";
 import { html, type Markup, name } from "../html/markup.ts";
-import { cellDetail, cellOf, isBad, isJudged, matrixSetting, onPurposeOf, verdictWords } from "../summary/matrix.ts";
+import {
+  cellDetail,
+  cellOf,
+  deliberatelyBrokenLocks,
+  isFailedCell,
+  isJudged,
+  matrixSetting,
+  verdictWords,
+} from "../summary/matrix.ts";
 
 type Lock = MatrixResult["locks"][number];
 type Scenario = MatrixResult["scenarios"][number];
@@ -72,7 +80,7 @@ const gridTable = (result: MatrixResult, locks: readonly Lock[]): Table => ({
 
 /** The failure causes, most frequent first, each illustrated by one cell. Deliberately broken locks are excluded. */
 function causesOfCells(result: MatrixResult): ShownCause[] {
-  const onPurpose = onPurposeOf(result);
+  const onPurpose = deliberatelyBrokenLocks(result);
   const groups = new Map<string, { cell: MatrixCell; cause: Cause }[]>();
   for (const cell of result.cells) {
     const [cause] = causesOf(cell.evidence);
@@ -144,7 +152,7 @@ function scenariosByCause(result: MatrixResult, locks: readonly Lock[]): Map<str
   for (const scenario of result.scenarios) {
     const titles = locks.flatMap(({ name: lock }) => {
       const cell = cellOf(result, lock, scenario.name);
-      return cell !== undefined && isBad(cell)
+      return cell !== undefined && isFailedCell(cell)
         ? (causesOf(cell.evidence)[0]?.title ?? verdictWords[cell.verdict].word)
         : [];
     });
@@ -170,7 +178,7 @@ function mark(result: MatrixResult, cell: MatrixCell): Markup {
 
 function lockList(result: MatrixResult, lock: string): Markup {
   const cells = result.cells.filter((cell) => cell.lock === lock);
-  const bad = cells.filter(isBad).length;
+  const bad = cells.filter(isFailedCell).length;
   const items = cells.map(
     (cell) =>
       html`<li>${mark(result, cell)} ${name(cell.scenario)} <span class="quiet">${cellDetail(cell)}</span></li>`,
@@ -180,7 +188,7 @@ function lockList(result: MatrixResult, lock: string): Markup {
 }
 
 function opens(cell: MatrixCell): boolean {
-  return cell.evidence.length > 0 || isBad(cell) || cell.verdict === "unknown";
+  return cell.evidence.length > 0 || isFailedCell(cell) || cell.verdict === "unknown";
 }
 
 /** The evidence of the cells. A link in the grid opens it in a side panel. */

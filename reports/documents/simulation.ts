@@ -11,7 +11,7 @@ import type { Block, ReportDocument, SpokenVerdict, Table, Tone } from "../docum
 import { formatFrame, showPlace } from "../evidence/source.ts";
 import { formatLength, formatNumber, interruptedHeadline, visible } from "../format.ts";
 import { drawSources } from "../html/source.ts";
-import { whoRan } from "../summary/converge.ts";
+import { describeParallelism } from "../summary/converge.ts";
 import { coverageSection, describeCoverage, describeShallowSearch } from "../summary/coverage.ts";
 
 /** The report on a simulation: its counterexample, or what the search covered. */
@@ -101,7 +101,7 @@ const nameSchedule = ({ schedule: { faults, trial, startMs } }: SimulationCounte
 
 function describeShards({ shard, shards }: SimulationResult): string {
   if (shard) return `shard ${shardText(shard)}, `;
-  return shards ? `${whoRan({ shards, threads: 0 })}, ` : "";
+  return shards ? `${describeParallelism({ shards, threads: 0 })}, ` : "";
 }
 
 export function simulationVerdict(result: SimulationResult): SpokenVerdict {

@@ -9,8 +9,8 @@ import type { SeriesName } from "../html/style.ts";
 import { findBottleneck } from "../summary/bottleneck.ts";
 import { chooseFigures, fitsArm, labelFigure, showFigure } from "../summary/load-figures.ts";
 import { nameColumn } from "../summary/lock-figures.ts";
-import { describeSweep, findLimitOfKnee, listArms, nameKnee, nameValue } from "../summary/sweep.ts";
-import { describeRetries, describeTerms, isClosedLoop } from "./closed-loop.ts";
+import { describeSweep, findKneeBottleneck, formatSweptValue, listArms, nameKnee } from "../summary/sweep.ts";
+import { describeBenchmarkConditions, describeRetries, isClosedLoop } from "./closed-loop.ts";
 import { lockDocument } from "./lock.ts";
 
 /** The report of `harness lock --sweep`. Its findings are shown as those of any run. */
@@ -20,7 +20,7 @@ export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument 
   const stored =
     sweep.stored === undefined
       ? ""
-      : ` The stored plan and history cover only the step with ${nameValue(sweep.of, sweep.stored)}.`;
+      : ` The stored plan and history cover only the step with ${formatSweptValue(sweep.of, sweep.stored)}.`;
   const retries = plan.hotKeys ? describeRetries(sweep.points, plan.hotKeys.retryAfterMs) : [];
   return {
     ...usual,
@@ -29,7 +29,7 @@ export function sweepDocument(result: LockResult, sweep: Sweep): ReportDocument 
     charts: undefined,
     figures: kneeTable(sweep),
     figureNotes: [
-      ...(isClosedLoop(result) && !plan.hotKeys ? describeTerms(result) : retries),
+      ...(isClosedLoop(result) && !plan.hotKeys ? describeBenchmarkConditions(result) : retries),
       ...describeRedelivery(result, sweep),
       ...(sweep.knees ? nameLimitsOfKnees(sweep) : nameLimitedPoints(result, sweep)),
     ],
@@ -82,7 +82,7 @@ function stepTable({ of }: Sweep, points: readonly SweepPoint[]): Table {
     ],
     align: `l${"r".repeat(figures.length + 1)}`,
     rows: points.map((point) => [
-      nameValue(of, point.value),
+      formatSweptValue(of, point.value),
       ...(hasJobs ? [backlog(point)] : []),
       ...figures.map((figure) => showFigure(figure, point)),
     ]),
@@ -94,8 +94,8 @@ function kneeTable(sweep: Sweep): Table | undefined {
     const knee = sweep.knees?.find(({ arm }) => arm === point!.name);
     if (!knee) return [];
     const { failedPerSecond: failed } = knee;
-    const limit = failed === null ? nothing : (findLimitOfKnee(sweep, knee)?.what ?? "lock");
-    return [[nameColumn(point!), nameKnee(knee), failed === null ? nothing : nameValue("rate", failed), limit]];
+    const limit = failed === null ? nothing : (findKneeBottleneck(sweep, knee)?.what ?? "lock");
+    return [[nameColumn(point!), nameKnee(knee), failed === null ? nothing : formatSweptValue("rate", failed), limit]];
   });
   return rows.length === 0
     ? undefined
@@ -115,9 +115,9 @@ function nameLimitsOfKnees(sweep: Sweep): string[] {
   return listArms(sweep).flatMap(([point]) => {
     const knee = sweep.knees?.find(({ arm }) => arm === point!.name);
     if (!knee?.failedPerSecond) return [];
-    const [limit, name] = [findLimitOfKnee(sweep, knee), nameColumn(point!)];
+    const [limit, name] = [findKneeBottleneck(sweep, knee), nameColumn(point!)];
     if (limit)
-      return `${name} at ${nameValue("rate", knee.failedPerSecond)}: the ${limit.what} was the bottleneck: ${limit.why}.`;
+      return `${name} at ${formatSweptValue("rate", knee.failedPerSecond)}: the ${limit.what} was the bottleneck: ${limit.why}.`;
     return `${name}: a job takes up a worker's slot while it waits for the lock, so more workers or a higher concurrency may sustain a higher rate.`;
   });
 }
@@ -126,7 +126,7 @@ function nameLimitedPoints({ plan }: LockResult, sweep: Sweep): string[] {
   return listArms(sweep).flatMap((points) => {
     const limited = points.flatMap((point) => {
       const bottleneck = findBottleneck(point, plan.hotKeys?.holdMs);
-      return bottleneck ? [{ ...bottleneck, at: nameValue(sweep.of, point.value) }] : [];
+      return bottleneck ? [{ ...bottleneck, at: formatSweptValue(sweep.of, point.value) }] : [];
     });
     return [...groupBy(limited, ({ what }) => what)].map(
       ([what, own]) =>

@@ -155,7 +155,7 @@ export function sideNames({ base, head }: Pick<CompareResult, "base" | "head">):
 }
 
 /** Suggests a `git diff` between the two runs' commits, if they are known and differ. */
-export function whatChanged({ base, head }: Pick<CompareResult, "base" | "head">): string | undefined {
+export function suggestGitDiff({ base, head }: Pick<CompareResult, "base" | "head">): string | undefined {
   const [before, after] = [base, head].map(commitOf);
   if (before == null || after == null || before === after) return undefined;
   return `Review the changes: git diff ${visible(before.slice(0, 7))} ${visible(after.slice(0, 7))}`;
@@ -228,14 +228,14 @@ export const spreadName = ({ paired, simulated, metrics }: CompareResult): strin
     : "range";
 
 /** Whether the overall medians move in the opposite direction to the paired effect, in which case showing them would mislead. */
-export const isContrary = ({ base, head, effect, judgedBy, rule }: ComparedMetric): boolean =>
+export const mediansContradictEffect = ({ base, head, effect, judgedBy, rule }: ComparedMetric): boolean =>
   !rule && judgedBy !== "reference" && base !== null && head !== null && effect !== null && (head - base) * effect < 0;
 
 /** The longest comparison that a report will suggest running. */
 const LONGEST_MS = 6 * 3_600_000;
 
 /** Estimates how many pairs would give a clear result. The interval shrinks with the square root of their number. */
-export function settleSentence({ metrics, rounds, paired, durationMs }: CompareResult): string | undefined {
+export function suggestMorePairs({ metrics, rounds, paired, durationMs }: CompareResult): string | undefined {
   const open = metrics.filter(
     ({ gated, verdict, lo, hi }) => gated && verdict === "inconclusive" && lo !== null && hi !== null,
   );

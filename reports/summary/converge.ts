@@ -296,11 +296,11 @@ export function convergeSetting(result: ConvergeResult): string {
   // Without --regions, the number of regions varies between random schedules.
   const most = result.config.regions === undefined && result.mode === "fuzz" ? "up to " : "";
   const search = result.mode === "fuzz" ? "Random schedules" : visible(result.mode, 40);
-  return `${search}, ${plural(result.crdts.length, "data type")}, ${most}${regions} regions, ${whoRan(result)}, seed ${result.seed} (${formatDuration(result.durationMs)})`;
+  return `${search}, ${plural(result.crdts.length, "data type")}, ${most}${regions} regions, ${describeParallelism(result)}, seed ${result.seed} (${formatDuration(result.durationMs)})`;
 }
 
 /** The number of threads, or of shards and agents if the run was distributed. */
-export function whoRan({ shards, threads }: Pick<ConvergeResult, "shards" | "threads">): string {
+export function describeParallelism({ shards, threads }: Pick<ConvergeResult, "shards" | "threads">): string {
   if (shards === undefined) return plural(threads, "thread");
   const parts = plural(shards.length, "shard");
   const byAgents = shards.length > 0 && shards.every(({ attempts }) => attempts !== undefined);
@@ -343,7 +343,7 @@ export function agreementSentences({ crdts }: ConvergeResult): string[] {
 }
 
 /** Names the situations that never occurred. Data types with the same gaps share one sentence. */
-export function neverMet(result: ConvergeResult): string[] {
+export function describeCoverageGaps(result: ConvergeResult): string[] {
   const gaps = new Map<string, string[]>();
   for (const { name, sometimes, mutant } of result.crdts) {
     if (mutant !== undefined) continue;
@@ -361,7 +361,7 @@ export function neverMet(result: ConvergeResult): string[] {
  * Reports the latency cost of data types that avoid conflicts by waiting for other regions. In-memory schedules do not show that
  * wait.
  */
-export function priceSentences(result: ConvergeResult): string[] {
+export function describeWriteWaits(result: ConvergeResult): string[] {
   return result.crdts.flatMap(({ name, writesWaitFor }) =>
     writesWaitFor === undefined
       ? []

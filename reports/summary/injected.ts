@@ -8,7 +8,7 @@ const MOST_KINDS = 6;
 
 /** "With 1.5 ms jitter (p99), 2 s Redis pause" */
 export function describeConditions(result: LockResult): string {
-  const described = listInjected(result).toSorted(byPlace).map(describeFault);
+  const described = listInjected(result).toSorted(byDisplayRank).map(describeFault);
   const kinds = groupBy(described, ({ kind, unit }) => `${kind}\n${unit}`);
   const named = [...kinds.values()].map((same) => {
     const { kind, unit, write = writeMs } = same[0]!;
@@ -32,8 +32,9 @@ export function describeTtl(result: LockResult): string | undefined {
 
 /** The faults of the default run come first, so that they are always named, and in one order. */
 const LEADING = ["latency", "jitter", "redis-pause", "worker-stop", "worker-clock"];
-const placeOf = ({ name }: FaultRecord): number => (LEADING.includes(name) ? LEADING.indexOf(name) : LEADING.length);
-const byPlace = (a: FaultRecord, b: FaultRecord): number => placeOf(a) - placeOf(b);
+const displayRankOf = ({ name }: FaultRecord): number =>
+  LEADING.includes(name) ? LEADING.indexOf(name) : LEADING.length;
+const byDisplayRank = (a: FaultRecord, b: FaultRecord): number => displayRankOf(a) - displayRankOf(b);
 
 /** A failover that the sentinels began by themselves is recorded as a fault, but nobody injected it. */
 const listInjected = ({ faults }: LockResult): FaultRecord[] =>

@@ -11,7 +11,7 @@ import { enumerate, formatNumber, formatShare, plural, visible } from "../format
 import { findSaturation } from "./bottleneck.ts";
 import { judgedHandler } from "./handler.ts";
 import { isPause, lengthOfFaultMs } from "./injected.ts";
-import { armTitle, isLiteral, lockArms, mainControl } from "./lock.ts";
+import { armTitle, isUncheckedBaseline, lockArms, mainBaseline } from "./lock.ts";
 import { explainBenchmarks, explainMissingPeak } from "./lock-benchmarks.ts";
 
 const causeNames = new Map([
@@ -36,8 +36,8 @@ export function listCauses(arms: readonly ArmResult[]): string[] {
 }
 
 /** The arms of the first screen: the baseline, and the locks. */
-export const firstArms = (result: LockResult): ArmResult[] =>
-  result.arms.filter((arm) => arm.role === "lock" || arm === mainControl(result));
+export const headlineArms = (result: LockResult): ArmResult[] =>
+  result.arms.filter((arm) => arm.role === "lock" || arm === mainBaseline(result));
 
 /** The short name of an arm. */
 export const nameColumn = (arm: Pick<ArmResult, "name" | "role" | "lock">): string =>
@@ -80,7 +80,7 @@ const explainBursts = (result: LockResult): string[] =>
     : [];
 
 function explainRedeliveryCheck(result: LockResult): string[] {
-  const [literal, control] = [result.arms.find(isLiteral), mainControl(result)];
+  const [literal, control] = [result.arms.find(isUncheckedBaseline), mainBaseline(result)];
   if (!literal || !control || literal === control || literal.jobs.duplicated === 0) return [];
   const stopped = listCauses([literal]).filter(
     (cause) => cause !== UNKNOWN_CAUSE && !listCauses([control]).includes(cause),
@@ -94,7 +94,7 @@ function explainRedeliveryCheck(result: LockResult): string[] {
 function nameHarmlessFaults(result: LockResult): string[] {
   const { arms, faults } = result;
   // Without a baseline, a fault may look harmless only because the lock prevented its duplicates.
-  if (mainControl(result)?.jobs.duplicatesByCause === undefined) return [];
+  if (mainBaseline(result)?.jobs.duplicatesByCause === undefined) return [];
   const causes = listCauses(arms);
   const injected = new Set(faults.filter(({ injectedAtMs }) => injectedAtMs !== null).map(({ name }) => name));
   const harmless = [...injected].filter((name) => !causes.includes(name));
@@ -109,7 +109,7 @@ function nameHarmlessFaults(result: LockResult): string[] {
 }
 
 export function explainBacklog(result: LockResult): string[] {
-  const behind = result.arms.filter((arm) => !isLiteral(arm) && hasGrowingBacklog(arm));
+  const behind = result.arms.filter((arm) => !isUncheckedBaseline(arm) && hasGrowingBacklog(arm));
   if (behind.length === 0) return [];
   const shares = behind.map((arm) => {
     const { grewBy = 0, arrived = 0 } = arm.backlog ?? {};

@@ -12,19 +12,19 @@ import {
   visible,
 } from "../format.ts";
 import { DONE_CHECK, judgedHandler } from "./handler.ts";
-import { namesIn } from "./properties.ts";
+import { namePropertiesIn } from "./properties.ts";
 import { sweepHeadline } from "./sweep.ts";
 
 /** The result in one line. */
 export function headline(result: LockResult): string {
-  const control = mainControl(result);
+  const control = mainBaseline(result);
   const locks = lockArms(result);
   const names = enumerate(locks.map(({ name }) => visible(name, 60)));
   if (result.status === "interrupted") return interruptedHeadline;
   if (result.status === "failed") return failure(result);
   if (result.status === "unknown") {
     const { power, doubts = [], properties = [] } = result;
-    const untested = namesIn("not tested", properties);
+    const untested = namePropertiesIn("not tested", properties);
     return power !== null && !power.enough && doubts.length === 0
       ? "No verdict: this run could not have detected a broken lock."
       : untested === ""
@@ -61,7 +61,7 @@ function isIncident({ config }: LockResult): boolean {
 function failure(result: LockResult): string {
   const causes = failuresOf(result);
   const [worst] = causes;
-  if (worst === undefined) return `Violated: ${namesIn("violated", result.properties)}.`;
+  if (worst === undefined) return `Violated: ${namePropertiesIn("violated", result.properties)}.`;
   const broken = new Set(causes.map(({ arm }) => arm)).size;
   const jobs = result.arms.find(({ name }) => name === worst.arm)?.jobs;
   // The duplicates of the trials are no part of the jobs that are counted here.
@@ -181,8 +181,8 @@ function twice({ ranTwice, fenced }: TrialResult): string {
 
 /** Reports how many duplicates the redelivery check and each lock prevented. */
 export function removedSentences(result: LockResult): string[] {
-  const control = mainControl(result);
-  const literal = result.arms.find(isLiteral);
+  const control = mainBaseline(result);
+  const literal = result.arms.find(isUncheckedBaseline);
   const sentences: string[] = [];
   if (result.removed.byLook !== null && literal !== undefined && control !== undefined && control !== literal) {
     sentences.push(
@@ -256,7 +256,7 @@ export function adviceSentences(result: LockResult): { topic: string; text: stri
 /** Advises whether the jobs need a lock, because of redelivery or because different jobs race. The rule of thumb covers only races. */
 function describeWorth(result: LockResult): string {
   const { product, productPerKey, threshold } = result.advice.lockWorthIt;
-  const duplicated = mainControl(result)?.jobs.duplicated ?? 0;
+  const duplicated = mainBaseline(result)?.jobs.duplicated ?? 0;
   const rule = (jobs: number) =>
     `As a rule of thumb, ${jobs < threshold ? "jobs need no lock if this overlap is below" : "jobs need a lock if this overlap exceeds"} ${threshold}.`;
   const again =
@@ -337,9 +337,9 @@ function recoverySentences({ arms, faults }: Pick<LockResult, "arms" | "faults">
 }
 
 /** The control whose only difference from a lock arm is that it does not acquire and release. Undefined with `--rate max`. */
-export function mainControl(result: LockResult): ArmResult | undefined {
+export function mainBaseline(result: LockResult): ArmResult | undefined {
   const controls = result.arms.filter((arm) => arm.role === "control");
-  return controls.find((arm) => !isLiteral(arm)) ?? controls[0];
+  return controls.find((arm) => !isUncheckedBaseline(arm)) ?? controls[0];
 }
 
 export function lockArms(result: LockResult): ArmResult[] {
@@ -347,7 +347,7 @@ export function lockArms(result: LockResult): ArmResult[] {
 }
 
 /** Whether an arm is the second baseline, which has neither a lock nor a redelivery check. */
-export function isLiteral(arm: NamedArm): boolean {
+export function isUncheckedBaseline(arm: NamedArm): boolean {
   return arm.role === "control" && (arm.lock === "none-literal" || arm.name === "none-literal");
 }
 
@@ -359,6 +359,7 @@ interface ArmTitle {
 }
 
 export function armTitle(arm: NamedArm): ArmTitle {
-  const role = arm.role === "lock" ? "with lock" : isLiteral(arm) ? "no lock, no redelivery check" : "no lock";
+  const role =
+    arm.role === "lock" ? "with lock" : isUncheckedBaseline(arm) ? "no lock, no redelivery check" : "no lock";
   return { role, name: visible(arm.name, 40) };
 }

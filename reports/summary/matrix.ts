@@ -30,9 +30,9 @@ export function matrixSentences(result: MatrixResult): string[] {
   const { locks } = result;
   if (result.status === "interrupted") return [interruptedHeadline];
   const unjudged = unjudgedLocks(result);
-  const { found, judged } = foundOut(result);
+  const { found, judged } = countDetected(result);
   const sentences = [
-    ...honestSentences(result),
+    ...describeLockOutcomes(result),
     ...(judged > found || (judged > 0 && locks.every(({ brokenOnPurpose }) => brokenOnPurpose))
       ? [
           `The checks found ${found} of ${plural(judged, "lock")} that ${judged === 1 ? "is" : "are"} broken on purpose.`,
@@ -66,50 +66,51 @@ function rankOf({ root }: Cause): number {
 
 /** The cause to look at first: the most frequent one of the lowest rank. Locks that are broken on purpose do not count. */
 export function mainCause(result: MatrixResult): Cause | undefined {
-  const onPurpose = onPurposeOf(result);
+  const onPurpose = deliberatelyBrokenLocks(result);
   const causes = result.cells
-    .filter((cell) => isBad(cell) && !onPurpose.has(cell.lock))
+    .filter((cell) => isFailedCell(cell) && !onPurpose.has(cell.lock))
     .flatMap(({ evidence }) => causesOf(evidence).slice(0, 1));
   const times = ({ title, why }: Cause) => causes.filter((other) => other.title === title && other.why === why).length;
   return causes.toSorted((a, b) => rankOf(a) - rankOf(b) || times(b) - times(a))[0];
 }
 
 /** The locks that are broken on purpose. They are expected to break, so their cells are counted separately. */
-export const onPurposeOf = ({ locks }: Pick<MatrixResult, "locks">): ReadonlySet<string> =>
+export const deliberatelyBrokenLocks = ({ locks }: Pick<MatrixResult, "locks">): ReadonlySet<string> =>
   new Set(locks.filter(({ brokenOnPurpose }) => brokenOnPurpose).map(({ name }) => name));
 
 /** The number of cells with each verdict, without the locks that are broken on purpose. */
 function cellCounts(result: MatrixResult): Record<CellVerdict, number> {
-  const onPurpose = onPurposeOf(result);
+  const onPurpose = deliberatelyBrokenLocks(result);
   const counts = { held: 0, broke: 0, hung: 0, unknown: 0, "not-applicable": 0 };
   for (const { lock, verdict } of result.cells) if (!onPurpose.has(lock)) counts[verdict] += 1;
   return counts;
 }
 
 /** How many of the locks that are broken on purpose were judged, and how many broke or got the warning that a self-test expects. */
-function foundOut(result: MatrixResult): { found: number; judged: number } {
+function countDetected(result: MatrixResult): { found: number; judged: number } {
   const breaks = (is: (cell: MatrixCell) => boolean) =>
-    [...onPurposeOf(result)].filter((lock) => result.cells.some((cell) => cell.lock === lock && is(cell))).length;
+    [...deliberatelyBrokenLocks(result)].filter((lock) => result.cells.some((cell) => cell.lock === lock && is(cell)))
+      .length;
   const isExpected = ({ lock, scenario }: MatrixCell) =>
     result.selfTest?.some((one) => one.lock === lock && one.scenario === scenario && one.verdict === "as expected");
-  return { found: breaks((cell) => isBad(cell) || isExpected(cell) === true), judged: breaks(isJudged) };
+  return { found: breaks((cell) => isFailedCell(cell) || isExpected(cell) === true), judged: breaks(isJudged) };
 }
 
 /** Says which locks passed, and how often the others failed. Deliberately broken locks are excluded. */
-function honestSentences(result: MatrixResult): string[] {
+function describeLockOutcomes(result: MatrixResult): string[] {
   const { cells, locks } = result;
-  const onPurpose = onPurposeOf(result);
+  const onPurpose = deliberatelyBrokenLocks(result);
   const own = locks
     .filter(({ name }) => !onPurpose.has(name))
     .map(({ name }) => ({ name, cells: cells.filter((cell) => cell.lock === name) }))
     .filter((lock) => lock.cells.some(isJudged));
   if (own.length === 0) return [];
-  const held = own.filter((lock) => !lock.cells.some(isBad));
+  const held = own.filter((lock) => !lock.cells.some(isFailedCell));
   if (held.length === own.length) return [`${plural(own.length, "lock")} passed every test that reached a verdict.`];
   const partly = held.some((lock) => lock.cells.some(({ verdict }) => verdict === "unknown"));
   const failed = own
     .filter((lock) => !held.includes(lock))
-    .map(({ name, cells: all }) => ({ name, times: all.filter(isBad).length, of: all.filter(isJudged).length }))
+    .map(({ name, cells: all }) => ({ name, times: all.filter(isFailedCell).length, of: all.filter(isJudged).length }))
     .toSorted((a, b) => a.times - b.times);
   const [first, ...others] = failed.slice(0, 4);
   const left = failed.length - 4;
@@ -131,8 +132,8 @@ function honestSentences(result: MatrixResult): string[] {
   ];
 }
 
-export const isBad = ({ verdict }: MatrixCell) => verdict === "broke" || verdict === "hung";
-export const isJudged = (cell: MatrixCell) => cell.verdict === "held" || isBad(cell);
+export const isFailedCell = ({ verdict }: MatrixCell) => verdict === "broke" || verdict === "hung";
+export const isJudged = (cell: MatrixCell) => cell.verdict === "held" || isFailedCell(cell);
 
 /** The locks that have no verdict in any cell. */
 function unjudgedLocks({ cells, locks }: MatrixResult): { name: string }[] {
@@ -169,7 +170,7 @@ export function cellWeights({ locks, selfTest, config, status }: MatrixResult): 
     };
   }
   const failOn = [config.failOn ?? []].flat();
-  const onPurpose = onPurposeOf({ locks });
+  const onPurpose = deliberatelyBrokenLocks({ locks });
   return ({ lock, verdict }) => {
     if (failOn.includes(verdict) && !onPurpose.has(lock)) return "fails";
     return status === "unknown" && verdict === "unknown" ? "open" : "counts not";

@@ -175,7 +175,7 @@ function causesFor(property: Property, causes: readonly ShownCause[]): ShownCaus
 }
 
 /** `mutual exclusion and jobs`: the names of the properties in this state. */
-export const namesIn = (state: Property["state"], properties: readonly Property[] = []): string =>
+export const namePropertiesIn = (state: Property["state"], properties: readonly Property[] = []): string =>
   enumerate([
     ...new Set(properties.filter((one) => one.state === state).map(({ name }) => visible(nameLabel(name), 80))),
   ]);

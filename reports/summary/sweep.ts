@@ -4,15 +4,15 @@ import { enumerate, formatNumber, plural } from "../format.ts";
 import { type Bottleneck, findBottleneck } from "./bottleneck.ts";
 
 /** Formats a swept value with its unit: `1,000/s`, `4 workers`, `1 key`. */
-export function nameValue(of: SweptOption, value: number): string {
+export function formatSweptValue(of: SweptOption, value: number): string {
   if (of === "rate") return `${formatNumber(value, 2)}/s`;
   return plural(value, of === "keys" ? "key" : "worker");
 }
 
 /** Describes the highest sustained rate. */
 export function nameKnee({ heldPerSecond, failedPerSecond }: Knee): string {
-  if (heldPerSecond === null) return `less than ${nameValue("rate", failedPerSecond ?? 0)}`;
-  return `${failedPerSecond === null ? "at least " : ""}${nameValue("rate", heldPerSecond)}`;
+  if (heldPerSecond === null) return `less than ${formatSweptValue("rate", failedPerSecond ?? 0)}`;
+  return `${failedPerSecond === null ? "at least " : ""}${formatSweptValue("rate", heldPerSecond)}`;
 }
 
 /** The points of each arm, the baseline first. */
@@ -28,7 +28,7 @@ export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => stri
   const locks = arms.filter(({ role }) => role === "lock");
   if (sweep.knees === undefined) {
     const values = sweep.points.map(({ value }) => value);
-    const range = `${formatNumber(Math.min(...values))} to ${nameValue(sweep.of, Math.max(...values))}`;
+    const range = `${formatNumber(Math.min(...values))} to ${formatSweptValue(sweep.of, Math.max(...values))}`;
     return `The performance of ${locks.length > 3 ? plural(locks.length, "lock") : enumerate(locks.map(nameArm))} was measured with ${range}.`;
   }
   const held = [...locks, ...arms.filter(({ role }) => role === "control")].flatMap((point) => {
@@ -36,7 +36,7 @@ export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => stri
     return knee ? `${nameKnee(knee)} ${point.role === "lock" ? `with ${nameArm(point)}` : "without a lock"}` : [];
   });
   // Rates that a busy machine decided must not read as a ranking of the locks.
-  const isBusy = sweep.knees.some((knee) => findLimitOfKnee(sweep, knee)?.what === "machine");
+  const isBusy = sweep.knees.some((knee) => findKneeBottleneck(sweep, knee)?.what === "machine");
   return `Highest sustained rate${isBusy ? ", with the machine at its limit" : ""}: ${enumerate(held)}.`;
 }
 
@@ -44,7 +44,10 @@ export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => stri
 const SAME_KNEE = 1.1;
 
 /** The bottleneck at the first unsustained rate, unless it was the lock itself. */
-export function findLimitOfKnee({ points, knees = [] }: Sweep, { arm, failedPerSecond }: Knee): Bottleneck | undefined {
+export function findKneeBottleneck(
+  { points, knees = [] }: Sweep,
+  { arm, failedPerSecond }: Knee,
+): Bottleneck | undefined {
   const failed = points.find(({ name, value }) => name === arm && value === failedPerSecond);
   if (failed === undefined) return undefined;
   const measured = findBottleneck(failed);
@@ -53,7 +56,7 @@ export function findLimitOfKnee({ points, knees = [] }: Sweep, { arm, failedPerS
   const control = points.find(({ role }) => role === "control");
   const withoutLock = knees.find((knee) => knee.arm === control?.name)?.failedPerSecond ?? Number.POSITIVE_INFINITY;
   if (withoutLock > SAME_KNEE * failed.value) return undefined;
-  return { what: "harness", why: `without a lock, the backlog grew at ${nameValue("rate", withoutLock)}` };
+  return { what: "harness", why: `without a lock, the backlog grew at ${formatSweptValue("rate", withoutLock)}` };
 }
 
 /** One line on what was run. */

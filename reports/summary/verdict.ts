@@ -9,7 +9,7 @@ import { benchHeadline } from "../documents/bench.ts";
 import { exploreHeadline, failuresOfSearch } from "../documents/explore.ts";
 import { simulationVerdict } from "../documents/simulation.ts";
 import { enumerate, visible } from "../format.ts";
-import { compareHeadline, settleSentence, verdictWord, whatChanged } from "./compare.ts";
+import { compareHeadline, suggestGitDiff, suggestMorePairs, verdictWord } from "./compare.ts";
 import { convergeHeadline, explainExample, worstExample } from "./converge.ts";
 import { explainFailure, headline as lockHeadline, lockReason } from "./lock.ts";
 import { mainCause, matrixSentences, matrixWord } from "./matrix.ts";
@@ -89,12 +89,12 @@ function speakByKind(result: Result): SpokenVerdict {
     }
     case "compare": {
       const word = verdictWord(result);
-      const settle = word === "inconclusive" ? settleSentence(result) : undefined;
+      const settle = word === "inconclusive" ? suggestMorePairs(result) : undefined;
       return {
         word,
         headline: compareHeadline(result, word === undefined),
         reason: `${word === undefined ? "" : checkOutcomes[result.status]}${reason}${settle === undefined ? "" : ` ${settle}`}`,
-        fix: result.status === "failed" ? whatChanged(result) : undefined,
+        fix: result.status === "failed" ? suggestGitDiff(result) : undefined,
       };
     }
     case "explore": {

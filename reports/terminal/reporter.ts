@@ -146,7 +146,7 @@ function renderEnding(
 const maxEvents = 40;
 const maxCauses = 10;
 
-interface Shown {
+interface CauseDisplayOptions {
   /** The verdict's text, which a cause's description does not repeat. */
   verdictText?: string | undefined;
   /** True to omit the history events that prove the cause. */
@@ -154,7 +154,12 @@ interface Shown {
 }
 
 /** What went wrong, a block for each cause with the excerpt of the history that proves it. */
-export function renderCauses(causes: readonly ShownCause[], paint: Paint, width: number, shown: Shown = {}): string {
+export function renderCauses(
+  causes: readonly ShownCause[],
+  paint: Paint,
+  width: number,
+  shown: CauseDisplayOptions = {},
+): string {
   const left = causes.length - maxCauses;
   return [
     ...causes.slice(0, maxCauses).map((cause) => renderCause(cause, paint, width, shown)),
@@ -167,7 +172,12 @@ function renderFurtherCause({ arm, title, fix }: ShownCause, paint: Paint, width
   return paragraph(visible(text, 1500), width, "  ", `${paint.tone("bad", "✗")} `);
 }
 
-function renderCause(cause: ShownCause, paint: Paint, width: number, { verdictText, brief = false }: Shown): string {
+function renderCause(
+  cause: ShownCause,
+  paint: Paint,
+  width: number,
+  { verdictText, brief = false }: CauseDisplayOptions,
+): string {
   const { arm, why, fix, inherent, findings, steps, consequences, example, replay, test } = cause;
   const [{ message }] = findings;
   const sign = inherent ? paint.quiet("•") : paint.tone("bad", "✗");

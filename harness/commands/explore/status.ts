@@ -1,4 +1,4 @@
-import { namesIn } from "../../../reports/summary/properties.ts";
+import { namePropertiesIn } from "../../../reports/summary/properties.ts";
 import type { Finding } from "../../contracts/check.ts";
 import type { ExploreResult } from "../../results/explore-schema.ts";
 import type { Property } from "../../verdict/property.ts";
@@ -10,7 +10,7 @@ export function statusOfSearch(properties: Property[], tried: string): Pick<Expl
   const reasons = properties.flatMap((row) => (row.state === "not tested" ? [row.message] : []));
   const statusReason = {
     passed: `No property was violated in ${tried}.`,
-    failed: `The lock violated ${namesIn("violated", properties)}.`,
+    failed: `The lock violated ${namePropertiesIn("violated", properties)}.`,
     unknown: [...new Set(reasons)].join(" ") || "No worker got the lock in any schedule.",
   }[status];
   return { status, statusReason };

@@ -1,6 +1,6 @@
 import { copyFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { nameValue } from "../../../reports/summary/sweep.ts";
+import { formatSweptValue } from "../../../reports/summary/sweep.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { writing } from "../../core/storage-error.ts";
 import { HISTORY_FILE } from "../../history/journal.ts";
@@ -142,7 +142,7 @@ class SweepRecorder {
     const update: CommandIo["progress"]["update"] = (state) =>
       io.progress.update({
         ...state,
-        phase: `${nameValue(of, value)}${place}, ${state.phase}`,
+        phase: `${formatSweptValue(of, value)}${place}, ${state.phase}`,
         elapsedMs: performance.now() - this.startedMs,
         totalMs: undefined,
       });

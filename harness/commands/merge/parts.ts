@@ -1,7 +1,7 @@
 import { UsageError } from "../../core/errors.ts";
 import { readTextFile } from "../../core/text-file.ts";
 import type { Result } from "../../results/result-schema.ts";
-import { completeShards, type MergedShard, refuseDifferent, type Shard, shardText } from "../../results/shards.ts";
+import { assertSameRun, completeShards, type MergedShard, type Shard, shardText } from "../../results/shards.ts";
 
 /** A result to merge, and the folder that it was read from. */
 export interface MergeInput<Kind extends Result["kind"] = Result["kind"]> {
@@ -28,8 +28,8 @@ export function validateShards<Read extends ShardResult>(
   read: readonly Read[],
   whole: (part: Read) => Readonly<Record<string, unknown>>,
 ): Read[] {
-  refuseDifferent(read, whole);
-  refuseDifferent(read, ({ result: { tool } }) => ({ "the version of holdfast": tool.version, commit: tool.commit }));
+  assertSameRun(read, whole);
+  assertSameRun(read, ({ result: { tool } }) => ({ "the version of holdfast": tool.version, commit: tool.commit }));
   return completeShards(read);
 }
 

@@ -3,9 +3,9 @@ import { join } from "node:path";
 import { plural } from "../../../reports/format.ts";
 import { OUTPUT_OPTION_KEYS } from "../../core/config/rerun-command.ts";
 import { type AcceptedFinding, applyAccepted } from "../../results/known.ts";
-import { refuseDifferent, shardText } from "../../results/shards.ts";
+import { assertSameRun, shardText } from "../../results/shards.ts";
 import type { SimulationCounterexample, SimulationResult } from "../../results/simulation-schema.ts";
-import { findGravest, noteReplay, uniteSimulations } from "../../results/simulation-suite.ts";
+import { findWorstStatus, noteReplay, uniteSimulations } from "../../results/simulation-suite.ts";
 import { makeInnerFolder, PLAN_FILE, type RunFolder } from "../../results/store.ts";
 import { mergeSearches } from "../../simulation/explore/merge-shards.ts";
 import { describeFindingKey } from "../../verdict/finding-key.ts";
@@ -41,12 +41,12 @@ export async function mergeSimulations(
   });
   const parts = validateShards(read, ({ result }) => describeSearch(result));
   // A shard that ran outside a Git checkout has no commit to compare.
-  refuseDifferent(
+  assertSameRun(
     parts.filter(({ result }) => result.environment.code),
     ({ result }) => ({ "the commit of the code": result.environment.code?.commit }),
   );
   // An interrupted shard has not recorded its known findings.
-  refuseDifferent(
+  assertSameRun(
     parts.filter(({ result }) => result.status !== "interrupted"),
     ({ result }) => ({
       "the list of known findings": result.known?.map((one) => `${one.subject}: ${describeFindingKey(one)}`),
@@ -144,7 +144,7 @@ function joinSearch(
   const merged = mergeSearches(results);
   const unfinished = listUnfinished(results);
   // A shard that has not ended has no properties.
-  const status = findGravest([{ status: verdictOf(merged.properties) }, ...unfinished.map(() => INTERRUPTED)]);
+  const status = findWorstStatus([{ status: verdictOf(merged.properties) }, ...unfinished.map(() => INTERRUPTED)]);
   return {
     ...first,
     ...whole,

@@ -3,7 +3,7 @@
 import type { FaultEffects } from "../../contracts/fault.ts";
 import { groupBy } from "../../core/collections.ts";
 import { type FaultWindow, faultWindows } from "../../history/fault-windows.ts";
-import { GRANT_WITHOUT_KEY, HARM, WITHOUT_KEY } from "../../results/causes.ts";
+import { GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS } from "../../results/causes.ts";
 import { type Incident, uniteIncidents } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { type ClassifiedAnomaly, findCausalLink } from "./findings.ts";
@@ -50,7 +50,7 @@ function toIncident(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[
 
 /** Returns the root cause's tag, following only proven causal links. */
 function findCause(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): string {
-  if (WITHOUT_KEY.includes(found.tag)) return GRANT_WITHOUT_KEY;
+  if (KEYLESS_GRANT_TAGS.includes(found.tag)) return GRANT_WITHOUT_KEY;
   const link = findCausalLink(found, cases);
   if (link?.isProven) return findCause(link.reason, cases);
   const isFromOutage = found.tag.startsWith("exclusion: ") && hasHolderFromOutage(found, cases);
@@ -58,8 +58,8 @@ function findCause(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]
 }
 
 const showsGrantWithoutKey = (found: ClassifiedAnomaly): boolean =>
-  WITHOUT_KEY.includes(found.tag) ||
-  (["exclusion: broken promise", ...HARM].includes(found.tag) && hasHolderWithoutKey(found));
+  KEYLESS_GRANT_TAGS.includes(found.tag) ||
+  (["exclusion: broken promise", ...OVERLAP_SYMPTOM_TAGS].includes(found.tag) && hasHolderWithoutKey(found));
 
 /**
  * Whether a holder got the lock during a fault in which the lock demonstrably granted without a key. The trace can credit such a holder

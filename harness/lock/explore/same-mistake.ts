@@ -1,5 +1,5 @@
 import type { Finding } from "../../contracts/check.ts";
-import { HARM, tagOf, WITHOUT_KEY } from "../../results/causes.ts";
+import { KEYLESS_GRANT_TAGS, OVERLAP_SYMPTOM_TAGS, tagOf } from "../../results/causes.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { outlivesLease, type Schedule } from "./schedule.ts";
 
@@ -23,7 +23,7 @@ export const isSameMistake = (seen: FindingGroup, known: FindingGroup): boolean 
 
 /** True if a job outlived its lease. No lock can prevent that, so it is reported once, whatever the cause and the symptom. */
 export const outlivedLease = (seen: FindingGroup): boolean =>
-  findingClassOf(rootOf(seen))?.outlivedLease === true || HARM.includes(seen.tag);
+  findingClassOf(rootOf(seen))?.outlivedLease === true || OVERLAP_SYMPTOM_TAGS.includes(seen.tag);
 
 /** True if the finding may be a consequence, so that another schedule may show its reason. */
 export const mayBeConsequence = (seen: FindingGroup): boolean =>
@@ -55,9 +55,9 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
     explains: (seen) => hasFault(seen, "worker-clock") && !hasRoot(seen, "fencing", "hang", "hygiene"),
   },
   {
-    tags: WITHOUT_KEY,
+    tags: KEYLESS_GRANT_TAGS,
     explains: (seen) =>
-      hasFinding(seen, ...WITHOUT_KEY) ||
+      hasFinding(seen, ...KEYLESS_GRANT_TAGS) ||
       // While Redis refuses all writes, the trace may show no key at all.
       (hasFault(seen, "redis-oom") && hasRoot(seen, "exclusion: broken promise")),
   },

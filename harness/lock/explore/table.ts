@@ -1,6 +1,6 @@
 import type { Finding } from "../../contracts/check.ts";
 import { remembered } from "../../core/remembered.ts";
-import { GRANT_WITHOUT_KEY, tagOf, WITHOUT_KEY } from "../../results/causes.ts";
+import { GRANT_WITHOUT_KEY, KEYLESS_GRANT_TAGS, tagOf } from "../../results/causes.ts";
 import { type Incident, uniteIncidents } from "../../verdict/incident.ts";
 import type { Property } from "../../verdict/property.ts";
 import { mergeProperties } from "../../verdict/verdict.ts";
@@ -42,7 +42,10 @@ export class SearchTable {
       const mistakes = defects.filter(({ inherent }) => !inherent);
       const { tag } =
         mistakes.find((one) => one.tag === seen.tag) ?? mistakes.find((one) => isSameMistake(seen, one)) ?? seen;
-      return { ...incident, causes: [...new Set([seen.tag, WITHOUT_KEY.includes(tag) ? GRANT_WITHOUT_KEY : tag])] };
+      return {
+        ...incident,
+        causes: [...new Set([seen.tag, KEYLESS_GRANT_TAGS.includes(tag) ? GRANT_WITHOUT_KEY : tag])],
+      };
     });
     return row.state === "violated" && incidents ? { ...row, incidents } : row;
   }

@@ -3,7 +3,7 @@ import { groupBy } from "../../core/collections.ts";
 import { count, duration } from "../../core/words.ts";
 import { type FaultWindow, faultWindows, intersects, isInterruption } from "../../history/fault-windows.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
-import { ENOUGH, powerOfCounts } from "../../results/add-figures.ts";
+import { MIN_BASELINE_EVIDENCE, powerOfCounts } from "../../results/add-figures.ts";
 import { groupByCause, type ShownFinding, sentence, timesText } from "../../results/causes.ts";
 import type { Status } from "../../results/common-schema.ts";
 import type { ArmResult, Bounds, Power } from "../../results/lock-schema.ts";
@@ -92,12 +92,12 @@ export function whyUnderpowered({
 /** Explains that the baseline had too few duplicates for a verdict, and how to get more. */
 function powerReason({ concurrentDuplicatesInControl: seen, faultWindows }: Power, plan: LockPlan): string {
   const ranMs = plan.roundMs * plan.rounds.length;
-  const needs = `a verdict needs ${ENOUGH.concurrentDuplicates} duplicated jobs, spread over at least ${ENOUGH.faultWindows} faults`;
+  const needs = `a verdict needs ${MIN_BASELINE_EVIDENCE.concurrentDuplicates} duplicated jobs, spread over at least ${MIN_BASELINE_EVIDENCE.faultWindows} faults`;
   if (seen === 0) {
     return `Without a lock, no job ran twice at the same time in ${duration(ranMs * 1e6)}. So a lock that does nothing would have passed too: ${needs}. ${adviseOnNoOverlap(plan)}`;
   }
-  const forCount = ENOUGH.concurrentDuplicates / seen;
-  const forWindows = ENOUGH.faultWindows / Math.max(1, faultWindows);
+  const forCount = MIN_BASELINE_EVIDENCE.concurrentDuplicates / seen;
+  const forWindows = MIN_BASELINE_EVIDENCE.faultWindows / Math.max(1, faultWindows);
   const needed = Math.ceil((ranMs * Math.max(forCount, forWindows, 1) * DURATION_FACTOR) / 1000);
   return (
     `Without a lock, only ${seen} job${seen === 1 ? "" : "s"} ran twice at the same time, during ${count(faultWindows, "fault")}: ${needs}. ` +

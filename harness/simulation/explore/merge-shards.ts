@@ -1,7 +1,7 @@
 import { groupBy } from "../../core/collections.ts";
 import { shardText } from "../../results/shards.ts";
 import { type SimulationResult, sortRoutes } from "../../results/simulation-schema.ts";
-import { addDepths } from "../../results/simulation-suite.ts";
+import { sumSchedulesByFaults } from "../../results/simulation-suite.ts";
 import { describeTooFewSchedules, FIRST_PASS } from "../../search/first-pass.ts";
 import { NOT_REACHED } from "../../search/tally.ts";
 import { sum } from "../../statistics/sums.ts";
@@ -50,7 +50,7 @@ export function mergeSearches(parts: readonly SimulationResult[]): Merged {
     ),
     warnings: [...new Set(parts.flatMap((part) => part.warnings))],
     schedules,
-    schedulesByFaults: addDepths(parts),
+    schedulesByFaults: sumSchedulesByFaults(parts),
     covered,
     struck: dropRepeats(
       parts.flatMap(({ struck = [] }) => struck),

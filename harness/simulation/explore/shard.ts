@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { type Shard, shardText } from "../../results/shards.ts";
-import type { Share } from "../../results/simulation-schema.ts";
+import type { ShardProgress } from "../../results/simulation-schema.ts";
 import type { Explored } from "../../search/explored.ts";
 import { describeTooFewSchedules } from "../../search/first-pass.ts";
 import { NOT_REACHED } from "../../search/tally.ts";
@@ -17,8 +17,8 @@ export function asShard(
   { properties, leftOut, schedules, covered }: Claims,
   shard: Shard,
   plain: VirtualRun,
-  left: Pick<Share, "kindsLeft" | "commandsLeft"> = { kindsLeft: [], commandsLeft: [] },
-): Claims & { share: Share } {
+  left: Pick<ShardProgress, "kindsLeft" | "commandsLeft"> = { kindsLeft: [], commandsLeft: [] },
+): Claims & { share: ShardProgress } {
   const isUnreached = (one: Property) => one.state === "not tested" && one.message === NOT_REACHED;
   const unreached = properties.filter(isUnreached).map(({ name }) => name);
   const forOthers = [

@@ -6,7 +6,7 @@ import { type Duplicates, describeDuplicates, shareOfDuplicates } from "../../su
 import { describeThroughputChange, formatJobsPerSecond, type Throughput } from "../../summary/throughput.ts";
 import { clip, html, type Markup, name } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
-import { drawing, figure, type Size } from "./figure.ts";
+import { type ChartSize, drawing, figure } from "./figure.ts";
 
 interface DuplicateBar extends Pick<Bar, "label" | "series" | "isBaseline" | "range"> {
   jobs: Duplicates;
@@ -68,16 +68,16 @@ interface LockThroughput {
 
 /**
  * Charts peak throughput with and without each lock. The line on a bar is the confidence interval of the lock's effect.
- * @param withoutRecheck the style of the no-lock bars. By default, they are faint and use their lock's colour
+ * @param baselineStyle the style of the no-lock bars. By default, they are faint and use their lock's colour
  */
 export function throughputBars(
   locks: readonly LockThroughput[],
-  withoutRecheck: Pick<Bar, "label"> & Partial<Bar> = { label: "without the lock", isBaseline: true },
+  baselineStyle: Pick<Bar, "label"> & Partial<Bar> = { label: "without the lock", isBaseline: true },
 ): Markup {
   const bars = locks.flatMap(({ label, series, throughput }): Bar[] => {
     const { withLock, withoutLock } = throughput;
     const bar = (value: number) => ({ value, text: formatJobsPerSecond(value), series });
-    const baseline = withoutLock === undefined ? [] : [{ ...bar(withoutLock), ...withoutRecheck }];
+    const baseline = withoutLock === undefined ? [] : [{ ...bar(withoutLock), ...baselineStyle }];
     if (!("change" in throughput)) return [{ ...bar(withLock), label }, ...baseline];
     const { interval } = throughput;
     const range =
@@ -155,7 +155,7 @@ export function countBars(
 ): Markup {
   const shown = counts.slice(0, 40);
   const highest = Math.max(1, ...shown.map(([, count]) => count));
-  const draw = (size: Size) => {
+  const draw = (size: ChartSize) => {
     const labelWidth = size.compact ? 4 : 380;
     const rowHeight = size.compact ? 38 : 20;
     const rows = shown.map(([label, count], index) => {

@@ -4,7 +4,7 @@ import { type Fragment, html, type Markup, numeric } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import { eventShapes } from "./timeline.ts";
 
-export interface Size {
+export interface ChartSize {
   width: number;
   /** Phone width: fewer ticks, labels above instead of beside. */
   compact: boolean;
@@ -29,7 +29,7 @@ export interface Figure {
   legend?: readonly LegendEntry[];
   /** The width of the drawing on a desktop, in SVG units. */
   width?: number;
-  draw(size: Size): Markup;
+  draw(size: ChartSize): Markup;
   /** The chart's numbers. */
   table?: ChartTable;
 }
@@ -57,7 +57,7 @@ export function numbers(id: string, title: string, { head, rows, atMs }: ChartTa
 
 /** A chart's SVG element. `xs` gives the x position of each data row, for the hover readout. */
 export function drawing(
-  { width }: Size,
+  { width }: ChartSize,
   height: number,
   label: string,
   content: Fragment,

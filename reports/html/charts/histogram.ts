@@ -5,13 +5,13 @@ import { html, type Markup, numeric } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import {
   areaSwatch,
+  type ChartSize,
   countScale,
   drawing,
   type Figure,
   figure,
   latencyScale,
   type Plot,
-  type Size,
   valueAxis,
 } from "./figure.ts";
 
@@ -61,7 +61,12 @@ export function latencyHistogram(
   });
 }
 
-function draw(size: Size, label: string, series: readonly HistogramSeries[], { edgesMs, shares }: LatencyBins): Markup {
+function draw(
+  size: ChartSize,
+  label: string,
+  series: readonly HistogramSeries[],
+  { edgesMs, shares }: LatencyBins,
+): Markup {
   const plot: Plot = { left: 40, right: size.width - 16, top: 8, bottom: HEIGHT - 24 };
   // `latencyScale` is vertical, so pass the left and right edges as its bottom and top.
   const x = latencyScale(edgesMs, { ...plot, bottom: plot.left, top: plot.right });

@@ -15,7 +15,7 @@ import {
   numbers,
   type ValueScale,
 } from "./figure.ts";
-import { type Place, timeScale } from "./timeline.ts";
+import { type TimeScale, timeScale } from "./timeline.ts";
 
 /** The time-series data that the chart needs from an arm or a user's program. */
 type Timed = Pick<ArmResult, "name" | "series" | "seriesStepMs" | "role" | "acquires"> & {
@@ -82,7 +82,7 @@ interface RunTime {
   rounds: readonly number[];
   /** The length of the longest round, from the start of its load until its last job was done. */
   roundMs: number;
-  place: Place;
+  place: TimeScale;
   /** The time on the common axis, on which the rounds follow each other. */
   at(round: number, ms: number): number;
 }

@@ -5,7 +5,16 @@ import { hasEnoughSamples } from "../../../harness/statistics/quantiles.ts";
 import { formatMs, formatPercentile } from "../../format.ts";
 import { html, type Markup, numeric } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
-import { drawing, type Figure, figure, latencyScale, lineSwatch, type Plot, type Size, valueAxis } from "./figure.ts";
+import {
+  type ChartSize,
+  drawing,
+  type Figure,
+  figure,
+  latencyScale,
+  lineSwatch,
+  type Plot,
+  valueAxis,
+} from "./figure.ts";
 
 interface SpectrumSeries {
   label: string;
@@ -40,7 +49,7 @@ export function percentileSpectrum(
 }
 
 function draw(
-  size: Size,
+  size: ChartSize,
   title: string,
   series: readonly SpectrumSeries[],
   curves: readonly CurvePoint[][],

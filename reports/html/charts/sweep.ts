@@ -4,16 +4,16 @@ import { hasGrowingBacklog } from "../../../harness/results/add-figures.ts";
 import type { SweepPoint, SweptOption } from "../../../harness/results/lock-schema.ts";
 import { formatNumber } from "../../format.ts";
 import { fitsArm, formatValue, type LoadFigure, labelFigure, spreadOverRounds } from "../../summary/load-figures.ts";
-import { nameValue } from "../../summary/sweep.ts";
+import { formatSweptValue } from "../../summary/sweep.ts";
 import { html, type Markup, numeric } from "../markup.ts";
 import type { SeriesName } from "../style.ts";
 import {
+  type ChartSize,
   drawing,
   figure,
   latencyScale,
   lineSwatch,
   type Plot,
-  type Size,
   type ValueScale,
   valueAxis,
 } from "./figure.ts";
@@ -58,7 +58,7 @@ export function sweepChart(id: string, of: SweptOption, shown: LoadFigure, lines
     draw: (size) => draw(size, { of, shown, curves, values }),
     table: {
       head: [AXIS_NAMES[of], ...curves.map(({ label }) => label)],
-      rows: values.map((value) => [nameValue(of, value), ...curves.map((curve) => cell(curve, value))]),
+      rows: values.map((value) => [formatSweptValue(of, value), ...curves.map((curve) => cell(curve, value))]),
     },
   });
 }
@@ -77,7 +77,7 @@ interface Drawn {
   values: readonly number[];
 }
 
-function draw(size: Size, { of, shown, curves, values }: Drawn): Markup {
+function draw(size: ChartSize, { of, shown, curves, values }: Drawn): Markup {
   const height = size.compact ? 246 : 316;
   const plot: Plot = { left: 62, right: size.width - 8, top: 12, bottom: height - 46 };
   const x = scaleLog()

@@ -37,12 +37,12 @@ export function eventTimeline(evidence: readonly Evidence[], label: string, near
   const isNear = (fault: FaultSpan) => near.some(({ name, target }) => name === fault.name && target === fault.target);
   const faults = [...near, ...diagram.faults.filter((fault) => !isNear(fault))];
   const place = timeScale(diagram.endMs);
-  const everyones = faults.filter(({ worker }) => worker === undefined).slice(0, maxFaultRows);
+  const globalFaults = faults.filter(({ worker }) => worker === undefined).slice(0, maxFaultRows);
   const faultTop = diagram.overlaps.length > 0 ? 18 : 2;
-  const top = faultTop + everyones.length * faultRowHeight;
+  const top = faultTop + globalFaults.length * faultRowHeight;
   const bottom = top + lanes.length * laneHeight;
   const y = (index: number) => top + index * laneHeight + 36;
-  const drawn = html`<g class="ticks" data-top="${top}" data-bottom="${bottom}">${drawTicks(place, { top, bottom })}</g><g class="moves">${everyones.map((fault, index) => drawFault(fault, place, faultTop + index * faultRowHeight, { top, bottom }))}${faults.map((fault) => fault.worker !== undefined && drawStop(fault, lanes, place, y))}${diagram.overlaps.slice(0, 3).map((overlap, index) => drawOverlap(overlap, place, { top, bottom }, index === 0))}${lanes.map((lane, index) => drawLane(lane, index, place, y(index)))}</g>${lanes.map((lane, index) => laneTitle(lane, y(index)))}`;
+  const drawn = html`<g class="ticks" data-top="${top}" data-bottom="${bottom}">${drawTicks(place, { top, bottom })}</g><g class="moves">${globalFaults.map((fault, index) => drawFault(fault, place, faultTop + index * faultRowHeight, { top, bottom }))}${faults.map((fault) => fault.worker !== undefined && drawStop(fault, lanes, place, y))}${diagram.overlaps.slice(0, 3).map((overlap, index) => drawOverlap(overlap, place, { top, bottom }, index === 0))}${lanes.map((lane, index) => drawLane(lane, index, place, y(index)))}</g>${lanes.map((lane, index) => laneTitle(lane, y(index)))}`;
   return html`<figure class="timeline" data-end="${diagram.endMs}"><svg height="${bottom + 20}" role="img" aria-label="Timeline: ${label}">${drawn}</svg>${left > 0 && html`<p class="small quiet">${left} more executions are in the list below.</p>`}</figure>`;
 }
 
@@ -50,8 +50,8 @@ export function eventTimeline(evidence: readonly Evidence[], label: string, near
 export function duplicateTimeline({ executions, faults }: DuplicateExample, label: string): Markup {
   const place = timeScale(Math.max(1, ...executions.map(({ endMs }) => endMs)));
   const spans = faults.map((fault) => ({ ...fault, worker: workerOf(fault.target) }));
-  const everyones = spans.filter(({ worker }) => worker === undefined).slice(0, maxFaultRows);
-  const top = 2 + everyones.length * faultRowHeight;
+  const globalFaults = spans.filter(({ worker }) => worker === undefined).slice(0, maxFaultRows);
+  const top = 2 + globalFaults.length * faultRowHeight;
   const band = { top, bottom: top + executions.length * laneHeight };
   const y = (index: number): number => top + index * laneHeight + 36;
   const bars = executions.map(
@@ -62,12 +62,12 @@ export function duplicateTimeline({ executions, faults }: DuplicateExample, labe
     ({ worker, attempt, effectMs }, index) =>
       html`${laneTitle({ worker, execution: `delivery ${attempt}` }, y(index))}<use href="#shape-effect" x="${place.at(effectMs)}" y="${y(index)}"/>`,
   );
-  const pauses = everyones.map((fault, index) => drawFault(fault, place, 2 + index * faultRowHeight, band));
+  const pauses = globalFaults.map((fault, index) => drawFault(fault, place, 2 + index * faultRowHeight, band));
   const stops = spans.map((fault) => drawStop(fault, executions, place, y));
   return html`<svg height="${band.bottom + 20}" role="img" aria-label="${label}">${drawTicks(place, band)}${pauses}${bars}${stops}${marks}</svg>`;
 }
 
-function drawTicks(place: Place, { top, bottom }: Band): Markup[] {
+function drawTicks(place: TimeScale, { top, bottom }: Band): Markup[] {
   const ticks = scaleLinear().domain([0, place.endMs]).ticks(4);
   return ticks.map(
     (ms) =>
@@ -76,14 +76,14 @@ function drawTicks(place: Place, { top, bottom }: Band): Markup[] {
 }
 
 /** Converts times and durations to percentages of the width. A margin keeps marks at the edge from being cut off. */
-export interface Place {
+export interface TimeScale {
   endMs: number;
   at(ms: number): string;
   length(fromMs: number, toMs: number): string;
   share(ms: number): number;
 }
 
-export function timeScale(endMs: number): Place {
+export function timeScale(endMs: number): TimeScale {
   const share = (ms: number) => 1.5 + (97 * Math.min(endMs, Math.max(0, ms))) / endMs;
   const percent = (value: number) => `${Math.round(value * 100) / 100}%`;
   return {
@@ -101,7 +101,7 @@ const executionText = (execution: string): string =>
 const laneTitle = ({ worker, execution }: Pick<Lane, "worker" | "execution">, y: number): Markup =>
   html`<text class="label strong halo" x="0" y="${y - 22}">worker ${worker}<tspan class="label" dx="6">${execution === undefined ? "" : clip(executionText(execution), 32)}</tspan></text>`;
 
-function drawLane(lane: Lane, index: number, place: Place, y: number): Markup {
+function drawLane(lane: Lane, index: number, place: TimeScale, y: number): Markup {
   const colour = laneColours[index % laneColours.length] ?? "s1";
   let lastNumber = Number.NEGATIVE_INFINITY;
   // A lane's last command often caused the violation, so its label takes priority.
@@ -116,7 +116,7 @@ function drawLane(lane: Lane, index: number, place: Place, y: number): Markup {
   return html`<g class="${colour}"><line class="lane" x1="0%" x2="100%" y1="${y}" y2="${y}"/>${lane.holds.map((hold) => drawHold(hold, place, y))}${marks}</g>`;
 }
 
-function drawHold({ fromMs, toMs, claimEndsMs, open }: LaneHold, place: Place, y: number): Markup {
+function drawHold({ fromMs, toMs, claimEndsMs, open }: LaneHold, place: TimeScale, y: number): Markup {
   const inLease = Math.min(toMs, claimEndsMs ?? toMs);
   const lease = claimEndsMs === undefined ? "holds the lock" : `lease ${formatDuration(claimEndsMs - fromMs)}`;
   const leased = html`<rect class="hold${open && " open"}" x="${place.at(fromMs)}" y="${y - 8}" width="${place.length(fromMs, inLease)}" height="16"/>`;
@@ -127,7 +127,14 @@ function drawHold({ fromMs, toMs, claimEndsMs, open }: LaneHold, place: Place, y
 }
 
 /** The label inside a bar, if it fits even on a phone. */
-function within(text: string, fromMs: number, toMs: number, place: Place, y: number, className: string): Markup | "" {
+function within(
+  text: string,
+  fromMs: number,
+  toMs: number,
+  place: TimeScale,
+  y: number,
+  className: string,
+): Markup | "" {
   const until = Math.min(toMs, place.endMs);
   const room = place.share(until) - place.share(fromMs);
   if (room < 3 + text.length * 1.95) return "";
@@ -135,7 +142,7 @@ function within(text: string, fromMs: number, toMs: number, place: Place, y: num
 }
 
 /** A fault that hits everyone: shaded over all lanes, its name in a row above them. */
-function drawFault(fault: FaultSpan, place: Place, labelTop: number, { top, bottom }: Band): Markup {
+function drawFault(fault: FaultSpan, place: TimeScale, labelTop: number, { top, bottom }: Band): Markup {
   return html`<rect class="f-redis window" x="${place.at(fault.fromMs)}" y="${top}" width="${place.length(fault.fromMs, fault.toMs)}" height="${bottom - top}" fill="url(#p-redis-hatch)"/>${nameOf(fault, place, labelTop + 12, "f-redis window-label")}`;
 }
 
@@ -143,7 +150,7 @@ function drawFault(fault: FaultSpan, place: Place, labelTop: number, { top, bott
 function drawStop(
   fault: FaultSpan,
   lanes: readonly Pick<Lane, "worker">[],
-  place: Place,
+  place: TimeScale,
   y: (index: number) => number,
 ): Markup {
   return html`${lanes.map((lane, index) => lane.worker === fault.worker && html`<rect class="f-worker" x="${place.at(fault.fromMs)}" y="${y(index) - 10}" width="${place.length(fault.fromMs, fault.toMs)}" height="20" fill="url(#p-worker-hatch)"/>${nameOf({ ...fault, ...inLane(fault) }, place, y(index) + 19, "f-worker window-label halo")}`)}`;
@@ -159,7 +166,7 @@ const workerFaults: Readonly<Record<string, string>> = {
 const inLane = ({ name }: FaultSpan) => ({ name: `${workerFaults[name] ?? name} by this test`, target: "" });
 
 /** The label of a fault, on the side that has room. */
-function nameOf({ name, target, fromMs, toMs }: FaultSpan, place: Place, y: number, className: string): Markup {
+function nameOf({ name, target, fromMs, toMs }: FaultSpan, place: TimeScale, y: number, className: string): Markup {
   const atStart = place.share(fromMs) < 50;
   return html`<text class="${className}" x="${place.at(atStart ? fromMs : toMs)}" y="${y}" text-anchor="${atStart ? "start" : "end"}">${clip(`${name} ${target}`.trim(), 26)}</text>`;
 }
@@ -169,7 +176,7 @@ interface Band {
   bottom: number;
 }
 
-function drawOverlap({ fromMs, toMs }: Span, place: Place, { top, bottom }: Band, named: boolean): Markup {
+function drawOverlap({ fromMs, toMs }: Span, place: TimeScale, { top, bottom }: Band, named: boolean): Markup {
   // On a phone, the label is half as wide as the drawing.
   const [anchor, at] =
     place.share(fromMs) < 45

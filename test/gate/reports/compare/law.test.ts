@@ -2,9 +2,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { compareResultSchema } from "../../../../harness/results/compare-schema.ts";
-import { withTable } from "../../../../harness/results/older-table.ts";
+import { withPropertyTable } from "../../../../harness/results/older-table.ts";
 import { verdictOf } from "../../../../harness/verdict/verdict.ts";
-import { whatChanged } from "../../../../reports/summary/compare.ts";
+import { suggestGitDiff } from "../../../../reports/summary/compare.ts";
 import { appResult } from "../../../fixtures/results/app-result.ts";
 import { benchResult } from "../../../fixtures/results/bench-result.ts";
 import { compared, noisyLockResult } from "../../../fixtures/results/compare-result.ts";
@@ -18,7 +18,14 @@ const pick = (items, at) => items[at % items.length];
 
 function sound(result, arm?) {
   const properties = ["progress", "no crash"].map((name) => ({ arm, name, state: "held", tested: { jobs: 9 } }));
-  return { ...withTable(result), status: "passed", findings: [], defects: [], counterexample: undefined, properties };
+  return {
+    ...withPropertyTable(result),
+    status: "passed",
+    findings: [],
+    defects: [],
+    counterexample: undefined,
+    properties,
+  };
 }
 
 function makeLock(rounds, form, simulated?) {
@@ -168,7 +175,7 @@ test("a different Holdfast version causes a warning, and is not mistaken for a c
   const [base] = KINDS.explore.bases;
   const result = compared(base, { ...base, tool: { version: "9.0.0", commit: "abcdef012345" } });
   expect(result.warnings).toEqual([expect.stringMatching(/^Holdfast versions differ .* vs. 9.0.0/)]);
-  expect(whatChanged(result)).toBeUndefined();
+  expect(suggestGitDiff(result)).toBeUndefined();
 });
 
 test("a comparison is UNKNOWN if a route that passed is now untested or missing", () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import type { CompareResult } from "../../../../harness/results/compare-schema.ts";
-import { compareHeadline, settleSentence, sideNames } from "../../../../reports/summary/compare.ts";
+import { compareHeadline, sideNames, suggestMorePairs } from "../../../../reports/summary/compare.ts";
 import {
   brokenComparison,
   changeRows,
@@ -100,8 +100,8 @@ describe("the changes of a comparison", () => {
       ...(metric.gated ? { verdict: "inconclusive" as const, lo: -0.1, hi: 0.1, threshold: 0.05 } : {}),
     }));
     // An interval that is twice too wide takes four times as many pairs.
-    expect(settleSentence({ ...comparison, metrics })).toBe("About 50 pairs (7 min) would detect a change of ±5.0%.");
-    expect(settleSentence(comparison)).toBeUndefined();
+    expect(suggestMorePairs({ ...comparison, metrics })).toBe("About 50 pairs (7 min) would detect a change of ±5.0%.");
+    expect(suggestMorePairs(comparison)).toBeUndefined();
   });
 });
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { completeShards, refuseDifferent } from "../../../../harness/results/shards.ts";
+import { assertSameRun, completeShards } from "../../../../harness/results/shards.ts";
 
 const part = (index: number, count: number, source = `part-${index + 1}`) => ({ shard: { index, count }, source });
 
@@ -29,10 +29,10 @@ describe("shards to merge", () => {
       { source: "b", seed: 2, ops: 60 },
     ];
     const whole = ({ seed }: { seed: number }) => ({ seed });
-    expect(() => refuseDifferent(parts, whole)).toThrow(
+    expect(() => assertSameRun(parts, whole)).toThrow(
       "a and b are not shards of the same run: seed is 1 in the first and 2 in the second.",
     );
-    expect(() => refuseDifferent(parts, ({ ops }) => ({ ops }))).toThrow("ops is not given in the first and 60");
-    expect(() => refuseDifferent(parts, () => ({}))).not.toThrow();
+    expect(() => assertSameRun(parts, ({ ops }) => ({ ops }))).toThrow("ops is not given in the first and 60");
+    expect(() => assertSameRun(parts, () => ({}))).not.toThrow();
   });
 });

@@ -6,10 +6,10 @@ import {
   convergeHeadline,
   convergeSetting,
   counterexamplesOf,
+  describeCoverageGaps,
+  describeWriteWaits,
   exampleSentence,
-  neverMet,
   oraclesOf,
-  priceSentences,
   shownSteps,
   shrunkText,
   worstExample,
@@ -42,18 +42,18 @@ describe("a convergence report's sentences", () => {
     const result = convergeResult();
     const [crdt] = result.crdts;
     if (crdt === undefined) throw new Error("the fixture has a data type");
-    expect(priceSentences(result)).toEqual([]);
+    expect(describeWriteWaits(result)).toEqual([]);
     const priced = { ...crdt, name: "consensus", writesWaitFor: "a majority: a round trip" };
-    expect(priceSentences({ ...result, crdts: [priced] })).toEqual([
+    expect(describeWriteWaits({ ...result, crdts: [priced] })).toEqual([
       "consensus trades latency for consistency. A write waits for a majority: a round trip.",
     ]);
   });
 
   it("list a situation that never occurred once for all data types", () => {
-    expect(neverMet(failedConvergeResult())).toEqual([
+    expect(describeCoverageGaps(failedConvergeResult())).toEqual([
       "document and row-lww: not tested, because there was no schedule in which a collection ran during a partition.",
     ]);
-    expect(neverMet(zooResult())).toEqual([]);
+    expect(describeCoverageGaps(zooResult())).toEqual([]);
   });
 
   it("name the oracles by how often they found something", () => {
