@@ -10,10 +10,11 @@ export const judgedHandler = ({ plan, config }: LockResult): Handler =>
 
 const STEPS: Readonly<Record<Exclude<Handler, "plain">, string>> = {
   "redelivery check": "check that the job is still pending, and acknowledge it.",
-  "done marker": 'skip a job with a "done" marker, or else work and set it.',
+  "done marker": 'skip a job with a "done" marker; set it after the work.',
 };
 
-const MARKER_CAVEATS = "On a busy lock, throw; set `attempts` to retry. A crash before the marker repeats the job.";
+const MARKER_CAVEATS =
+  "If the lock is busy, throw; set attempts and backoff. A crash before the marker repeats the job.";
 
 /** What the user's own handler has to do for a pass to apply to it. */
 export function adviseOnHandler(result: LockResult): string[] {
@@ -30,5 +31,5 @@ export function adviseOnHandler(result: LockResult): string[] {
 export function describeQueueSettings({ plan: { bullmq } }: LockResult): string[] {
   if (!bullmq) return [];
   const [lock, stalled] = [bullmq.lockDurationMs, bullmq.stalledIntervalMs].map((ms) => formatDuration(ms));
-  return [`BullMQ ran with lockDuration ${lock} and stalledInterval ${stalled} (both 30 s by default), and retries.`];
+  return [`BullMQ ran with retries, lockDuration ${lock} and stalledInterval ${stalled} (30 s each by default).`];
 }

@@ -43,7 +43,7 @@ export const warnOfStalls = (result: LockResult): string[] =>
     .filter((latency) => latency.acquire.count > 0 && isDisturbed({ latency }))
     .map(
       ({ arm, stalls }) =>
-        `A busy machine stalled ${formatShare(stalls?.disturbedShare)} of the calls, so the latency of ${visible(arm, 60)} ${stalls?.isFiltered ? "is unreliable" : "is too high"}.`,
+        `A busy machine stalled ${formatShare(stalls?.disturbedShare)} of the calls, so the latency of ${visible(arm, 60)} ${stalls?.isFiltered ? "is unreliable" : "is overstated"}.`,
     );
 
 export const warnOfFailedCalls = ({ latency = [] }: LockResult): string[] =>
