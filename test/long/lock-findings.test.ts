@@ -27,7 +27,7 @@ test.each([
   ["twoKeys", /without any fault.*NX → OK.*NX → nil.*deadlock.*blocked all workers for.*Fix: Take all keys/],
   [
     "timestamp",
-    /without any fault.*GETSET \S+ \d+ → nil.*FAILED.*blocked all workers for.*Fix: Take the key in one step/,
+    /without any fault.*GETSET \S+ \d+ → nil.*FAILED.*kept waiting.*The key stayed for.*Fix: Take the key in one step/,
   ],
   ["timesOut", /A self-renewing lock expired/],
   ["catching", /Redis went down for 75 s.*treats a Redis error as a success/],
