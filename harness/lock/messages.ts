@@ -61,7 +61,7 @@ export function endWithoutJournal(error: unknown): never {
   process.exit(CANNOT_RECORD_CODE);
 }
 
-/** The exit that `endWithoutJournal` causes. It is used for a worker on another machine. */
+/** Builds the exit status for a remote worker whose journal cannot be written, to match a local worker's `endWithoutJournal`. */
 export function exitWithoutJournal(error: unknown): WorkerExit {
   return { code: CANNOT_RECORD_CODE, signal: undefined, stderr: `${CANNOT_RECORD}${messageOf(error)}` };
 }

@@ -529,7 +529,7 @@ export function chooseSweepDefaults({ sweep, virtual }: LockValues): Defaults {
   if (!sweep) return {};
   const always = { faults: "none", jobTime: "constant(1ms)", arrivals: "constant" };
   if (sweep.of !== "rate") return { ...always, rate: "max", duration: "6s" };
-  // Real workers take about as long to start as a round lasts. So a sweep of the rate has fewer rounds.
+  // A rate sweep uses fewer rounds on real processes, because starting the workers takes about as long as a round.
   return { ...always, rate: "250/s", duration: "3s", rounds: virtual ? "3" : "2" };
 }
 

@@ -24,11 +24,14 @@ export type FinishAudit = () => Promise<BenchmarkAudit | undefined>;
 
 /** The first calls may also set the lock up, so the control run is repeated. */
 const CONTROL_RUNS = 3;
-/** The last releases may still be in flight, so a mismatch counts only after this many readings without activity. */
+/**
+ * How many unchanged readings of Redis's counters confirm a mismatch with the lock's calls. The last releases may still be in
+ * flight.
+ */
 const UNCHANGED_READINGS = 20;
 const READ_EVERY_MS = 100;
 
-/** Measures what single calls do in Redis, as a control. The returned function compares all later calls with them. */
+/** Measures the Redis writes and keys of isolated lock calls. The returned function compares the calls under load with that baseline. */
 export async function startAudit(system: AuditedSystem): Promise<FinishAudit> {
   const read = async (): Promise<CallCounts & KeyspaceCounts> => ({
     ...(await system.countCalls()),
@@ -75,7 +78,10 @@ export async function startAudit(system: AuditedSystem): Promise<FinishAudit> {
 
 const isMismatch = ({ missingWrites, leftoverKeys }: BenchmarkAudit): boolean => missingWrites + leftoverKeys > 0;
 
-/** The run's servers never save a snapshot, so their count of changes since the last save only grows. It omits expired keys. */
+/**
+ * Reads the servers' total writes and keys. Snapshots are off, so `rdb_changes_since_last_save` is never reset. Expirations do not
+ * count as writes.
+ */
 export async function readKeyspace(nodes: readonly RedisNodeHandle[]): Promise<KeyspaceCounts> {
   const info = (await Promise.all(nodes.map(({ admin }) => admin.call("INFO")))).join("\n");
   const total = (pattern: RegExp): number => sum([...info.matchAll(pattern)], ([, value]) => Number(value));

@@ -1,4 +1,4 @@
-// The worker's side of a benchmark's audit.
+// Counts a worker's lock calls, so that a benchmark can compare them with Redis's counters.
 import type { Lock } from "../../contracts/lock-adapter.ts";
 
 /** Only a granted lock is released, so `releases` counts the grants whose jobs have ended. */

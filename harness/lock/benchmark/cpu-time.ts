@@ -10,7 +10,10 @@ import type { TimedCycle } from "./time-calls.ts";
 const CYCLES_PER_SAMPLE = 10;
 const MIN_SAMPLES = 10;
 
-/** Uses medians, because V8 compiles in bursts. Undefined if either side has too few cycles. */
+/**
+ * Compares the CPU time of an acquire and release with that of two PINGs. Uses medians, because V8 compiles in bursts. Undefined if
+ * either has too few samples.
+ */
 export function summariseCpu(cycles: readonly TimedCycle[], pings: readonly TimedCycle[]): LatencyBenchmark["cpu"] {
   const [lock, reference] = [estimateCycleMs(cycles), estimateCycleMs(pings)];
   return (

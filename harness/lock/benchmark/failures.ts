@@ -1,4 +1,4 @@
-// A lock that stops working in a benchmark, although its keys are free and Redis answers.
+// Detects a lock that stops working during a benchmark, although its keys are free and Redis is reachable.
 import { count } from "../../core/words.ts";
 import { sentence } from "../../results/causes.ts";
 import type { BenchmarkAudit, FullLoad, LatencyBenchmark } from "../../results/lock-schema.ts";
@@ -32,7 +32,10 @@ export async function findLastingFailure(
   return failing[0]?.failure;
 }
 
-/** A lasting failure is not a violation, because a circuit breaker may stay open for longer than the control run waits. */
+/**
+ * Reports a lock that never recovered as inconclusive, because its circuit breaker may stay open for longer than the benchmark
+ * waits.
+ */
 export const judgeLastingFailures = (benchmarks: readonly LatencyBenchmark[]): InconclusiveReason[] =>
   benchmarks.flatMap(({ arm, lastingFailure }) => {
     if (lastingFailure === undefined) return [];

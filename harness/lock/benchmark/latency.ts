@@ -13,16 +13,16 @@ import type { CallSchedule, TimedCycle } from "./time-calls.ts";
 
 /** High enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
 const CALLS_PER_SECOND = 300;
-/** The reference process sends as many pairs of PINGs as one of four workers makes cycles. */
+/** The rate of reference PING pairs, which equals one worker's acquire rate in a run with four workers. */
 const PINGS_PER_SECOND = CALLS_PER_SECOND / 4;
 /** A lock that completes fewer calls than this share of `CALLS_PER_SECOND` is overloaded. */
 const SUSTAINED_SHARE = 0.9;
 /** An overloaded lock is measured at this share of its capacity. Otherwise its latency would be that of the benchmark's own backlog. */
 const CAPACITY_SHARE = 0.5;
 const WARM_UP_MS = 1_000;
-/** After the warm-up at full speed, V8 finishes compiling in the background, and optimizes the code that waits for timers. */
+/** How long V8 gets after the warm-up to finish background compilation, and to optimize the code that waits for timers. */
 const SETTLE_MS = 2_000;
-/** The measurement runs in blocks until it has this many undisturbed samples, or reaches its time limit. */
+/** The target number of latency samples, excluding those taken during machine stalls. A time limit may end the measurement sooner. */
 const WANTED_SAMPLES = 1_400;
 /** The measurement also continues while the ends of the p99's 95% interval differ by more than this factor. */
 const MAX_P99_SPREAD = 1.45;
@@ -30,7 +30,10 @@ const BLOCK_MS = 1_250;
 const MAX_MEASURE_MS = 12_500;
 /** The minimum sample count for a p99, which even a short run collects. */
 const P99_SAMPLES = 1_000;
-/** A slow lock never reaches `P99_SAMPLES`. Its disturbed samples are dropped if at least this fraction of all samples remains. */
+/**
+ * For a lock too slow to reach `P99_SAMPLES`, samples taken during machine stalls are dropped only if this fraction of all samples
+ * remains.
+ */
 const MOSTLY_UNDISTURBED = 0.75;
 const SLICES = 8;
 /** How long requests are sent before the Redis pause, and again after it. */
@@ -194,7 +197,7 @@ const attachPings = ({ cycles, pings }: Block): TimedCycle[] =>
     return own ? { ...cycle, pingAfterAcquireNs: own.acquireNs, pingAfterReleaseNs: own.releaseNs } : cycle;
   });
 
-/** The measurement gives up early if its time limit would not be enough at the rate so far. */
+/** Whether the latency benchmark should continue. It stops early if samples arrive too slowly to give a p99 within the time limit. */
 export function needsMoreSamples(undisturbed: readonly TimedCycle[], measuredMs: number, scale: number): boolean {
   const count = undisturbed.length;
   const wanted = Math.max(P99_SAMPLES, WANTED_SAMPLES * scale);
@@ -216,7 +219,10 @@ export const permanentJitter = (faults: readonly PlannedFault[], roundMs: number
     return name === "latency" && trigger.kind === "at" && trigger.atMs === 0 && forMs >= roundMs ? fault : [];
   });
 
-/** @param cycles in the order of their schedule. A slow lock fills all slots, and then has fewer cycles than were planned */
+/**
+ * @param cycles the timed acquire-release pairs, in scheduled order. A slow lock hits the concurrency limit, and has fewer than
+ * planned
+ */
 export function summariseCycles(cycles: readonly TimedCycle[], phaseMs: number, undisturbed = cycles): MeasuredLatency {
   const isFiltered =
     undisturbed.length >= (cycles.length >= P99_SAMPLES ? P99_SAMPLES : MOSTLY_UNDISTURBED * cycles.length);
@@ -245,8 +251,8 @@ function summariseCalls(cycles: readonly TimedCycle[]): LatencyBenchmark["slices
 }
 
 /**
- * Counts from when each request was due. Counting from the call would hide the wait for a slot (coordinated omission).
- * @param requests how many were due. One that never got a slot has no cycle
+ * Measures acquire latency from each request's scheduled time, to avoid coordinated omission.
+ * @param requests how many requests were scheduled, including those that were never sent
  */
 export function summariseFromSchedule(
   cycles: readonly TimedCycle[],

@@ -9,7 +9,7 @@ import { sum } from "../../statistics/sums.ts";
 export type Leaks = LatencyBenchmark["leaks"];
 
 const CYCLES = 20;
-/** A slow lock gets fewer cycles, but enough that a single timer is not taken for a leak. */
+/** The fewest acquire-release cycles in a leak check, even for a slow lock. With fewer, a single timer would look like a leak. */
 const MIN_CYCLES = 10;
 const LIMIT_MS = 500;
 /** How long to wait for a lock's background cleanup before counting leaks. */
@@ -45,7 +45,8 @@ export async function countLeaks(runCycle: (index: number) => Promise<boolean>):
 
 function watchHandles(context: AsyncLocalStorage<Cycle>): () => { timers: number; connections: number } {
   const [timers, connections] = [new Set<number>(), new Set<number>()];
-  // A timer that outlives its cycle counts even if it fires before the end. Otherwise a slower machine would count fewer.
+  // A timer that outlives its acquire-release cycle is a leak even if it fires during the check. Otherwise a slower machine would
+  // count fewer leaks.
   const longTimers = new Map<number, { cycle: Cycle; hasFiredLate: boolean }>();
   const hook = createHook({
     init(id, type, _trigger, resource: { _idleTimeout?: number }) {
@@ -73,7 +74,7 @@ function watchHandles(context: AsyncLocalStorage<Cycle>): () => { timers: number
 
 type Emitter = EventEmitter | EventTarget;
 
-/** `once` calls `on`, and `prependOnceListener` calls `prependListener`. */
+/** The EventEmitter methods that add a listener. `once` and `prependOnceListener` are covered, because they call these. */
 const ADDING_METHODS = [
   [EventEmitter.prototype, "on"],
   [EventEmitter.prototype, "addListener"],

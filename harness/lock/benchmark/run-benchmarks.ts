@@ -42,7 +42,7 @@ const MESSAGE_DELAY_NS = 20e6;
 const SINGLE_CALL_GAP_NS = 3e6;
 /** How late a worker on a busy machine may still send the audit's control call. */
 const SINGLE_CALL_WAIT_NS = 5e9;
-/** How long a benchmark may take in addition to the length of a round. Only a lock that blocks its worker needs so long. */
+/** A benchmark's timeout, on top of one round's length. Only a lock that blocks its worker reaches this limit. */
 const TIMEOUT_MS = 120_000;
 /** A worker that takes longer than this to close is not worth reusing. */
 const FINISH_MS = 1_000;
@@ -53,7 +53,7 @@ interface Step {
   armRound: PlannedArmRound;
 }
 
-/** Runs one benchmark at a time. One that cannot finish leaves a warning, unless a worker crashed in it. */
+/** Runs the benchmarks sequentially. An unfinished benchmark gives a warning, and a worker crash fails the run. */
 export async function runBenchmarks(names: readonly BenchmarkName[], options: BenchmarkOptions): Promise<Benchmarks> {
   const { plan, signal } = options;
   const results: Benchmarks = { latency: [], fullLoad: [], benchmarkCrashes: [], warnings: [] };
@@ -93,7 +93,7 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
         `The throughput of ${arm} includes the cost of its bridge, which cannot run without the lock.`,
       );
   } catch (error) {
-    // A crash rejects the worker's call just before it is recorded.
+    // Wait for a possible worker crash to be recorded, which happens just after the call to that worker rejects.
     await setImmediate();
     if (!signal.aborted) results.warnings.push(`The ${name} of ${arm} was not measured: ${messageOf(error)}`);
   } finally {
@@ -143,7 +143,7 @@ async function latencyOf(
   const conditions = {
     serverPids: isBridged(arm.lock) ? undefined : pids,
     timePings,
-    // Counting leaks slows a process for good, and a built-in lock's process is reused for the throughput benchmark.
+    // Skip the leak check for built-in locks: it permanently slows the process, which the throughput benchmark reuses.
     countLeaks: isBridged(arm.lock) || isBuiltIn(arm.lock) ? undefined : workers.countLeaks,
     faults: round.faults,
     roundMs: plan.roundMs,

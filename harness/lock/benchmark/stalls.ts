@@ -1,10 +1,10 @@
-// Tells which samples of the latency benchmark the machine has disturbed.
+// Detects machine stalls, so that the latency benchmark can drop the samples that they inflated.
 
 import { quantile, sorted } from "../../statistics/quantiles.ts";
 import { sum } from "../../statistics/sums.ts";
 import type { TimedCycle } from "./time-calls.ts";
 
-/** A period in which the meter's timer was due, but its process did not run. */
+/** A machine stall: a period in which a monitoring timer was due, but its process did not run. */
 export interface Stall {
   startNs: number;
   endNs: number;
@@ -16,11 +16,11 @@ const TICK_MS = 1;
  * machine too.
  */
 const MIN_STALL_NS = 1.3e6;
-/** The meter sees only the stalls of its own core, so nearby calls count as disturbed too. */
+/** Lock calls this close to a machine stall are dropped too, because stalls are observed on only one core. */
 const MARGIN_NS = 10e6;
 /** If one stall follows another within this time, the machine was busy between them too. */
 const BURST_GAP_NS = 100e6;
-/** A stall that is shorter than this share of a typical acquire makes no difference to it. */
+/** Machine stalls shorter than this fraction of the median acquire latency are ignored. */
 const NEGLIGIBLE_SHARE = 0.1;
 /** A cycle that used a processor for less than this share of its time was waiting, and not computing. */
 const BUSY_SHARE = 0.4;
@@ -51,10 +51,10 @@ function startStallMeter(nowNs: () => number): { stalls: readonly Stall[]; stop(
 }
 
 /**
- * The cycles that began away from every stall of the machine. Two rules keep a lock from hiding its own slow calls:
- * - A cycle's own length plays no part, because a long call is more likely to overlap a stall.
- * - A stall does not count if it began in a cycle that kept a processor unusually busy, because that cycle may have caused it.
- *   If processor times are unknown, a slow cycle is assumed to have done so, unless the stall stopped all other calls too.
+ * Selects the acquire-release cycles that did not start near a machine stall. Two rules keep a lock from hiding its own slow calls:
+ * - Only a cycle's start time matters, because a long call is more likely to overlap a stall.
+ * - A stall is ignored if it began during a cycle with unusually high CPU use, which may have caused it.
+ * Without CPU times, any slow cycle is assumed to be the cause, unless the stall stopped all other calls too.
  */
 export function selectUndisturbedCycles(cycles: readonly TimedCycle[], stalls: readonly Stall[]): TimedCycle[] {
   const median = (read: (cycle: TimedCycle) => number | undefined): number =>
@@ -89,7 +89,7 @@ function mayHaveCaused(
   return cpuNs !== undefined || all.some(beganMeanwhile);
 }
 
-/** How many of these cycles overlapped a stall that took a noticeable share of their time, and so may have caused a timeout. */
+/** Counts the acquire-release cycles that may have timed out because a machine stall took a significant part of their duration. */
 export const countStalledCycles = (cycles: readonly TimedCycle[], stalls: readonly Stall[]): number =>
   cycles.filter(({ dueNs, calledNs = dueNs, returnedNs = Number.POSITIVE_INFINITY, endedNs = returnedNs }) =>
     stalls.some(
@@ -99,7 +99,7 @@ export const countStalledCycles = (cycles: readonly TimedCycle[], stalls: readon
     ),
   ).length;
 
-/** How many requests were due while the machine stood still. That many may not have been answered by the end of their phase. */
+/** Counts the requests scheduled during machine stalls. Up to this many may be unanswered at the end through no fault of the lock. */
 export const countDueInStalls = (stalls: readonly Stall[], perSecond: number): number =>
   Math.floor((perSecond * sum(stalls, ({ startNs, endNs }) => endNs - startNs)) / 1e9);
 

@@ -20,7 +20,7 @@ const BLOCK_MS = 1_000;
 const MIN_SLICE_MS = 60;
 const MAX_SLICE_MS = 1_000;
 const MIN_PAIRS = 4;
-/** The first part of a slice does not count, because jobs of the previous slice are still running. */
+/** The fraction of each time slice to discard at its start, while jobs from the previous slice are still running. */
 const HANDOVER_SHARE = 0.25;
 const TOP_UP_EVERY_MS = 10;
 /** The target queue depth: more jobs than the workers can finish between two top-ups. */
@@ -65,7 +65,7 @@ async function measureSlices({ workers, scale, nextStartNs }: BenchmarkPhase): P
   const readBusyShare = watchProcessors();
   let measuredMs = 0;
   do {
-    // Jobs get faster as V8 optimizes them. Slices can then be shorter, which gives more pairs.
+    // Jobs get faster as V8 optimizes them, so shorten the time slices to get more comparisons with and without the lock.
     schedule = plan(chooseSliceMs(spansOf(timed), schedule), BLOCK_MS * scale);
     timed = await workers.timeJobs(schedule);
     const rates = ratesBySlice(spansOf(timed), schedule);
@@ -91,13 +91,13 @@ export function needsMoreSlices({ withLock, withoutLock }: FullLoadSlices, measu
 
 const spansOf = (timed: readonly TimedJobs[]): JobSpan[] => timed.flatMap(({ spans }) => spans);
 
-/** Makes a slice long enough for an average job with the lock to finish during the handover. */
+/** Chooses a time slice long enough that an average job with the lock finishes within the discarded start of the next slice. */
 export function chooseSliceMs(spans: readonly JobSpan[], previous: SliceSchedule): number {
   const jobMs = meanLockedJobMs(spans, previous) ?? MAX_SLICE_MS;
   return Math.round(Math.min(MAX_SLICE_MS, Math.max(MIN_SLICE_MS, jobMs / HANDOVER_SHARE)));
 }
 
-/** @throws Error if jobs with the lock occupied the workers throughout the slices without it, which would make both figures wrong */
+/** @throws Error if jobs with the lock are so slow that they fill the no-lock time slices too, which would distort both throughputs */
 export function requireSeparateSlices(spans: readonly JobSpan[], schedule: SliceSchedule): void {
   const jobMs = meanLockedJobMs(spans, schedule);
   if (jobMs === null) throw new Error("at saturation, jobs with the lock stopped finishing.");

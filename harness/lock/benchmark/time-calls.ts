@@ -22,7 +22,10 @@ export interface CallSchedule {
   gapNs: number;
   /** How long after `endNs` a worker still sends requests that are overdue. */
   catchUpNs: number;
-  /** The lock's servers on this machine. Absent: the lock runs outside the worker, so cycles have no processor times. */
+  /**
+   * The PIDs of the local Redis servers, for measuring CPU time. Absent if the lock runs outside the worker, where CPU time is not
+   * measured.
+   */
   serverPids?: readonly number[] | undefined;
 }
 
@@ -37,14 +40,14 @@ export interface TimedCycle {
   endedNs?: number;
   /** The processor time that the worker and the servers used during the cycle. */
   cpuNs?: number;
-  /** The processor time that the worker had used in all when the cycle began. */
+  /** The worker's cumulative CPU time at the start of the acquire. */
   workerCpuNs?: number;
   /** When acquire returned. */
   returnedNs?: number;
   /** Absent unless the lock was granted. */
   acquireNs?: number;
   releaseNs?: number;
-  /** The two PINGs that the reference process sent next. */
+  /** The latencies of the two reference PINGs that followed this acquire and release. */
   pingAfterAcquireNs?: number | undefined;
   pingAfterReleaseNs?: number | undefined;
 }
@@ -53,7 +56,10 @@ export interface BenchmarkCaller extends Pick<ConnectedWorker, "journal" | "assi
   lock: Pick<Lock, "acquire" | "release">;
 }
 
-/** At its end, a phase waits for the calls in flight until none has returned for this long. Otherwise they would delay the next phase. */
+/**
+ * A benchmark phase waits for its in-flight calls, so that they do not delay the next phase. It gives up after this long without a
+ * reply.
+ */
 const LAST_CALLS_MS = 3_000;
 
 /** Acquires and releases unused keys on schedule, with at most `--concurrency` calls in flight. */
@@ -115,7 +121,7 @@ function readOwnCpuNs(): number {
   return (user + system) * 1_000;
 }
 
-/** The processor time of this process, plus that of some others where Linux's scheduler statistics are available. */
+/** Opens a reader for the total CPU time of this process and of `pids`. The latter count only where Linux's `schedstat` is available. */
 function openCpuClock(pids: readonly number[]): { readNs(): number; close(): void } {
   const files = pids.flatMap((pid) => tryOr(() => [openSync(`/proc/${pid}/schedstat`, "r")], []));
   const buffer = Buffer.alloc(24);

@@ -6,7 +6,7 @@ import { toDelayMs } from "../../core/waiting.ts";
 import type { ConnectedWorker } from "../worker/connected-worker.ts";
 import { executeDelivery } from "../worker/execution.ts";
 
-/** Slices alternate: the first runs with the lock, the second without it. All workers switch by one clock, without a message. */
+/** Time slices that alternate between running jobs with the lock (first) and without it. Workers switch by a shared clock. */
 export interface SliceSchedule {
   /** In ns since the start of the run. */
   startNs: number;
@@ -40,7 +40,7 @@ export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: 
       await delivery.ack();
       isDone = true;
     };
-    // Jobs from before the first slice use the lock, as that slice does.
+    // Jobs that start before the first time slice are treated as part of it, and so use the lock.
     const lock = sliceUsesLock(Math.max(0, sliceAt(schedule, startNs))) ? tools.lock : noLock;
     await executeDelivery({ ...delivery, look: () => delivery.look(), ack }, { ...tools, lock });
     if (isDone) spans.push([startNs, now()]);

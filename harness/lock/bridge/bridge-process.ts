@@ -62,7 +62,7 @@ export function startBridgeProcess(
   function kill(): void {
     isClosing = true;
     process.off("exit", kill);
-    // A child that could not be started has no id. Node would signal our own process group then.
+    // A child that failed to spawn has no PID, and killing it would signal our own process group.
     if (child.pid !== undefined) child.kill("SIGKILL");
   }
   process.once("exit", kill);

@@ -35,7 +35,7 @@ export async function createBridgedLock(
     onFailure,
   });
 
-  /** @param numeral the number of the call, because two calls may have the same name */
+  /** @param numeral the call's id as a string. It replaces the lock name, which two calls may share */
   function run(numeral: string, work: () => Promise<void>, ttlMs: number): Promise<void> {
     const number = Number(numeral);
     const call = calls.get(number)!;

@@ -37,8 +37,8 @@ export function parseCallSteps(text: string): StepSyntax[] {
 }
 
 /**
- * Moves each instance whose method is called, as in `new Locks(redis).run(name, work)`, into a step of its own.
- * @param isFixed whether a variable has the same value for all jobs. An instance that needs any other stays in place
+ * Hoists each inline instance, such as `new Locks(redis)` in `new Locks(redis).run(name, work)`, into a separate statement.
+ * @param isFixed whether a variable has the same value for all jobs. Instances that use per-job variables are not hoisted
  */
 export function extractInstances(
   steps: readonly StepSyntax[],

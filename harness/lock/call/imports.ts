@@ -15,7 +15,7 @@ export type Exports = Record<string, unknown>;
 
 /** Imports values from the project that contains a lock's file, within one process. */
 export interface Project {
-  /** The value of a name in `listImports`. Undefined: there is no such name, or Holdfast supplies it. */
+  /** Imports a name that `listImports` found. Undefined if the name is unknown, or if Holdfast supplies its value. */
   importName(name: string): Promise<unknown>;
   /** The exports of the project's Redis library. */
   importClientLibrary(): Promise<Exports>;
@@ -69,7 +69,10 @@ export const readImports = (source: string): { local: string; specifier: string 
 
 const importsByFile = new Map<string, Map<string, ImportBinding>>();
 
-/** The names that a file imports, and those that the imported files of the project export or import. The nearest one counts. */
+/**
+ * Lists a file's imports, plus the imports and exports of the project files that it imports. If names clash, the shallowest import
+ * wins.
+ */
 export function listImports(file: string): ReadonlyMap<string, ImportBinding> {
   return remembered(importsByFile, file, () => {
     const bindings = new Map<string, ImportBinding>();
@@ -112,7 +115,7 @@ function listDependencies(folder: string): string[] {
   return dirname(folder) === folder ? names : [...names, ...listDependencies(dirname(folder))];
 }
 
-/** The installed Redis library that the file imports, or else that its project depends on. Without any, Holdfast's own ioredis. */
+/** Finds the Redis library to use: the one that the file imports, else a dependency of its project, else Holdfast's own ioredis. */
 export const findClientLibrary = (file: string): Omit<ImportBinding, "exported"> =>
   remembered(librariesByFile, file, () => onDisk(() => chooseLibrary(toRealPath(file))));
 
@@ -121,7 +124,7 @@ function chooseLibrary(from: string): Omit<ImportBinding, "exported"> {
   const names = [...(OF_NODE_REDIS.test(readSource(from)) ? ["redis"] : []), ...listDependencies(dirname(from))];
   const installed = (specifiers: string[]): Omit<ImportBinding, "exported">[] =>
     specifiers.map((specifier) => ({ specifier, from }));
-  // An application often has a REST client for its rate limiter, beside the client of its lock.
+  // Rank REST clients last, because an application often has one only for its rate limiter.
   const isRest = ({ specifier }: { specifier: string }): number => Number(REST_LIBRARIES.includes(specifier));
   const library = [imported.filter(({ isDirect }) => isDirect), imported, installed(names), installed(REDIS_LIBRARIES)]
     .flatMap((candidates) => candidates.toSorted((a, b) => isRest(a) - isRest(b)))

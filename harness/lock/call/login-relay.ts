@@ -21,7 +21,7 @@ export async function startLoginRelay(node: LockNode): Promise<LoginRelay> {
   const admitted = new Set<string>();
   const server = net.createServer({ noDelay: true }, (client) => {
     client.unref().on("error", () => {});
-    // A socket of this process has been admitted by the time that its first bytes arrive.
+    // Check the allowlist when the first bytes arrive, because this process has registered its own sockets by then.
     client.once("readable", () => {
       if (admitted.delete(`${client.remoteAddress}:${client.remotePort}`)) relay(client, node);
       else client.destroy();

@@ -1,4 +1,4 @@
-// A name in `--call` means the first of these: an export of the module, a global, a supplied value, something that the module imports.
+// Resolves the names in `--call`, in this order: the module's exports, globals, values that Holdfast supplies, the module's imports.
 import type { LockContext } from "../../contracts/lock-adapter.ts";
 import { didYouMean } from "../../core/config/nearest.ts";
 import type { VariableReference } from "./call-syntax.ts";
@@ -25,8 +25,9 @@ const GLOBALS: Exports = {
 const SUPPLIED: Exports = { config, stub };
 
 /**
- * Returns the function that gives one worker the values of a call's names. A method of the default export keeps its `this`.
- * @throws Error if an export is not a function. The returned function throws it for an unknown name
+ * Returns a function that resolves the variables of `--call` for one worker, and rejects on an unknown name. Methods of the default
+ * export keep their `this`.
+ * @throws Error if a called export is not a function
  */
 export function resolveCallVariables(
   references: readonly VariableReference[],
@@ -34,7 +35,7 @@ export function resolveCallVariables(
   file: string,
   project: Project,
 ): (context: LockContext) => Promise<Exports> {
-  // Node gives `module.exports` as the default export, and the loader gives only its members.
+  // Node exposes `module.exports` as the default export, whereas Holdfast's loader exposes its properties directly.
   const inner = Object(module.default ?? module) as Exports;
   const found: Exports = {};
   const others = new Set<string>();

@@ -16,7 +16,7 @@ export async function chooseRedisEnv(file: string): Promise<NodeJS.ProcessEnv> {
   return { ...DEFAULT_REDIS_VARIABLES, ...(usesRest && REST_VARIABLES) };
 }
 
-/** Sets the variables that are missing, since many modules do not load without them. Returns the function that removes them. */
+/** Sets any of these environment variables that are unset, since many modules need them to load. Returns a function that undoes this. */
 export function setMissingEnv(variables: NodeJS.ProcessEnv): () => void {
   const missing = Object.entries(variables).filter(([name]) => process.env[name] === undefined);
   for (const [name, value] of missing) process.env[name] = value;

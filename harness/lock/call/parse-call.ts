@@ -100,7 +100,7 @@ function compileCall(text: string): CompiledCall {
   return { setup, preparation, acquire, release, takesName: uses(steps, "name"), takesTtl, references };
 }
 
-/** @param ofJob the variables of a job, which hide those of the worker */
+/** @param ofJob the names of the per-job variables, which shadow per-worker variables */
 function toFunction(code: string, variables: readonly string[], ofJob: ReadonlySet<string>): Step["run"] {
   const fromWorker = variables
     .filter((name) => !ofJob.has(name))

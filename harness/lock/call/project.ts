@@ -65,7 +65,7 @@ async function importFile(file: string): Promise<unknown> {
   return module;
 }
 
-/** Loads a lock, a job or a queue in a real process. What Node cannot load by itself goes through the loader of simulated processes. */
+/** Loads a lock, job or queue module in a real process. Falls back to the simulation's module loader if Node cannot load the file. */
 export const loadWorkload = (path: string): Promise<Exports> => loadModule(path, importFile);
 
 /** The project of a file that `loadWorkload` has loaded. */

@@ -20,7 +20,10 @@ interface Redirection {
   relay?: LoginRelay | undefined;
   /** The run's own servers. Connections to them are not redirected. */
   given: readonly Address[];
-  /** True: an adapter may use other services, so only what looks like a client of Redis is redirected. */
+  /**
+   * True if the lock is an adapter. An adapter may use other services, so only connections that appear to be for Redis are
+   * redirected.
+   */
   isAdapter: boolean;
   /**
    * True if the user's job or queue runs in this process and must reach its own servers. Only connections opened inside `runInLockContext` are

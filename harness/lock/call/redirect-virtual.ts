@@ -9,7 +9,7 @@ export type RedirectedProcesses = Map<VirtualProcess, (host: string, port: numbe
 /** Redirects connections for unknown addresses to the simulated Redis. Call it once all servers are listening. */
 export function redirectInNetwork(network: VirtualNetwork, redisPort: number): RedirectedProcesses {
   const processes: RedirectedProcesses = new Map();
-  // A server that is down keeps its port.
+  // Remember the servers' ports now, so that connections to a server are not redirected while it is down.
   const given = new Set(network.listeners.keys());
   network.listenerAt = (host, port, from) => {
     const onOwnAddress = processes.get(from);

@@ -72,7 +72,7 @@ export const durationOfMs = (ms: number): string => duration(ms * 1e6);
 export const provenCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "proven", fix });
 export const likelyCause = (cause: string, fix?: string): Diagnosis => ({ cause, certainty: "likely", fix });
 
-/** The number of holds whose key the trace shows, for the properties that need the keys. */
+/** Counts the lock grants whose Redis key appears in the command trace, or returns the reason why keys cannot be traced. */
 export function countTracedHolds(round: LockRound): { grants: number } | string {
   const { decides, usesRedis } = round.capabilities;
   if (!decides || !usesRedis) return "the lock stores no keys of its own in Redis";

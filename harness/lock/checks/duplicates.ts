@@ -64,7 +64,7 @@ export function redeliveryCause(index: RoundIndex, { steps }: ExecutionEffect): 
   if (!steps || steps.acks.some(({ end }) => end?.phase === "ok")) return undefined;
   const unknown = steps.acks.find(({ end }) => end?.phase === "info" && end.outcome === "unknown");
   if (unknown) return unknown.end;
-  // The queue treated the job as failed, and delivers it again. This is no excuse if the queue's own lock is under
+  // A `gone` acknowledgement means that the queue redelivers the job. That excuses a duplicate, unless the queue's own lock is under
   // test.
   const gone = steps.acks.find(({ end }) => end?.phase === "fail" && end.outcome === "gone");
   if (gone && capabilitiesOf(index).decides) return gone.end;

@@ -75,8 +75,8 @@ function describe(
 }
 
 /**
- * Documents that were written with different values. An idempotent job writes the same value each time, so it leaves none,
- * however often it runs.
+ * Lists the documents that received different values. Repeating an idempotent job produces none, because it always writes the same
+ * value.
  */
 export function differingRows(index: RoundIndex): string[] {
   const writes = index.witness.flatMap(({ outcome, detail }) =>

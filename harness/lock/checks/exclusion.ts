@@ -225,7 +225,7 @@ function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Ove
       ? `${who} got the lock after its lease had ended`
       : `${who}'s lease expires ${duration(leftNs)} after this event`;
   const tag = "exclusion: expired hold";
-  // A lock on several servers must refuse a grant that comes too late.
+  // An expired lease is no excuse if a quorum lock granted it after it had already expired.
   const limit = lateGrantOf(round, hold)?.isViolation ? undefined : "outlived lease";
   const promised: EventNote = [
     hold.acquire.end,
@@ -279,7 +279,7 @@ function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWind
     !effects.link &&
     effects.server !== "gone" &&
     key.endNs - endNs > 0.6 * round.ttlMs * 1e6;
-  // A lock that tries again at its usual interval has not stopped, even if that interval leaves no time for a second try.
+  // Blame the fault for a failed renewal if the lock kept its usual renewal interval, even if the next attempt came too late.
   const failed = findFailedRenewal(round, hold);
   if (failed && !failed.hasStopped) return failed.fault;
   const sinceNs = key
@@ -322,7 +322,7 @@ function lostKey(round: LockRound, { earlier, later }: Overlap): OverlapExplanat
   return { tag: "exclusion: broken assumption", limit: "lost writes", reason, notes: [[fault.event, fault.name]] };
 }
 
-/** For a lock that renews itself: the holder's wait for a processor, ms, if this wait explains why its key expired. */
+/** How long a self-renewing lock's holder waited for a CPU. Undefined unless that wait explains why the holder's key expired. */
 function starvedMs(round: LockRound, { earlier, startNs }: Overlap): number | undefined {
   const key = round.decidingKeyOf(earlier);
   if (round.renewal !== "auto" || key?.end?.how !== "expired" || round.capabilities.isSimulated) return undefined;
@@ -386,7 +386,7 @@ function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Anomaly
   const { endNs, from, basis } = round.promiseOf(hold, atNs);
   // A lease can appear to end before acquire was called only if the worker's clock jumped. It is then still valid.
   if (endNs > atNs || endNs < (acquire.invoke?.atNs ?? 0)) return undefined;
-  // The key may stay for longer than promised, and a lock that names no TTL may renew where the trace does not show it.
+  // Check the key too: it may outlive the promised lease, and a lock that chooses its own TTL may renew outside the trace.
   const key = round.decidingKeyOf(hold);
   const { choosesTtl, tellsLoss } = round.capabilities;
   // A wrapper such as `withLock` may have waited for the lock, so its lease may start as late as the grant.

@@ -12,7 +12,7 @@ export interface FailedRenewal {
   fault: FaultWindow;
   error: HistoryEvent;
   key: KeyEntry;
-  /** True: the next renewal was due during the job, and did not come. */
+  /** True if the lock stopped renewing: the next renewal was due during the job, but was never sent. */
   hasStopped: boolean;
 }
 
@@ -33,7 +33,7 @@ export function findFailedRenewal(round: LockRound, hold: Hold): FailedRenewal |
   const intervalNs = error.atNs - leased.startNs;
   const next = round.renewalsOf(hold, 0).find((event) => round.timeOf(event) > error.atNs);
   const nextNs = next ? round.timeOf(next) : hold.endNs;
-  // The key expired although a renewal came in time, so the error is not the reason.
+  // If the next renewal arrived before the key expired, the failed renewal did not cause the expiry.
   if (nextNs < key.endNs - 2 * round.errorNs - 1e6) return undefined;
   const dueNs = error.atNs + LATEST_INTERVALS * intervalNs;
   // A fault after the key's expiry may have kept the next renewal from reaching Redis.
@@ -51,7 +51,7 @@ export function explainMissingRenewal(round: LockRound, hold: Hold, sinceNs: num
     (one) => one.execution.worker === execution.worker && one.execution.incarnation === execution.incarnation,
   );
   const lastNs = Math.max(0, ...own.flatMap((one) => round.renewalsOf(one).slice(-1).map(round.timeOf)));
-  // A renewal that gets an error is not in the trace, so the fault may have hit the very first one.
+  // Failed renewals are not traced, so a fault may have hit the first renewal even if the trace shows none.
   const fault = round
     .faultsDuring({ startNs: lastNs, endNs: hold.endNs }, execution.worker)
     .find(

@@ -200,7 +200,7 @@ function expiringCounter(round: LockRound, [first]: readonly FencedHold[]): Anom
     const all = round.trace
       .filter(isCommand)
       .filter(({ detail }) => detail.physicalKey === count.detail.physicalKey && keyChangeOf(detail).kind === "expire");
-    // A release may remove the TTL again, but a holder that dies sends none.
+    // Check the counter's TTL at the grant too. A release may remove that TTL, but a holder that crashes never releases.
     const atGrant = all.findLast((event) => round.timeOf(event) <= first!.hold.startNs + round.errorNs);
     return [atGrant, all.at(-1)].find(
       (event) => event && event.detail.command !== "PERSIST" && event.detail.client !== "fault",
@@ -264,12 +264,12 @@ function judgeWrite(round: LockRound, one: FencedHold, holds: readonly FencedHol
 const CLOCKS_APART_MS = 500;
 
 /**
- * True if each token equals its worker's wall clock during the acquire, in s, ms or µs. The tokens must not fit one
- * clock, because this could be the clock of Redis.
+ * True if each fencing token equals its worker's wall clock during the acquire, in s, ms or µs. False if a single clock explains all
+ * tokens, because that clock could be Redis's.
  */
 function areFromClocks(holds: readonly (Hold & { fence: number })[]): boolean {
   return [1_000, 1, 0.001].some((unitMs) => {
-    // Each token was read from a clock during its acquire. These are the limits of this clock's offset from the time of the run.
+    // Assuming that each token is a timestamp taken during its acquire, bound the offset between its clock and the run's clock.
     const ranges = holds.map(({ fence, acquire: { end, invoke = end } }) => ({
       leastMs: fence * unitMs - end.atNs / 1e6,
       mostMs: (fence + 1) * unitMs - invoke.atNs / 1e6,

@@ -22,7 +22,7 @@ export function findingsOf(cases: readonly ClassifiedAnomaly[]): Record<"finding
   const explaining = new Set<string>();
   for (const violation of [...shown.values()].filter(({ kind }) => kind === "violation")) {
     for (let link = findCausalLink(violation, cases); link; link = findCausalLink(link.reason, cases)) {
-      // The evidence of a cause shows the same incident as that of its consequence.
+      // As the example of a cause, show the occurrence that led to the reported violation.
       if (!explaining.has(idOf(link.reason))) shown.set(idOf(link.reason), link.reason);
       explaining.add(idOf(link.reason));
     }
@@ -61,7 +61,7 @@ function toFinding(shown: ClassifiedAnomaly, count: number, cases: readonly Clas
 
 interface CausalLink {
   reason: ClassifiedAnomaly;
-  /** True if the cause came first and involves one of the same job executions. False if it may only concern the same lock. */
+  /** True if the cause came first and shares a job execution with its consequence. Sharing only the lock is not proof. */
   isProven: boolean;
 }
 

@@ -15,7 +15,7 @@ import type { LockRound } from "./round.ts";
 export const requiresHandOver = (round: LockRound): boolean =>
   hasRivalLoops(round.plan) || jobFates(round).waiting.size > 0;
 
-/** Counts the grants for which a worker had waited, and those asked for after a refusal of their key. */
+/** Counts the contended grants: the worker either waited for the previous holder, or requested a key that had been refused before. */
 export function countHandOvers(round: LockRound): number {
   const firstRefusalNs = new Map<string, number>();
   for (const { key = "", acquires } of round.index.executions.values()) {

@@ -34,7 +34,7 @@ export function detectHang(round: LockRound, execution: Execution, { invoke, end
     pending.endNs - pending.startNs - coveredNs(pending, [...taken, ...workerPauses(round.index, execution.worker)]);
   if (countedNs <= budgetNs) return undefined;
   const faults = round.faultsDuring(pending, execution.worker);
-  // A fault explains the wait only if the call would have been in time without it. An error reply delays nothing.
+  // A fault excuses a slow call only if the call would otherwise have met its time limit. Injected error replies add no delay.
   const delaying = faults.filter((one) => holdsCommands(one) && one.params.error === undefined);
   const fault = countedNs - coveredNs(pending, delaying) <= budgetNs ? delaying[0] : undefined;
   const shortFaults = countShortFaults(round, execution, pending, budgetNs);

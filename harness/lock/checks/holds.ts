@@ -81,7 +81,7 @@ function endOfHold(
   if (reported) return { endNs: reported.endEvent.atNs, ...reported };
   const lastOwn = incarnation?.lastOwn;
   if (incarnation?.ended && lastOwn) {
-    // The end of a real process is noticed late. A simulated process has an exact end, and takes no samples.
+    // A real process's exit is noticed late, so use its last event instead. A simulated process's exit time is exact.
     const last = incarnation.ready?.detail?.simulated === true ? incarnation.ended : lastOwn;
     return { endNs: Math.max(granted.atNs, last.atNs), endedBy: "death", endEvent: incarnation.ended };
   }

@@ -93,7 +93,7 @@ function idleStretches(index: RoundIndex, plan: LockPlan): IdleStretch[] {
     end(change.worker, state, atNs, change.event);
     if (change.kind === "delivered" && change.job !== undefined) taken.add(change.job);
     if (change.kind === "delivered" && change.job !== undefined && waiting.has(change.job)) {
-      // The last waiting job is taken. So the idle stretches of the other workers end here.
+      // Taking the last queued job ends the other workers' idle periods, which count only while a job is waiting.
       if (waiting.size === 1) for (const [other, its] of workers) if (its !== state) end(other, its, atNs);
       waiting.delete(change.job);
     }
@@ -113,7 +113,7 @@ function loadChangesOf(index: RoundIndex, plan: LockPlan): LoadChange[] {
   for (const { deliver, job, worker, last, acquires, releases } of index.executions.values()) {
     if (!deliver) continue;
     changes.push({ atNs: deliver.atNs, kind: "delivered", worker, job, event: deliver });
-    // An execution that still waits for an answer, or has the lock, counts as running until the end.
+    // A job execution that never finished its last call, or never released its lock, counts as running until the round ends.
     const isAtWork = releases.length === 0 && acquires.some(({ end }) => end?.phase === "ok");
     if (last.phase !== "invoke" && !isAtWork) changes.push({ atNs: last.atNs, kind: "concluded", worker, event: last });
   }

@@ -62,8 +62,8 @@ const showsGrantWithoutKey = (found: ClassifiedAnomaly): boolean =>
   (["exclusion: broken promise", ...OVERLAP_SYMPTOM_TAGS].includes(found.tag) && hasHolderWithoutKey(found));
 
 /**
- * Whether a holder got the lock during a fault in which the lock demonstrably granted without a key. The trace can credit such a holder
- * with the key of another job in its worker, and then looks like a shared token or an early release.
+ * True if a holder acquired the lock during an outage in which the lock is known to have granted without writing a key. The trace
+ * may attribute another job's key to such a holder, which falsely suggests a shared token or an early release.
  */
 function hasHolderFromOutage(found: ClassifiedAnomaly, cases: readonly ClassifiedAnomaly[]): boolean {
   const { round } = found;
@@ -91,8 +91,8 @@ const holdsOf = ({ round, executions }: ClassifiedAnomaly): Hold[] =>
   );
 
 /**
- * True if a holder had no key on a majority of the servers. The grant check misses this if another key existed, because a lock may
- * hand its key over.
+ * True if a holder's key was on fewer than a majority of the servers. The grant check allows this if another key existed, because a
+ * lock may pass its key to the next holder.
  */
 function hasHolderWithoutKey(found: ClassifiedAnomaly): boolean {
   const { round } = found;
@@ -101,7 +101,7 @@ function hasHolderWithoutKey(found: ClassifiedAnomaly): boolean {
   return areKeysKnown && holdsOf(found).some((hold) => round.keysOf(hold).length < round.quorum);
 }
 
-/** Every fault that began before the affected jobs ended, because its harm can show long after it has healed. */
+/** Lists the kinds of fault that began before the affected jobs ended. Healed faults are included, because harm can show much later. */
 function listFaultKinds({ round, atNs, executions }: ClassifiedAnomaly): string[] {
   const endNs = executions.reduce((latestNs, { last }) => Math.max(latestNs, last.atNs), atNs);
   const begun = faultWindows(round.index).filter(({ startNs }) => startNs <= endNs);

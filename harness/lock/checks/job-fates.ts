@@ -68,7 +68,7 @@ function neverWorked(index: RoundIndex): boolean {
       .map(({ startNs }) => startNs),
   );
   const calls = [...index.executions.values()].flatMap(({ acquires }) => acquires);
-  // An acquire that was hit by a fault may have taken the key, so every earlier call must have ended before the first fault.
+  // Require all early acquires to have failed before the first fault, because an acquire that a fault hit may have taken the key.
   const early = calls.filter(({ invoke }) => invoke && invoke.atNs < firstFaultNs);
   return early.length > 0 && early.every(({ end }) => end?.error !== undefined && end.atNs < firstFaultNs);
 }

@@ -207,7 +207,7 @@ function lastAnswer(steps: readonly Execution[]): string {
   const last = steps.flatMap(({ acquires }) => acquires.flatMap(({ end }) => end ?? [])).at(-1);
   if (last?.error !== undefined) return `, and its last acquire failed (${last.error})`;
   if (last?.outcome !== "refused") return "";
-  // If another job had held the key at the last try, this job would count as waiting.
+  // The key was free at this refusal. Otherwise the job would have been classified as waiting instead of lost.
   const reason = last.detail?.reason;
   return `, and the lock refused its last attempt although nobody held the key${reason === undefined ? "" : ` ("${reason}")`}`;
 }

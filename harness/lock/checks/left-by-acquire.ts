@@ -94,7 +94,7 @@ const requestsOf = (round: LockRound, call: AcquireSpan): CommandEvent[] =>
 function findEnding(round: LockRound, entry: KeyEntry, calls: readonly AcquireSpan[]): Ending | undefined {
   const call = calls[0]!;
   const holds = round.holdsNamed(call.name).filter(({ execution }) => execution.worker === entry.written.worker);
-  // An adapter that answers "indeterminate" has said that it may have the key.
+  // Only definite failures count here, because an "indeterminate" acquire already admits that it may have written the key.
   if (calls.every(({ execution }) => execution.acquires[0]?.end?.phase === "fail")) {
     const isUsed = holds.some((hold) => intersects(hold, entry.startNs, entry.endNs));
     if (isUsed || !entry.written.isChecked || entry.end?.by || entry.endNs <= call.endNs) return undefined;
@@ -104,7 +104,7 @@ function findEnding(round: LockRound, entry: KeyEntry, calls: readonly AcquireSp
   const granted = holds.find(({ execution, startNs }) => execution === call.execution && startNs > entry.startNs);
   if (!granted || calls.length > 1 || nodes > 1 || holders > 1 || entry.type !== "string") return undefined;
   const isSameKey = ({ physicalKey }: { physicalKey: string }): boolean => physicalKey === entry.physicalKey;
-  // A lock with several keys rightly keeps one while it waits for the next.
+  // Exclude multi-key locks, which may legitimately hold one key while waiting for the next.
   const isWrittenAgain =
     round.entriesOf(granted).some(isSameKey) && requestsOf(round, call).every(({ detail }) => isSameKey(detail));
   return isWrittenAgain ? "kept waiting" : undefined;

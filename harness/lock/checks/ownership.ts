@@ -90,7 +90,7 @@ function changesOf(round: LockRound, hold: Hold, entry: KeyEntry): Anomaly[] {
     const thief = findRacedAcquire(round, entry, change)?.execution ?? thiefOf(round, touch);
     if (thief) return isTheft(round, touch) ? [theft(round, touch, thief)] : [];
     const isShared = entry.type === "set" || round.capabilities.holders > 1;
-    // A script may write the key first, and then its TTL.
+    // Changes before the grant belong to the acquire, whose script may write the key and then set its TTL.
     const isOfAcquire = change.atNs <= hold.startNs + round.errorNs && touch.verb !== "deleted";
     const isOwn = (change.worker ?? hold.execution.worker) === hold.execution.worker;
     return change.isChecked || isShared || isOfAcquire || !isOwn ? [] : [unguarded(touch)];
@@ -282,7 +282,7 @@ function tokensUsedAgain(round: LockRound): Anomaly[] {
   if (!round.capabilities.decides) return [];
   const tokens = round.holds.flatMap((hold) => {
     const { token } = hold.acquire.end;
-    // A release may have written a marker over the token.
+    // Check that the value is still the one that acquire wrote, because a release may overwrite the token with a marker.
     const isToken = ({ type, end, value, written }: KeyEntry) =>
       type === "string" && end?.by?.isChecked && written.event.detail.args.includes(value);
     const key = round.keysOf(hold).find(isToken);

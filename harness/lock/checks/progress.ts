@@ -184,7 +184,7 @@ function unsuccessful({ index }: LockRound): FailedAcquire[] {
 function refusals(round: LockRound): Anomaly[] {
   const { index, capabilities } = round;
   const isQuorum = capabilities.nodes > 1;
-  // If several workers ask at once, each may get some of the servers, and none a majority. Such keys may stay for a TTL.
+  // Allow a quorum lock one extra TTL: after a split vote, in which no worker wins a majority, the keys may stay until they expire.
   const allowedNs = round.allowedWaitNs + (isQuorum ? round.ttlMs * 1e6 : 0);
   return [...groupBy(unsuccessful(round), ({ execution }) => execution.key ?? "")].flatMap(([name, attempts]) => {
     const freeSince = findFreeSince(attempts, lockedPeriodsOf(round)(name), isQuorum);
@@ -314,7 +314,7 @@ function sharedKeys(round: LockRound): Anomaly[] {
   for (const { ready } of round.index.incarnations.values()) {
     const same = ready?.detail?.sameKey as { names: [string, string]; key: string } | undefined;
     if (!same || (round.plan.trace && (round.holds.length === 0 || round.trace.length === 0))) continue;
-    // One hash or sorted set may have a member for each name.
+    // Two lock names may safely share a Redis key if it is a hash or sorted set with one member per name.
     const hasName = ({ detail }: CommandEvent) =>
       detail.physicalKey === same.key && wordsOf(detail).some((word) => round.holdsNamed(word).length > 0);
     if (round.trace.filter(isCommand).some(hasName)) break;
@@ -414,7 +414,7 @@ function wrongAnswer(round: LockRound, hold: Hold): Anomaly | undefined {
   )
     return found("owner told it is not", "Its key was still in Redis", key.written.event, "its key is written");
   if (end.phase !== "fail" || !isDeletedByIt) return undefined;
-  // After a lost reply, a client sends its release again, and no lock can tell who deleted the key.
+  // A release that is resent after a lost reply may answer "not-owner", because its first attempt already deleted the key.
   const requests = round
     .commandsOn(hold.key, { startNs: invoke.atNs, endNs: end.atNs + round.errorNs })
     .filter((one) => isRequest(one) && one.detail.worker === execution.worker);

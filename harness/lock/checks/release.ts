@@ -171,7 +171,8 @@ function orphan(round: LockRound, entry: KeyEntry): Anomaly | undefined {
     ],
   };
   if (last.ttlMs === null) {
-    // A lock may keep its lease elsewhere, and take the key over when that lease has ended.
+    // A key without a TTL need not block forever: the lock may store the lease elsewhere, and take the key over once that lease
+    // ends.
     const isNamedFree =
       entry.type !== "string" ||
       entry.end !== undefined ||
@@ -295,7 +296,10 @@ function writtenAgain(round: LockRound, entry: KeyEntry): Anomaly | undefined {
 /** The factor by which a TTL grows if milliseconds are passed as seconds. */
 const MISTAKEN_UNIT = 1_000;
 
-/** Compares the TTLs of a hold with the one that was asked for, and with each other. A lock that chooses its TTL is blamed only for a mistaken unit. */
+/**
+ * Detects an overlong lease by comparing a holder's TTLs with the requested TTL and with each other. A lock that chooses its own TTL
+ * is reported only for confusing time units.
+ */
 function longLease(round: LockRound, hold: Hold): [Anomaly] | undefined {
   const key = round.decidingKeyOf(hold);
   if (!key) return undefined;

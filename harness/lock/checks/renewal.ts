@@ -125,7 +125,7 @@ const anomalyOf = (
   ...found,
 });
 
-/** A renewal is due at the latest after this part of the TTL. */
+/** The fraction of the TTL by which a lock must have sent its renewal. */
 const DUE_PART = 0.75;
 
 /** Detects a self-renewing lock whose key expired during the job, or that gave up renewing. */
@@ -303,7 +303,7 @@ function ignoredLoss(round: LockRound, hold: Hold): Anomaly | undefined {
 /** Any lock must be able to renew in time if its event loop is blocked for less than this, ms. */
 const SMALL_DELAY_MS = 50;
 
-/** Did a fault, a gap in the trace or a blocked event loop disturb the renewals? If it is not known, the answer is yes. */
+/** True if a fault, a gap in the trace or a blocked event loop could explain a missing renewal. Also true if the history cannot tell. */
 function isDisturbed(round: LockRound, hold: Hold, startNs: number, endNs: number): boolean {
   const { index, capabilities } = round;
   const disturbs = faultWindows(index).some(
@@ -324,7 +324,7 @@ const CLOSE_MS = 50;
 
 function shortened(round: LockRound, hold: Hold): Anomaly | undefined {
   const { extends: extensions, worker: number } = hold.execution;
-  // A manual extend requests the full TTL, unless the lock returns another expiry. A library may subtract 5%.
+  // Expect a manual extend to set at least 95% of the TTL, unless the lock reports its own expiry time.
   const isAsked = extensions.length > 0 && extensions.every(({ end }) => end?.validUntilMs === undefined);
   const askedMs = isAsked ? 0.95 * round.ttlMs : 0;
   for (const { written, changes, node } of round.keysOf(hold)) {
@@ -365,7 +365,7 @@ function extendedNothing(round: LockRound, hold: Hold): Anomaly | undefined {
     hold.execution.extends.find(
       (call) => call.end?.phase === "ok" && (call.invoke?.atNs ?? 0) > key.endNs + round.errorNs,
     ) ?? {};
-  // With several servers, an earlier renewal may have written the key to others.
+  // With a quorum lock, an earlier renewal may have recreated the key on other servers.
   const isOwn = (entry: KeyEntry) =>
     entry.written.worker === hold.execution.worker && !round.holderOf(entry) && entry.startNs > hold.startNs;
   const later = round.entriesNamed(hold.key).filter(isOwn);
@@ -388,8 +388,8 @@ function extendedNothing(round: LockRound, hold: Hold): Anomaly | undefined {
 }
 
 /**
- * A lock that renews itself wrote its expired key anew, and let the job go on. No lock can prevent that a lease runs out during a pause.
- * But if another worker has had the key meanwhile, a lock that can abort its job must do so.
+ * Detects a self-renewing lock that recreated its expired key and let the job continue. Expiry during a pause is unavoidable, but if
+ * another worker held the key in between, a lock that can abort its job must do so.
  */
 function takenAgain(round: LockRound, hold: Hold): Anomaly | undefined {
   const key = round.decidingKeyOf(hold);

@@ -52,7 +52,7 @@ export class LockRound {
   readonly renewal: "auto" | "manual" | "none";
   /** The longest TTL of a lock that chooses its own, ms. Undefined: it takes the TTL of the plan, or none was seen. */
   readonly chosenTtlMs: number | undefined;
-  /** The lease that a key gets, ms. */
+  /** The effective TTL of the lock's keys. */
   readonly ttlMs: number;
   readonly entries: readonly KeyEntry[];
   /** True if the command trace shows at least one holder's key. */
@@ -170,8 +170,8 @@ export class LockRound {
   }
 
   /**
-   * Some locks stop waiting for the job when the lease ends, and release then. So a command that came only as the key ended
-   * is a late renewal only if a release followed it.
+   * True if the holder attempted a renewal. Some locks release as soon as the lease ends, so a command sent at expiry counts as a
+   * renewal only if a separate release followed.
    */
   private triesToRenew(hold: Hold): boolean {
     const [first] = this.renewalsOf(hold);
@@ -323,7 +323,7 @@ export class LockRound {
       const last = kept.at(-1)!;
       const ofLastTry = (entries: KeyEntry[]) => entries.filter((entry) => entry.endNs >= entries.at(-1)!.startNs);
       if (named.length > 0) return ofLastTry(named);
-      // If two jobs of the worker asked at once, the other one may have written an entry, and released it.
+      // If two jobs in this worker acquired concurrently, a Redis entry may belong to the other job.
       const mayBeOfOther = kept.some((entry) => !isOfOneRequest(entry, last) || isTakenBack(entry));
       return mayBeOfOther && isShared() ? [] : ofLastTry(kept);
     });

@@ -31,7 +31,7 @@ function deadlock(round: LockRound, first: KeyEntry, second: KeyEntry): Anomaly 
   if (span.endNs <= span.startNs || second.endNs < span.endNs) return undefined;
   const [one, other] = [findWritingAcquire(round, first), findWritingAcquire(round, second)];
   if (!one || !other || one.execution.worker === other.execution.worker) return undefined;
-  // After a lost reply, a worker has a key that it knows nothing of.
+  // Report no deadlock after a fault, because a lost reply can leave a worker holding a key without knowing it.
   if (Math.min(one.endNs, other.endNs) < span.endNs || round.faultsDuring({ ...span, startNs: 0 }).length > 0)
     return undefined;
   const findTry = ({ execution, name }: AcquireSpan, { physicalKey }: KeyEntry) =>

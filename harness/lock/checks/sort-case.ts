@@ -59,7 +59,7 @@ export function classifyAnomaly(
   return [{ ...found, round, text: checker.classes[found.tag]!, property: checker.property, kind, limit }];
 }
 
-/** A lock that was given the TTL of the plan, and uses it, has made no choice. */
+/** True if the lock chose its own TTL instead of using the requested one. */
 const hasOwnTtl = ({ chosenTtlMs, capabilities, plan }: LockRound): boolean =>
   chosenTtlMs !== undefined && !(capabilities.keepsTtl && chosenTtlMs >= plan.ttlMs);
 

@@ -17,8 +17,8 @@ export interface LockedPeriod extends Span {
 }
 
 /**
- * For each lock, the times in which it may be taken: by a hold until its release or the end of its lease, and by an acquire that wrote the key
- * without a grant. A key that stays for longer is a mistake of the lock, and no excuse.
+ * Returns, by lock name, the periods in which a refusal is legitimate: while a holder's lease is valid and unreleased, or after an
+ * unsuccessful acquire wrote the key. A key that stays beyond these periods excuses no refusal.
  */
 export const lockedPeriodsOf = oncePerObject((round: LockRound): ((name: string) => readonly LockedPeriod[]) => {
   const leaseNs = longestLeaseMs(round) * 1e6;
@@ -31,7 +31,7 @@ export const lockedPeriodsOf = oncePerObject((round: LockRound): ((name: string)
   for (const entry of round.entries) {
     const { startNs, endNs, changes } = entry;
     const hold = round.holderOf(entry);
-    // A release may keep the key for a while, or hand it on.
+    // A release may deliberately keep the key for a while, or pass it to a waiting worker.
     const sinceNs = hold
       ? (changes.findLast(({ atNs }) => atNs >= hold.endNs && atNs <= hold.execution.last.atNs + round.errorNs)?.atNs ??
         (entry.end?.by ? hold.endNs : undefined))
@@ -104,7 +104,7 @@ export const processEndNs = ({ index }: LockRound, execution: Execution): number
 export const processOrRoundEndNs = (round: LockRound, execution: Execution): number =>
   processEndNs(round, execution) ?? endOfRoundNs(round.index);
 
-/** A lock that names no TTL may keep its lease in any of its keys. */
+/** The longest lease that the lock may use. If its TTL is unknown, the TTL of any traced key may be the lease. */
 function longestLeaseMs(round: LockRound): number {
   if (!round.capabilities.choosesTtl || round.chosenTtlMs !== undefined) return round.ttlMs;
   return round.trace.reduce((longestMs, event) => {

@@ -108,7 +108,7 @@ function overwrittenKey(
   return undefined;
 }
 
-/** The lock has several keys, and a holder's first one expired long before its last. */
+/** Explains an overlap in a multi-key lock: a holder's first key expired long before its last key. */
 function expiredPart(
   round: LockRound,
   { holders, later }: OverlappingHolders,

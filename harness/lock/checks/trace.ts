@@ -64,7 +64,7 @@ function withNames(index: RoundIndex, trace: readonly TraceEvent[]): readonly Tr
     if (!isCommand(event) || event.detail.client === "fault" || containing.has(event.detail.physicalKey)) continue;
     const { physicalKey } = event.detail;
     const names = [...new Set(acquiresAt(index, event).map(({ name }) => name))];
-    // A short call may seem to be over at the time of its command, while the next one has begun.
+    // Trace timestamps can be late, so also consider acquire calls that ended just before this command.
     const possible = mayHaveSent(index, event).map(({ name }) => name);
     const [contained] = possible.filter((name) => containsWord(physicalKey, name)).sort((a, b) => b.length - a.length);
     if (contained !== undefined) containing.set(physicalKey, contained);

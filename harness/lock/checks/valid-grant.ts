@@ -265,6 +265,6 @@ function shortLease(round: LockRound, hold: Hold): Anomaly | undefined {
   ]);
 }
 
-/** False for a time of day (PXAT): the TTL then depends on the client's clock, and on the time on the network. */
+/** False if the command sets an absolute expiry time, as PXAT does. The TTL then depends on the client's clock and on network delay. */
 export const hasRelativeTtl = ({ event: { detail } }: EntryChange): boolean =>
   !readExpiry(detail.command, detail.args)?.isAbsolute;

@@ -9,12 +9,12 @@ import { jobAt, LONGEST_WAIT_MS, MAX_WORKERS, ROUND_MS, type Schedule, sortJobsB
 export interface SuspiciousRequest {
   name: string;
   worker: number;
-  /** The number of a job that wants the same lock. The first job has 1. */
+  /** The 1-based number of a job that uses the same lock as the request. */
   job: number;
   atMs: number;
   /** When the same worker sent earlier requests with this command name. */
   earlierMs: readonly number[];
-  /** From when the key would be free if the request did not arrive. Infinite for a key without a TTL. */
+  /** When the key would become free without this request. Infinite if the key has no TTL. */
   freeAtMs: number;
   /** The highest job number that had acquired the lock before the request. */
   lastGrantedJob: number;
@@ -38,7 +38,7 @@ export function schedulesForWarning(schedule: Schedule, target: SuspiciousReques
     .flatMap((jobs) => [overtaken, abandoned].flatMap((build) => build({ ...schedule, jobs }, target, key)));
 }
 
-/** The command arrives while the next holder has the key: the network delays it, or its sender pauses before it. */
+/** Schedules in which a network delay or a worker pause makes the command arrive while the next holder has the key. */
 function overtaken(
   past: Schedule,
   { name, worker, atMs, earlierMs, freeAtMs }: SuspiciousRequest,

@@ -30,7 +30,8 @@ type Lock = Pick<ScenarioLock, "capabilities">;
 /** One worker gets the key, and others ask for it again and again. */
 export function contentionSchedule({ capabilities: { renewal } }: Lock): Schedule {
   const holdMs = renewal === "none" ? 300 : 2.1 * TTL_MS;
-  // A rival has the key when a late acquire goes on, and when a late release does.
+  // Time two competing jobs so that one holds the key when a delayed acquire completes, and the other when a delayed release
+  // arrives.
   const takeOvers = [0, holdMs].map((atMs) => jobAt(atMs + PAST_LEASE_MS - 50, 500));
   return {
     workers: MAX_WORKERS,
@@ -94,8 +95,8 @@ export function* targetedSchedules(holder: FirstHolder, schedule: Schedule, lock
 }
 
 /**
- * Three workers ask for the key at once, and each job ends within its lease. If the lock waits for its turn, one of them waits for longer than
- * the TTL. Its lease must begin with the grant, and not with the call: a fourth job is asking meanwhile.
+ * A schedule in which a blocking acquire waits behind other jobs for longer than the TTL. If the lock counts its lease from the call
+ * instead of the grant, the next waiting job acquires too early.
  */
 function withLongWait(schedule: Schedule): Schedule {
   const jobs = [0, 10, 20, 30].map((atMs) => jobAt(atMs, 0.6 * TTL_MS));
@@ -144,8 +145,8 @@ function* serverLosses(worker: number, nodes: number): Generator<Fault> {
 }
 
 /**
- * The replies to an acquire come a moment after the lease has ended, and a rival has the key by then. A lock that counts
- * the time, but allows for drift in the wrong direction, refuses only a later reply.
+ * Schedules in which an acquire's replies arrive just after its lease has expired and another worker has the key. They expose a lock
+ * that applies its clock drift allowance with the wrong sign.
  */
 function* atEndOfLease({ worker }: FirstHolder, schedule: Schedule): Generator<Schedule> {
   const jobs = [jobAt(0, 300), jobAt(TTL_MS + 3, 300)];
@@ -190,7 +191,10 @@ const MAX_MIXED_COMMANDS = 6;
 /** The length of a server outage: about twice a lock call's time limit. */
 const SILENCE_MS = 12_000;
 
-/** A lock has several servers so that it works while some of them do not answer. Without a majority, it must give up in time. */
+/**
+ * Schedules in which some of a quorum lock's servers are unreachable. The lock must work with a majority, and give up in time
+ * without one.
+ */
 function* withFewerServers({ worker }: FirstHolder, schedule: Schedule, nodes: number): Generator<Schedule> {
   const first = majorityOf(nodes);
   const size = first.to;

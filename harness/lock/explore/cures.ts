@@ -16,7 +16,7 @@ import type { PlayedSchedule, SchedulePlayer } from "./play.ts";
 import type { Schedule } from "./schedule.ts";
 
 /**
- * The properties that leftover state can violate. Mutual exclusion is excluded: any change may disturb a race's timing, so a passing
+ * The properties that leftover state can violate. Mutual exclusion is excluded: any change may shift a race's timing, so a passing
  * rerun would prove nothing.
  */
 const CURABLE = ["progress", "release", "renewal"];
@@ -60,7 +60,7 @@ const describePlace = (place: unknown): string =>
 
 async function removeLeftovers(finding: Finding, { schedule, played, play }: Experiment): Promise<Finding | undefined> {
   const { round, leftovers } = played;
-  // A key that expired in time is not to blame, even if its early removal helps a waiter that never looks again.
+  // Ignore leftover keys that expired on time, even if removing them early would help a waiter that never retries.
   const suspects = leftovers.filter(
     (one) => outlastsLease(round, one) || one.endNs >= (finding.evidence.at(-1)?.atNs ?? 0),
   );

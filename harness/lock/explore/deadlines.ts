@@ -1,4 +1,4 @@
-// An acquire that gives up may have taken the key a moment before. These schedules aim at that moment.
+// Schedules that target an acquire's timeout, because an acquire may take the key just before it gives up.
 import { type Fault, nthCommand } from "./faults.ts";
 import { type FirstHolder, numberCommands, SAME_CALL_MS } from "./faults-at-commands.ts";
 import { type LockTimings, RIVAL_AT_MS, waiterSchedule } from "./own-times.ts";
@@ -15,14 +15,17 @@ export function* deadlineSchedules(
   if (replyTimeoutMs !== undefined) yield* withReplyAfterTimeout(replyTimeoutMs, holder);
 }
 
-/** The key is freed before a waiter's last tries, as it gives up, and just after that. */
+/** Schedules that release the key just before, at, and just after a waiting acquire's deadline. */
 function* withReleaseAtDeadline(deadlineMs: number, tryIntervalMs: number): Generator<Schedule> {
   const offsetsMs = new Set([-tryIntervalMs / 2, -tryIntervalMs, -4, -2, 0, 2].map(Math.round));
   for (const offsetMs of offsetsMs)
     yield waiterSchedule(deadlineMs + offsetMs, deadlineMs + Math.ceil(tryIntervalMs) + AFTERWARDS_MS);
 }
 
-/** Redis runs a command of the acquire, whose reply comes just too late. The lease outlasts the timeout. */
+/**
+ * Schedules in which Redis runs an acquire's command, but the reply arrives just after the client's timeout, while the key still
+ * exists.
+ */
 function* withReplyAfterTimeout(timeoutMs: number, holder: FirstHolder): Generator<Schedule> {
   const { worker, commands } = holder;
   const forMs = timeoutMs + SAME_CALL_MS;

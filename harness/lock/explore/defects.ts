@@ -38,7 +38,7 @@ export interface Defect extends FindingExample {
   consequences: readonly Finding[];
 }
 
-/** Findings of one cause, and a schedule that has them. */
+/** The findings that share a root cause, with a schedule that reproduces them. */
 export type FindingExample = FindingGroup;
 
 export interface DefectCollectorOptions {
@@ -60,10 +60,13 @@ export interface DefectCollectorOptions {
 const MAX_PROVOCATIONS = 60;
 /** The most schedules per warning and command from which the search tries to force a violation. */
 const MAX_AIMS = 3;
-/** For a defect that needs exact timing or many steps, at most this many later schedules are tested as a replacement. A long schedule is tested only in the first quarter of these tries. */
+/**
+ * The most schedules to try as a better example of a defect whose current one is long or timing-sensitive. Long candidates are tried
+ * only in the first quarter of these attempts.
+ */
 const MAX_CANDIDATES = 20;
 
-/** The processor time for shrinking one example. An example that is not fully shrunk proves the same defect. */
+/** The CPU time limit for shrinking one counterexample. A partly shrunk counterexample is still valid. */
 const SHRINK_LIMIT_MS = 8_000;
 
 /** The findings with one root cause in one schedule, with their severity. */
@@ -102,8 +105,8 @@ export class DefectCollector {
   private readonly options: DefectCollectorOptions;
   private readonly reported = new Map<string, Defect>();
   /**
-   * Violations without a known cause, held back until the targeted schedules have run, since one may reveal it. Undefined
-   * afterwards.
+   * Violations without a known cause, deferred because a targeted schedule may still reveal the cause. Undefined once those
+   * schedules have run.
    */
   private waiting: Found[] | undefined = [];
   private readonly warnings = new Map<string, Cause>();
@@ -228,7 +231,7 @@ export class DefectCollector {
     }
   }
 
-  /** Plans schedules in which another worker asks for the key at a suspicious moment. The lock might let it in. */
+  /** Plans follow-up schedules that add a competing acquire wherever the lock behaved suspiciously, to try to break mutual exclusion. */
   planProvocations(schedule: Schedule, outcome: ScheduleOutcome, random: RandomStream): void {
     for (const cause of causesOf(schedule, outcome)) {
       const name = nameOf(cause);
@@ -252,7 +255,7 @@ export class DefectCollector {
       if (this.all.some((defect) => !defect.inherent && hasSameFix(seen, defect))) continue;
       const small =
         this.options.keepsSchedules || this.options.isBrief ? seen : await this.shrinkInTime(seen, this.finderOf(seen));
-      // Only an experiment shows whether a leftover made the lock refuse, and how long that lasts.
+      // If a free lock was refused, rerun the schedule to find out whether leftover state caused the refusal, and for how long.
       const isRefusal = seen.tag === "linearizability: refused while free" && !this.options.isBrief;
       const { tag, schedule, findings } =
         (isRefusal && (await this.finderOf(seen, this.options.confirm)(small.schedule))) || small;
@@ -284,7 +287,7 @@ export class DefectCollector {
   }
 }
 
-/** The defect, with the violations of another schedule that it does not have yet. */
+/** Returns a copy of the defect, with another schedule's new violations added as consequences. */
 function withConsequences(defect: Defect, { findings, schedule }: FindingGroup): Defect {
   const told = [...defect.findings, ...defect.consequences].map(tagOf);
   const news = findings.filter((one) => one.kind !== "warning" && !told.includes(tagOf(one)));
@@ -299,8 +302,8 @@ function withConsequences(defect: Defect, { findings, schedule }: FindingGroup):
 }
 
 /**
- * True if a shrunk schedule is as convincing as the original. Two concurrent holders show a late grant better than a late write
- * does, so that trade must save a step.
+ * True if a shrunk schedule is as convincing as the original. A late write is weaker evidence than two concurrent holders, so it may
+ * replace them only if the schedule gets shorter.
  */
 function showsAsMuch(smaller: FindingGroup, first: FindingGroup): boolean {
   const has = ({ findings }: FindingGroup, name: string) => findings.some(({ check }) => check === name);

@@ -110,13 +110,13 @@ async function searchAndMeasure(
       async confirm(schedule) {
         confirmer ??= start(options);
         await confirmer.call("load", subject, known?.defect.tag);
-        // Explain only the user's locks. A built-in lock is bundled, and the user would not edit its source.
+        // Record source lines and test causes only for the user's locks. A built-in lock is bundled, and the user would not edit it.
         return (await confirmer.call("run", schedule, subject.lock.family === "own")).outcome;
       },
     };
     const searched = await (known ? searchForKnownDefect(known, searchOptions) : search(searchOptions));
     const doubt = searched.doubt ?? observed.doubt;
-    // An emitted test asks for one defect, and not whether everything was tested.
+    // A generated regression test checks one defect, so untested properties do not affect its result.
     const tested = searched.properties.filter(({ state }) => state !== "not tested");
     const properties = markIfInconclusive(known && tested.length > 0 ? tested : searched.properties, doubt);
     const explored = { ...searched, properties, doubt, warnings, margins: [], ownTtlMs: ownLeaseMs || undefined };

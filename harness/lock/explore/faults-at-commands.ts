@@ -5,9 +5,9 @@ import { PAST_LEASE_MS, type Schedule } from "./schedule.ts";
 export interface FirstHolder {
   worker: number;
   commands: readonly { name: string; atMs: number }[];
-  /** The longest expiry that these commands gave to any key, such as a fencing counter. */
+  /** The longest TTL that the holder's commands set on any key, including a fencing counter. */
   longestTtlMs: number;
-  /** True: one acquire of this worker or of a rival sent different commands, or used different keys. */
+  /** True if an acquire was seen to take several steps, with different commands or different keys. */
   acquiresInSteps?: boolean | undefined;
 }
 
@@ -37,7 +37,7 @@ export const numberCommands = ({ commands }: Pick<FirstHolder, "commands">): Num
 
 /** Generates a schedule for each kind of fault at each of the holder's Redis commands. */
 export function withFaultsAtCommands(holder: FirstHolder, schedule: Schedule, nodes: number): Schedule[] {
-  // Target the release first. Most locks cannot handle a delayed acquire, so that says less about this one.
+  // Target the release first. Nearly every lock fails on a delayed acquire, so such a failure is less informative.
   const places = numberCommands(holder).reverse();
   const faults = [
     ...places.flatMap((place) => Object.values(faultsAtCommand(place, holder)).flat()),

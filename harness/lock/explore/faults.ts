@@ -2,10 +2,10 @@
 export type FaultStart =
   | { atMs: number }
   | { event: "grant" | "release" | "effect"; nth: number; afterMs: number }
-  /** Right after Redis has run the command. `next` is the command that the worker sends then, if it is known. */
+  /** Starts the fault right after Redis runs the command. `next` names the worker's following command, if known. */
   | { command: string; nth: number; next?: string | undefined };
 
-/** The nth command of a worker with one of these names, such as `SET|EVAL`, counted from `fromMs`. */
+/** Selects a worker's nth command after `fromMs` that matches a name pattern such as `SET|EVAL`. */
 export interface AimedCommand {
   names: string;
   nth: number;
@@ -61,7 +61,7 @@ function measureLengthMs(fault: Exclude<Fault, { name: "written" }>): number {
   return "forMs" in fault ? fault.forMs : 0;
 }
 
-/** The shortest round into which a fault fits. A written fault comes with a round that has room for it. */
+/** The shortest round into which a fault fits. 0 for a fault given as text, whose schedule already has a long enough round. */
 export function minRoundMsForFault(fault: Fault): number {
   if (fault.name === "written") return 0;
   const startMs = "command" in fault ? fault.command.fromMs : findEarliestMs(fault.when);

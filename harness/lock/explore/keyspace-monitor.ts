@@ -102,7 +102,7 @@ export class KeyspaceMonitor {
   }
 }
 
-/** Removes an item that an earlier play of the same schedule has shown. The trace attributes the command to Holdfast. */
+/** Deletes a Redis item that was found in an earlier run of the same schedule. The trace attributes the command to Holdfast. */
 export function removeItem(world: VirtualWorld, { kind, member, written }: StoredItem): void {
   const { node, db = 0, physicalKey } = written.detail;
   const ignore = (): void => {};

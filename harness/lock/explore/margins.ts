@@ -7,7 +7,10 @@ import { jobAt, RENEW_EVERY_MS, type Schedule, TTL_MS } from "./schedule.ts";
 /** How much of one fault a lock tolerates while nothing else goes wrong. */
 export type ToleranceMargin = ExploreResult["margins"][number];
 
-/** A lock can tolerate a long fault and not a shorter one: it refuses a reply that is 3 s late, and takes one that leaves 50 ms of its lease. */
+/**
+ * The fault lengths to try. Tolerance is not monotonic: a lock may safely reject a reply that is 3 s late, yet accept one that
+ * leaves only 50 ms of its lease.
+ */
 const LENGTHS_MS = [1_150, 1_200, 1_300, 3_000];
 const LONGEST_MS = 3_000;
 const STEP_MS = 50;

@@ -56,7 +56,7 @@ export class TimerMonitor {
   }
 }
 
-/** Continues the first schedule that shows a timer until that timer fires. */
+/** For each long timer that a lock sets, extends the first schedule in which it appears until the timer fires. */
 export class TimerFollower {
   private readonly known = new Set<string>();
   private followed = 0;
@@ -102,7 +102,7 @@ function untilItFires(schedule: Schedule, { worker, atMs, forMs }: LockTimer, se
   const rivals = [jobAt(firesMs - 100, 700, key), jobAt(firesMs - 80, 700, key), jobAt(firesMs + 400, 100, key)];
   const fromMs = Math.max(0, atMs - SAME_CALL_MS);
   const cut: Fault = { name: "partition", worker, servers, when: at(fromMs), forMs: firesMs + 300 - fromMs };
-  // If the queue gave the waiting job to another worker meanwhile, its first worker would drop it.
+  // Raise the visibility timeout, because the waiting worker would skip its job if the queue redelivered it.
   const visibilityMs = forMs + COMMAND_FAULT_WINDOW_MS;
   return [extendSchedule(past, rivals), extendSchedule({ ...past, visibilityMs }, rivals, cut)];
 }

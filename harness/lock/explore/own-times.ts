@@ -1,4 +1,4 @@
-// A lock may have times of its own that outlast every other schedule: a lease of 30 s, or a waiter that gives up after 5 s.
+// Tests a lock's built-in durations that outlast the normal schedules, such as a 30 s lease or a 5 s acquire timeout.
 import { LONGEST_OUTAGE_MS } from "../../contracts/scenario.ts";
 import { duration } from "../../core/words.ts";
 import { isUnsuccessful } from "../../history/round-index.ts";
@@ -69,7 +69,7 @@ async function measureReplyTimeoutMs(play: SchedulePlayer): Promise<number | und
   return tookMs !== undefined && tookMs < LONGEST_OUTAGE_MS - TTL_MS ? tookMs : undefined;
 }
 
-/** Any schedule may end a job with an error, so each must wait for the lock's retry. */
+/** Extends a schedule to wait for the lock's retry of a failed job, since a job can fail in any schedule. */
 export const withTimeToRetry = (schedule: Schedule, times: LockTimings | undefined): Schedule =>
   times?.jobRetryMs === undefined
     ? schedule
@@ -120,7 +120,10 @@ export function waiterSchedule(holdMs: number, lateAtMs?: number): Schedule {
   return { workers: jobs.length, ttlMs: roundMs, roundMs, visibilityMs: roundMs, jobs, faults: [], seed: 0 };
 }
 
-/** What a lock does with a connection error shows only after its client's last retry. The first job reveals the lock's key. */
+/**
+ * A Redis outage that exhausts the client's retries, so that the lock sees a connection error. One job runs beforehand to identify
+ * the lock's key.
+ */
 const LONG_OUTAGE: Schedule = {
   workers: 1,
   jobs: [jobAt(0, 50), jobAt(500, 50, "k2")],

@@ -54,7 +54,7 @@ export function planOfSchedule(schedule: Schedule, subject: LockUnderSearch): Lo
 }
 
 function planIfPossible(schedule: Schedule, subject: LockUnderSearch): LockPlan | undefined {
-  // A failover ends the primary for good. Another fault of this server would wait for it for ever.
+  // A failover permanently stops the primary, so any other Redis fault would wait forever for that server.
   const names = schedule.faults.map(({ name }) => name);
   const ofRedis = names.filter((name) => name.startsWith("redis-"));
   if (ofRedis.length > 1 && ofRedis.includes("redis-failover")) return undefined;
@@ -103,7 +103,7 @@ export interface PlayedSchedule {
 interface PlayOptions {
   /** If set, records the source line of each Redis command. */
   calls?: LockCalls;
-  /** Leftovers of an earlier play of this schedule. Each is removed as soon as it is left behind. */
+  /** The Redis items that an earlier run of this schedule leaked. This run deletes each one as soon as it is leaked. */
   removed?: readonly Leftover[];
 }
 

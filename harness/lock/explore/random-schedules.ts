@@ -30,7 +30,7 @@ export function drawSchedule(random: RandomStream, lock: KnownLock): Schedule {
   // Swarm testing: one kind of fault may hide a defect, so a schedule has only some kinds.
   const names = random.float() < 0.4 ? [random.pick(all)] : all.filter(() => random.float() < 0.3);
   const faults = names.length === 0 ? 0 : random.whole(1, MAX_FAULTS);
-  // A worker with several jobs may mix up their holds, of one key or of two.
+  // Sometimes run jobs concurrently in one worker, to expose a lock that mixes up their state.
   const isConcurrent = random.float() < 0.25;
   const keys = isConcurrent && random.float() < 0.5 ? ["k1", "k2"] : ["k1"];
   return {
@@ -70,8 +70,8 @@ export interface SuspiciousMoment {
 }
 
 /**
- * Variants of a schedule in which a suspicious command would do harm. Other workers want the key right after the moment.
- * In addition, the holder keeps the key for longer, or a worker dies, or the command arrives after the lease has ended.
+ * Builds schedule variants that could turn a suspicious command into a violation. Each adds competing acquires right after the
+ * command, plus a longer job, a worker crash, or a delay of the command past its lease.
  */
 export function followUpSchedules(schedule: Schedule, moment: SuspiciousMoment, random: RandomStream): Schedule[] {
   const { atMs, holders, sent } = moment;
@@ -171,7 +171,8 @@ export function drawFault(random: RandomStream, name: LockSearchFaultName, worke
     if (isKnown && random.float() < 0.5) return { command: names, nth };
     if (random.float() < 0.4) return at(atMs);
     const event = random.pick(["grant", "release", "effect"] as const);
-    // A worker stops itself at an event. Any other fault races with its next command: it wins in virtual time, and loses on real processes.
+    // Only a worker's pause or kill can start exactly at an event. Other faults get a delay, because they would precede the worker's
+    // next command in virtual time, but follow it on real processes.
     const stopsItself = name === "worker-stop" || name === "worker-kill";
     return { event, nth, afterMs: random.pick(stopsItself ? [0, 0, 20, 150] : [10, 10, 30, 150]) };
   }

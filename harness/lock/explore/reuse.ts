@@ -8,7 +8,10 @@ import { jobAt, LONG_JOB, ROUND_MS, type Schedule, TTL_MS } from "./schedule.ts"
 const MAX_FOLLOWED = 24;
 const GAP_MS = 100;
 
-/** Compares the aftereffects of each schedule with those of a run without faults, and continues the first schedule with each difference. */
+/**
+ * Finds leftover state that a fault-free run does not produce. The first schedule that leaves each kind is extended to use the lock
+ * again.
+ */
 export class ReusePlanner {
   private known: Set<string> | undefined;
   private differences = 0;

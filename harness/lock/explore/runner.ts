@@ -41,7 +41,7 @@ export class ScheduleRunner {
     return observeLock(this.loaded!.subject.lock, this.loaded!.play);
   }
 
-  /** @param explains true: the commands get their lines of code, and experiments look for the causes. Both are slow */
+  /** @param explains true to record each command's source line, and to test causes by rerunning the schedule. Both are slow */
   run(schedule: Schedule, explains = false): Promise<ScheduleRun> {
     return withCpuMs(async () => {
       const { play } = this.loaded!;

@@ -73,7 +73,8 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
     explains: (seen) =>
       // The checks do not always see who deleted a key.
       (hasRoot(seen, "exclusion: broken promise") && showsDeletion(seen)) ||
-      // A lock that does not wait for the work does not catch its error either. An error of Redis would be another reason.
+      // A lock that does not await the job also crashes on the job's error. If Redis returned errors, those could be the cause
+      // instead.
       (hasRoot(seen, "hygiene: unplanned exit") && !hasErrors(seen)),
   },
   {
@@ -89,7 +90,7 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
 const showsDeletion = (seen: FindingGroup): boolean =>
   rootOf(seen).evidence.some(({ detail }) => detail?.command === "DEL" || detail?.command === "UNLINK");
 
-/** Calls that hang while servers do not answer have one reason: the commands of the lock have no time limit. */
+/** True if lock calls hang while servers are unreachable. All such findings share one cause: the lock's commands have no timeout. */
 const waitsForServers = (seen: FindingGroup): boolean =>
   hasRoot(seen, "hang") && hasFault(seen, "redis-pause", "partition");
 

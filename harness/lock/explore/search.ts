@@ -69,8 +69,9 @@ const MAX_KEPT = 200;
 const AFTER_VIOLATION_MS = 20_000;
 
 /**
- * First runs the aimed schedules, beginning with those without a fault, and the provocations that test whether their warnings lead to harm. These depend on the lock alone.
- * Then random schedules take turns with further provocations. A seed and a number of schedules give the same verdict on any machine.
+ * Searches for defects. Targeted schedules run first, starting with the fault-free ones, together with follow-ups for their
+ * warnings. These do not depend on the seed. Random schedules then alternate with further follow-ups. The same seed and schedule
+ * count give the same verdict on any machine.
  */
 export async function search(
   options: SearchOptions,
@@ -112,7 +113,7 @@ export async function search(
   return await run.result();
 }
 
-/** A test runs at most this many schedules beyond the aimed ones, so that it ends within a minute. */
+/** The most schedules that a regression test runs after the targeted ones, so that it ends within a minute. */
 const MAX_SCHEDULES_AGAIN = 500;
 
 /**
@@ -269,7 +270,7 @@ class Search {
     orders.add(order);
     tried.takeOverOrders = orders.size;
     tried.lastNewOrder = tried.schedules;
-    // Aimed schedules take long to run, and so would their variants.
+    // Keep only random schedules for mutation, because targeted schedules and their variants are slow to run.
     if (role === "random") kept.push(schedule);
     if (kept.length > MAX_KEPT) kept.shift();
   }

@@ -19,7 +19,7 @@ export const isFaultFree = ({ schedule }: HasSchedule): boolean => schedule.faul
 /** A schedule is reliable if it shows its defect with this many other timings, too. */
 const OTHER_TIMINGS = 6;
 
-/** To shrink one defect takes far fewer schedules. The bound is a count, so that the result is the same on any machine. */
+/** A generous limit on the schedules run to shrink one defect. Unlike a time limit, it gives the same result on any machine. */
 const MAX_SCHEDULES = 400;
 
 /** Removes the jobs, faults and workers that a schedule does not need to reproduce its findings. */
@@ -51,7 +51,8 @@ export async function shrinkForReplay<Found extends HasSchedule>(
     });
     if (await reproducesReliably(small, findAgain)) return { ...small, needsExactTiming: false };
     smallest ??= small;
-    // A fault that only makes a race more likely would be taken for its cause.
+    // Keep a fault-free schedule even if it is unreliable. Readers would mistake a fault that only makes the race likelier for its
+    // cause.
     if (isTimeOver() || (isFaultFree(small) && !isFaultFree(found))) break;
   }
   return { ...smallest!, needsExactTiming: true };
@@ -77,10 +78,10 @@ function withOtherTiming(schedule: Schedule, variant: number): Schedule {
   const jobs = schedule.jobs.map((job) => {
     // One process sends all jobs, so they keep their order.
     lastMs = Math.max(lastMs, job.atMs + random.whole(-JITTER_MS, JITTER_MS));
-    // A job that ends earlier is like a fault that comes later. A longer job could outlive its lease.
+    // Shorten the job to mimic a late fault. Never lengthen it, because it could then outlive its lease.
     return { key: job.key, atMs: lastMs, forMs: Math.max(1, job.forMs - random.whole(0, JITTER_MS)) };
   });
-  // A real timer may be on time. Then a renewal at the very end of the lease still finds its key.
+  // Use exact timers in half of the variants, because a punctual real timer can renew the key at the very end of its lease.
   return { ...schedule, jobs, areTimersExact: variant % 2 === 1, seed: random.whole(0, 0x7fff_ffff) };
 }
 

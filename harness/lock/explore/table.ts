@@ -50,7 +50,7 @@ export class SearchTable {
     return row.state === "violated" && incidents ? { ...row, incidents } : row;
   }
 
-  /** @param counts whether a violation with this tag is looked for */
+  /** @param counts returns true if violations with this tag should be recorded */
   add(
     schedule: Schedule,
     { properties, findings, leftOut }: ScheduleOutcome,

@@ -102,7 +102,7 @@ function notApplicable(lock: MatrixLock, scenario: Scenario, why: string, { repl
   };
 }
 
-/** If a cell ran several times, the verdict that comes first here counts. */
+/** The precedence of verdicts when a lock ran the same scenario several times. The earliest in this list wins. */
 const RANK: readonly CellOutcome["verdict"][] = ["broke", "hung", "held", "unknown"];
 
 function cellOf(
@@ -245,15 +245,15 @@ function describeCases(cases: readonly SelfTestCase[]): string {
 export interface SelfTestExpectation {
   lock: string;
   scenario: string;
-  /** Checks that must find something; none: no check may find anything. */
+  /** The checks that must report a finding. If empty, no check may report one. */
   checks: readonly string[];
   /** True: a warning is enough. Otherwise a broken lock must violate a property. */
   isHarmless?: boolean | undefined;
 }
 
 /**
- * What the self-test expects: something is found in each broken lock, in the scenario that shows its mistake, and nothing in each
- * sound lock, in every scenario in which it can hold.
+ * Lists the self-test's expectations. Each broken lock must have a finding in the scenario that exposes its bug. Each correct lock
+ * must have none in any scenario that it can pass.
  */
 export function expectationsOf(
   locks: readonly LockRegistryEntry[],

@@ -62,7 +62,7 @@ export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWork
   });
 }
 
-/** The checks must know that all jobs take the same lock. */
+/** Gives all jobs the same key, so that the checks know that they compete for one lock. */
 function withOneKey(plan: ScenarioPlan): ScenarioPlan {
   const { load } = plan;
   if ("cycles" in load) return plan;

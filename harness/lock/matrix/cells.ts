@@ -72,7 +72,7 @@ function cellSeed(seed: number, scenario: string, repeat: number): number {
 
 const fileName = (name: string) => name.replaceAll(/[^\w.-]+/g, "-");
 
-/** A number for locks whose names become the same file name, such as `my lock` and `my+lock`. */
+/** Returns a numeric suffix that separates locks with the same sanitized file name, such as `my lock` and `my+lock`. */
 function sameName(locks: readonly MatrixLock[], index: number): string {
   const own = fileName(locks[index]!.name);
   const before = locks.slice(0, index).filter(({ name }) => fileName(name) === own).length;

@@ -13,7 +13,7 @@ setPriority(NICENESS);
 
 let last: Promise<unknown> = Promise.resolve();
 
-/** Judges one cell after the other. Two at once would not be faster, and would take twice the memory. */
+/** Judges matrix cells sequentially, because judging two concurrently would double the memory use and be no faster. */
 function judge(order: JudgeRequest) {
   const judgement = last.then(() => judgeRecordedCell(order));
   last = judgement.catch(() => {});

@@ -35,7 +35,7 @@ async function recheckCell(folder: string, cell: Cell, stored: CellOutcome): Pro
   const gap = explainIncompleteHistory(history);
   if (gap !== undefined) return { verdict: "unknown", reason: `${gap}.`, checks: [], findings: [], durationMs };
   const { armRounds } = history;
-  // The cell ended early, and the history does not have the reason.
+  // Keep the stored outcome if the run ended early, because the history does not record why.
   if (!armRounds.some(({ events }) => events.some(({ outcome }) => outcome === "healed"))) return stored;
   return judgeCell({ plan, scenario: cell.scenario, armRounds, durationMs });
 }

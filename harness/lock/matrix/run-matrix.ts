@@ -146,7 +146,7 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
 
 /** While the machine is too busy, no cell begins. The load is checked at this interval, ms. */
 const POLL_MS = 100;
-/** If the machine was too busy for a cell this many times, its outcome counts, but without the findings that depend on times. */
+/** The most attempts at a matrix cell on an overloaded machine. The last attempt counts, without its timing-dependent findings. */
 const MAX_TRIES = 3;
 
 interface RunCellOptions {

@@ -7,9 +7,9 @@ interface WeightedTaskOptions<Item> {
   /** The total weight that may run at once. A heavier item runs alone. Called before each item begins. */
   capacity(): number;
   weightOf(item: Item): number;
-  /** Runs an item. `again`: it runs once more, before all that wait. `at the end`: after them. */
+  /** Runs an item. Resolves with `again` to retry it before the queued items, or with `at the end` to retry it after them. */
   run(item: Item): Promise<Rerun>;
-  /** Returns a promise if no item may begin now, although there is room. Called again when the promise resolves. */
+  /** Returns a promise to hold back new items even though capacity is free. Called again when the promise resolves. */
   waitsFor?(): Promise<void> | undefined;
   /** Once aborted, no further item starts. */
   signal: AbortSignal;
@@ -63,7 +63,7 @@ export async function runWeightedTasks<Item>(
   if (failure) throw failure.error;
 }
 
-/** A semaphore: `places` callers may enter at once. Entering returns the function that leaves, which may be called again. */
+/** Creates a semaphore with `places` permits. Acquiring a permit resolves with an idempotent release function. */
 export function createSemaphore(places: number): () => Promise<() => void> {
   let free = places;
   const queue: (() => void)[] = [];

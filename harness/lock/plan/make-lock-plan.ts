@@ -135,8 +135,9 @@ function isTraced({ values: { trace, rate } }: LockExperiment, faults: readonly 
 const ONLY_DELAYING = new Set(["latency", "redis-pause"]);
 
 /**
- * One Redis holds queue and lock, as in most services, so that jitter and pauses also reach the jobs without a lock. The queue gets a server
- * of its own if there are several nodes, or if a fault would lose its jobs or is meant for the commands of the lock.
+ * Chooses the queue's Redis server. By default the queue shares the lock's server, as in most services, so that jitter and pauses
+ * also affect the no-lock baseline. The queue gets its own server in a multi-node topology, or if a fault would lose jobs or targets
+ * only the lock's commands.
  */
 function queuePlace({ faultContext, lockInQueue }: LockExperiment, faults: readonly PlannedFault[]): "lock" | "own" {
   const { topology } = faultContext;

@@ -8,7 +8,7 @@ export const withFaultDefaults = (fault: PlannedFault): PlannedFault => ({
   parameters: withDefaults(faultNamed(fault.name) ?? {}, fault.parameters),
 });
 
-/** What is wrong with a fault of a stored plan. People edit plans by hand, so its values have not passed the plan language. */
+/** Validates a fault from a stored plan. Plans can be edited by hand, which bypasses the fault parser's validation. */
 export function* listFaultErrors(fault: PlannedFault, description: FaultDescription): Generator<string> {
   const names = Object.keys(description.parameters);
   for (const name of Object.keys(fault.parameters).filter((one) => !names.includes(one)))

@@ -313,7 +313,7 @@ class RemoteWorker implements ProcessHandle {
     this.openedNs = options.now();
   }
 
-  /** The first message is the call of `load`: the host starts a process with it. */
+  /** Sends a message to the remote worker. The first message is the `load` call, which makes the host start the worker's process. */
   private send(message: object): void {
     if (this.starting) {
       void this.starting.then(() =>

@@ -27,7 +27,7 @@ export function resolveTunnelTarget(servers: RunServers, name: string, worker: n
 }
 
 function nodeOf({ lockNodes, queueNodes, witnessNode }: RunServers, name: string): LockNode | undefined {
-  // A run with other hosts has no trials. So its queue has a server of its own only if the rounds use it.
+  // Asking for the queue's own server is safe: a multi-host run has no trials, so that server exists only if the main rounds use it.
   if (name === "queue") return queueNodes({ queueOn: "own" }).ofWorkers;
   if (name === "witness") return witnessNode;
   return lockNodes.find((_, index) => name === `node:${index + 1}`);

@@ -96,7 +96,7 @@ function acquirePointsOf(facts: readonly RoundFacts[]): AcquirePoints {
   return { granted: points("granted"), refused: points("refused"), failed: points("failed") };
 }
 
-/** The step of a series for this length of load: 100 ms up to a minute, then 1 s, and more for hours. */
+/** Chooses a chart's time bucket: 100 ms for up to a minute of load, and wider buckets for longer runs. */
 function seriesStepMs(loadMs: number): number {
   const steps = [100, 1_000, 10_000, 60_000, 600_000];
   return steps.find((step) => loadMs / step <= MAX_POINTS) ?? 3_600_000;

@@ -57,7 +57,7 @@ export async function recheck(
     : [];
   const doubts = [...ofParts, ...ofSweep, ...(stored.doubts ?? [])];
   const gap = interrupted === undefined ? explainIncompleteHistory(run) : undefined;
-  // If events are missing, findings do not count, and it is not even known which properties the lock offers.
+  // Discard the check results if the history is incomplete, because neither the findings nor the lock's capabilities can be trusted.
   const result = assembleLockResult(run, gap === undefined ? outcome : {}, {
     ...stored,
     durationMs: lacksLength(stored) ? recordedMs(run.armRounds) : stored.durationMs,

@@ -251,7 +251,7 @@ function measureBursts(index: RoundIndex, acquires: readonly TimedAcquire[]): Ma
   for (const [job = "", [first]] of groupBy(acquires, ({ job }) => job)) {
     const arrivedNs = plannedNs(index.arrivals.get(job) ?? {});
     if (!first || arrivedNs === undefined) continue;
-    // A lock may wait for its key, so the burst ends just after the last call began.
+    // End the post-pause burst just after the last acquire was called, since a blocking acquire may return much later.
     const calledNs = first.atNs - first.tookNs + 1;
     for (const window of during({ startNs: arrivedNs, endNs: arrivedNs }))
       if (reachesWorker(window, first.worker) && intersects(window, arrivedNs, arrivedNs))

@@ -83,7 +83,7 @@ export function whyUnderpowered({
   if (power.enough) return undefined;
   // With a fixed key, any two overlapping jobs expose a lock that does nothing, and "mutual exclusion" requires such contention.
   if (plan.arms.some(({ lock }) => hasFixedKey(lock.options))) return undefined;
-  // The advice rests on the planned duration, which an interrupted run did not have.
+  // Do not suggest a longer `--duration` for an interrupted run, which never reached its planned duration.
   if (interrupted !== undefined)
     return "The run was interrupted before the baseline without a lock produced enough duplicates for a verdict.";
   return powerReason(power, plan);
@@ -179,8 +179,8 @@ export function duplicateRateBounds(arm: string, rounds: readonly RoundIndex[]):
 }
 
 /**
- * The fault windows that count for a verdict: those in which something was paused, was cut off, or lost its keys. If a round has no such
- * fault, a slow network counts.
+ * Selects the faults that count towards a verdict: pauses, disconnections and key losses. If the round has none, milder faults such
+ * as latency count.
  */
 function judgedFaults(index: RoundIndex): FaultWindow[][] {
   const severe = faultsOf(index, (window) => isInterruption(window) || window.effects.takesKeys !== undefined);

@@ -174,7 +174,7 @@ async function recordUsage(before: ServerCounters, options: ArmRoundOptions): Pr
   if (usage) mark(journal, "usage", undefined, usage);
 }
 
-/** Records servers that do not answer after everything was healed. The checks then say that the run is in doubt. */
+/** Records an event if a server is still unreachable after all faults have been healed, which makes the run inconclusive. */
 async function verifyAnswers({ answers }: ArmRoundOptions, journal: Journal): Promise<void> {
   try {
     await answers();
@@ -252,8 +252,8 @@ async function drainQueue(
 const POLL_MS = 100;
 
 /**
- * Records every failover of the sentinels as a fault. Nobody injected the failover, but it explains many later events.
- * A failover lasts as long as the former primary still acts as a primary. Gives the function that ends the watch.
+ * Records each Sentinel failover as a fault, because it explains later events even though it was not injected. The fault lasts until
+ * the old primary steps down. Returns a function that stops recording.
  */
 async function recordFailovers(
   { nodes, sentinelGroup }: Pick<RunningTopology, "nodes" | "sentinelGroup">,

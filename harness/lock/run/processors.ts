@@ -1,7 +1,7 @@
 import { cpus } from "node:os";
 import { sum } from "../../statistics/sums.ts";
 
-/** Gives a function that tells which share of the time the machine's processors were busy from now on. Undefined: the system does not say. */
+/** Starts measuring the machine's CPU utilization. The returned function gives the busy fraction so far, or undefined if unavailable. */
 export function watchProcessors(): () => number | undefined {
   const before = readTimes();
   return () => {

@@ -14,7 +14,7 @@ export interface RunResources {
   servers: RunServers;
   spareServers: readonly RunServers[];
   startProcess: StartWorkerProcess;
-  /** Keeps one set of servers and workers. Even idle servers wake up many times a second, which would disturb a benchmark. */
+  /** Closes all but one set of servers and workers, because even idle servers wake up often enough to skew a benchmark. */
   closeSpares(): Promise<void>;
   close(): Promise<void>;
 }
@@ -71,7 +71,10 @@ function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOption
 /** The highest load at which rounds run concurrently. More could overload two cores, and the lock would seem to fall behind. */
 const LIGHT_LOAD = { workers: 8, perMinute: 3_000 };
 
-/** Whether the rounds of a plan that has benchmarks may all run concurrently. Rounds without faults are measurements themselves. */
+/**
+ * True if a plan's rounds may run concurrently. That requires a light load and some faults, because fault-free rounds measure
+ * performance.
+ */
 export function canShareMachine({ load, workers, rounds }: LockPlan): boolean {
   const isLight = load.kind === "open" && load.perMinute <= LIGHT_LOAD.perMinute && workers <= LIGHT_LOAD.workers;
   return isLight && rounds.some(({ faults }) => faults.length > 0);

@@ -101,8 +101,8 @@ function byAddresses(addNode: AddNode): Pick<RunNetwork, "nodes" | "markOf"> {
 }
 
 /**
- * For clients that have only one loopback address: the proxy has a port for each client and node, and tells clients apart by the port.
- * Clients still get the common address of a node, since sentinels and replicas know only that one.
+ * Identifies clients by a dedicated proxy port per client and node, for clients that cannot choose their source address. Clients are
+ * still given each node's shared address, the only one that sentinels and replicas know.
  */
 function byListeners(addNode: AddNode, clients: readonly string[]): Pick<RunNetwork, "nodes" | "markOf"> {
   const ownPorts = new Map<string, Record<number, number>>(clients.map((client) => [client, {}]));

@@ -263,7 +263,10 @@ export async function prepareServerEnvironment(
   return { env, smallDisk: needs.has("small-disk") };
 }
 
-/** The machine features that a plan's faults require. Trials are skipped, because their faults are chosen to run on any machine. */
+/**
+ * The machine features that the main rounds' faults require. The extra failure tests (trials) use only faults that run on any
+ * machine.
+ */
 function needsOf({ rounds }: LockPlan): Set<MachineNeed> {
   const names = new Set(rounds.flatMap(({ faults }) => faults.map(({ name }) => name)));
   return new Set([...names].flatMap((name) => faultNamed(name)?.needs ?? []));

@@ -39,7 +39,7 @@ export interface RunRoundsOptions extends WorkerSetup {
   /** Called whenever all trials have ended. Returns retries for those whose planned failure case did not occur. */
   repeatTrials?: ((played: readonly PlannedTrial[]) => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockProgress): void;
-  /** Resolves when the search in virtual time is over. A round that runs alone waits for that. */
+  /** Resolves when the search in virtual time ends. Rounds that need the whole machine wait for this promise. */
   searchEnded?: Promise<void> | undefined;
   /** True: each lock is created and tried once before the first round, so that a lock that cannot work is reported at once. */
   triesLocksFirst: boolean;
@@ -47,7 +47,7 @@ export interface RunRoundsOptions extends WorkerSetup {
   finishGraceMs?: number;
 }
 
-/** The search needs as much memory and processor time as several workers, so further sets of servers wait for its end. */
+/** The most server sets in use while the simulated search runs. The search needs as much memory and CPU as several workers. */
 const SETS_BESIDE_SEARCH = 3;
 
 /** A set of servers. It runs one round at a time. */
@@ -203,7 +203,7 @@ class RoundScheduler {
     if (this.runsAlone(armRound)) {
       await Promise.all(this.loadsEnded);
       await unlessAborted(signal, searchEnded);
-      // A round without faults only measures, so even draining would disturb it.
+      // A fault-free round measures performance, so wait until earlier rounds have finished draining their queues.
       if (armRound.round.faults.length === 0) await this.waitForAll();
     } else if (!isConcurrent && !armRound.trial) {
       // More than two concurrent baselines could overload the machine at a high rate.
@@ -247,7 +247,7 @@ async function tryLocks(plannedRounds: readonly PlannedArmRound[], options: RunR
         await workers.load();
         await workers.connect(undefined, FIRST_CREATION_MS);
         await workers.tryLock().catch((error: unknown) => {
-          // The checks judge other errors of a lock.
+          // Only a setup error ends the run here. The checks report any other lock error later.
           if (error instanceof WorkerRefusal) throw error;
         });
         // A process that ends its work normally can be reused.

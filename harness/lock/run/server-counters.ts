@@ -33,8 +33,8 @@ export async function readServerCounters(nodes: readonly RedisNodeHandle[]): Pro
 const HOUSEKEEPING = new Set("auth client command config hello info ping quit script select".split(" "));
 
 /**
- * The lock's share of what the servers did between two readings. Undefined: it cannot be told from that of the queue.
- * @param queue the queue, if it is on the lock's server
+ * The lock's Redis usage between two counter readings. Undefined if it cannot be separated from the queue's usage.
+ * @param queue the queue, if it shares the lock's server
  */
 export function usageBetween(
   before: ServerCounters,

@@ -21,7 +21,7 @@ const MAX_IDLE = 64;
 /** Whether a process that ran the worker `before` may run the worker `next`. */
 type ReuseRule = (before: WorkerAssignment, next: WorkerAssignment) => boolean;
 
-/** Keeps one lock library from disturbing another. */
+/** Reuses a process only for the same lock, so that one lock library's state cannot affect another. */
 const hasSameLock: ReuseRule = (before, next) => before.arm.lock.path === next.arm.lock.path;
 
 /**

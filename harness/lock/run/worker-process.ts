@@ -94,8 +94,8 @@ export interface ConnectedProcess extends ProcessHandle {
 /** How long a worker may take to answer, ms. It is long, because the machine may be busy. */
 const ANSWER_LIMIT_MS = 20_000;
 /**
- * The outer timeout for worker steps that have their own time limit, such as loading the lock. They have already succeeded in
- * another process, so only a busy machine needs this long.
+ * A backstop timeout for worker steps that enforce their own time limit, such as loading the lock. These steps have already
+ * succeeded in another process, so only an overloaded machine takes this long.
  */
 const BUSY_LIMIT_MS = 180_000;
 /** How long a lock in another language may take to start, ms. It may import a whole application. */
@@ -317,7 +317,7 @@ export function readTriggers(stream: NodeJS.ReadableStream, { untilStopped, onTr
   stream.on("error", () => {});
 
   async function pass(line: TriggerLine): Promise<void> {
-    // If the worker has ended or does not stop, the fault goes on anyway.
+    // Trigger the fault even if the worker has exited or fails to stop.
     if (line.stopsHere) await untilStopped().catch(() => {});
     onTrigger(line);
   }
@@ -363,7 +363,7 @@ export interface RoundWorkers {
   finish(limitMs: number): Promise<string[]>;
   /** Kills all workers, including paused ones. */
   kill(): void;
-  /** Rejects when a worker crashes again and again, or when a replacement refuses its work. */
+  /** Rejects if workers crash repeatedly, or if a restarted worker fails to start up. */
   readonly broken: Promise<never>;
 }
 
@@ -392,7 +392,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
     const process = startProcess({
       assignment,
       onTrigger(line) {
-        // No fault waits for this event any more. A worker that has stopped itself for it goes on.
+        // If no fault is waiting for this trigger any more, resume the worker, which may have paused itself.
         if (!triggerListener(line)) void process.resume().catch(() => {});
       },
       onBreach: (breach) => breakWith(breach),
@@ -424,7 +424,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
     if (planned || unrecorded || fromOutside) return;
     crashes += 1;
     if (crashes >= MAX_CRASHES) {
-      // One crash is a finding that fails the run, so many crashes have the same exit code.
+      // Abort with the exit code of a failed run, since even a single crash is a violation.
       breakWith(
         new HarnessError(
           `The lock ${process.assignment.arm.lock.path} crashes its workers: ${crashes} of them exited unexpectedly in one round, ` +

@@ -15,7 +15,7 @@ export interface PlannedSweep {
   /** The values to sweep. If undefined, the rate rises until the backlog grows. */
   values: readonly number[] | undefined;
   first: SweepStep;
-  /** The length of a round that the options ask for. Undefined: a round is only as long as its rate needs. */
+  /** The round length from the options. If undefined, each round is just long enough to detect a backlog at its rate. */
   roundMs: number | undefined;
   planOf(step: SweepStep): LockPlan;
 }
@@ -25,8 +25,8 @@ const PRECISION = 1.1;
 const LOWEST_RATE = 1;
 const HIGHEST_RATE = 100_000;
 /**
- * The minimum jobs per sweep round. A backlog is detected once it grows by 5 jobs in half of the load, which is then at most 5% over
- * two rounds.
+ * The minimum jobs per sweep round. Overload shows as 5 jobs of backlog growth in half of the load, so two such rounds detect a 5%
+ * shortfall.
  */
 const JOBS_A_ROUND = 100;
 /** Simulated sweep rounds have a fixed job count, because they need no warm-up, and their cost grows with each job. */
@@ -43,11 +43,11 @@ export function shortestRoundMs(perSecond: number, askedMs: number | undefined):
   return Math.ceil(Math.max(askedMs ?? 0, (1_000 * jobs) / perSecond));
 }
 
-/** The minimum round length for the job durations measured at these sweep points. */
+/** The minimum round length: a multiple of the longest median job duration among these sweep results. */
 export const roundMsForJobs = (points: readonly SweepPoint[]): number =>
   Math.ceil(JOB_TIMES_A_ROUND * Math.max(0, ...points.map(({ service }) => service.p50Ms ?? 0)));
 
-/** Chooses a sweep's next step from the points measured so far. Undefined once the sweep is complete. */
+/** Chooses a sweep's next step from the results so far. Undefined once the sweep is complete. */
 export function nextStep(sweep: PlannedSweep, points: readonly SweepPoint[]): SweepStep | undefined {
   if (points.length === 0) return sweep.first;
   const wanted = [...groupByArm(points)].flatMap(([arm, own]) => {
@@ -65,9 +65,8 @@ export function nextStep(sweep: PlannedSweep, points: readonly SweepPoint[]): Sw
 }
 
 /**
- * Doubles the rate while it is sustained, and then bisects. All rates lie on one logarithmic scale, so that locks and sweeps share
- * their points.
- * Example: 250, 500, 1,000 (the backlog grows), 707, 841 (it grows), 771.
+ * Doubles the rate while it is sustained, and then bisects. All rates lie on one logarithmic grid, so that different locks and
+ * sweeps are measured at the same rates. Example: 250, 500, 1,000 (overloaded), 707, 841 (overloaded), 771.
  */
 function nextRate(points: readonly SweepPoint[], firstRate: number): number | undefined {
   const { heldPerSecond: held, failedPerSecond: failed } = findKnee(points);

@@ -54,7 +54,7 @@ export function createMonitorInterpreter(options: InterpreterOptions): (line: Mo
     const inner = client === "lua";
     const runsScript = isScript(command);
     if (!inner) {
-      // The plain handler is not judged, so its commands are omitted like those of the trace itself.
+      // Omit the commands of the comparison handler that has no "already done?" check, because that handler is not judged.
       sender = args.some((arg) => arg.includes(PLAIN_KEY_PREFIX)) ? "own" : senderOf(client);
       scriptArgs = runsScript ? args.slice(2).map(cut) : undefined;
     }

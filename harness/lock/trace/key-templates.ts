@@ -38,8 +38,8 @@ function isWhole(templates: readonly (KeyTemplate | undefined)[] | undefined): t
 const MANY = 200;
 const LONG = "holdfast-".padEnd(300, "k");
 /**
- * Groups of names that differ in one thing, which a lock may drop: upper and lower case, what comes after 300 characters, or
- * punctuation. The last group finds locks that have only a few keys for all names.
+ * Groups of lock names that a faulty lock may map to one key: they differ only in case, after 300 characters, or in punctuation. The
+ * last group exposes locks that spread all names over a few keys.
  */
 const SIMILAR_NAMES: readonly (readonly string[])[] = [
   ["holdfast-Key", "holdfast-key"],
@@ -82,7 +82,7 @@ export function createLockNameReader(templates: readonly KeyTemplate[], node: nu
     .filter((template) => template.node === node)
     .sort((a, b) => lengthOf(b) - lengthOf(a) || Number(b.role === "lock") - Number(a.role === "lock"));
   return (db, physicalKey) => {
-    // A lock may write to another database than it says. The trace must show that, too.
+    // Fall back to any database's key template, because a lock may write to a different database than it declares.
     const fit =
       own.find((template) => template.db === db && fits(template, physicalKey)) ??
       own.find((template) => fits(template, physicalKey));

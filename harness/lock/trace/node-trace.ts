@@ -146,8 +146,8 @@ const PROMPT_REPLY_NS = 20e6;
 const MAX_CLOCK_READINGS = 20;
 
 /**
- * Reads the server's clock until a reply arrives promptly. The checks date each command by the line that arrived fastest, and on a
- * busy machine every line of a round can be late. Undefined if the server refuses TIME.
+ * Sends TIME until a reply arrives promptly. Command times are calibrated against the least delayed trace event, and on a busy
+ * machine every MONITOR line can be late. Undefined if the server refuses TIME.
  */
 async function readServerClock(client: Redis): Promise<{ serverMs: number; receivedNs: bigint } | undefined> {
   for (let reading = 1; ; reading += 1) {
@@ -226,7 +226,7 @@ async function seenEverything({
   });
 }
 
-/** The addresses under which a server knows a client of the harness, its former connections included. */
+/** The current and former addresses from which one of Holdfast's own clients has connected to Redis. */
 interface OwnConnections {
   has(address: string): boolean;
   forget(): void;
@@ -252,16 +252,15 @@ function connectionsOf(client: Redis): OwnConnections {
 }
 
 /**
- * Reads the value and the PTTL of the known keys of a node again and again. The answers come on another connection than the lines
- * of MONITOR, and may overtake them. So each reading sends a marker along. MONITOR shows the marker at the place where the server
- * read the keys, and the reading is recorded there.
+ * Polls the value and PTTL of a node's known keys. Poll replies use another connection than MONITOR, and may overtake its output.
+ * Each poll therefore includes an ECHO marker, and is recorded where that marker appears in MONITOR.
  */
 interface Poller {
   saw(command: CommandDetail, key: string | undefined): void;
   /** True if the ECHO marker belongs to a key poll that is not recorded yet. */
   awaits(marker: string): boolean;
   carriedOut(marker: string, place: PollTime): void;
-  /** The trace had a gap. Readings whose markers were lost in it are dropped. */
+  /** Drops the pending key polls after a gap in the trace, because their ECHO markers were lost. */
   dropPendingReadings(): void;
   stop(): void;
 }
@@ -325,7 +324,7 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
     for (const { physicalKey } of keys) transaction.get(physicalKey).pttl(physicalKey);
     try {
       const [, , ...replies] = (await transaction.exec()) ?? [];
-      // The next reading does not wait for the marker: MONITOR may be read late.
+      // Do not make the next poll wait for this poll's ECHO marker, because MONITOR output may lag.
       void placed.then((place) => {
         if (ended || !place) return;
         for (const [position, polledKey] of keys.entries()) {

@@ -58,7 +58,7 @@ export class SimulatedEffectLog {
     };
   }
 
-  /** Records an effect. If it is sent again, the answer has the outcome of the first time. */
+  /** Records a job's side effect. A resent effect gets the same outcome as the original. */
   private take(entry: Omit<EffectLogEntry, "outcome" | "version">, isFenced: boolean): EffectOutcome {
     const id = `${entry.execution}\n${entry.effect}`;
     const before = this.seen.get(id);

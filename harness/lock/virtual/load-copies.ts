@@ -145,7 +145,7 @@ async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
   // Carry over the variables set by cached packages, which may have read a `.env` file and will not be evaluated again.
   const setByPackages = Object.fromEntries([...whole.assigned].filter(([name]) => !own?.assigned.has(name)));
 
-  // If fewer timers start without the packages, a package started the others. Each process needs these timers, so it must load the package, too.
+  // Cache packages across processes only if loading them starts no timers, because each process needs its own copy of such timers.
   let keepsPackages = own !== undefined && own.timers >= whole.timers;
   async function loadForProcess(): Promise<Workloads> {
     setMissingEnv(copy.variables);

@@ -182,7 +182,7 @@ async function runRound(
   await mutex?.close();
 }
 
-/** Counts the commands of the servers from now on. A reading takes no virtual time. */
+/** Starts counting the simulated servers' commands. The returned function reads the counts without advancing virtual time. */
 function countCommands(servers: readonly SimulatedServer[]): () => Promise<ServerCounters> {
   const calls: Record<string, number> = {};
   for (const server of servers) {
@@ -219,8 +219,8 @@ function journalOn(
   let closed = false;
   const record: Journal["record"] = (entry, of = entry) => {
     if (closed || process.state === "ended") return;
-    // Each field is named, because a spread of the two objects takes a tenth of all time. All events then have the
-    // same shape, too, and the checks read them faster.
+    // List the fields explicitly, because object spread would take a tenth of the run time. A uniform object shape also speeds up
+    // the checks.
     const event: Record<keyof HistoryEvent, unknown> = {
       atNs: entry.atNs ?? process.time.nowNs,
       round: who.round,

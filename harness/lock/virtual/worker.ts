@@ -33,10 +33,7 @@ export interface WorkerWorld {
   addressOf(worker: number): string;
 }
 
-/**
- * A real worker blocks its event loop only after the orchestrator's message has arrived, which takes this long. Its job
- * has begun by then.
- */
+/** The simulated delay of the message that tells a worker to block its event loop. As in a real run, the job has started by then. */
 const MESSAGE_NS = 1e6;
 
 /** A worker of the simulation: the same code as in a worker's own process, in a process of virtual time. */

@@ -42,7 +42,7 @@ export function runSaturation(
   worker: ConnectedWorker,
   { inFlight, cycles = Number.POSITIVE_INFINITY, holdMs, hotKeys }: Extract<LockPlan["load"], { kind: "max" }>,
 ): void {
-  // Without a hold time, as in the benchmark, an acquire is recorded as a single entry with its duration.
+  // If locks are released immediately, each acquire is recorded as one journal entry with its duration.
   const holds = holdMs !== undefined && holdMs > 0;
   let ended = false;
   let begun = 0;

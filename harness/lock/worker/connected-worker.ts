@@ -45,7 +45,7 @@ const LEFTOVERS_LIMIT_MS = 2_500;
 /** The timeout for the lock's `close()`. All faults have been healed by then. */
 const CLOSE_LIMIT_MS = 5_000;
 
-/** The default reason of an aborted signal. It is made only once: that is slow, and a simulation ends thousands of workers. */
+/** A shared abort reason, because creating a DOMException is slow and a simulation stops thousands of workers. */
 const ABORT_REASON = new DOMException("This operation was aborted", "AbortError");
 
 type HandlerSetup = Pick<ExecutionTools, "assignment" | "journal">;
@@ -210,8 +210,8 @@ const LEFTOVER_KINDS = new Set([
 const LEFTOVER_POLL_MS = 10;
 
 /**
- * Remembers what is open now. Gives a function that waits until nothing more than that is open, for at most this many ms, and
- * gives the kinds of the resources that stayed open.
+ * Takes a snapshot of the open resources. The returned function waits up to `limitMs` for newer resources to close, and lists the
+ * kinds that remain open.
  */
 export function watchLeftovers(
   openNow: () => readonly string[] = () => process.getActiveResourcesInfo(),
@@ -246,14 +246,14 @@ function beyond(now: readonly string[], before: readonly string[]): string[] {
   return added.filter((kind) => !match(WHILE_RECONNECTING[kind] ?? kind));
 }
 
-/** Resources that a closed lock may have left open, and that would disturb the next worker of this process. */
+/** The resource types that prevent reusing a process if a closed lock leaves them open. */
 const DISTURBING_KINDS = new Set(["Timeout", "TCPSocketWrap", "TCPServerWrap", "TLSWrap", "MessagePort", "Worker"]);
 const MAX_POLLS = 20;
 const POLL_MS = 5;
 
 /**
- * Counts the open timers and connections. The returned function says whether their number is back at this count, and
- * waits up to 0.1 s for that. If so, another worker can reuse the process.
+ * Counts the open timers and connections. The returned function resolves with true if the count returns to this level within 0.1 s,
+ * which makes the process safe to reuse.
  */
 export function watchOpenResources(
   openNow: () => readonly string[] = () => process.getActiveResourcesInfo(),

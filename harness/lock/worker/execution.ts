@@ -86,9 +86,9 @@ export async function executeDelivery(delivery: Delivery, tools: ExecutionTools)
   }
   if (marker) await setMarker(marker, record);
   if (assignment.plan.ack === "after") return await releaseThenAcknowledge(hold, delivery, tools, record);
-  // While nobody knows whether the job is acknowledged, it may be delivered again. So the lock is not released, but expires.
-  // The worker tries to acknowledge until the lease ends, or for as long as the queue does not deliver the job again.
-  // A hold without a lease never expires, nor does one that the lock may renew by itself. Then the worker tries for ever.
+  // A job with an unconfirmed acknowledgement may be redelivered, so keep the lock and retry the acknowledgement. Give up without
+  // releasing once both the lease and the visibility timeout have passed. If the lock has no expiry or may renew itself, retry
+  // forever.
   const { lease, renewal } = tools.lock.capabilities;
   const expires = lease !== "connection" && lease !== "own" && renewal !== "auto";
   const giveUpAtNs = Math.max(leaseEndsAtNs, journal.now() + assignment.plan.visibilityMs * 1e6);
@@ -110,8 +110,8 @@ interface HeldLock {
 
 async function acquire(delivery: Delivery, tools: ExecutionTools, record: RecordStep): Promise<HeldLock | undefined> {
   const { assignment, lock, journal, clock, triggers, ending: signal } = tools;
-  // The call is written to the journal before the command is sent, so that a kill cannot hide it. Jobs that came at the same time
-  // get here during the await. Then one write is enough for all of them, and it is over before the latency is measured.
+  // Journal the call before sending the command, so that a kill cannot hide it. The await lets concurrent jobs share one journal
+  // write, which completes before the latency measurement starts.
   record({ op: "acquire", phase: "invoke" });
   await undefined;
   journal.flush();
@@ -200,8 +200,8 @@ function describeError({ error, nodeErrors = [] }: Extract<AcquireOutcome, { err
 }
 
 /**
- * A job that was refused its lock stays in the queue and comes again, or is acknowledged without being done: `--on-skip` says
- * which. If the lock says that the job is done already, it is acknowledged in either case, since it would be refused for ever.
+ * Handles a job whose lock was refused: `--on-skip` either leaves it for redelivery or acknowledges it unexecuted. A job that the
+ * lock reports as already done is always acknowledged, because it would be refused forever.
  */
 async function skip(
   why: "refused" | "done",
@@ -399,7 +399,7 @@ function endHold({ token, renewal }: HeldLock, { holds }: ExecutionTools): void 
   holds.delete(token);
 }
 
-/** Resolves after the time. Rejects at once when the signal aborts. */
+/** Resolves after `durationMs`, or rejects as soon as the signal aborts. */
 function sleep(durationMs: number, { signal }: { signal?: AbortSignal } = {}): Promise<void> {
   return new Promise((resolve, reject) => {
     const aborted = () => {

@@ -511,8 +511,8 @@ function readUsedTimes(): { cpuMs: number; active: number; idle: number } {
 let currentMark: ClientMark | undefined;
 
 /**
- * Marks every connection of this process to the ports of the proxy. It replaces a function of Node, since few client libraries
- * have an option for it. Must run before any library loads. A later mark replaces an earlier one.
+ * Makes this process's connections identifiable to the fault proxy, replacing any earlier mark. Patches Node's socket `connect`,
+ * because few Redis clients have a suitable option. Call this before any library loads.
  */
 export function markConnections(mark: ClientMark): void {
   if (!currentMark)

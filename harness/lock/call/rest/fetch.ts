@@ -7,8 +7,9 @@ import { REDIS_ADDRESS } from "../../../redis/default-address.ts";
 import { type RestCall, readRestCall, writeRestResponse } from "./protocol.ts";
 
 /**
- * Replaces `fetch`. The caller must redirect connections to the run's Redis. Returns the function that restores `fetch`.
- * @param findProcess stands for the process that runs now. Undefined: the running code is not the lock's
+ * Patches `fetch` to answer Redis REST calls, and returns a function that restores it. The caller must redirect connections to the
+ * run's Redis.
+ * @param findProcess returns an object that identifies the current process, or undefined outside the lock's code
  */
 export function answerRestCalls(findProcess: () => object | undefined): () => void {
   const original = globalThis.fetch;

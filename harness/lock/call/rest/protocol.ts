@@ -20,7 +20,7 @@ export function readRestCall(url: URL, headers: Headers, body: string): RestCall
     .split("/")
     .slice(1)
     .map((part) => tryOr(() => decodeURIComponent(part), part));
-  // Any service may have a path such as /get/1, so such a path alone proves nothing.
+  // Require a known host or an Upstash header, because any service may have a path such as /get/1.
   const isForRedis = isRestServer(url) || headers.has("upstash-sync-token");
   if (isForRedis && isKnown(path)) {
     const options = [...url.searchParams].filter(([name]) => name !== "_token").flat();
@@ -44,7 +44,7 @@ export function writeRestResponse({ kind }: RestCall, headers: Headers, reply: u
   }
   function describe(value: unknown): object {
     if (value instanceof Error) return { error: value.message };
-    // The client takes a plain OK as it is, but decodes every string in a list.
+    // Leave a top-level OK unencoded. The Upstash client does not decode it, although it decodes every string inside an array.
     return { result: Buffer.isBuffer(value) && String(value) === "OK" ? "OK" : encode(value) };
   }
   const body = kind !== "command" && Array.isArray(reply) ? reply.map(describe) : describe(reply);

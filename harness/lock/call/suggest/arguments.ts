@@ -4,7 +4,7 @@ import { type Parameter, parameterNamed, readVariableUses } from "./parameters.t
 export interface ArgumentContext {
   /** The lock file's source text, including its type annotations. */
   source: string;
-  /** The placeholders that the function may get. `name` and `work` go to one parameter each. */
+  /** The `--call` placeholders that may be passed to the function. `name` and `work` are each passed at most once. */
   offers: readonly ("name" | "work" | "ttl")[];
   /** Candidate expressions for the owner token, the likeliest first. */
   tokens: readonly string[];
@@ -114,7 +114,7 @@ export function guessArguments(given: readonly Parameter[], situation: ArgumentC
       case "time":
         return [...guessTime(parameter.name, offers.includes("ttl"), isOptional(parameter)), ...handles];
       case "token":
-        // A lock that makes its own token must be tested with it.
+        // Try omitting an optional token first, so that the lock's own token generation is tested.
         return isOptional(parameter) && tokens[0] === "token" && offers.includes("ttl")
           ? [NOTHING, ...tokens]
           : [...tokens];
@@ -145,7 +145,7 @@ export function guessArguments(given: readonly Parameter[], situation: ArgumentC
       case "signal":
         return [NOTHING, "AbortSignal.any([])"];
       case "name":
-        // The first name may only label the lock, as in `lock(name, resources, work)`.
+        // A name parameter may be only a label, as in `lock(name, resources, work)`.
         return [...built, required(SOME_TEXT)[0]!, ...(name ? shapes : []), ...handles];
       case "work":
         return [NOTHING, SOME_TEXT];
@@ -218,7 +218,10 @@ function guessClient(parameter: Parameter, source: string, isOwnClass: boolean):
   return [...services, ...(isOwnClass ? [] : shapes)];
 }
 
-/** An object with the members from which the code takes a client, such as `{ getClient: () => redis }`. Undefined: there are none. */
+/**
+ * Generates the source of a stub service that provides the Redis client, such as `{ getClient: () => redis }`. Undefined if the lock
+ * uses no such accessor.
+ */
 function writeService({ members }: Parameter, writeValue: (member: string) => string): string | undefined {
   const accessors = members
     .filter((member) => guessParameterRole(member) === "client" || /^get(OrThrow|OrNil|Instance)$/.test(member.name))

@@ -48,7 +48,7 @@ export async function* listMethodOwners(lock: LockFile): AsyncGenerator<MethodOw
     owners.push(owner);
     yield owner;
   }
-  // Many applications connect their client at startup. That changes the module for good, so it is tried last.
+  // Try startup methods such as `connect()` last, because they permanently change the module's state.
   for (const owner of owners)
     for (const start of listStarters(listMembers(owner.value), owner.prefix, situation))
       yield { ...owner, setup: [...owner.setup, start] };
@@ -84,7 +84,7 @@ async function* expand(
   // Prefer instances that the application builds itself to classes whose constructor arguments must be guessed.
   const rank = ([name, value]: [string, unknown]) =>
     2 * Number(/lock|mutex|lease|promises/i.test(name)) - Number(isClass(value));
-  // Within an export, a member such as `redlock` is a detail, and testing it would bypass the application's code.
+  // Skip an export's inner objects, such as `service.redlock`, because testing them would bypass the application's code.
   const members = listMembers(owner.value).filter(([name]) => depth === 0 || name === "promises" || FACTORY.test(name));
   for (const [member, value] of members.sort((a, b) => rank(b) - rank(a))) {
     const name = (depth === 0 && member === "default" && isClass(value) && Object(value).name) || owner.prefix + member;

@@ -66,7 +66,7 @@ export function readVariableUses(name: string, source: string): Parameter {
   const destructured = findAll(String.raw`(\{[^{};]*\})\s*=\s*(\{[^{};]*\.\.\.)?(?:this\.)?${variable}(?!\.)`).flatMap(
     ([, pattern, defaults]) => {
       const [first] = (parse(`(${pattern}) => 0`) as Acorn.ArrowFunctionExpression | undefined)?.params ?? [];
-      // A pattern may bind the variable's own name again.
+      // Remove the destructuring pattern from the source before recursing, because it may rebind the same variable name.
       const members = first ? readPattern(first, source.replaceAll(pattern!, ""))[0]!.members : [];
       return members.map((member) => ({ ...member, hasDefault: member.hasDefault || !!defaults }));
     },

@@ -167,7 +167,7 @@ function listTokens(result: unknown): string[] {
   ];
 }
 
-/** Code that makes the result of an acquire falsy when it is refused, judged by the result of a successful one. */
+/** Generates a `.then(...)` suffix that makes a refused acquire's result falsy. `result` is a sample from a successful acquire. */
 function toGrant(result: unknown): string {
   const isYes = (value: unknown) =>
     typeof value === "string" && value !== "OK" && GRANT_FLAGS.includes(value.toLowerCase());

@@ -5,7 +5,7 @@ import { CALL_PLACEHOLDERS } from "../parse-call.ts";
 
 export const WRAPPER_CALL = "withLock = setUp(redis, config, stub); withLock(name, ttlMs, work)";
 
-/** Writes a call as a module for the lock's folder, in which the user can complete it. `WRAPPER_CALL` runs that module. */
+/** Generates a wrapper module from a `--call` expression, for the user to complete and save next to the lock. */
 export function writeWrapper(call: string, module: Exports, file: string): string[] {
   const steps = parseCallSteps(call);
   const namesOf = ({ references }: (typeof steps)[number]) => references.map(({ path }) => path[0]!);
