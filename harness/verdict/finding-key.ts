@@ -9,7 +9,7 @@ export const findingKeySchema = z.object({
   faults: z.array(z.string()).optional(),
   /** Distinguishes bugs with the same symptom: by the server that failed, a replica's actions, or a lock's earlier findings. */
   causes: z.array(z.string()).optional(),
-  /** A lock's root cause, as `check: class`. A key that has one stands for all its symptoms, whichever property they violate. */
+  /** The root cause of a lock's violation, as `check: class`. If set, the key matches every symptom of that cause, in any property. */
   cause: z.string().optional(),
 });
 

@@ -13,7 +13,7 @@ export const incidentSchema = z.object({
 
 export type Incident = z.infer<typeof incidentSchema>;
 
-/** Drops repeats. An incident that also occurred with a subset of its faults does not need the other faults. */
+/** Deduplicates incidents. An incident is also dropped if the same violation occurred with only a subset of its faults. */
 export function uniteIncidents<Some extends Incident>(incidents: readonly Some[]): Some[] {
   let kept: Some[] = [];
   for (const incident of incidents) {
