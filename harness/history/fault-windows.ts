@@ -5,9 +5,9 @@ import { capabilitiesOf, loopDelayMs, type RoundIndex, SAMPLE_EVERY_NS } from ".
 
 /** One fault as it really happened: from its injection to its healing, on the monotonic clock. */
 export interface FaultWindow extends Pick<FaultDetail, "id" | "name" | "target" | "params" | "plannedAtMs"> {
-  /** The numbers of the workers in the target. Empty if it names none. */
+  /** The numbers of the workers that the fault targets. Empty if the fault names no worker. */
   workers: readonly number[];
-  /** The numbers of the servers in the target. Empty if it names none: the fault may then concern all of them. */
+  /** The numbers of the servers that the fault targets. If empty, the fault may affect every server. */
   nodes: readonly number[];
   /** True if the fault targets a server itself, as `node:1` does, rather than one client's link to it. */
   isAimedAtNode: boolean;
@@ -30,7 +30,7 @@ export function failedInjections(index: RoundIndex): HistoryEvent[] {
   return index.faults.filter((event) => detailOf(event).action === "inject" && event.error !== undefined);
 }
 
-/** Do the two intervals overlap? Two that only touch do not. A fault of one instant counts if it lies in the interval. */
+/** True if two time intervals overlap. A shared endpoint counts only if one interval has zero length. */
 export function intersects(window: { startNs: number; endNs: number }, startNs: number, endNs: number): boolean {
   if (window.startNs === window.endNs || startNs === endNs) return window.startNs <= endNs && window.endNs >= startNs;
   return window.startNs < endNs && window.endNs > startNs;
@@ -93,7 +93,8 @@ export function loadStartNs(index: RoundIndex): number {
 
 function readWindows(index: RoundIndex): FaultWindow[] {
   const windows = new Map<string, FaultWindow>();
-  // After the event `healed` no fault is active. A fault without a healing of its own lasted one instant.
+  // A fault with no recorded end was instantaneous if the round reached its `healed` milestone. Otherwise it lasts until the round
+  // ends.
   const unhealedEndNs = index.milestones.has("healed") ? undefined : endOfRoundNs(index);
   for (const event of index.faults) {
     const { id, target, action } = detailOf(event);
@@ -115,14 +116,14 @@ function readWindows(index: RoundIndex): FaultWindow[] {
 function openWindow(event: HistoryEvent, unhealedEndNs: number | undefined): FaultWindow {
   const { id = "?", name = "?", target = "", params = {}, effects = {}, plannedAtMs = null, lasts } = detailOf(event);
   const { targets, workers, nodes } = parseTargets(target);
-  // A server that restarts is away until it serves again. A node of a cluster needs two seconds for this.
+  // A server restart lasts until the server accepts commands again, which takes two seconds for a cluster node.
   const instantEndNs = effects.server ? faultCompletedAtNs(event) : event.atNs;
   return {
     id,
     name,
     target,
     workers,
-    // The history does not say which node of a cluster has which key.
+    // In a cluster, treat the fault as affecting all nodes, because the history does not record which node stores which key.
     nodes: event.detail?.inCluster ? [] : nodes,
     isAimedAtNode: targets.some(([{ kind }]) => kind === "node"),
     params,
@@ -192,7 +193,7 @@ export function machineWaitNs(index: RoundIndex, { startNs, endNs }: Span): numb
   return delays.size === 0 ? 0 : Math.min(...delays.values()) * 1e6;
 }
 
-/** A process may need this long to go on after a pause, ns. */
+/** How long a process may take to resume work after a pause. */
 const AWAKE_NS = 100e6;
 /**
  * How often a process must be scheduled to detect a lost lock: to query Redis, often to resend the full script, to read the replies,

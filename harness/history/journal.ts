@@ -47,15 +47,15 @@ interface JournalOptions {
   worker: number;
   incarnation?: number;
   /**
-   * Writes after this many ms, instead of at the end of the tick. This is for the orchestrator: no fault kills it, and its
-   * writing would take processor time from the workers.
+   * How long to buffer journal entries. Default: until the end of the tick. The orchestrator buffers longer to leave CPU time to the
+   * workers, which is safe because no fault kills it.
    */
   writeAfterMs?: number;
-  /** Called once when the journal cannot be written any more. Later entries are left out. Absent: the error is thrown. */
+  /** Called on the first write error, after which entries are dropped. Without this callback, the error is thrown. */
   onFailure?(error: unknown): void;
 }
 
-/** @throws StorageError when it cannot be opened */
+/** @throws StorageError if the journal file cannot be opened */
 export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailure, ...who }: JournalOptions): Journal {
   const descriptor = writing(file, () => openSync(file, "a"));
   const startNs = BigInt(startedAtMonotonicNs);
@@ -94,7 +94,7 @@ export function openJournal({ file, startedAtMonotonicNs, writeAfterMs, onFailur
     record(entry, of) {
       if (closed) return;
       const { atNs = now(), ...rest } = of ? Object.assign({}, entry, of) : entry;
-      // Much of this text comes from the user's lock.
+      // Redact error messages, which often come from the user's lock and may contain secrets.
       if (rest.error !== undefined) rest.error = blankSecrets(rest.error);
       // The time comes first, so that the merging of journals finds it without parsing the line.
       add(
@@ -353,7 +353,7 @@ function bufferedWriter(out: FileHandle): BufferedWriter {
 interface LineBatch {
   /** Complete lines, joined by newlines, without the last newline. May be empty. */
   text: string;
-  /** Number of its first line, from 1. */
+  /** The 1-based line number at which the batch starts. */
   firstLine: number;
   /** What stands after the last newline of the file. Only in the last batch. */
   tail?: string | undefined;

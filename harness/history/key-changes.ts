@@ -11,7 +11,10 @@ export type KeyChange =
   /** Sets the TTL, or removes it if null. `onlyIf` is EXPIRE's NX, XX, GT or LT. With `fields`, only those hash fields expire. */
   | { kind: "expire"; ttlMs: number | null; onlyIf?: string | undefined; fields?: readonly string[] }
   | { kind: "rename"; from: string; to: string; onlyIf: "absent" | "any" }
-  /** `count`: INCR and its kin. `none`: the command neither reads nor changes the key. `unknown`: it may do anything. */
+  /**
+   * `count` covers INCR and similar commands. A `none` command neither reads nor changes the key, and an `unknown` one may do
+   * anything.
+   */
   | { kind: "read" | "count" | "flush" | "none" | "unknown" };
 
 export interface KeyWrite {

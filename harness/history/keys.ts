@@ -54,7 +54,7 @@ export interface EntryChange {
 export interface KeyStates {
   /** All key entries, in order of creation. */
   entries: KeyEntry[];
-  /** The times in which the state of a key is not known. Without `physicalKey`: of all keys of the server. */
+  /** The periods in which a key's state is unknown. A period without `physicalKey` applies to all keys on the server. */
   unknown: (Span & { node: number; physicalKey?: string })[];
 }
 

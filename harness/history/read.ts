@@ -13,7 +13,7 @@ export interface StoredHistory {
   armRounds: ArmRound[];
   header?: HistoryHeader | undefined;
   torn: TornLine[];
-  /** False: the events come from the journals, since the run ended before they were merged. */
+  /** False if the run ended before its per-process journals were merged, so that the events were read from those journals. */
   merged: boolean;
   events: number;
 }
@@ -32,7 +32,7 @@ export async function readStoredHistory(folder: string): Promise<StoredHistory> 
   return await readHistoryFiles(files, merged);
 }
 
-/** @param merged false: the files are journals */
+/** @param merged true for a merged history file, false for per-process journals */
 export async function readHistoryFiles(files: readonly string[], merged: boolean): Promise<StoredHistory> {
   const rounds = collectRounds();
   const torn: TornLine[] = [];
@@ -100,7 +100,7 @@ function collectRounds(): RoundCollector {
       }
     },
     rounds() {
-      // Events with round 0, or without the name of an arm, belong to the run as a whole.
+      // Skip run-level events, which have round 0 or name no lock or baseline.
       const rounds = [...groups.values()].filter(({ round, arm }) => round > 0 && arm !== "");
       for (const { events } of rounds) if (!inOrder(events)) events.sort((a, b) => a.atNs - b.atNs);
       return rounds.sort((a, b) => a.round - b.round || (a.events[0]?.atNs ?? 0) - (b.events[0]?.atNs ?? 0));

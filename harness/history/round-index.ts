@@ -32,7 +32,7 @@ export interface Execution {
   last: HistoryEvent;
 }
 
-/** One process of a worker. A worker that is started again gets a new one. */
+/** The lifetime of one worker process. Each restart of a worker begins a new incarnation. */
 export interface Incarnation {
   worker: number;
   incarnation: number;
@@ -132,7 +132,7 @@ function noteArrival(arrivals: Map<string, RecordedCall>, job: string, event: Hi
   else if (arrival.end?.phase !== "ok") arrival.end = event;
 }
 
-/** Events that the orchestrator writes about a worker carry its own number, 0. The worker's number is then in the detail. */
+/** Finds the worker process that an event is about. The orchestrator's events have `worker` 0, and name the worker in `detail`. */
 function incarnationOf(incarnations: Map<string, Incarnation>, event: HistoryEvent): Incarnation {
   const worker = event.worker > 0 ? event.worker : numberOr(event.detail?.worker, 0);
   const incarnation = event.incarnation ?? numberOr(event.detail?.incarnation, 1);
@@ -167,7 +167,7 @@ function noteWorker(incarnation: Incarnation, event: HistoryEvent): void {
   }
 }
 
-/** The event of a lost lock names only the token. It belongs to the execution that got this token. */
+/** Finds the job execution that received an event's lock token. A lost-lock event has no execution id of its own. */
 function holderOf(holders: ReadonlyMap<string, string>, event: HistoryEvent): string {
   return (event.token !== undefined && holders.get(holdName(event))) || fallbackExecutionId(event);
 }
@@ -301,7 +301,7 @@ export function clockErrorNs(index: RoundIndex, id: IncarnationId): number {
   return findIncarnation(index, id)?.clockErrorNs ?? 0;
 }
 
-/** A worker reports the delay of its event loop about once a second. On a busy machine, this can take a little longer, ns. */
+/** The expected gap between a worker's event loop delay samples: one second, plus slack for a busy machine. */
 export const SAMPLE_EVERY_NS = 1.2e9;
 
 /**

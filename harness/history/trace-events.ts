@@ -7,11 +7,11 @@ export type CommandEvent = TraceEvent & { detail: CommandDetail };
 
 export const isCommand = (event: HistoryEvent): event is CommandEvent => event.detail?.kind === "command";
 
-/** True for a command that a worker sent itself: not one that its script called, and not one of a fault. */
+/** True for a command that a worker sent directly. Commands from a Lua script or from fault injection are excluded. */
 export const isRequest = (event: HistoryEvent): event is CommandEvent =>
   isCommand(event) && event.detail.client !== "lua" && event.detail.client !== "fault";
 
-/** The arguments of a command and of the script that called it, without the key. A token is one of these. */
+/** Lists the arguments that may contain a lock token: those of the command and of its calling script, except the key. */
 export function wordsOf({ command, args, scriptArgs = [], physicalKey }: CommandDetail): string[] {
   const own = isScript(command) ? args.slice(2) : args;
   return [...own, ...scriptArgs].filter((word) => word !== physicalKey);

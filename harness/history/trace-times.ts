@@ -84,7 +84,7 @@ function distanceOf({ atNs, detail }: HistoryEvent): number {
   return atNs - Number(detail?.serverMs) * 1e6;
 }
 
-/** The commands of a server in their order, cut where its clock jumped. */
+/** Splits one server's commands at each clock jump, and drops the segments in which the clock ran at the wrong speed. */
 function splitAtClockSteps(index: RoundIndex, commands: readonly HistoryEvent[]): HistoryEvent[][] {
   const { node } = commands[0]!.detail as unknown as TraceDetail;
   const stretches: HistoryEvent[][] = [];
@@ -103,19 +103,17 @@ function splitAtClockSteps(index: RoundIndex, commands: readonly HistoryEvent[])
   return stretches.filter(({ length }) => length > 0);
 }
 
-/** A clock jumped at some time between two moments, ns. `thenSteady`: afterwards it ran at the right speed. */
+/** The time range in which a clock jumped. `thenSteady` is true if the clock ran at normal speed afterwards. */
 interface ClockStep {
   earliestNs: number;
   latestNs: number;
   thenSteady: boolean;
 }
 
-/** For how long around the fault a jump of the clock may show in the trace, ns. */
+/** The maximum time between a clock fault's timestamp and the clock jump that shows in the command trace. */
 const STEP_SEEN_NS = 2e9;
 
-/**
- * The jumps that faults made with the clock of a server. A fault is stamped before the jump, its healing after the jump back.
- */
+/** Lists a server's injected clock jumps. A fault's start is timestamped before the jump, and its end after the jump back. */
 function clockSteps(index: RoundIndex, node: number): ClockStep[] {
   return faultWindows(index)
     .filter((window) => window.effects.clock?.of === "server")

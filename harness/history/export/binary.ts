@@ -5,7 +5,7 @@ import { messageOf, UsageError } from "../../core/errors.ts";
 
 export interface WholeHistory {
   header: HistoryHeader | undefined;
-  /** By round and arm, in the order in which they ran. The events of each are in the order of time. */
+  /** The events, grouped by round and by lock or baseline in run order. Each group is sorted by time. */
   events: readonly HistoryEvent[];
 }
 
@@ -15,7 +15,7 @@ const DOUBLES = ["wallMs", "validUntilMs"] as const;
 const STRINGS = ["arm", "op", "phase", "execution", "key", "job", "token", "outcome", "error"] as const;
 const FIELDS = [...INTEGERS, ...DOUBLES, ...STRINGS] as const;
 const KNOWN: ReadonlySet<string> = new Set(["atNs", ...FIELDS]);
-/** The bit after those of FIELDS: more fields follow, as JSON. */
+/** The bit in an event's field mask which says that extra fields follow as JSON. */
 const REST_BIT = FIELDS.length;
 /** Flags an absolute timestamp, used when the delta from the previous event is not a safe integer. */
 const ABSOLUTE_BIT = REST_BIT + 1;
@@ -55,7 +55,7 @@ export function encodeHistory({ header, events }: WholeHistory): Uint8Array {
   return Buffer.concat([Buffer.from(MAGIC, "latin1"), gzipSync(out.bytes())]);
 }
 
-/** @throws UsageError for bytes that are no history */
+/** @throws UsageError if the bytes are not a valid binary history */
 export function decodeHistory(bytes: Uint8Array, source: string): WholeHistory {
   try {
     const file = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);

@@ -71,7 +71,7 @@ export const jepsen: ExportFormat = {
   },
 };
 
-/** In the benchmark of `--rate max` each cycle has a key of its own, and events name no execution. */
+/** Identifies an event's Jepsen process. Events of `--rate max` have no execution id, but each acquire uses a unique key. */
 const actor = ({ execution, key }: HistoryEvent) => execution ?? key;
 
 const isOperation = (event: HistoryEvent) => FUNCTIONS.has(event.op) && actor(event) !== undefined;
@@ -97,7 +97,7 @@ function line(event: HistoryEvent, index: number, process: number): string {
 const optional = (name: string, value: string | undefined): [string, string][] =>
   value === undefined ? [] : [[name, text(value)]];
 
-/** A string of EDN has the escapes of JSON. */
+/** EDN strings use the same escapes as JSON strings. */
 const text = (value: string | undefined): string => (value === undefined ? "nil" : JSON.stringify(value));
 
 export const binary: ExportFormat = {
@@ -116,7 +116,7 @@ export interface ExportFormat {
   name: string;
   /** The format's help text: one sentence, without a final period. */
   summary: string;
-  /** Name of the file beside the history. */
+  /** The name of the exported file, which is written next to the history. */
   file: string;
   write(history: WholeHistory): string | Uint8Array;
 }
