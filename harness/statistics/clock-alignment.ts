@@ -13,7 +13,7 @@ export interface RoundTrip {
 }
 
 export interface Alignment {
-  /** Add this to a time of the other clock to get the time of the local clock, in ns. */
+  /** The offset to add to a remote timestamp to convert it to the local clock. */
   offsetNs: number;
   /** The greatest possible error of the offset, in ns. */
   boundNs: number;
@@ -56,8 +56,9 @@ function difference(other: RoundTrip, own: RoundTrip): Range {
 }
 
 /**
- * The offset of the clocks, from the recent round trips. Undefined if one side has none.
- * @param within the greatest age of a round trip that counts, in ns of the server
+ * Estimates the offset between two machines' clocks from their recent round trips to one server. Undefined if either machine has
+ * none.
+ * @param within the maximum age of a usable round trip, in ns on the server's clock
  */
 export function alignClocks(
   other: readonly RoundTrip[],
@@ -74,7 +75,7 @@ export function alignClocks(
   return { offsetNs, boundNs: Math.ceil((highNs - lowNs) / 2) };
 }
 
-/** Round trips that are further away than this, in ns, are not used, because the clocks may have drifted. */
+/** Round trips further than this from the period of interest are ignored, because the clocks may have drifted. */
 const NEIGHBOURHOOD_NS = 5e9;
 
 /**

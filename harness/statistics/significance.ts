@@ -31,15 +31,15 @@ export function medianOf(values: readonly number[]): number {
 
 export interface ShiftEstimate {
   estimate: number;
-  /** The interval of the shifts that the test does not reject. Infinite if there are too few values. */
+  /** The lower bound of the shift's confidence interval. Infinite if there are too few values. */
   lo: number;
   hi: number;
 }
 
 /**
- * The interval of a rank test: all shifts that the test does not reject. The p of the test changes only at the `steps` (the Walsh averages, or the
- * differences of all pairs). It is highest in their middle, and lower towards both ends.
- * @param pAt the p of the test after the values are shifted back by this amount
+ * Computes a confidence interval by inverting a rank test. The p-value changes only at the `steps` (Walsh averages or pairwise
+ * differences), and peaks at their median.
+ * @param pAt the test's p-value after this shift is subtracted from the values
  */
 function invertTest(steps: readonly number[], pAt: (shift: number) => number, level: number): ShiftEstimate {
   const estimate = medianOf(steps);
@@ -213,8 +213,8 @@ export function holm(ps: readonly number[]): number[] {
 }
 
 /**
- * How many requests the median round needs, so that a percentile is judged. Five requests are then beyond the percentile. With fewer, the test
- * would still raise no false alarms, but it could miss a doubling (few-samples.test.ts).
+ * The samples that the median round needs for each percentile to be compared, so that five lie above the percentile. With fewer, a
+ * comparison raises no false alarms, but could miss a doubled latency (few-samples.test.ts).
  */
 export const SAMPLES_FOR = { p50: 10, p90: 50, p99: 500 } as const;
 
