@@ -12,7 +12,7 @@ export interface Agents {
   queue: string;
 }
 
-/** Lets agents run the shards of a run that has begun. Each answer is stored as soon as it comes, so it is not lost if the run is killed. */
+/** Distributes a started run's shards to remote agents. Each shard's result is stored on arrival, in case the run is killed. */
 export function askAgents<Answer>(
   run: Pick<Run<"converge" | "simulation">, "folder" | "showAndSave">,
   io: CommandIo,

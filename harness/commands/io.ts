@@ -2,7 +2,7 @@ import type { Progress } from "./terminal.ts";
 
 /** A CLI command's access to its process: output streams, environment and abort signal. */
 export interface CommandIo {
-  /** Writes data. If the reader of stdout ends (`| head`), the command goes on, and its data are lost. */
+  /** Writes to stdout. If the pipe is closed (`| head`), the output is discarded and the command continues. */
   stdout(text: string): void;
   /** Writes diagnostics for the user. */
   stderr(text: string): void;

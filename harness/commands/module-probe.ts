@@ -14,12 +14,12 @@ const LIMITS = { processorS: 15, waitMs: 60_000 };
 const BLOCKED_MS = 600_000;
 /** How many modules are probed at the same time. */
 const LANES = 2;
-/** The messages of the probe process: it begins to load the module, the module is loaded, and what it has learnt of a lock. */
+/** A message from the process that test-loads a module: loading has started, ended or timed out, or the details of the loaded lock. */
 export type ProbeMessage = "begins" | "came back" | "still waits" | LockFacts;
 
 type LockFacts = LockProbeResult &
   Pick<ModuleProbe, "description" | "advice"> & {
-    /** True: the lock was created and its first acquire has begun. A hang from here on is left to the run to report. */
+    /** True once the lock's first acquire has started. The probe ignores a later hang, because the actual run will report it. */
     isAcquiring?: boolean;
   };
 
@@ -38,9 +38,9 @@ export interface ModuleProbe {
   cannotLoad?: string;
   /** The error message if the module loads, but its createLock does not return a valid lock. */
   noLock?: string | undefined;
-  /** The capabilities of the lock. Undefined: createLock returns no lock without a Redis. */
+  /** The lock's capabilities. Undefined if createLock needs a running Redis to return a lock. */
   capabilities?: LockCapabilities | undefined;
-  /** What the module of a lock declares, or why it cannot be used. */
+  /** The lock module's declared features, or the reason why the module is unusable. */
   description?: LockDescription | undefined;
   /** A suggested `--call` command or wrapper. Set only if `commandToAdvise` was given. */
   advice?: string | undefined;
@@ -48,18 +48,21 @@ export interface ModuleProbe {
 
 interface ProbeOptions {
   limits?: typeof LIMITS;
-  /** If this is given, createLock is called too, with these options. */
+  /** If set, the probe also calls the module's createLock with these options. */
   lockOptions?: Readonly<Record<string, unknown>>;
   /** True: the module writes its files into memory. */
   isVirtual?: boolean;
-  /** With `lockOptions`: look for a `--call` that works, and print it with this command. All connections then lead to a stub. */
+  /**
+   * If set with `lockOptions`, the probe searches for a working `--call` against a Redis stub, and suggests this
+   * command with that call.
+   */
   commandToAdvise?: string;
 }
 
 /**
- * A shell script that runs the probe, prints its exit code, and keeps running. So the id of its process group stays
- * valid until this process kills the group. If this process is gone, standard input ends, and the script kills the
- * group itself.
+ * A shell script that runs the module probe and prints its exit code. The script then stays alive, so that its process
+ * group id cannot be reused before Holdfast kills the group. If Holdfast dies first, stdin closes and the script kills
+ * the group.
  */
 const LEADER = `
 exec 4<&0

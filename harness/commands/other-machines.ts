@@ -105,7 +105,7 @@ function loadBullmq(): Bullmq {
 
 async function tryServer(options: ReturnType<typeof clientOptions>, address: string): Promise<void> {
   const client = adminClient({ ...options, lazyConnect: true, retryStrategy: () => null });
-  // The error of connect() has no reason. The "error" event has it.
+  // Capture the "error" event, because the rejection from connect() omits the cause.
   let cause: unknown;
   client.on("error", (error) => {
     cause ??= error;

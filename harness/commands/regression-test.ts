@@ -19,7 +19,7 @@ export interface TestFile {
   runner: TestRunner;
 }
 
-/** The test runner that is installed for one of these folders. Without one, that of Node. */
+/** Finds vitest or jest if either is installed for one of these folders. Default: node:test. */
 export function findTestRunner(...folders: string[]): TestRunner {
   const runners = ["vitest", "jest"] as const;
   return runners.find((runner) => folders.some((folder) => isInstalled(runner, folder))) ?? "node:test";
@@ -31,7 +31,7 @@ export const nameTestFile = (stem: string, runner: TestRunner): TestFile => ({
   runner,
 });
 
-/** Jest runs a file as CommonJS unless its name says otherwise, and vitest never does. */
+/** Whether a test file runs as CommonJS. That is jest's default, while vitest always uses ES modules. */
 export function runsAsCommonJs({ name, runner }: TestFile): boolean {
   return runner === "jest" ? !/\.m[jt]s$/.test(name) : runner === "node:test" && name.endsWith(".cjs");
 }

@@ -34,7 +34,7 @@ interface ReportOptions {
   reporters: readonly NamedReporter[];
   /** Absolute path of the run folder. */
   folder: string;
-  /** True: only the result goes to stdout. What reporters print there goes to stderr. */
+  /** True to reserve stdout for the JSON result, and redirect the reporters' output to stderr. */
   json: boolean;
   io: CommandIo;
 }
@@ -101,7 +101,7 @@ export async function updatePage(result: Result, options: ReportOptions): Promis
   try {
     writeOutput((await reporter?.onResult?.(result, contextOf(options))) ?? {}, options.folder, () => {});
   } catch {
-    // The final report is written in the same way, and reports the error if it persists.
+    // Ignore a failed update of report.html. A persistent error is reported when the final report is written.
   }
 }
 
@@ -125,7 +125,7 @@ function contextOf({ folder, json, io: { colour, width, environment, cwd } }: Re
   return { folder, width, environment, cwd, colour: json ? colour.stderr : colour.stdout };
 }
 
-/** Prints where the reports are. If there is a terminal report, it already names the page. */
+/** Prints the paths of the report files. Skips report.html if the terminal reporter has already printed its path. */
 function printWritten(
   written: readonly string[],
   { reporters, folder, io }: Pick<ReportOptions, "reporters" | "folder" | "io">,

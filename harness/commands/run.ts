@@ -58,10 +58,8 @@ export interface PreparedRun {
 }
 
 /**
- * Runs `work`, which does the work of a command and returns its result. Then it ends everything that the run started.
- *
- * The result is stored in three phases, so that a killed run keeps what it recorded: before the work (`Run.begin`), during the work
- * (`Run.save`), and at its end.
+ * Runs a command's `work`, and then stops everything that the run started. So that a killed run keeps its data, the
+ * result is stored before the work (`Run.begin`), during the work (`Run.save`), and at the end.
  */
 export async function recordRun<Kind extends Result["kind"]>(
   options: RunOptions<Kind>,
@@ -96,15 +94,12 @@ export async function reportRun(
 
 const exitCodes = { passed: 0, failed: 1, unknown: 2, interrupted: 130 } as const satisfies Record<Status, number>;
 
-/**
- * The exit code of a run that ended with this status. If a signal interrupted the run, `main` gives the signal's code. A missing report is an
- * error too: whoever reads the reports would not learn of the run.
- */
+/** Maps a run's status to an exit code (`main` handles signals). A passing run also exits nonzero if a report could not be written. */
 export function exitCodeOf(status: Status, isReported: boolean): number {
   return exitCodes[status] || (isReported ? 0 : REPORT_FAILED_EXIT_CODE);
 }
 
-/** Makes a result of what a run has recorded until now. Its status is `interrupted` or `failed`, and `reason` is a sentence that says why. */
+/** Builds an unfinished run's partial result, with the status `interrupted` or `failed`. `reason` says why the run is unfinished. */
 type ResultSoFar<Kind extends Result["kind"]> = (reason: string) => ResultOf<Kind>;
 
 const STILL_RUNNING = "The run has not ended yet, or it was killed.";
@@ -148,7 +143,7 @@ export class Run<Kind extends Result["kind"]> {
     return this.#folder;
   }
 
-  /** The process that ends everything the run started, however the run ends. It is started when first asked for. */
+  /** Lazily starts the supervisor, which cleans up the run's processes even after a crash. */
   supervisor(): Promise<Supervisor> {
     const runId = `${this.#options.kind}-${process.pid}-${this.startedAt.getTime().toString(36)}`;
     this.#supervisor ??= startSupervisor({ runId });
@@ -213,7 +208,10 @@ export class Run<Kind extends Result["kind"]> {
     if (this.#updatesPage) void updatePage(blankSecretsIn(result), { ...request, folder: this.folder.path, io });
   }
 
-  /** Shows the progress, and saves every few seconds. Saving waits for the disk. So do not use it while this process times jobs or faults. */
+  /**
+   * Updates the progress line, and saves the partial result every few seconds. Saving blocks, so avoid this while
+   * timing jobs or faults.
+   */
   showAndSave(progress: ProgressState): void {
     this.#options.io.progress.update(progress);
     this.#progress = progress;
@@ -224,14 +222,14 @@ export class Run<Kind extends Result["kind"]> {
     return this.#progress ? `${reason} Its last progress was: ${formatProgress(this.#progress)}.` : reason;
   }
 
-  /** Stores a result. If that fails, the run goes on, and still makes its reports. */
+  /** Stores a result. A storage error is deferred, so that the run can still generate its reports. */
   store(result: ResultOf<Kind>): void {
     this.#storedAtMs = performance.now();
     try {
       this.folder.writeResult(result);
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
-      // A lost result is worse than any earlier write error, so this error replaces it.
+      // Overwrite any earlier storage error, because failing to store the result matters most.
       this.#unstored = error;
     }
   }
@@ -257,7 +255,7 @@ export class Run<Kind extends Result["kind"]> {
     return readdirSync(this.folder.path).some((name) => name !== PLAN_FILE && name !== RESULT_FILE);
   }
 
-  /** Writes into the run's folder. If the disk refuses it, the run goes on, and ends with that error after its reports. */
+  /** Performs a write to the run folder, and defers any storage error until the reports have been generated. */
   storing(write: () => void): void {
     try {
       write();
@@ -267,7 +265,7 @@ export class Run<Kind extends Result["kind"]> {
     }
   }
 
-  /** Notes that an error ended the work early. What was recorded until then is judged, stored and reported anyway. */
+  /** Records the error that ended the run early. The partial data is still checked, stored and reported. */
   breakOff(error: unknown): void {
     this.#brokeOff ??= error;
   }

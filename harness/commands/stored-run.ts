@@ -38,7 +38,7 @@ export function findRunFolder(
   }
 }
 
-/** The path of a run. The name can be a path, or the name of a folder in the folder for results, such as `latest`. */
+/** Resolves a run argument, which is either a path or a name inside the `--out` folder, such as `latest`. */
 function pathOfRun(named: string, { cwd, out }: { cwd: string; out: string }): string {
   const direct = resolve(cwd, named);
   const byName = resolve(cwd, out, named);
@@ -82,7 +82,10 @@ export function findResult(named: string, { cwd, out }: { cwd: string; out: stri
   return { result, label: labelOf(named, path) };
 }
 
-/** @param number which report of a bundle, from 1. It may be left out if only one of them is a run */
+/**
+ * Extracts one run's result from an HTML report.
+ * @param number the 1-based position in a bundle of reports. Optional if the bundle contains only one run
+ */
 function pickFromPage(
   page: string,
   { named, path, number }: { named: string; path: string; number: string | undefined },
@@ -124,7 +127,7 @@ function resolveResultPath(named: string, { cwd, out }: { cwd: string; out: stri
   );
 }
 
-/** The newest run of these kinds that has a result, by the time in their names. */
+/** Finds the newest run folder of a matching kind that contains a result, using the timestamps in the folder names. */
 export function findNewestRun(folder: string, isKind: (kind: string) => boolean): string | undefined {
   const time = (name: string) => /-(\d{8}T\d{6}Z)-/.exec(name)?.[1] ?? "";
   const runs = (existsSync(folder) ? readdirSync(folder) : [])

@@ -4,7 +4,7 @@ import wrapAnsi from "wrap-ansi";
 export interface ProgressState {
   /** What happens now: `round 2 of 3, set-nx`. */
   phase: string;
-  /** How much is done, if this is not a time: `12 % of about 40,000 schedules`. */
+  /** Progress that is not measured in time, such as `12 % of about 40,000 schedules`. */
   done?: string | undefined;
   /** The number of schedules run so far, which an agent reports to its coordinator. */
   schedules?: number | undefined;
@@ -38,7 +38,7 @@ interface ProgressOptions {
 }
 
 const plainEveryMs = 5_000;
-/** A new phase gets a line after this time, in ms, so that short phases do not fill a log. */
+/** The minimum interval before a new phase is printed to a non-terminal output, so that short phases do not flood a log. */
 const plainPhaseMs = 1_000;
 const drawEveryMs = 100;
 

@@ -12,8 +12,8 @@ export interface ToolFacts {
 }
 
 /**
- * A name of this build. Agents and remote workers of another build do not take part in a run: they may draw other schedules from
- * the same seed, or judge differently.
+ * Identifies this Holdfast build. Agents and remote workers must match it, because another build may generate or check
+ * schedules differently.
  */
 export function buildName(): string {
   const { version: number, commit, dirty } = toolFacts();
@@ -27,7 +27,7 @@ export function version(): string {
 
 export function toolFacts(): ToolFacts {
   const root = packageRoot();
-  // If the package is installed in the repository of a user, the commit of that repository must not be used.
+  // Require a .git in Holdfast's own root. Inside node_modules, Git would return the commit of the user's repository.
   const commit = existsSync(join(root, ".git")) ? git(root, "rev-parse", "HEAD") : undefined;
   if (commit === undefined) return { version: version(), ...builtFrom() };
   const status = git(root, "status", "--porcelain", "--untracked-files=no");
@@ -40,9 +40,9 @@ function builtFrom(): Omit<ToolFacts, "version"> {
 }
 
 /**
- * The commit and branch of the code under test. They come from the repository of the first module on the command line,
- * or of the working directory. CI checks out a commit without a branch. Then the branch is the name that CI gives, such
- * as the number of the pull request, or a remote branch at this commit.
+ * Reads the Git commit and branch of the first module on the command line, or else of the working directory. With a
+ * detached HEAD, the branch name comes from CI variables (such as a pull request number) or from a remote branch at
+ * that commit.
  */
 export function codeFacts(
   argv: readonly string[],

@@ -171,8 +171,8 @@ const isBridgedText = ({ place, options }: Omit<WorkloadText, "isFile">): boolea
 export const isBridgedWorkload = ({ ref, options }: FoundWorkload): boolean => isBridged({ ...ref, options });
 
 /**
- * Puts `--renews` among the options of each lock that has a call, or is in another language.
- * @throws UsageError if none has
+ * Applies `--renews` to each lock that uses `--call` or is not written in JavaScript.
+ * @throws UsageError if there is no such lock
  */
 export function addRenewal(
   texts: readonly string[],
@@ -194,9 +194,9 @@ export function addRenewal(
 }
 
 /**
- * Checks the module of a lock, and learns what the lock can do. A module of the user is never loaded in this process, because it may
+ * Validates a lock module and reads its capabilities. A user's module is loaded in a child process, because it may
  * connect to a server.
- * @param isVirtual true: the lock will run only in virtual time, so it writes no files here either
+ * @param isVirtual true if the lock will only be simulated, so that loading must not write files either
  * @param command see `commandWithoutLock`
  * @throws UsageError, or UnavailableError if a package must be installed
  */
@@ -238,7 +238,10 @@ export function commandWithoutLock<Table extends OptionTable>(
   });
 }
 
-/** @throws UsageError with a command or a wrapper for the module, if anything in it looks like a lock */
+/**
+ * Rejects a module with a suggested `--call` or wrapper, if one of its exports looks like a lock.
+ * @throws UsageError
+ */
 async function refuseWithAdvice(
   { ref, options }: FoundWorkload,
   refusal: string | undefined,
@@ -301,7 +304,10 @@ export async function loadJob(found: FoundWorkload): Promise<Job> {
   );
 }
 
-/** @param known undefined for a user's module, which checks its options itself */
+/**
+ * Rejects options that a built-in workload does not support.
+ * @param known the supported option names. Undefined for a user's module, which validates its own options
+ */
 function refuseUnknownOptions(
   kind: WorkloadKind,
   { ref, options }: FoundWorkload,
@@ -325,7 +331,7 @@ export async function refuseUnloadable(kind: WorkloadKind, found: FoundWorkload,
   if (cannotLoad !== undefined) throw new UsageError(`--${kind}: ${cannotLoad}`, { code: "BAD_MODULE" });
 }
 
-/** Loads a user's module in a separate process first. Built-in modules need this only if the lock has options. */
+/** Test-loads a workload module in a child process. Skips built-in modules, except for locks with options to validate. */
 async function probeOf(
   kind: WorkloadKind,
   { ref, options, entry }: FoundWorkload,
@@ -351,7 +357,7 @@ async function load(kind: WorkloadKind, found: FoundWorkload): Promise<Record<st
   }
 }
 
-/** Refuses a workload whose packages are not installed. Otherwise this would show only when the workload is made. */
+/** Rejects a workload whose npm packages are missing, instead of failing later when the workload is instantiated. */
 function refuseMissing(kind: WorkloadKind, { ref }: FoundWorkload, packages: readonly NeededPackage[]): void {
   for (const needed of packages) {
     try {
@@ -453,8 +459,8 @@ export async function matrixWorkloads(): Promise<MatrixWorkloads> {
 }
 
 /**
- * The locks of a matrix, with what each can do. Without names, these are all built-in locks. If the package of a lock is not installed, the lock is left
- * out with a message. But if the user named the lock, this is an error.
+ * Loads the locks for a matrix run (default: all built-in locks). A missing npm package is an error for a lock that the
+ * user named; any other lock is skipped with a message.
  */
 export async function findMatrixLocks(
   texts: readonly string[],

@@ -1,4 +1,4 @@
-// Runs `worker-kill` at every step of one job, on servers of its own, before the timed trials.
+// Kills the worker at each step of one job. This test starts its own servers, and runs before the timed fault trials.
 import { join } from "node:path";
 import { chooseExtraPort } from "../../app/real/servers.ts";
 import { HarnessError, impossible } from "../../core/errors.ts";
@@ -56,7 +56,7 @@ export async function runCrashSteps(
   const startMs = performance.now();
   let phase = "worker-kill";
   const draw = () => progress.update({ phase, elapsedMs: performance.now() - startMs });
-  // One step can take minutes, and a progress line that stands still looks like a hang.
+  // Redraw periodically: one step can take minutes, and a frozen progress line looks like a hang.
   const redrawing = setInterval(draw, REDRAW_INTERVAL_MS);
   function show(activity: string): void {
     phase = `worker-kill: ${activity}`;
@@ -72,7 +72,7 @@ export async function runCrashSteps(
   } finally {
     clearInterval(redrawing);
     await testbed.close();
-    // A daemon that a worker started would take the jobs of the trials.
+    // Kill any daemons that the workers started, or they would consume the jobs of the later trials.
     killUserPrograms(deployment.options.supervisor);
   }
 }

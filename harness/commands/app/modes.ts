@@ -1,4 +1,5 @@
-// The one table of the modes of `harness app`. The help, the refusals, `--dry-run`, `init --ci` and docs/reference/commands.md derive from it.
+// Defines the modes of `harness app`. The help, option validation, `--dry-run`, `init --ci` and
+// docs/reference/commands.md all use this table.
 import { DEFAULT_FAULTS, type DefaultFaultName, getFaultSettings } from "../../app/default-faults.ts";
 import type { appOptions } from "../../app/options.ts";
 import { virtualOptions } from "../../app/virtual/options.ts";
@@ -7,7 +8,7 @@ import { listScenarioFaults } from "../../scenario/search/faults.ts";
 
 export type AppOptionKey = keyof typeof appOptions | keyof typeof virtualOptions;
 
-/** The options that the user has set, as they were written. A stored plan has them in this form, too. */
+/** The unparsed option values from the user's input or from a stored plan. */
 export type GivenOptions = Readonly<Record<string, readonly string[] | undefined>>;
 
 /** Options that a mode refuses for one reason. */
@@ -48,7 +49,7 @@ export interface Mode {
   defaults: { network: "host" | "private"; workers?: string; jobs?: string };
   /** The faults that the mode can inject, by their names in `--only-faults`. */
   faults: readonly DefaultFaultName[];
-  /** The names that `--only-faults` takes, although the mode does not inject these faults. */
+  /** Fault names that `--only-faults` accepts but that have no effect in this mode. */
   ignoredFaults: readonly DefaultFaultName[];
   /** The key of the runner in `prepare.ts`. */
   runner: "trials" | "virtualSearch" | "warmSearch";

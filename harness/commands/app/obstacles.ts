@@ -24,7 +24,7 @@ export interface Obstacle {
   /** The suggested fix that keeps the mode, as a lowercase clause: `leave out --redis`. */
   remedy: string;
   code: string;
-  /** The flag that the mode refuses, if leaving it out is the remedy. */
+  /** The unsupported flag, if the suggested fix is to remove that flag. */
   flag?: string;
 }
 
@@ -80,7 +80,8 @@ function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefine
   for (const { command } of listRoles(plan)) {
     const [name = ""] = command.length === 1 ? command[0]!.split(" ") : command;
     const file = name.includes("/") ? resolve(cwd, name) : onPath(system, name);
-    // Other tools on the PATH, such as uv or direnv, may be mere launchers. The baseline run inspects the processes that they start.
+    // Inspect only `go` and explicit paths. Other commands may be launchers, such as uv or direnv, whose children the
+    // baseline run inspects.
     const why = file && (name.includes("/") || name === "go") && explainFixedClock(file);
     if (why) return refuse(why);
   }

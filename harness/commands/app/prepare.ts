@@ -66,7 +66,7 @@ const readNeeds = ({ options: { values, origins } }: CheckedApp, isWarm = false)
   hasPostgres: values.postgres !== undefined,
 });
 
-/** The text of `--dry-run`: the plan, and what its mode adds to it. */
+/** Formats the `--dry-run` output: the plan, plus the mode's name, network, possible faults and ignored flags. */
 function formatPlan({ mode, options, plan }: CheckedApp, ofRunner: object = {}): string {
   const { schema, kind, ...rest } = plan;
   const { network, faults, onlyFaults, skipFaults } = options.values;

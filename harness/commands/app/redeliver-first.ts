@@ -9,7 +9,10 @@ import { recordSimulationRun } from "../simulation/run.ts";
 import { REDELIVER } from "./redelivery-plan.ts";
 import { STUBS_IN_TRIALS_MESSAGE } from "./warm.ts";
 
-/** Runs the redelivery test. An untestable job skips it, unless `--only-faults` names it; the later trials then diagnose the program. */
+/**
+ * Runs the redelivery test. If the job cannot be tested, the test is skipped and the later trials diagnose the program.
+ * With `--only-faults redeliver`, the error is thrown instead.
+ */
 export async function redeliverFirst(
   request: SimulationRequest,
   folder: RunFolder,

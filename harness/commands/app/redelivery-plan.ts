@@ -33,7 +33,10 @@ export function findSteppingObstacle(values: AppValues, fault: DefaultFaultName)
     : undefined;
 }
 
-/** @throws UsageError if the user has named the fault, and it cannot be injected */
+/**
+ * Plans the test that delivers a job twice. Undefined if that test is skipped.
+ * @throws UsageError if `--only-faults` requests redelivery, but other options make it impossible
+ */
 export function planRedelivery(values: AppValues, mode: Mode): AppPlan["redelivery"] {
   if (mode.runner !== "trials" || !wantsRedelivery(values)) return undefined;
   const { onlyFaults, effect, effectFile, effectSql, effectHttp, check, never, recoverWithin } = values;

@@ -1,4 +1,4 @@
-// A real run serves its Redis at port 6379 too. If a developer's Redis or another run has that port, the run moves to a private network.
+// Avoids conflicts on port 6379, where a run also serves its test Redis. If that port is taken, the run moves to a private network.
 import { DEFAULT_REDIS_PORT } from "../../app/real/servers.ts";
 import { isGiven } from "../../core/config/option.ts";
 import { nameAddress } from "../../core/host-names.ts";
@@ -12,7 +12,7 @@ import type { CheckedApp } from "./request.ts";
 /** Matches a URL with a literal host, unless its port is a placeholder or it points to localhost:6379. */
 const OUTSIDE_URL = /\w:\/\/(?![{$/]|[^\s/]*:[{$]|(localhost|127\.0\.0\.1):6379\b)/;
 
-/** Calls `record`, and tells it whether to use a private network. */
+/** Calls `record` with `isPrivate` set if the user requested a private network, or if one can avoid a conflict on port 6379. */
 export async function avoidSharedPort<Result>(
   app: CheckedApp,
   io: CommandIo,
@@ -32,7 +32,7 @@ export async function avoidSharedPort<Result>(
   return await record(moves);
 }
 
-/** Whether the options, or the address of the user's PostgreSQL, lead to a server that a private network would hide. */
+/** Whether the program uses an external server, such as the user's PostgreSQL, that is unreachable from a private network. */
 function hasOutsideServer({ plan, options: { values } }: CheckedApp, { cwd, environment }: CommandIo): boolean {
   const project = { cwd, environment, commands: listCommands(plan), given: plan.env };
   const isOutside = (endpoint: string) =>

@@ -42,12 +42,12 @@ export interface SurroundingsOptions {
   externalServer: NodeAddress | undefined;
   /** True: Node processes may connect only to this machine. */
   refusesOutside?: boolean;
-  /** Whether the run needs a clock that it can move. */
+  /** Whether the run needs a fake wall clock that can be fast-forwarded. */
   movesClock?: boolean;
 }
 
 export interface Surroundings {
-  /** The plan, with the variables that lead to the private servers. It is not stored. */
+  /** An in-memory copy of the plan, with added environment variables that point to the test servers. */
   plan: AppPlan;
   environment: Variables;
   /** The private PostgreSQL, for the queries of the run itself. */
@@ -60,9 +60,9 @@ export interface Surroundings {
   openForLane: ServerSetOptions["openForLane"];
   /** Blocks connections to the user's own servers. Call `allow` for each port on which the run serves Redis. */
   guard: Pick<Guard, "allow" | "check">;
-  /** Aborts with a UsageError when the run must stop, because the programs use another server. */
+  /** Aborts with a UsageError if the tested programs use a server other than the test servers. */
   stopped: AbortSignal;
-  /** Call it when the programs have done their first jobs. Stops the run if none of them has reached the private PostgreSQL. */
+  /** Stops the run if no program has connected to the test PostgreSQL. Call this after the first jobs have completed. */
   requireDatabaseUse(): void;
   close(): Promise<void>;
 }
@@ -156,7 +156,7 @@ const POSTGRES_UNUSED_MESSAGE =
   "In the baseline run without faults, the program never connected to the private PostgreSQL. It may be using another database, so the run was stopped. " +
   "Make the program read the address from DATABASE_URL, or from PGHOST and PGPORT. If it needs no database, remove --postgres.";
 
-/** The addresses of the user's servers for which this run has a private one. */
+/** Lists the addresses of the user's own servers that this run replaces with test servers. */
 function listProtectedAddresses(wanted: SurroundingsOptions, project: Project, { progress }: CommandIo): OwnAddress[] {
   const { postgres, listen = USUAL_REDIS_PORT } = wanted;
   learnProjectSecrets(project.cwd, project.commands);
@@ -184,7 +184,7 @@ async function startDatabase(
   const gateway = await openGateway(server.folder, { isParallel: true, ...hooks }, environment);
   keepSecret(gateway.password);
   if (await hasPolicies(server.folder, MAIN_DATABASE)) progress.note(BYPASSES_ROW_SECURITY_WARNING);
-  // The run goes around the gateway, so that its own queries do not count as a use by the program.
+  // Holdfast's own queries bypass the PostgreSQL proxy, so that they are not counted as the program's database traffic.
   const socket = { host: server.folder, port: POSTGRES_PORT };
   const placed = makeEnvironment(gateway.address.host, POSTGRES_PORT_PLACE, gateway.password, hooks.scheme);
   return {

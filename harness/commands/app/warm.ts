@@ -28,7 +28,7 @@ import { checkNetwork } from "./warm-network.ts";
 export const STUBS_IN_TRIALS_MESSAGE =
   "The stubs in the --scenario file work only with the fault redeliver, so tests of other faults would call your real providers. Add --only-faults redeliver, or remove `services` from the file.";
 
-/** The options of a run on reused processes that no counterexample stores. */
+/** Options for a run on reused processes. Counterexample files do not store these options. */
 export interface WarmRequest extends JobRedeliveryOptions {
   redisBin?: string | undefined;
   showOutput?: boolean | undefined;

@@ -74,7 +74,7 @@ export class BenchServers {
     this.#redisBin = redisBin;
   }
 
-  /** The servers `node:1` to `node:count`. */
+  /** Returns the Redis servers `node:1` to `node:count`, and starts those that are not running yet. */
   async nodes(count: number): Promise<RedisServer[]> {
     const numbers = Array.from({ length: count }, (_, index) => index + 1);
     return await Promise.all(
@@ -115,7 +115,7 @@ export class BenchServers {
 
 const OPERATIONS = 2_000;
 
-/** A wall clock that moves by one millisecond after a few readings, as under load. */
+/** A fake wall clock that advances 1 ms every eight reads, so that timestamps collide as they do under load. */
 function steadyClock() {
   let readings = 0;
   return { now: () => 1_700_000_000_000 + (readings++ >> 3) };
@@ -281,7 +281,7 @@ async function prepareCycle(name: string, servers: BenchServers): Promise<Prepar
   let failed = 0;
   return {
     async run() {
-      // A new key each time. So if an acquire fails on a slow machine, it does not block the next one.
+      // Use a new key for each cycle, so that a failed acquire on a slow machine cannot block the next acquire.
       const key = `key:${number++}`;
       const outcome = await lock.acquire(key, TTL_MS, { signal });
       if (outcome.outcome === "refused") throw new Error(`${name} failed to lock a key that nobody held.`);
@@ -297,7 +297,7 @@ async function prepareCycle(name: string, servers: BenchServers): Promise<Prepar
   };
 }
 
-/** After this number of operations, a new replica is used. So its state stays as small as in a schedule. */
+/** The benchmark replaces its replica after this many operations, to keep the state as small as in a fuzzing schedule. */
 const CRDT_OPERATIONS = 64;
 
 /** Measures for each correct data type how long it takes to apply an operation, and to receive a state. */
@@ -383,7 +383,7 @@ function messagesOf(adapter: CrdtAdapter, replica: Replica): unknown[] {
     .filter((message) => message !== undefined);
 }
 
-/** Region ids with several characters, as in a schedule. */
+/** Multi-character region ids, like those that the fuzzer uses. */
 const regions = ["fra", "cai"] as const;
 
 function context(adapter: CrdtAdapter, index: number): ReplicaContext {
@@ -407,7 +407,7 @@ function context(adapter: CrdtAdapter, index: number): ReplicaContext {
   };
 }
 
-/** The operations of a benchmark. They use all fields and a few keys. */
+/** Generates a CRDT benchmark's operations, spread over all fields and a few keys. */
 function operationsFor(fields: readonly Field[], region: number): Operation[] {
   return Array.from({ length: CRDT_OPERATIONS }, (_, number) => {
     const field = fields[number % fields.length] as Field;

@@ -11,7 +11,7 @@ export interface BenchPlan {
 
 interface BenchRunOptions extends BenchPlan {
   signal: AbortSignal;
-  /** Is called when a benchmark begins. Round 0 is the warm-up. `figures` returns what has been measured so far. */
+  /** Called when a benchmark starts a round (0 is the warm-up). `figures` returns the measurements so far. */
   onProgress(progress: { name: string; round: number }, figures: () => Benchmark[]): void;
 }
 
@@ -63,7 +63,7 @@ async function timeOnce(
   { run }: PreparedBenchmark,
   timeMs: number,
 ): Promise<Times | undefined> {
-  // A short warm-up before each benchmark, because the last one used the caches and left garbage.
+  // Warm up briefly, because the previous benchmark has displaced the caches and left garbage to collect.
   const options: BenchOptions = {
     time: timeMs,
     iterations: 5,
@@ -114,7 +114,7 @@ function toBenchmarks(measured: readonly Measured[]): Benchmark[] {
   });
 }
 
-/** The ratio of two benchmarks. Figures of the same round are compared. */
+/** Estimates the ratio of two benchmarks' timings and its confidence interval, pairing the timings by round. */
 function ratioOf(own: readonly number[], peer: readonly number[]): { ratio: number; range: [number, number] | null } {
   const logs = own.slice(0, peer.length).map((value, round) => Math.log(value / (peer[round] ?? value)));
   const { estimate, lo, hi } = hodgesLehmann(logs);

@@ -131,7 +131,7 @@ export const sameOption: SameOption = (kind, key, base, head) => {
 
 const comparedKinds = ["lock", "converge", "matrix", "bench"] as const satisfies readonly ComparedKind[];
 
-/** The options that the comparison decides for both sides. */
+/** The options that `harness compare` sets itself for both the base and the head run. */
 const decided: Readonly<Record<ComparedKind, readonly string[]>> = {
   lock: ["rounds", "duration", "control"],
   converge: ["time"],

@@ -69,7 +69,7 @@ export async function compareRun(request: InterleavedRequest, io: CommandIo): Pr
     };
     await refuseUnplannable(request, around);
     const needed = roundsForComparison(1) + warmupOf(pairs);
-    // Virtual time has no noise, so two pairs show a change there.
+    // Warn if there are too few pairs of rounds to detect a slowdown. Virtual time has no noise, so it is exempt.
     if (pairs < needed && !request.head.args.includes("--virtual")) {
       io.progress.note(
         `${pairs} ${pairs === 1 ? "pair of rounds shows" : "pairs of rounds show"} only new failures and changed counts. To detect a change in speed, use --pairs ${needed} or more.`,
@@ -133,8 +133,8 @@ export async function validateBothPlans(
 }
 
 /**
- * Lets both sides make their plans before anything runs. So a wrong option or an unknown lock is refused at once.
- * @throws UsageError or UnavailableError, with the message of the side
+ * Dry-runs base and head, so that an invalid option or unknown lock is rejected before any round starts.
+ * @throws UsageError or UnavailableError, with the failed dry run's message
  */
 async function refuseUnplannable(
   { base, head, roundMs }: { base: ComparisonSide; head: ComparisonSide; roundMs: number },
@@ -174,7 +174,7 @@ function judged(request: InterleavedRequest, played: readonly PlayedPair[], meta
   if (!request.calibrate) return result;
   const calibration = calibrationOf(result, options.thresholds);
   const own = Object.fromEntries(calibration.map(({ metric, threshold }) => [metric, threshold]));
-  // A calibration uses the thresholds that it suggests, so it has no regressions.
+  // Compare again with the calibrated thresholds, so that a calibration does not report noise as a regression.
   return {
     ...compareResults(base, head, { ...options, thresholds: { ...options.thresholds, ...own } }, meta),
     calibration,
@@ -276,7 +276,7 @@ export async function compareStored(request: CompareRequest, io: CommandIo): Pro
   );
 }
 
-/** Warns if one of the results was interrupted or has no verdict, because it may lack findings. */
+/** Warns if a compared run was interrupted or has no verdict, because its findings may then be incomplete. */
 function warningsAbout(side: "base" | "head", { result }: FoundResult): string[] {
   if (result.status === "interrupted") return [`The ${side} was interrupted, so its findings may be incomplete.`];
   if (result.status === "unknown") return [`The ${side} has no verdict: ${result.statusReason}`];
@@ -290,9 +290,9 @@ interface PairPlan {
   roundMs: number;
   /** The seed of the first pair. Each further pair has the next number. Both sides of a pair have the same seed. */
   firstSeed: number;
-  /** The number of the first pair, from 1, for names and progress. */
+  /** The 1-based number of the first pair of rounds, used in names and in the progress line. */
   firstNumber: number;
-  /** The number of all rounds of both sides, for the progress. */
+  /** The total number of base and head rounds, shown in the progress line. */
   totalRounds: number;
 }
 
@@ -377,7 +377,7 @@ interface RoundOrder {
   side: ComparisonSide;
   seed: number;
   roundMs: number;
-  /** The folder for this round. The run makes its own folder in it. */
+  /** The parent folder in which this round's run folder is created. */
   folder: string;
 }
 
@@ -401,7 +401,7 @@ async function runSide(order: RoundOrder, context: ProcessContext): Promise<Resu
   return result;
 }
 
-/** Whether a build has an option. So an older version can be compared with a newer one. */
+/** Whether a Holdfast build lists this flag in its help. The compared builds may be different versions. */
 async function hasOption(side: ComparisonSide, flag: string, context: ProcessContext): Promise<boolean> {
   // A release without --help-all shows all options for --help.
   const { stdout } = await run(side, ["--help", "--help-all"], context);
@@ -445,7 +445,7 @@ async function run(
   args: readonly string[],
   { supervisor, cwd, environment, signal }: ProcessContext,
 ): Promise<Ended> {
-  // After SIGTERM, the run undoes the faults and stores what it has. The supervisor removes the rest.
+  // Cancelling sends SIGTERM, so the child can heal its faults and store a partial result. The supervisor cleans up any leftovers.
   const options = {
     cwd: side.cwd ?? cwd,
     env: environment,
@@ -469,7 +469,7 @@ function failureOf({ label, kind, args }: ComparisonSide, code: number | null, s
   return new Error(`${label}: ${command} ended with ${code ?? "a signal"} and no result. Output: ${said}`);
 }
 
-/** Joins a label and a message. If the label ends with the option with which the message begins, the option is written once. */
+/** Prefixes a message with a label, without repeating an option that ends the label and also starts the message. */
 export function labelledMessage(label: string, said: string): string {
   const option = /^(--.*?): /.exec(said)?.[1];
   return option !== undefined && label.endsWith(option) ? `${label}${said.slice(option.length)}` : `${label}: ${said}`;

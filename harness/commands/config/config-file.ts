@@ -186,7 +186,7 @@ function explain(issue: z.core.$ZodIssue): string {
   return `${place} must be a string, a number, true or false${issue.code === "invalid_union" ? ", or a list of them" : ""}.`;
 }
 
-/** A hint for an option that is at the wrong level, or is written like a flag. */
+/** Suggests the correct form of a configuration key that is at the wrong nesting level or is spelled like a CLI flag. */
 function elsewhere(key: string, section: OptionTable | undefined): string | undefined {
   for (const [name, table] of Object.entries(sections)) {
     const meant = Object.entries(table).find(([option]) => option === key || flagName(option) === key);
@@ -225,7 +225,7 @@ interface PathContext {
 export const pathOf = <Path extends string | undefined>(path: Path, origin: Origin | undefined, context: PathContext) =>
   (path === undefined ? undefined : resolve(baseFolder(origin, context), path)) as Path;
 
-/** The type of a value in the configuration. Numbers may be strings. Durations and rates are as on the command line. */
+/** The type that a configuration file accepts for an option value. Numbers may also be strings in command-line syntax, such as `15s`. */
 type Written<Value> = Value extends boolean
   ? boolean
   : Value extends string

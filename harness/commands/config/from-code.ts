@@ -4,7 +4,7 @@ import { fileKey, type OptionSource, type OptionTable } from "../../core/config/
 import { formatDurationMs } from "../../core/config/units.ts";
 import { UsageError } from "../../core/errors.ts";
 
-/** Keys of `RunOptions` that no option table has. */
+/** The `RunOptions` keys that configure the API call itself, and are not parsed as command options. */
 const aboutTheCall: ReadonlySet<string> = new Set(["config", "cwd", "signal", "onProgress"]);
 /** Options of the command line that make no sense in code. */
 const commandLineOnly: ReadonlySet<string> = new Set(["json", "dryRun", "quiet", "color", "printConfig"]);

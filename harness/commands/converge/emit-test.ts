@@ -22,8 +22,9 @@ import {
 const ELSEWHERE = "another file with --emit-test";
 
 /**
- * Makes sure, before a run, that its tests can be written to this file.
- * @throws UsageError if the file exists: somebody may have added to it. StorageError if it cannot be written
+ * Checks before a run that the `--emit-test` file can be created.
+ * @throws UsageError if the file exists, because it may contain the user's edits
+ * @throws StorageError if the file cannot be written
  */
 export function checkTestFile(path: string | undefined): void {
   if (path === undefined) return;
@@ -38,8 +39,8 @@ export function checkTestFile(path: string | undefined): void {
 }
 
 /**
- * Writes a test file with the first counterexample of each data type and each cause, if there is one. Returns a message that says so.
- * @param path an absolute path
+ * Writes a regression test for the first counterexample of each data type and cause. Returns a status message for the user.
+ * @param path the test file's absolute path
  */
 export function emitTests(
   path: string,

@@ -140,7 +140,7 @@ function crdtsOf(
     const options = { ...crdtArgs, ...own };
     return { ...ref, argument: text, options: Object.keys(options).length > 0 ? options : undefined };
   });
-  // Results, files and tests know a data type by its name. Modules with the same name are told apart by their paths.
+  // Results, files and tests identify a data type by name, so modules with the same name use their paths as names.
   const isShared = (name: string) => refs.filter((ref) => ref.name === name).length > 1;
   return refs.map((ref) => (isShared(ref.name) ? { ...ref, name: ref.argument } : ref));
 }
@@ -157,7 +157,7 @@ const AGENTS_REFUSE = {
 
 function refuseImpossible(values: ConvergeValues, origins: Readonly<Record<string, Origin>>): void {
   const isGiven = (key: keyof ConvergeValues) => origins[key]?.kind !== "default";
-  /** Whether the user set this option for this run. An option in the configuration file may be for other runs. */
+  /** Whether the user set this option explicitly. The configuration file does not count, because other runs share it. */
   const isAskedFor = (key: keyof ConvergeValues) => isGiven(key) && origins[key]?.kind !== "file";
   const { exhaustive, zoo, index, crdt, agents } = values;
   const problem = [

@@ -52,7 +52,7 @@ export async function recordConvergeRun(
     const startedMs = performance.now();
     const { plan } = request;
     const done: CrdtRun[] = [];
-    // If a data type cannot run, it is refused before the first schedule. So the folder of the run is made only after this.
+    // Create the run folder lazily, so that a data type rejected before its first schedule leaves no folder behind.
     const begin = () => {
       if (!run.hasBegun) beginConverge(request, run, io, done);
     };
@@ -66,7 +66,7 @@ export async function recordConvergeRun(
       },
       onDone(one) {
         begin();
-        // After the last data type, the whole result is stored anyway.
+        // Skip the intermediate save after the last data type, because the final result is stored next.
         if (done.push(one) === plan.crdts.length) return;
         run.storing(() => writeCounterexamples(run.folder, { files: one.files, crdts: [one.crdt] }, plan.crdts));
         run.save();
@@ -87,7 +87,10 @@ export async function superviseAdapters(run: Run<"converge">, refs: readonly Crd
   return startMarking((await run.supervisor()).runId);
 }
 
-/** Stores the plan and a first result. @param done the caller adds each data type that is done, and later saves include it */
+/**
+ * Stores the plan and an initial result.
+ * @param done the finished data types. The caller appends to this array, and each later save reads it
+ */
 export function beginConverge(
   request: ConvergeRequest,
   run: Run<"converge">,
@@ -155,7 +158,7 @@ function withRerunCommands(
   { cwd }: CommandIo,
 ): ConvergeCrdt {
   const ref = plan.crdts.find(({ name }) => name === crdt.name);
-  // A failure that depends on earlier schedules recurs only in the whole search.
+  // A failure that depends on earlier schedules can be reproduced only by rerunning the whole search.
   const needsWholeSearch = decidePlan(plan).mode !== "fuzz" || NOT_REPEATABLE in crdt.failed;
   const failures = crdt.failures.map((failure) => {
     const { file, index, replay } = failure;

@@ -89,8 +89,8 @@ export async function makeExploreRequest(
   const subject = await subjectOf(lock!, await findChecks(values.check, baseFolder(origins.check, context)));
   const schedule = given.schedule === undefined ? undefined : parseSchedule(given.schedule);
   const defect = given.defect === undefined ? undefined : parseKnownDefect(given.defect, subject.checks !== undefined);
-  // A schedule's faults are triggered by specific commands. Without `defect` to search for, a lock whose commands changed would pass
-  // untested.
+  // Require both options. If the lock's commands change, `schedule` no longer triggers its faults, and the test must
+  // search for `defect`.
   if (!defect !== !schedule)
     throw impossible(
       "The options `schedule` and `defect` must be used together. `harness explore` writes a test that has both.",
@@ -128,7 +128,10 @@ export async function subjectOf(lock: MatrixLock, checks?: readonly string[]): P
   return { lock, queue: workloads.queue("streams").module, jobs, checks };
 }
 
-/** Built-in locks are known to work in virtual time, so only a user's lock may need a control run. */
+/**
+ * Returns a check of whether the lock also fails on real processes. Undefined for built-in locks, which are known to
+ * simulate correctly.
+ */
 export function controlRunOf(
   subject: LockUnderSearch,
   run: Run<"lock"> | Run<"explore">,
@@ -138,7 +141,7 @@ export function controlRunOf(
   return async () => (await import("../lock/unsearched.ts")).failsOnRealProcesses(subject, run, io);
 }
 
-/** The name of the lock in commands and tests. For a module of the user, this is its path from this folder. */
+/** The `--lock` value for printed commands and generated tests. A user's module path is made relative to `cwd`. */
 export function lockTextIn({ family, text, module: { path } }: MatrixLock, cwd: string): string {
   const way = relative(cwd, path).replaceAll(sep, "/");
   return family === "own" && text.startsWith(path) ? text.replace(path, way.startsWith(".") ? way : `./${way}`) : text;
@@ -301,7 +304,7 @@ function store(
     schedule,
     defect: { tag: defect.tag, seed: known?.seed ?? seed, foundAfter: defect.foundAfter },
   });
-  // Scripts copy defect-N.regression.mjs, which jest cannot run. So a project with jest gets that file, too.
+  // A jest project also gets the node:test file, because users' scripts may expect defect-N.regression.mjs.
   const runners: TestRunner[] = testRunner === "jest" ? ["jest", "node:test"] : [testRunner];
   // A failure inherent to all TTL locks is tolerated, so a regression test for it could never fail.
   const testFiles = defect.inherent ? [] : runners.map((runner) => nameTestFile(`defect-${number}`, runner));

@@ -4,7 +4,10 @@ import type { ExploreResult } from "../../results/explore-schema.ts";
 import type { Property } from "../../verdict/property.ts";
 import { verdictOf } from "../../verdict/verdict.ts";
 
-/** @param tried how much ran, such as `300 schedules` */
+/**
+ * Derives a lock search's status and explanation from its properties.
+ * @param tried the search's extent, such as `300 schedules`
+ */
 export function statusOfSearch(properties: Property[], tried: string): Pick<ExploreResult, "status" | "statusReason"> {
   const status = verdictOf(properties);
   const reasons = properties.flatMap((row) => (row.state === "not tested" ? [row.message] : []));

@@ -22,7 +22,7 @@ export interface AcceptRequest {
   /** The known-findings file to write. Default: the one that the run used. */
   path: string | undefined;
   reason: string;
-  /** Processor time to search for further findings. Undefined: twice that of the run. */
+  /** The CPU time budget for finding more violations. Default: twice the original search's budget. */
   timeMs: number | undefined;
 }
 

@@ -19,7 +19,10 @@ export function chooseFixedKeyDefaults(options: Options): { keys?: string; rate?
   return testsFixedKey(options) ? { keys: "1", rate: "240", jobTime: "constant(50ms)" } : {};
 }
 
-/** @throws UsageError */
+/**
+ * Rejects options that conflict with a lock whose Redis key is hard-coded.
+ * @throws UsageError
+ */
 export function refuseBesideFixedKey(options: Options): void {
   if (!testsFixedKey(options)) return;
   const { keys, sweep, redis } = options.values;

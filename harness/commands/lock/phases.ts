@@ -34,7 +34,7 @@ export interface RealRunRequest {
   plan: LockPlan;
   /** Set with `--sweep`. `plan` is then the plan of the sweep's first step. */
   sweep?: PlannedSweep | undefined;
-  /** The benchmarks with which the run ends. */
+  /** The benchmarks to run after the rounds and trials. */
   benchmarks?: readonly BenchmarkName[];
   /** The locks whose commands, round trips and sleeps are counted in virtual time. */
   countedLocks?: readonly MatrixLock[];
@@ -159,7 +159,7 @@ async function countAllCosts(locks: readonly MatrixLock[], owner: ProcessOwner):
   return all;
 }
 
-/** Waits until other hosts have joined, if some workers run there. These are always the last workers. */
+/** Waits for the hosts of `--remote-workers` to connect, and assigns them the highest worker numbers. */
 async function remoteHosts({ plan, remote }: RealRunRequest, io: CommandIo): Promise<RemoteHosts | undefined> {
   if (!remote) return undefined;
   const { awaitHosts } = await import("../../lock/remote/hosts.ts");

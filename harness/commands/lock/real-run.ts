@@ -38,7 +38,7 @@ export async function recordOnServers(request: LockRequest, run: Run<"lock">, io
   });
   const { explored = [], trials = [], warnings = [], doubts = [] } = (await search?.end()) ?? {};
   if (error instanceof HarnessError && !io.signal.aborted && !(hadServers && (await hasBegun(folder.path, error)))) {
-    // Nothing was recorded, and the message says why. So the folder is not needed.
+    // Remove the run folder, because the run failed before it recorded anything.
     folder.discard();
     throw error;
   }
@@ -59,7 +59,7 @@ export async function recordOnServers(request: LockRequest, run: Run<"lock">, io
 const withTrials = (plan: LockPlan, more: readonly PlannedTrial[]): LockPlan =>
   more.length === 0 ? plan : { ...plan, trials: [...(plan.trials ?? []), ...more] };
 
-/** Whether the run began before this error ended it. It did not if a usage error came before the first event. */
+/** Whether a failed run counts as started. False only for a usage error before the first history event. */
 async function hasBegun(folder: string, brokeOff: HarnessError): Promise<boolean> {
   return !(brokeOff instanceof UsageError) || (await readStoredHistory(folder)).events > 0;
 }

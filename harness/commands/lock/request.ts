@@ -226,7 +226,7 @@ async function planRun(
   return { plan: trials.length === 0 ? plan : { ...plan, trials }, parts, searchedLocks, locks: tried };
 }
 
-/** @param unswept the plan that the options give without the sweep */
+/** Plans a `--sweep`. The last parameter is the plan that the same options would produce without `--sweep`. */
 function planSweep(
   { of, values: swept }: WrittenSweep,
   { values, origins }: LockOptions,
@@ -345,7 +345,7 @@ function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorklo
   return queue;
 }
 
-/** The lock of a queue locks a job, and not a key. So two jobs with the same key can run at the same time. */
+/** Rejects `--keys` for a queue's built-in lock, which locks individual jobs and so cannot protect a shared key. */
 function refuseSharedKeys({ keys }: LockValues, locks: readonly FoundWorkload[]): void {
   const lock = locks.find((one) => queueOfLock(one) !== undefined);
   if (lock === undefined || keys === "per-job") return;
@@ -429,7 +429,10 @@ function readText(path: string, what: string): string {
   }
 }
 
-/** @param fencedJob the name of the job, if it needs a fencing token */
+/**
+ * Rejects a lock whose capabilities do not suit the job or the Redis topology.
+ * @param fencedJob the job's name, if the job needs a fencing token
+ */
 function refuseUnfit(
   { found: { ref }, capabilities }: LoadedLock,
   fencedJob: string | undefined,
@@ -458,7 +461,7 @@ function refuseUnfit(
   }
 }
 
-/** The final values of options that were random or depend on others. */
+/** The final values of the options whose defaults depend on other options. */
 function decidedValues({ claimIntervalMs, ack, queueOn, topology }: LockPlan): LockRequest["config"] {
   return { claimInterval: formatDurationMs(claimIntervalMs), ack, queueOn, topology };
 }

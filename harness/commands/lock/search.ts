@@ -22,9 +22,12 @@ import { isUnusableLockError, planTrialsWithoutSearch } from "./unsearched.ts";
 
 export interface BackgroundLockSearch {
   ended: Promise<void>;
-  /** Waits for the end of the search, and returns the trials that replay its defects on real processes, or that replace it. */
+  /**
+   * Awaits the search, and returns trials for real processes: replays of the defects found, or fallbacks if simulation
+   * was impossible.
+   */
   trials(): Promise<readonly PlannedTrial[]>;
-  /** Ends the search, and returns its findings and the trials that were asked for. */
+  /** Stops the search, and returns its findings and any trials planned by `trials()`. */
   end(): Promise<LockSearchResults>;
 }
 
@@ -38,7 +41,7 @@ interface LockSearchResults {
   unsimulated: string[];
 }
 
-/** The length of the search is a count, so that a seed gives the same verdict on any machine. */
+/** Schedules to search per second of planned load. Unlike a time limit, a count gives the same verdict on any machine. */
 const SCHEDULES_A_SECOND = 20;
 const MAX_SCHEDULES = 2_000;
 /** How many defects of a lock are replayed on real processes. Each takes a few seconds. */
@@ -81,7 +84,8 @@ export function searchLocks(
     const defects = gravestDefectsFirst(explored.defects);
     const titles = defects.map(({ findings }) => causeInSchedule(findings).title);
     const harmless = describeHarmless(explored);
-    // Users can act only on remarks about their own lock. Those about a built-in lock stay in the report.
+    // Warn about harmless oddities only in the user's own lock. Users cannot fix a built-in lock, so only the report
+    // lists its oddities.
     const warnings = [...explored.warnings, ...(harmless && !isBuiltIn(lock.module) ? [harmless] : [])];
     found.explored.push({
       arm: lock.name,
@@ -139,7 +143,7 @@ export function searchLocks(
   };
 }
 
-/** Everything that looked wrong without breaking a check, as one text. */
+/** Summarizes suspicious lock behavior that violated no check. */
 function describeHarmless({ suspicions }: LockExploration): string | undefined {
   if (suspicions.length === 0) return undefined;
   const titles = new Set(

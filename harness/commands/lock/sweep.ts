@@ -97,7 +97,7 @@ class SweepRecorder {
     };
   }
 
-  /** Returns a point for each arm, or none if the step was interrupted. */
+  /** Runs one sweep step, and returns the measurements of each lock and baseline. Empty if the step was interrupted. */
   private async runStep(step: SweepStep): Promise<SweepPoint[]> {
     const { value, roundMs } = step;
     const plan = this.sweep.planOf(step);

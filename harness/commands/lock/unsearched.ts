@@ -32,7 +32,7 @@ export async function planTrialsWithoutSearch(
   lastRound: number,
 ): Promise<PlannedTrial[]> {
   const planned = trials.filter(({ plan }) => plan.arms[0]?.name === lock.name).map(({ scenario }) => scenario);
-  // Rerun trials that left a failure case to the search, because they must now produce that case themselves.
+  // Add the scenarios that are not planned yet, and repeat those that relied on the virtual-time search to cover a failure case.
   const scenarios = trialScenarios.filter(
     ({ name, reach }) => !planned.includes(name) || reach.some(({ isCoveredBySearch }) => isCoveredBySearch),
   );
@@ -47,7 +47,7 @@ export const planPlainUse = (subject: LockUnderSearch): LockPlan => ({
 
 export const lacksRedis = (error: unknown): boolean => error instanceof HarnessError && error.code === "NO_REDIS";
 
-/** True: the lock threw on its first use on real processes, so no further test can say more. */
+/** Whether an error means that the lock threw on first use in a real worker, which makes further tests pointless. */
 export const isUnusableLockError = (error: unknown): error is UsageError =>
   error instanceof UsageError && error.code === "WORKER_REFUSED";
 

@@ -60,7 +60,7 @@ async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Pro
   return await judgeHistory(request.plan, run.folder, all, { explored });
 }
 
-/** The first part is an ordinary simulation. The later parts run on all cores, until one has a new finding. */
+/** Runs a long simulation in parts. The first part is an ordinary run; the others use all cores, and stop at the first new finding. */
 async function recordLongSimulation(parts: PlannedParts, simulation: Simulation): Promise<LockResult> {
   const { request, run, io, metaNow } = simulation;
   const { plan } = request;
@@ -89,12 +89,12 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
     const done = results.length;
     showSimulated(io.progress, `simulating: ${done} of ${parts.count} parts`, startedMs, done / parts.count);
     if (lines !== undefined) {
-      // The folder gets history and plan of the part that failed, so that `harness check` and `harness replay` show the failure.
+      // Store the failed part's history and plan, so that `harness check` and `harness replay` show the failure.
       const failed = parts.planOf(done);
       run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n${lines}`);
       Object.assign(result.plan, metaOf({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
     }
-    // Adding up the parts takes time. So the result is stored only after 2, 4, 8, ... parts.
+    // Merging the partial results is slow, so save only after 2, 4, 8, ... parts.
     if (Number.isInteger(Math.log2(done))) run.save();
     return hasNewFinding(result);
   }).finally(() => hasFailedFirst);
@@ -162,7 +162,10 @@ export async function storeSimulatedHistory(
   return [];
 }
 
-/** @param share how much of the run is done, from 0 to 1. Without it, the whole time is not estimated */
+/**
+ * Updates a simulation's progress line.
+ * @param share the completed fraction, from 0 to 1. If omitted, no total time is estimated
+ */
 function showSimulated(progress: Progress, phase: string, startedMs: number, share = 0): void {
   const elapsedMs = performance.now() - startedMs;
   progress.update({ phase, elapsedMs, totalMs: share > 0 ? elapsedMs / share : undefined });

@@ -325,7 +325,7 @@ function metaOf({ plan, config, replay, replayOf, failOn, locks }: MatrixRequest
   };
 }
 
-/** Shows how many cells are done, how many broke, and what runs. */
+/** Returns a progress callback that shows the numbers of finished and failed matrix cells, and the running cell. */
 function showProgress(progress: Progress): (at: MatrixProgress) => void {
   const startedMs = performance.now();
   let broke = 0;

@@ -68,8 +68,8 @@ export function readMergeInputs(named: readonly string[], cwd: string): MergeInp
 }
 
 /**
- * Keeps one folder of each run. `latest` is a link to a run, and an upload to a CI makes it a copy. The whole result tells runs
- * apart, because two machines can give their runs the same id.
+ * Drops duplicate run folders, which arise when a CI upload turns the `latest` symlink into a copy. Compares entire
+ * results, because run ids can collide across machines.
  */
 function eachOnce(inputs: readonly MergeInput[]): MergeInput[] {
   const byResult = new Map<string, MergeInput>();

@@ -55,7 +55,7 @@ export async function mergeSimulations(
   const first = parts[0]!;
   const { startedAt, durationMs } = spanOf(parts);
   return await recordRun({ kind: "simulation", request: options, io, startedAt }, async (run) => {
-    // Nothing is written before all files have been read, so that a refusal leaves no folder.
+    // Read every input file before writing, so that a read error leaves no output folder behind.
     for (const part of parts) for (const name of listFiles(part.result)) part.read(name);
     if (existsSync(join(first.folder, PLAN_FILE))) run.folder.writeFile(PLAN_FILE, first.read(PLAN_FILE));
     const { id, argv } = run.envelope();
@@ -143,7 +143,7 @@ function joinSearch(
   const first = results[0]!;
   const merged = mergeSearches(results);
   const unfinished = listUnfinished(results);
-  // A shard that has not ended has no properties.
+  // Count unfinished shards as interrupted, because they contribute no properties to the verdict.
   const status = findWorstStatus([{ status: verdictOf(merged.properties) }, ...unfinished.map(() => INTERRUPTED)]);
   return {
     ...first,

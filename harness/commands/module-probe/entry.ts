@@ -16,7 +16,7 @@ import { tryMakingLock } from "./make-lock.ts";
 import { startStubRedis } from "./stub-redis.ts";
 import { adviseOnVariables, watchUnsetVariables } from "./unset-variables.ts";
 
-/** A lock may answer before its client has connected. */
+/** How long to wait for the lock's Redis client to connect, because acquire may return before the connection opens. */
 const CONNECT_WAIT_MS = 1_000;
 
 const [path = "", mark = "", waitMs, files, lockOptions, commandToAdvise] = process.argv.slice(2);
@@ -51,7 +51,7 @@ const module = await withinWait(
     if (options) await say({ description: { refusal: `--lock: ${withLoadAdvice(messageOf(error))}` } });
   }),
 );
-// An application may check its settings a moment after it has loaded, and exit.
+// Yield to the event loop, in case the application validates its settings just after loading and exits.
 if (options && module) await setImmediate();
 await say(module === LATE ? "still waits" : "came back");
 if (module && module !== LATE && options) {
@@ -71,7 +71,7 @@ if (module && module !== LATE && options) {
     if (description.refusal === undefined)
       await say(await tryMakingLock(module, path, options, (address) => given.push(address)));
   }
-  // Clients connect a moment after they are made.
+  // Yield to the event loop before exiting, because Redis clients connect asynchronously.
   await setImmediate();
 }
 process.exit(0);

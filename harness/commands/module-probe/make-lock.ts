@@ -11,7 +11,7 @@ const MAKE_LIMIT_MS = 300;
 const BAD_OPTIONS = "BAD_OPTIONS";
 const KEY_PREFIX = "holdfast-probe:";
 
-/** What createLock returned. Both fields are absent if it threw or still waits, because it may need a Redis. */
+/** The outcome of a trial call of createLock. Empty if the call threw or timed out, since it may just need a running Redis. */
 export interface LockProbeResult {
   /** What is wrong with the lock, or with its options. */
   flaw?: string;
@@ -43,7 +43,7 @@ export async function tryMakingLock(
     );
     return made === LATE ? {} : await judge(made.lock, path);
   } catch (error) {
-    // Wrong options would be wrong with a real Redis too.
+    // Report only invalid options. Any other error may be caused by the lack of a real Redis.
     const { code } = (error ?? {}) as { code?: unknown };
     return code === BAD_OPTIONS ? { flaw: messageOf(error).replace(/\.$/, "") } : {};
   } finally {

@@ -3,7 +3,7 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { toDelayMs } from "../../core/waiting.ts";
 import type { RedisModel } from "../../simulation/redis/model.ts";
 
-/** Starts a server for a module that connects while it loads, and may wait for an answer. Returns its port. */
+/** Starts a Redis stub for modules that connect and await a reply during import. Returns the stub's port. */
 export async function startStubRedis(onConnection: () => void = () => {}): Promise<number> {
   let model: Promise<RedisModel> | undefined;
   const server = createServer({ noDelay: true }, async (socket) => {

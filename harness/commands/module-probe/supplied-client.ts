@@ -1,4 +1,5 @@
-// `redis` in `--call` is a guess at the application's client. Libraries take different arguments for one command, so a wrong guess can hide a bug.
+// Checks that the `redis` client supplied to `--call` matches the application's library. Libraries take different
+// arguments for the same command, so the wrong client can hide a bug.
 import { existsSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { globSync } from "tinyglobby";

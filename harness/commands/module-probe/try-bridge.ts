@@ -14,7 +14,7 @@ const OPTIONS = ["interpreter", "renews", "bridge"];
 const USE_THE_ADDRESS =
   "The lock's Redis client must read the address from REDIS_URL, or from REDIS_HOST and REDIS_PORT";
 
-/** Starts a lock in another language and calls it once, to see that it loads, and that it uses the address that it is given. */
+/** Calls a non-JavaScript lock once, to check that the lock loads and connects to the supplied Redis address. */
 export async function tryBridge(module: Omit<ConfiguredModule, "name">, waitMs: number): Promise<LockProbeResult> {
   const { path, options = {} } = module;
   const language = findLanguage(module);

@@ -12,7 +12,7 @@ const TTL_MS = 47_000;
 const TTL_TOLERANCE_MS = 11_000;
 /** How long each of a call's setup, acquire and release may wait. */
 const WAIT_MS = 2_000;
-/** After this many calls that never return, or this many in all, no more are tried. */
+/** The limits on candidate `--call` expressions: how many may hang, and how many are tried in total. */
 const LIMITS = { hanging: 10, calls: 400 };
 /** The time for a client to connect, or for a release that the lock does not await. */
 const SETTLE_MS = 15;
@@ -27,7 +27,7 @@ async function inTime<Value>(step: Value | Promise<Value>): Promise<Value> {
   return value;
 }
 
-/** Returns the function that runs a call once against the stub at this port, and looks at the keys that it writes. */
+/** Returns a function that runs a `--call` expression against the Redis stub on `port`, and inspects the keys written. */
 export function createCallTester(module: Exports, path: string, port: number): TryCall {
   const node = { host: "127.0.0.1", port, db: 0 };
   const observer = new Redis(node);

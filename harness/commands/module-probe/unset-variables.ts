@@ -1,7 +1,7 @@
 import { REST_LOGIN } from "../../lock/call/rest/address.ts";
 import { DEFAULT_REDIS_VARIABLES } from "../../redis/default-address.ts";
 
-// Many applications fall back to a lock in memory, or to none, unless a variable of their own names a Redis.
+// Detects unset Redis environment variables, without which many applications fall back to an in-memory lock or to no lock.
 
 const VALUES: readonly (readonly [RegExp, string])[] = [
   [/^(?!.*(REST|SENTINEL|CLUSTER)).*(REDIS|VALKEY).*_(UR[LI]|DSN|STRING)$/, DEFAULT_REDIS_VARIABLES.REDIS_URL],

@@ -17,7 +17,7 @@ export interface IsolatedRunRequest {
 
 /** The RPC methods of the process inside the private network. */
 export interface IsolatedProcessApi {
-  /** Rejects with the error that ended the run, whether it has a result or not. */
+  /** Executes the run. Rejects if an error ended the run, even if a partial result was stored. */
   record(order: IsolatedRunRequest): Promise<void>;
   abort(reason: string): void;
 }

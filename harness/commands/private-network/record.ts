@@ -25,8 +25,8 @@ export interface NetworkNeeds {
 }
 
 /**
- * Records a run in the network that it asks for. The reporters stay in this process, and keep its network.
- * @throws UnavailableError if the system allows no private network
+ * Executes a run, inside a private network if `needs` requests one. Reporters stay in this process, with normal network access.
+ * @throws UnavailableError if the system forbids private networks
  */
 export function recordInNetwork<Name extends keyof Recorders>(
   name: Name,
@@ -63,7 +63,7 @@ async function recordPrivately(
   const note = (line: string) => progress.note(line);
   if (needs.redis) await findRedis({ redisBin: needs.redis.redisBin, onProgress: note });
   if (needs.hasPostgres) await findPostgres({ onProgress: note });
-  // Without libfaketime, the run itself says what it cannot test.
+  // Ignore a missing libfaketime here. The run later reports the tests that had to be skipped.
   if (needs.movesClock) await findFaketime({ onProgress: note }).catch(() => {});
 
   const { child, port } = startNodeChild("harness/commands/private-network/entry.js", {

@@ -19,7 +19,10 @@ import type { PreparedRun } from "../run.ts";
 
 type Texts = Record<string, readonly string[] | undefined>;
 
-/** Runs `harness app` again with the options and the seed of a stored plan. The options of `replay` say where Redis and the reports are. */
+/**
+ * Prepares a rerun of `harness app` with a stored plan's options and seed. Redis and output settings come from the
+ * `replay` command line.
+ */
 export async function appReplay(
   path: string,
   options: Resolved<typeof commonOptions> & { texts: Texts },
@@ -48,7 +51,7 @@ export async function appReplay(
   return await prepareApp(resolved, given.command, context);
 }
 
-/** Plans before 0.6 had only timed kills. */
+/** Disables the kill-at-each-step test when replaying a plan from before 0.6, which killed workers only at planned times. */
 function keepTimedKills({ killsAtEachStep, effects, work }: AppPlan, { options }: GivenToApp): Texts {
   const hasJobs = effects && (work.from === "bullmq" || "command" in work);
   const mayBeStepped = hasJobs && !options.faults?.length && chooseMode(options).runner === "trials";
@@ -66,7 +69,10 @@ function skipNewerFaults({ redelivery, work }: AppPlan, { options }: GivenToApp)
     : {};
 }
 
-/** Older releases replaced `{effects}` by an empty text if the run had no `--effect-http`. Their plans replay with that text. */
+/**
+ * Removes `{effects}` from a stored command that has no `--effect-http`, because older releases expanded the
+ * placeholder to "" there.
+ */
 function dropEmptyPlaceholder({ options, command }: GivenToApp): GivenToApp {
   if (options.effectHttp) return { options, command };
   const drop = (text: string) => text.replaceAll(EFFECTS_PLACEHOLDER, "");

@@ -38,7 +38,7 @@ export function focusOnDefect(result: LockResult, { tag }: FoundDefect): LockRes
   };
 }
 
-/** Says whether the defect happened again. If it did not, says why, and what to do. */
+/** Reports whether the replay reproduced the defect, and otherwise gives the likely reason and the next step. */
 export function outcomeOf({ tag, title }: FoundDefect, result: LockResult, plan: LockPlan): string {
   const where = result.simulated ? "in virtual time" : "on real processes and a real Redis";
   if (result.findings.some((finding) => tagOf(finding) === tag))

@@ -44,7 +44,10 @@ export function planPath(named: string | undefined, cwd: string): string {
   return existsSync(defect) ? defect : join(folder, PLAN_FILE);
 }
 
-/** Replaces the paths of built-in modules, because the plan may come from another machine. They are found by their names. Adds missing defaults. */
+/**
+ * Adapts a stored plan to this installation: resolves built-in modules by name, since their paths may differ, and adds
+ * missing fault defaults.
+ */
 function rebind(plan: LockPlan): LockPlan {
   return {
     ...plan,
@@ -106,12 +109,12 @@ function refuseWrongFaults(plan: LockPlan): void {
   for (const trial of plan.trials ?? []) refuseWrongFaults(trial.plan);
 }
 
-/** Whether a file is the plan of a convergence run. If it cannot be read, the answer is no, and the next reader throws the error. */
+/** Whether a file is a `harness converge` plan. False for an unreadable file, whose error a later read reports. */
 export const isConvergePlan = (path: string): boolean => kindOfPlan(peekJson(path)) === "converge";
 
 export function readConvergePlan(path: string): ConvergePlan {
   const stored = fillSecretsIn(readStoredPlan(path, "converge", parseConvergePlan));
-  // Older plans do not name their generator, but the result beside them shows it.
+  // Older plans omit the schedule generator's version, so read it from the result.json in the same folder.
   const result = existsSync(join(dirname(path), RESULT_FILE)) ? readResult(dirname(path)) : undefined;
   const generator =
     stored.generator ?? (result?.kind === "converge" ? result.generator : undefined) ?? OLDEST_GENERATOR;

@@ -58,7 +58,10 @@ export function readSimulationOrder(data: unknown, { cores, supervisor, io }: Ma
   };
 }
 
-/** @throws HarnessError unless the simulation is shipped, or is the same file below the agent's working folder */
+/**
+ * Resolves the simulation that the coordinator asked this agent to run.
+ * @throws HarnessError unless the simulation is built in, or is a file with the expected hash inside the working directory
+ */
 function findOrdered({ name, sha256 }: SimulationOrder["simulations"][number], cwd: string): NamedSimulation {
   const simulation = findSimulation(name, cwd);
   if (isShipped(name) || (canRunOnAgents(simulation, cwd) && hashOf(simulation.file) === sha256)) return simulation;

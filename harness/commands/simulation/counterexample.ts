@@ -34,7 +34,10 @@ const givenSchema = knownSchema.extend({
   bookkeeping: z.array(emittedText).optional(),
 });
 
-/** @throws UsageError */
+/**
+ * Validates a simulation counterexample, and restores its redacted secrets.
+ * @throws UsageError
+ */
 export function parseKnown(given: unknown): KnownCounterexample {
   const parsed = givenSchema.safeParse(given);
   if (parsed.success) return fillSecretsIn(parsed.data);

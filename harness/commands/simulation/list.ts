@@ -8,7 +8,7 @@ const SKIPPED = ["node_modules", "harness-results"];
 
 const statAt = (path: string) => statSync(path, { throwIfNoEntry: false });
 
-/** Whether the text is a folder or a pattern. The name of a shipped simulation, or of a file, is neither. */
+/** Whether an argument is a folder or a glob, rather than a file or the name of a built-in simulation. */
 export function isFolderOrGlob(text: string, cwd: string): boolean {
   if (isShipped(text)) return false;
   const found = statAt(resolve(cwd, text)) ?? statAt(resolve(cwd, text.replace(/#[\w$]+$/, "")));

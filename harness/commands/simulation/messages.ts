@@ -13,7 +13,7 @@ export const simulationOrderSchema = z.object({
   /** The id of the run that the shard belongs to. */
   campaign: z.string(),
   shard: shardSchema,
-  /** Paths from the working folder, with the hash of the file. A shipped simulation has none. */
+  /** Each simulation's relative path and file hash. Built-in simulations have only a name. */
   simulations: z.array(z.object({ name: z.string(), sha256: z.string().optional() })).min(1),
   /** True: return a suite result, even for a single simulation. */
   isSuite: z.boolean(),

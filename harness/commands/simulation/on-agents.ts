@@ -28,7 +28,10 @@ export function readAgents({ values, origins }: SimulationOptions): Agents | und
   return { address, queue, shards: Math.min(shards, schedules ?? shards) };
 }
 
-/** Returns the function that lets agents search, and joins their answers. @throws UsageError for a file that no agent would run */
+/**
+ * Returns a function that runs the search on remote agents and merges their results.
+ * @throws UsageError if a simulation file is outside the working directory
+ */
 export function prepareOnAgents(
   request: SimulationRequest | SuiteRequest,
   agents: Agents,

@@ -29,7 +29,10 @@ export function counterexamplePath(named: string | undefined, cwd: string): stri
   return existsSync(path) && isSimulationCounterexample(path) ? path : undefined;
 }
 
-/** @throws UsageError for a run of several simulations that has not exactly one counterexample */
+/**
+ * Finds the counterexample file in a run folder.
+ * @throws UsageError if the run covered several simulations, and found no counterexample or more than one
+ */
 function findInRun(folder: string, cwd: string): string {
   const suite = join(folder, SUITE_FOLDER);
   if (!existsSync(suite)) return join(folder, COUNTEREXAMPLE_FILE);
@@ -106,7 +109,7 @@ export function simulationReplay(
         const why = virtual.violation
           ? `The violation reproduces in virtual time. ${describeDifference(schedule.faults)} See timeline.txt in the run's folder for this run's events.`
           : "The violation no longer happens in virtual time either.";
-        // Another violation in a real run may come from a slow machine, and does not confirm this one.
+        // Violating a different property does not confirm the counterexample, because a slow machine may be the cause.
         const other = observed.violation?.property === property ? undefined : observed.violation;
         const before = other ? `The run stopped earlier, at "${other.property}": ${other.message} ` : "";
         const checked = observed.checked.filter((name) => name !== other?.property);

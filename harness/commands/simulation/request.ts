@@ -44,7 +44,10 @@ export interface SimulationRequest extends ResolvedRequest {
   known?: KnownCounterexample | undefined;
 }
 
-/** @throws UsageError for a shard without a seed */
+/**
+ * Returns the `--shard` value.
+ * @throws UsageError if `--shard` is used without `--seed`
+ */
 export function readShard({
   shard,
   seed,

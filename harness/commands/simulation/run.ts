@@ -128,11 +128,11 @@ interface PartialSearchResult {
   schedules: number;
   found?: string;
   listRoutes?(): Explored["routes"];
-  /** Stores the findings at once, so that a signal loses none. */
+  /** Stores the findings immediately, so that they survive an interruption. */
   save(findings: readonly ConfirmedViolation[]): void;
 }
 
-/** The result of a run that has not ended. */
+/** Builds the placeholder result that is stored while a simulation search is still running. */
 export function beginResult(
   { simulation, seed, mode, shard, config, replay, search }: Recording,
   run: Run<"simulation">,

@@ -33,7 +33,11 @@ export interface SuiteRequest extends ResolvedRequest {
   members: readonly SimulationRequest[];
 }
 
-/** @param given files, folders and patterns @throws UsageError */
+/**
+ * Builds the request for searching several simulations with one seed.
+ * @param given files, folders and globs
+ * @throws UsageError
+ */
 export async function makeSuiteRequest(
   given: readonly string[],
   options: SimulationOptions,
