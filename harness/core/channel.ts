@@ -15,7 +15,7 @@ export interface Port {
 export type Functions<Offered> = { [Name in keyof Offered]: (...args: never[]) => unknown };
 
 type Message =
-  /** Without an id, the caller does not wait for the result. */
+  /** A remote call. If `id` is absent, the caller expects no reply. */
   | { type: "call"; id?: number; name: string; args: unknown[] }
   | { type: "result"; id: number; value: unknown }
   | { type: "error"; id: number; error: SentError };
@@ -95,7 +95,7 @@ export class Channel<Theirs extends Functions<Theirs>, Ours extends Functions<Ou
 
   private async answer({ id, name, args }: Extract<Message, { type: "call" }>): Promise<void> {
     const run = () => (this.ours as Record<string, (...args: never[]) => unknown>)[name]!(...(args as never[]));
-    // The caller does not wait, so an error here is not caught, and ends the process.
+    // A notification has no caller to receive an error, so an exception stays uncaught and ends the process.
     if (id === undefined) return void (await run());
     try {
       this.port.send({ type: "result", id, value: await run() } satisfies Message);
@@ -127,7 +127,7 @@ export function parentProcessPort(): Port {
 
 /** The port to a worker thread, or from a worker thread to its parent. */
 export function threadPort(thread: Worker | MessagePort): Port {
-  // Both have `on`, with different names of events: a worker ends with "exit", a message port with "close".
+  // Worker and MessagePort both have `on`, but signal their end with different events: "exit" and "close".
   const events = thread as Pick<Worker, "on">;
   return {
     send: (message) => thread.postMessage(message),

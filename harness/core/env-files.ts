@@ -50,7 +50,7 @@ export function findEnvFiles(cwd: string, commands: readonly string[] = [], env:
   }));
 }
 
-/** From now on, the secrets in the project's `.env` files are hidden, whichever library loads them. */
+/** Registers the secrets in the project's `.env` files for redaction. */
 export function learnProjectSecrets(cwd: string, commands: readonly string[] = []): void {
   const files = findEnvFiles(cwd, withScripts(commands, cwd));
   const ofLoadedFiles = Object.assign(
@@ -74,7 +74,10 @@ export function learnProjectSecrets(cwd: string, commands: readonly string[] = [
 /** The groups are the name in `${NAME}` or `${NAME:-default}`, the default, and the name in `$NAME`. */
 const REFERENCE = /\\\$|\$\{(\w+)(?::?-([^{}]*))?\}|\$([a-z_]\w*)/gi;
 
-/** Replaces references to variables, as dotenv-expand and a shell do. @param open the variables that are being expanded */
+/**
+ * Expands `$NAME` references, as dotenv-expand and shells do.
+ * @param open the variables currently being expanded, to prevent infinite recursion
+ */
 function expand(text: string, scope: Variables, open: readonly string[] = []): string {
   return text.replace(REFERENCE, (_, braced: string | undefined, fallback = "", bare: string | undefined) => {
     const name = braced ?? bare;
@@ -88,7 +91,7 @@ function expand(text: string, scope: Variables, open: readonly string[] = []): s
 export function withScripts(commands: readonly string[], cwd: string): string[] {
   const scripts: Record<string, unknown> = Object(Object(peekJson(join(cwd, "package.json"))).scripts);
   const lines = new Set(commands);
-  // The loop also visits the lines that it adds.
+  // Iterating a Set also visits entries added during the loop, so nested npm scripts are found too.
   for (const line of lines) {
     if (!/\b(npm|pnpm|yarn|bun|run-[sp]|npm-run-all)\b|--run\b/.test(line)) continue;
     for (const name of splitWords(line).flatMap((word) => [`pre${word}`, word, `post${word}`]))

@@ -29,7 +29,7 @@ export function cacheFolder(env: NodeJS.ProcessEnv = process.env, temporary: str
   const lasting = lastingCacheFolder(env);
   if (lasting !== undefined) return lasting;
   const own = join(temporary, `holdfast-cache-${process.getuid?.() ?? "user"}`);
-  // Programs are started from this folder. So a folder to which another user can write must not be used.
+  // The cache contains executables, so never use a folder that another user can write to.
   return isWritable(own) && isOurs(own) ? own : mkdtempSync(join(temporary, "holdfast-cache-"));
 }
 

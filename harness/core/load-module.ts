@@ -106,7 +106,7 @@ export function compileCacheFolder(): string | false {
 function exportsOf(loaded: unknown): Record<string, unknown> {
   if (typeof loaded === "function") return { ...loaded, default: loaded };
   if (typeof loaded !== "object" || loaded === null) return { default: loaded };
-  // A copy of `module.exports = new Locker()` would lose its methods.
+  // Expose an exported instance (`module.exports = new Locker()`) as `default`, because spreading it would drop its methods.
   const isInstance = ![null, Object.prototype].includes(Object.getPrototypeOf(loaded)) && !("default" in loaded);
   return isInstance ? { ...loaded, default: loaded } : (loaded as Record<string, unknown>);
 }

@@ -7,13 +7,16 @@ import { type Supervisor, spawnOwned } from "./supervisor/parent.ts";
 export interface NodeChildOptions extends Pick<SpawnOptions, "cwd" | "env" | "detached" | "windowsHide"> {
   /** Names the process in errors: "The fault proxy". */
   name: string;
-  /** Ends the child with the run, and gives it a session of its own. Without one, the child must end when its port closes. */
+  /**
+   * If set, the child runs in its own session and is killed when the run ends. Otherwise the child must exit when its
+   * IPC port closes.
+   */
   supervisor?: Supervisor | undefined;
   /** The words of a command that replaces itself with Node, such as `unshare --net`. */
   launcher?: readonly string[];
   nodeFlags?: readonly string[];
   args?: readonly string[];
-  /** Where standard error goes, and any further descriptors after it. Standard input and output are not used. */
+  /** The stdio settings for the child's stderr and any extra file descriptors. */
   outputs: readonly [stderr: IOType, ...further: IOType[]];
   /** Closes the port with the signal's reason. It does not end the child. */
   signal?: AbortSignal;
@@ -21,7 +24,7 @@ export interface NodeChildOptions extends Pick<SpawnOptions, "cwd" | "env" | "de
 
 export interface NodeChild {
   child: ChildProcess;
-  /** For a `Channel`. The child gets the other end from `parentProcessPort`. */
+  /** The parent's end of the IPC connection, for use in a `Channel`. The child gets its end from `parentProcessPort`. */
   port: Port;
 }
 

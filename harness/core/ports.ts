@@ -1,4 +1,4 @@
-// Finds free ports, and keeps other runs on this machine from taking one that is closed for a while.
+// Finds free TCP ports and reserves them, so that a concurrent run cannot take a port while its server is down.
 
 import { randomInt } from "node:crypto";
 import { createSocket, type Socket } from "node:dgram";
@@ -22,8 +22,8 @@ export interface ReservedPort {
 }
 
 /**
- * A free TCP port that this process has not given out before. Until `release`, it holds the UDP port of the same number, by which
- * other runs know that this one is not free.
+ * Picks a free TCP port that this process has never used. Until `release`, binding the same UDP port marks it as taken
+ * for other runs.
  */
 export async function reservePort(host = LOOPBACK, draw = () => randomInt(LOWEST, HIGHEST + 1)): Promise<ReservedPort> {
   for (let attempt = 0; attempt < MAX_TRIES; attempt++) {
@@ -45,7 +45,7 @@ export async function tryReservePort(port: number, host = LOOPBACK): Promise<Res
   return undefined;
 }
 
-/** Like `reservePort`, but another process may still take the port first. So the caller must be ready to ask again. */
+/** Finds a free port without keeping it reserved. The caller must retry if another process binds the port first. */
 export async function freePort(host = LOOPBACK): Promise<number> {
   const { port, release } = await reservePort(host);
   release();

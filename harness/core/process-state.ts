@@ -23,7 +23,7 @@ export function hasRunnableThread(pid: number): boolean {
 /** Whether to read /proc. HOLDFAST_WITHOUT_PROC forces the `ps` fallback on Linux, so that tests can cover it. */
 export const hasProc = (): boolean => process.platform === "linux" && !process.env.HOLDFAST_WITHOUT_PROC;
 
-/** True: one of these processes or of their descendants runs, or waits for a processor or the disk. It asks `ps` once, and does not block. */
+/** Whether any of these processes or their descendants is runnable or in disk wait, according to one asynchronous `ps` call. */
 export async function isTreeRunnable(roots: readonly number[]): Promise<boolean> {
   const table = [...(await runPs("-A", "-o", "pid=,ppid=,state=")).matchAll(/^ *(\d+) +(\d+) +(\S)/gm)];
   const tree = new Set(roots);
@@ -60,8 +60,8 @@ export async function waitForProcessState(pid: number, state: "running" | "stopp
 }
 
 /**
- * Whether the process that started this one has ended. A process inherits its session, so a parent in another session
- * has adopted it. This does not hold after `setsid`. On Linux, the id of the parent proves nothing: npm can be process 1 of a container.
+ * Whether this process's original parent has exited. On Linux, a parent in a different session indicates adoption
+ * (except after `setsid`). Testing for parent pid 1 would be wrong there, because npm can be pid 1 in a container.
  */
 export function isOrphan(): boolean {
   if (process.platform !== "linux") return process.ppid === 1;
@@ -100,7 +100,7 @@ export function schedulerTimesMs(): { ranMs: number; waitedMs: number } {
   return times;
 }
 
-/** A clock that stands still while this thread waits for a processor, ms. So a busy machine does not use up a time limit. */
+/** A monotonic clock that excludes this thread's time waiting for a CPU, so that machine load does not trigger timeouts. */
 export const nowWithoutCpuWaitMs = (): number => performance.now() - timesOfThread("/proc/thread-self").waitedMs;
 
 /** How long the main thread of a process has waited for a processor, ms. */

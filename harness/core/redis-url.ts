@@ -45,7 +45,7 @@ export function redactRedisUrl(text: string): string {
   return text
     .replace(/^([a-z+]+:\/\/)?(.*)@/is, (_, scheme = "", login: string) => {
       const user = login.includes(":") ? login.slice(0, login.indexOf(":")) : undefined;
-      // Without a colon, the text could be a password, so it is removed.
+      // A login without a colon may be a bare password, so redact the whole login.
       return `${scheme}${user === undefined ? "" : `${user}:`}***@`;
     })
     .replace(/([?&](?:password|pass|auth|token|secret)=)[^&#]*/gi, "$1***");

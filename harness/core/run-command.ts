@@ -11,9 +11,9 @@ export interface CommandOptions {
   /** The whole environment of the program. Default: that of this process. */
   env?: NodeJS.ProcessEnv;
   cwd?: string;
-  /** The text on its standard input. */
+  /** The text to write to the program's standard input. */
   input?: string;
-  /** Default: the user of this process. */
+  /** The user to run the program as. Default: the current user. */
   user?: { uid: number; gid: number } | undefined;
   /** After this time the program is killed, and its exit code is 124. Default: no limit. */
   timeoutMs?: number;
@@ -22,9 +22,10 @@ export interface CommandOptions {
 }
 
 /**
- * Runs a tool of the system to its end, and captures its output. A program that fails is no error.
- * The first call loads execa, which costs about as much as starting Node. So code that runs in workers, in virtual time,
- * in the supervisor's process or before a run begins uses `node:child_process` instead.
+ * Runs an external program and captures its output, without throwing if the program fails.
+ *
+ * The first call imports execa, which is about as slow as starting Node. Workers, simulations, the supervisor and
+ * startup code therefore use `node:child_process` instead.
  */
 export async function runCommand(
   file: string,

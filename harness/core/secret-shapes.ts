@@ -68,7 +68,7 @@ const isKeyOfRedis = (name: string, value: string): boolean =>
   /^[a-z][a-z_-]*(:([a-z_-]+|v?\d{1,4}))+$/.test(value);
 
 interface Shape {
-  /** Has the groups `name` and `value`. The value stands at the end of the match. */
+  /** Matches a secret, with the capture groups `name` and `value`. `value` must end the match. */
   pattern: RegExp;
   isSecret(name: string, value: string): boolean;
   suffix?: string;

@@ -47,7 +47,7 @@ export function adoptSecrets(shared: KnownSecrets): void {
  */
 const SHORTEST_LINE = 16;
 
-/** Hides the secrets among these variables from now on: a value under a secret's name, and the password of a URL. */
+/** Registers environment secrets for redaction: the values of variables with secret-like names, and passwords in URLs. */
 export function learnVariables(variables: Readonly<Record<string, string | undefined>>): void {
   for (const [name, value = ""] of Object.entries(variables)) {
     if (isSecretVariable(name, value)) {
@@ -93,13 +93,13 @@ function freeVariable(name: string, value: string): string {
 }
 
 /**
- * Finds the secrets in the words of a command, or in the values of an option, and hides them from now on.
- * @param option the option that has these values
+ * Registers the secrets in command arguments or option values for redaction.
+ * @param option the option's name, if `words` are its values
  */
 export function learnSecrets(words: readonly string[], option?: string): void {
   words.forEach((word, index) => {
     const flag = option ?? flagBefore(words, index) ?? "";
-    // The value of a variable or flag may have any character.
+    // Take everything after `=` as the value, because a secret may contain any character.
     const [, name = flag, value = word] = (flag === "env" ? /^(\w+)=(.*)$/s : /^--([\w-]+)=(.*)$/s).exec(word) ?? [];
     if (isSecretValue(name, value)) keepSecret(value, name);
     else
@@ -108,7 +108,7 @@ export function learnSecrets(words: readonly string[], option?: string): void {
   });
 }
 
-/** The flag whose value this word is. */
+/** The name of the `--flag` that precedes `words[index]`, if that word is the flag's value. */
 function flagBefore(words: readonly unknown[], index: number): string | undefined {
   const [before, word] = [words[index - 1], words[index]];
   if (typeof before !== "string" || typeof word !== "string" || word.startsWith("-")) return undefined;
@@ -118,7 +118,7 @@ function flagBefore(words: readonly unknown[], index: number): string | undefine
 /** Matches weak passwords, such as `redis` or `1`. Redacting every occurrence would garble the output and reveal the password. */
 const ORDINARY = /^(?:[A-Za-z][a-z]{0,9}|\d{1,5}|.{1,3})$/su;
 
-/** Finds a word only where a credential stands: in a URL, or shortly after its label or a word such as "password" or "AUTH". */
+/** Builds a pattern that matches `word` only as a credential: in a URL's login, or after a label such as "password" or "AUTH". */
 function asCredential(word: string, labels: ReadonlySet<string>): string {
   const label = ["[Pp]ass(?:word)?|PASS(?:WORD)?|[Tt]oken|TOKEN|[Ss]ecret|SECRET", ...[...labels].map(escaped)].join(
     "|",
@@ -134,7 +134,10 @@ const mark: Replace = ({ variable }) => `{secret:${variable}}`;
 /** Matches a secret's placeholder in a stored file, and captures its environment variable. */
 export const SECRET_MARK = /\{secret:(\w+)\}/g;
 
-/** @param label the name of the field or flag whose value the text is */
+/**
+ * Replaces every registered secret in a text.
+ * @param label the name of the field or flag that contains the text
+ */
 function replaceKnown(text: string, replace: Replace, label?: string): string {
   const known = knownSecrets();
   const whole = label !== undefined && known.get(text);
@@ -144,12 +147,12 @@ function replaceKnown(text: string, replace: Replace, label?: string): string {
   return hidden;
 }
 
-/** Blanks what looks like a secret, known or not. The result depends on the text alone. */
+/** Redacts anything that matches a secret pattern, without consulting the registered secrets. */
 export function blankSecretShapes(text: string): string {
   return findSecrets(text).reduceRight((rest, { start, end }) => rest.slice(0, start) + BLANK + rest.slice(end), text);
 }
 
-/** Removes all secrets from a text for a reader, such as the error of a lock. */
+/** Redacts all secrets from text that will be displayed, such as a lock's error message. */
 export const blankSecrets = (text: string): string => blankAll(text);
 
 const blankAll = (text: string, label?: string): string =>

@@ -21,7 +21,7 @@ export const listSeenSecrets = (): string[] => [...byStart.values()].flatMap((va
 /** Clears the observed credentials before each simulated schedule, so that its output does not depend on earlier schedules. */
 export const forgetSeenSecrets = (): void => byStart.clear();
 
-/** Hides the cookies and the credentials in these headers from now on. */
+/** Registers the cookies and credentials in these HTTP headers for redaction. */
 export function learnHeaders(headers: Iterable<readonly [name: string, value: string]>): void {
   for (const [name, value] of headers) {
     if (/^(set-)?cookie$/i.test(name))
@@ -41,7 +41,10 @@ function learnCookie(pair: string): void {
   keepSeenSecrets([value, ...decoded.split(/[:.|]/).filter(({ length }) => length >= 2 * START_LENGTH)]);
 }
 
-/** Hides the values of fields such as `password` and `accessToken` from now on. @param body a JSON value, or a form */
+/**
+ * Registers the values of fields such as `password` and `accessToken` for redaction.
+ * @param body a JSON value or form data
+ */
 export function learnFields(body: unknown): void {
   if (typeof body !== "object" || body === null || ArrayBuffer.isView(body)) return;
   for (const [name, value] of body instanceof URLSearchParams ? body : Object.entries(body)) {

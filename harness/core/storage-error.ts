@@ -50,8 +50,8 @@ function notWritten(path: string, cause: unknown, elsewhere = otherFolder(path))
 }
 
 /**
- * Calls a function that writes to a path. An error of the file system is thrown as a `StorageError`.
- * @param elsewhere what the user can name instead, and with which option
+ * Runs a write to `path`, and converts file system errors to `StorageError`.
+ * @param elsewhere the alternative that the error suggests, such as `another file with --emit-test`
  */
 export function writing<Value>(path: string, act: () => Value, elsewhere?: string): Value {
   try {
@@ -107,7 +107,7 @@ export function makeFolders(path: string): void {
     try {
       mkdirSync(folder);
     } catch (error) {
-      // Another process may have made it in the meantime.
+      // Another process may have created the folder concurrently.
       if (codeOf(error) !== "EEXIST" || !isFolder(folder)) throw error;
     }
   }

@@ -4,9 +4,9 @@ import JSON5 from "json5";
 import { UsageError } from "./errors.ts";
 import { tryOr } from "./try-or.ts";
 
-/** Every text file of a user enters here. Editors, shells and Git save the same text in many ways. */
+/** Reads users' text files, handling the encodings and line endings that editors, shells and Git produce. */
 
-/** PowerShell and Notepad write UTF-16. Without a byte order mark, the zero byte of the first character shows it. */
+/** Detects UTF-16, as PowerShell and Notepad write it, from the byte order mark or a zero byte in the first character. */
 export function utf16Of([first, second]: Uint8Array): "utf-16le" | "utf-16be" | undefined {
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return "utf-16le";
   return (first === 0xfe && second === 0xff) || (first === 0 && second) ? "utf-16be" : undefined;

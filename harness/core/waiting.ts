@@ -5,10 +5,8 @@ export const LATE = Symbol("late");
 const POLL_INTERVAL_MS = 100;
 
 /**
- * The result, or LATE if this process has been idle for `limitMs` in total while it waited.
- *
- * This is a time limit for code of a user. Only idle time counts, so a busy machine does not make the limit stricter.
- * The limit does not keep the process alive.
+ * Awaits the user's code, or returns LATE after `limitMs` of event loop idle time. Only idle time counts, so that
+ * machine load cannot cause a timeout. The timer does not keep the process alive.
  */
 export async function withinWait<Value>(
   limitMs: number,
@@ -29,10 +27,10 @@ export async function withinWait<Value>(
 /** The longest delay that Node's timers support. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
-/** The delay for a timer, from the time that is left. Node would round it down, and newer versions print a warning if it is negative. */
+/** Rounds a timer delay up and clamps it to 0, because Node truncates fractional delays and may warn about negative ones. */
 export const toDelayMs = (leftMs: number): number => Math.max(0, Math.ceil(leftMs));
 
-/** The result, if it comes within `limitMs`. Otherwise `late` decides: it throws, or returns another result. */
+/** Awaits `result` for at most `limitMs`. On timeout, calls `late`, which throws or returns a fallback. */
 export async function withinTime<Value>(limitMs: number, result: Promise<Value>, late: () => Value): Promise<Value> {
   if (limitMs > MAX_TIMER_MS) return await result;
   let timer: NodeJS.Timeout | undefined;
@@ -42,7 +40,7 @@ export async function withinTime<Value>(limitMs: number, result: Promise<Value>,
   return await Promise.race([result, over.then(late)]).finally(() => clearTimeout(timer));
 }
 
-/** Waits a moment, and returns how long this process had nothing to do, in ms. */
+/** Sleeps for one poll interval, and returns the event loop's idle time in ms. */
 async function waitedMs(): Promise<number> {
   const before = performance.eventLoopUtilization();
   await sleep(POLL_INTERVAL_MS, undefined, { ref: false });
@@ -81,7 +79,7 @@ export async function unlessAborted<Value>(
   }
 }
 
-/** A promise that only rejects, for a failure that may come at any time. Race it with the work. If nobody does, the failure is ignored. */
+/** Creates a promise that can only reject, for racing work against an asynchronous failure. It never causes an unhandled rejection. */
 export function createFailureChannel(): { broken: Promise<never>; breakWith(error: unknown): void } {
   const { promise: broken, reject: breakWith } = deferred<never>();
   broken.catch(() => {});

@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 /** One end of a connection. The other end calls these functions. */
 export interface Wire {
   receive(bytes: Buffer): void;
-  /** Calls back when this end has read all that it has received. Absent: it reads at once. */
+  /** Backpressure hook: calls back once all received bytes have been consumed. Absent if bytes are consumed immediately. */
   whenRead?: ((callback: () => void) => void) | undefined;
   /** The other end sends nothing more: a FIN has arrived. */
   finished(): void;
@@ -12,14 +12,14 @@ export interface Wire {
   lost(): void;
 }
 
-/** Accepts a connection, and returns its own end. */
+/** Accepts a client's connection, and returns the server's end. */
 export type Accept = (client: Wire) => Wire;
 
 export const wireOf = (socket: Socket): Wire => ({
   receive: (bytes) => void socket.write(bytes),
   whenRead: (callback) => whenDrained(socket, callback),
   finished: () => void socket.end(),
-  // A reset would discard what the other end has not read yet.
+  // Close gracefully, because a TCP reset would discard data that the peer has not read yet.
   lost: () => socket.destroySoon(),
 });
 

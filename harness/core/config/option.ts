@@ -31,7 +31,7 @@ export interface OptionData {
   repeatable: boolean;
   /** Given without a value: `--quiet`, `--no-color`. */
   boolean: boolean;
-  /** Set if the option has another key in the configuration file. Its `name=value` pairs are an object there. */
+  /** Overrides the option's key in the configuration file, where its `name=value` pairs are written as an object. */
   inFile?: { key: string; map: true };
   /** A command-specific environment variable, for an option whose name means something else in another command. */
   variable?: string;
@@ -232,7 +232,7 @@ export const word: ValueType<string> = {
   },
 };
 
-/** A `word` that is blanked in all output. */
+/** A single-word option value, such as a token, that is redacted in all output. */
 export const secretWord: ValueType<string> = {
   ...word,
   parse(written) {
@@ -302,7 +302,7 @@ type OriginKind = "flag" | "code" | "environment" | "file" | "preset" | "default
 
 export interface Origin {
   kind: OriginKind;
-  /** The flag, the variable, the file and its key, the preset, or the reason of a derived value. */
+  /** Names the value's source: a flag, environment variable, file and key, or preset. For a derived value, gives the reason. */
   detail: string;
 }
 
@@ -326,9 +326,9 @@ export interface Resolved<Table extends OptionTable> {
 }
 
 /**
- * Reads every option of a table from the first source that has it; the sources come in order of precedence.
- * Throws `UsageError` naming the option as it was given and its value.
- * @param known options that were read before, to find one of the sources
+ * Resolves each option from the first source that sets it.
+ * @param known options that were resolved earlier, in order to locate one of the sources
+ * @throws UsageError with the invalid option and value, as the user wrote them
  */
 export function resolveOptions<Table extends OptionTable>(
   table: Table,

@@ -4,7 +4,7 @@ import { flagName, type OptionTable, type Resolved, shellQuote } from "./option.
 /** Values by the key of their option. A list repeats its flag, and `undefined` omits it. */
 export type Flags = Readonly<Record<string, string | number | boolean | readonly string[] | undefined>>;
 
-/** Options that change what is printed or where the work is done, but not the work. */
+/** Options that rerun commands omit, because they affect only the output or the machines used. */
 export const OUTPUT_OPTION_KEYS = new Set([
   "out",
   "json",
@@ -38,9 +38,10 @@ export const formatReplayCommand = (path: string, flags: Flags = {}): string =>
   formatRerunCommand(`replay ${shellQuote(path)}`, flags);
 
 /**
- * The command that repeats a run with these options. It reads the preset and the configuration file again, because a value from the file can mean something
- * else as a flag: its paths start at the file's folder, and it is ignored where it does not apply.
- * @param decided replaces options, for example with the seed that was drawn
+ * Builds the command that repeats a run. Values from a preset or configuration file are not turned into flags, because
+ * flags behave differently: their paths are relative to another folder, and they are not ignored where they do not
+ * apply.
+ * @param decided option overrides, such as the randomly chosen seed
  */
 export function replayCommand<Table extends OptionTable>(
   command: string,

@@ -3,7 +3,7 @@ import { UsageError } from "../errors.ts";
 import { keepSecret, mapTexts, SECRET_MARK } from "../secrets.ts";
 
 /**
- * Puts the secrets back into what was stored without them, from the environment or else from the project's `.env` files.
+ * Replaces `{secret:NAME}` placeholders with values from the environment, or else from the project's `.env` files.
  * @throws UsageError if a variable is not set
  */
 export function fillSecretsIn<Value>(value: Value): Value {

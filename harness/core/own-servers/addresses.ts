@@ -13,7 +13,7 @@ export interface PrivateServer {
   /** The value for variables that list several servers. Default: `host:port`. */
   nodes?: string;
   sentinels?: string;
-  /** Whether a Redis URL keeps its database number. `url` must then have none. */
+  /** Whether a redirected Redis URL keeps its original database number. If true, `url` must not include a database number. */
   keepsDatabase?: boolean;
 }
 

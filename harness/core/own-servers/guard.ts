@@ -79,7 +79,7 @@ export function openGuard(options: GuardOptions): Guard {
   }
   const others = project.given?.NODE_OPTIONS ?? project.environment.NODE_OPTIONS ?? "";
   return {
-    // The guard comes first, because another preloaded file may connect.
+    // Preload the connection guard first, because the user's own preloaded files may open connections.
     variables: { NODE_OPTIONS: `--require ${JSON.stringify(preload)} ${others}`.trim() },
     allow: ({ host, port }) => appendFileSync(settings.allowedFile, `${host}:${port}\n`),
     check,

@@ -1,8 +1,8 @@
-// The servers that a user's environment and `.env` files name are the user's own. A real process is kept from them in three steps:
+// Keeps tested programs away from the real servers named in the user's environment and `.env` files:
 //
-// 1. Each variable with such an address is set, so that it leads to a private server. Loaders such as dotenv leave a set variable alone.
-// 2. The run does not start if that is impossible, or if a command would load a file over these variables.
-// 3. Names cannot show every address. So `guard.ts` lets a Node process reach only what was allowed, and `private-network.ts` confines any program.
+// 1. Each address variable is overridden to point to a test server. Loaders such as dotenv do not change variables that are set.
+// 2. The run is rejected if an address cannot be redirected, or if a command would overwrite the variables from a file.
+// 3. For undetected addresses, `guard.ts` restricts Node's connections, and `private-network.ts` isolates any program.
 
 import { basename, join, relative, resolve } from "node:path";
 import { type EnvFile, findEnvFiles, splitWords, withScripts } from "../env-files.ts";
@@ -42,7 +42,7 @@ export function listNamedEndpoints({ commands, given = {}, allowed = [] }: Proje
     const [, host, port] = /^([^\s/]+):(\d+)$/.exec(value) ?? [];
     if (host) return nameAddress(host, Number(port));
     const path = /^(?:(?:\w+\+)?unix:\/\/)?(\/[^?]+)/.exec(value)?.[1];
-    // A client of PostgreSQL is given the folder of the socket.
+    // For PostgreSQL, a HOST variable names the folder that contains the Unix socket, so add the socket's path too.
     if (path && name.endsWith("HOST")) return [path, join(path, `.s.PGSQL.${given.PGPORT ?? 5432}`)];
     return path ?? [];
   });
@@ -117,7 +117,8 @@ export function redirectAddresses(
     const changes: Record<string, string> = {};
     // Iterate in reverse, so that the first source that defines a variable wins.
     for (const { variable, redirect } of addresses.filter((one) => one.isInUse && one.kind === kind).toReversed()) {
-      // One value, such as a configuration in JSON, may have both kinds of address.
+      // Reparse the rewritten value, because one variable (such as a JSON configuration) may contain both Redis and
+      // PostgreSQL addresses.
       const [again] = findAddresses({ [variable]: redirected[variable] }).filter((one) => one.kind === kind);
       if (server) Object.assign(changes, (again?.redirect ?? redirect)?.(server));
     }

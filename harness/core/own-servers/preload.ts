@@ -11,7 +11,7 @@ export interface GuardSettings {
   own: Readonly<Record<string, ServerKind>>;
   /** True in a private network, where only a Unix socket can reach an outside server. */
   isNetworkPrivate: boolean;
-  /** True if a connection to another machine fails, as it does in a private network. The run goes on. */
+  /** True to fail connections to other machines, as a private network would, without stopping the run. */
   refusesOutside: boolean;
   /** The allowlist file, with one `IP:port` line per test server. Lines are added during the run. */
   allowedFile: string;
@@ -89,7 +89,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
   function isAllowed({ remoteAddress, remotePort }: Socket, { endpoint }: Dial): boolean {
     if (settings.named.includes(endpoint)) return true;
     if (endpoint.startsWith("/")) return false;
-    // A connection that a fault has reset has no peer any more, and its bytes reach nobody.
+    // Allow a socket without a peer, such as one that a fault has reset, because its bytes cannot reach any server.
     if (settings.isNetworkPrivate || remoteAddress === undefined) return true;
     return isPrivateServer(`${remoteAddress.replace("::ffff:", "")}:${remotePort}`);
   }
@@ -153,7 +153,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
   const write = Reflect.get(prototype, "_writeGeneric");
   type Write = [isList: boolean, data: never, encoding: BufferEncoding, done: (error: Error) => void];
   Reflect.set(prototype, "_writeGeneric", function (this: Socket & { _parent: Socket }, ...args: Write) {
-    // TLS may wrap a socket that was dialled before.
+    // If this TLS socket wraps a tracked TCP socket, move the tracking state to the TLS socket.
     const wrapped = dials.get(this._parent);
     if (wrapped) dials.set(this, wrapped).delete(this._parent);
     const [isList, data, encoding, done] = args;

@@ -13,7 +13,10 @@ export function notePrivateNetwork(): void {
   isInside = true;
 }
 
-/** A Unix socket is a file, which a network namespace does not hide. So the usual ones are covered by mounts. */
+/**
+ * The namespace setup script. It enables loopback, and mounts over common database Unix sockets, which a network
+ * namespace does not isolate.
+ */
 const PREPARE = `(
   set -e
   PATH=$PATH:/usr/sbin:/sbin
@@ -42,7 +45,7 @@ function listLaunchers(): string[][] {
     ...WITHOUT_CAPABILITIES,
   ];
   if (process.getuid?.() !== 0) return [asUser("--map-current-user")];
-  // Root in a container needs a user namespace, too. That has only one user, and PostgreSQL refuses to run if it is root.
+  // Root in a container may need a user namespace too. Map root to `nobody` there, because PostgreSQL refuses to run as root.
   return [["unshare", ...ENTER], asUser(`--map-user=${NOBODY}`, `--map-group=${NOBODY}`)];
 }
 

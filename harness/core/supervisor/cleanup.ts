@@ -24,10 +24,9 @@ const POLL_INTERVAL_MS = 50;
 const MAX_POLLS = 200;
 
 /**
- * Ends every registered process, runs the registered commands, and removes the registered folders. Never throws.
- *
- * @param quietPolls how many searches in a row must find no process. If the process that runs the experiment was killed, one search is not enough: a
- * child that it has just started can be recognised only a moment later.
+ * Kills the registered processes, runs the cleanup commands, and removes the registered folders. Never throws.
+ * @param quietPolls how many consecutive scans must find no process. Use several if the main process was killed,
+ * because a child that has just been spawned is not recognizable immediately
  */
 export async function cleanUp(register: Register, system: CleanupSystem, quietPolls: number): Promise<CleanupReport> {
   const killed = new Set<number>();

@@ -17,7 +17,7 @@ import {
 const IGNORED_SIGNALS = ["SIGINT", "SIGHUP", "SIGTERM", "SIGQUIT", "SIGUSR2", "SIGPIPE"] as const;
 
 for (const signal of IGNORED_SIGNALS) process.on(signal, () => {});
-// The process that runs the experiment may be gone, and with it the terminal. Writing to them must not throw.
+// Ignore output errors, because the main process and its terminal may already be gone.
 process.stdout.on("error", () => {});
 process.stderr.on("error", () => {});
 const system = createCleanupSystem(process.argv[2] ?? "", process.ppid);
@@ -26,7 +26,7 @@ send({ type: "ready" });
 const register = emptyRegister();
 let orderly = false;
 for await (const line of createInterface({ input: process.stdin })) {
-  // If the process that runs the experiment was killed while it wrote, the line is incomplete.
+  // Skip invalid lines: the main process may have been killed in the middle of a write.
   const order = supervisorRequestSchema.safeParse(tryParseJson(line)).data;
   if (order?.type === "close") orderly = true;
   else if (order) updateRegister(register, order);

@@ -12,15 +12,15 @@ import type { CleanupReport, SupervisorRequest } from "./cleanup.ts";
 import { identify, listUserProcesses, RUN_ID_VARIABLE, signalProcess, withProcessMarker } from "./process-identity.ts";
 
 /**
- * The supervisor is a separate process that cleans up after a run. It has a pipe to the process that runs the experiment. When this process ends, even
- * by `kill -9`, the supervisor kills every registered child, runs the registered commands, and removes the registered folders.
+ * A separate process that cleans up after a run. When the main process exits, even by `kill -9`, their pipe closes. The
+ * supervisor then kills the registered children, runs the cleanup commands, and removes the registered folders.
  */
 export interface Supervisor {
   readonly runId: string;
   readonly pid: number;
   /** Tags the user's programs started through this handle, so that `killUserPrograms` kills only that group. Default: 0. */
   readonly group?: number;
-  /** Every child must have these variables. On Linux, the supervisor then also finds a child that was not registered yet. */
+  /** Environment variables to pass to every child, so that on Linux the supervisor can find even unregistered children. */
   readonly childEnv: Readonly<Record<string, string>>;
   /** execa, for `spawnOwned`. It is loaded with the supervisor, so that workers and simulations never pay for the import. */
   readonly execa: ExecaMethod;
@@ -73,7 +73,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
       else report = notice.report;
     });
   });
-  // A broken pipe shows in `ended`.
+  // Ignore a broken pipe, because the `ended` promise already reports the supervisor's exit.
   child.stdin.on("error", () => {});
 
   // Keep a copy of the registered resources, so that this process can clean up if the supervisor is killed.
@@ -131,7 +131,7 @@ export async function startSupervisor(options: { runId: string; entry?: string }
   };
 }
 
-/** The supervisor waits for the end of this process. So its handles must not keep this process alive. */
+/** Lets the main process exit while the supervisor is running. Otherwise each would wait for the other. */
 function unrefChild(child: ChildProcess): void {
   child.unref();
   for (const stream of [child.stdin, child.stdout]) (stream as unknown as { unref(): void }).unref();
@@ -147,8 +147,9 @@ const orFail = <Value>(promise: Promise<Value>, afterMs: number, fail: () => voi
   });
 
 /**
- * Starts a child that always ends with the run. It has the id of the run in its environment, and is registered with the supervisor until it exits.
- * It has a separate session, so Ctrl-C in the terminal does not reach it. Its promise never rejects, and its output is kept only with `buffer`.
+ * Spawns a child that the supervisor kills when the run ends. The child gets the run id in its environment, and its own
+ * session, which shields it from Ctrl-C. The returned promise never rejects, and captures output only with the `buffer`
+ * option.
  */
 export function spawnOwned(
   supervisor: Supervisor,

@@ -1,4 +1,4 @@
-// Reads what a running process is and does from /proc. On other systems, and for a process that has ended, nothing is found.
+// Reads process details from /proc. Results are empty outside Linux, and for processes that have exited.
 import { readdirSync, readlinkSync } from "node:fs";
 import { basename } from "node:path";
 import { listOpenFiles, listTcpSockets } from "../open-files.ts";

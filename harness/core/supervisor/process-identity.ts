@@ -73,7 +73,7 @@ function childrenFromProc(pid: number): ProcessIdentity[] {
     .flatMap((child) => (child.trim() && identify(Number(child))) || []);
 }
 
-/** Asks `ps` once for all processes. */
+/** Returns a lookup of each process's children, built from a single `ps` snapshot. */
 function childrenFromPs(): (pid: number) => ProcessIdentity[] {
   const table = [...ps("-A", "-o", "pid=,ppid=,stat=,lstart=").matchAll(/^ *(\d+) +(\d+) (.*)$/gm)];
   return (parent) =>
@@ -152,7 +152,7 @@ export function startMarking(runId: string, group = 0): () => void {
 /** Sends a signal to exactly this process, and to its group if it leads one. Another process with the same number gets no signal. */
 export function signalProcess(identity: ProcessIdentity, signal: NodeJS.Signals): void {
   const { pid } = identity;
-  // -1 means every process of this user.
+  // Never signal pid 1: its group target, -1, would signal every process of this user.
   if (pid <= 1) return;
   for (const target of [-pid, pid]) if (isAlive(identity)) trySignal(target, signal);
 }

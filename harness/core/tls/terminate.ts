@@ -8,7 +8,7 @@ export interface TlsTermination {
   ca: string;
   /** The key and certificate, for protocols that upgrade to TLS mid-connection, as with STARTTLS. */
   certificate: Certificate;
-  /** Takes a client's connection, and gives its plain text. */
+  /** Wraps a client's TLS connection in a socket that carries the decrypted data. */
   decrypt(socket: Socket): Socket;
 }
 
