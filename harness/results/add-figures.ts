@@ -53,7 +53,7 @@ export function addFigures(rounds: readonly ArmFigures[]): ArmFigures {
   };
 }
 
-/** The values, if each round has one. A sum of only some rounds would be wrong. */
+/** Returns the per-round values only if none is missing, because a sum over some of the rounds would be misleading. */
 function ifAllDefined<Value>(values: readonly (Value | undefined)[]): Value[] | undefined {
   const known = values.filter((value) => value !== undefined);
   return known.length > 0 && known.length === values.length ? known : undefined;
@@ -143,7 +143,7 @@ function addJobs(rounds: readonly JobCounts[]): JobCounts {
   };
 }
 
-/** The minimum evidence from the no-lock baseline. 0 duplicates with a lock against 5 without one give a one-sided p of 0.03. */
+/** The minimum duplicates that the no-lock baseline must show. Five, against zero with the lock, give a one-sided p-value of 0.03. */
 export const MIN_BASELINE_EVIDENCE = { concurrentDuplicates: 5, faultWindows: 2 } as const;
 
 /** Decides whether the baseline had enough duplicates. With too few, even a no-op lock would pass. */

@@ -30,7 +30,7 @@ const trialRowSchema = z.object({
   /** False if the fault missed its target, so that the trial tested nothing. `missed` gives the reason. */
   struck: z.boolean(),
   missed: z.string().optional(),
-  /** Trials whose faults overlapped have `offered`, `refused` and `recoveredAfterMs` in common with the trial of this id. */
+  /** The id of an overlapping trial that shares this trial's `offered`, `refused` and `recoveredAfterMs` values. */
   sharesWith: z.int().optional(),
   offered: z.int(),
   refused: z.int(),
@@ -54,15 +54,21 @@ const crashStepSchema = z.object({
   statement: z.string().optional(),
   /** The keys and tables that the command changed. */
   changed: z.array(z.string()),
-  /** `late`: done only after `--recover-within`. `unknown`: still stored, and its redelivery could not be observed at normal speed. */
+  /**
+   * The job's outcome. `late`: done after `--recover-within`. `unknown`: still stored, but no redelivery was observable
+   * at normal clock speed.
+   */
   outcome: z.enum(["safe", "lost", "half-done", "repeated", "late", "blocks the queue", "unknown"]),
   /** An upper bound on the time until a new worker ran the job, measured by the fast-forwarded clock. */
   backAfterMs: z.number().optional(),
   /** The effects and writes that are missing or repeated. */
   affected: z.array(z.string()).optional(),
-  /** The wrong data. `field` is its name for `ignore`, and `text` has the values: `orders.refunded: 20, expected 10`. */
+  /**
+   * The data that differs from the expected state. `field` can be passed to `ignore`. Example `text`: `orders.refunded:
+   * 20, expected 10`.
+   */
   differences: z.array(z.object({ field: z.string(), text: z.string() })).optional(),
-  /** How long new workers ran without a restart while the job stayed stored, by their own clock. */
+  /** How long the job remained stored while replacement workers ran uninterrupted, measured by the workers' clock. */
   waitedMs: z.number().optional(),
   /** For a repeated job: the new worker's last commands when its effect was observed. */
   redeliveryCommands: z.array(z.string()).optional(),
@@ -109,9 +115,12 @@ export const appResultSchema = z.object({
   roles: z.array(z.object({ name: z.string(), program: z.array(z.string()), processes: z.int() })).optional(),
   /** The rerun command with all default faults enabled. Absent if the user specified the faults. */
   replayAll: z.string().optional(),
-  /** Absent in older results, as are `property`, `trial`, `fault` and `replay` of a finding. */
+  /** One row per fault trial. Absent in older results, whose findings also lack `property`, `trial`, `fault` and `replay`. */
   trials: z.array(trialRowSchema).optional(),
-  /** The violations, the gravest first: one for each property, kind of harm and trial. `replay` runs this trial alone. */
+  /**
+   * The violations, most severe first: one per property, violation kind and trial. Each one's `replay` command reruns
+   * only its trial.
+   */
   findings: z.array(
     findingSchema.extend({
       trial: z.int().optional(),
@@ -128,7 +137,7 @@ export const appResultSchema = z.object({
     /** How many jobs there should be. null: not known. */
     expected: z.int().nullable(),
     done: z.int(),
-    /** Jobs that were done more than once, and whose receiver could not recognise the second time. */
+    /** The number of jobs whose effect was repeated in a way that the receiver could not deduplicate. */
     twice: z.int(),
     /** The greatest number of effects of one job. */
     most: z.int(),
@@ -144,7 +153,7 @@ export const appResultSchema = z.object({
    * into this result.
    */
   redelivery: oneSimulationSchema.optional(),
-  /** `worker-kill` at every step of one job. Its findings, and its row in `trials`, are part of this result. */
+  /** The results of killing a worker at each step of one job. They are also included in `findings` and `trials`. */
   crashSteps: crashStepsSchema.optional(),
   /** The suggested fix for the worst finding. */
   help: z.string().nullable(),
@@ -153,7 +162,7 @@ export const appResultSchema = z.object({
     z.object({
       /** The lock's key pattern, such as `bull:mail:*:lock`. */
       name: z.string(),
-      /** The library or queue whose locks have such names. null: not known. */
+      /** The library or queue that uses this lock key pattern. null if unknown. */
       of: z.string().nullable(),
       /** null: the lock has no TTL. */
       leaseMs: z.number().nullable(),
@@ -168,11 +177,11 @@ export const appResultSchema = z.object({
   /** How often another worker got a lock because its holder had lost it. */
   takeOvers: z.int(),
   faults: z.array(faultRecordSchema),
-  /** Absent in results of version 0.1, as is `output`. */
+  /** The program's behavior and recovery time for each fault. Results from 0.1 lack this field and `output`. */
   outcomes: z.array(faultOutcomeSchema).optional(),
   /** The files with the output of the workers and commands, relative to the folder of the run. */
   output: z.array(z.string()).optional(),
-  /** Why the faults lasted as long as they did. null: there were none. */
+  /** Explains how the fault durations were chosen. null if the run had no faults. */
   faultsReason: z.string().nullable(),
   /** The length of one step of `series`. */
   seriesStepMs: z.number(),

@@ -12,7 +12,7 @@ export interface Cause {
   arm: string;
   /** What happened, without a full stop: `The same job ran twice at the same time`. */
   title: string;
-  /** The finding that the title describes. Its count says how often it happened. */
+  /** The finding that supplies this cause's title and occurrence count. */
   told: ShownFinding;
   why: string;
   /** The text of `why` without the root finding's title, for sentences that already include that title. */
@@ -23,7 +23,7 @@ export interface Cause {
   inherent: boolean;
   /** The finding from which the other findings follow. */
   root: ShownFinding;
-  /** All findings of this cause. The evidence of the first one shows best what happened. */
+  /** All findings with this cause, starting with the one that has the clearest evidence. */
   findings: readonly [ShownFinding, ...ShownFinding[]];
 }
 
@@ -33,7 +33,7 @@ export const tagOf = ({ check, class: kind }: Pick<Finding, "check" | "class">):
 /** The consequences if two workers hold one lock. */
 export const OVERLAP_SYMPTOM_TAGS: readonly string[] = ["duplicates: concurrent", "lost work: lost update"];
 
-/** The cause of a lock that fails open. */
+/** The finding tag for a lock that fails open: acquire succeeds without writing a Redis key. */
 export const GRANT_WITHOUT_KEY = "validity: no key";
 
 /** Tags for a grant without a matching Redis key. They describe one defect, and differ only in what else Redis held at the time. */
@@ -43,7 +43,7 @@ export const KEYLESS_GRANT_TAGS: readonly string[] = [
   "validity: another's key",
 ];
 
-/** The titles of these findings also say why two workers held one lock. */
+/** Tags of the mutual exclusion findings whose titles already explain the cause. */
 const WITH_REASON = ["exclusion: same holder", "exclusion: released early", "exclusion: worker's clock"];
 
 /** The findings that can supply a cause's title, most descriptive first. */

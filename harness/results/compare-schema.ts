@@ -41,7 +41,7 @@ const comparedMetricSchema = z.object({
   better: z.enum(["lower", "higher"]),
   /** True: this metric can fail the comparison. */
   gated: z.boolean(),
-  /** Medians over the rounds. For stored runs of `converge`: the rate of the whole run. */
+  /** The metric's median over the rounds or, for stored `converge` runs, its rate over the whole run. */
   base: z.number().nullable(),
   head: z.number().nullable(),
   /** The metric's value in each round or pair of rounds. */
@@ -69,15 +69,18 @@ const comparedMetricSchema = z.object({
    * reference timing. `factor`: there is no reference, so only a slowdown too large for any machine difference fails.
    */
   judgedBy: z.enum(["reference", "factor"]).optional(),
-  /** Only for the metrics of a lock that are judged as a whole, and not round by round. Absent before 0.7. */
+  /** The comparison rule for a lock metric that is judged over the whole run instead of per round. Absent before 0.7. */
   rule: z.enum(["exact", "count", "timing"]).optional(),
-  /** The plain round trip, or the throughput without the lock, in the unit of the metric. */
+  /** Each run's reference measurement, in the metric's unit: a plain Redis round trip, or the throughput without the lock. */
   reference: z.object({ base: z.number(), head: z.number() }).optional(),
   /** Set if `effect` compares ratios: each value is divided by its number of calls or jobs, or by its run's reference. */
   divisors: z.object({ base: z.number(), head: z.number() }).optional(),
   /** True if the metric's interval includes the threshold without suggesting a regression. The comparison can still be conclusive. */
   isImprecise: z.boolean().optional(),
-  /** The smallest slowdown that would have failed: from the best value that unchanged code may have in the head, to the value that fails. */
+  /**
+   * The smallest detectable slowdown. `from` is the best value expected of unchanged code, and `to` is the value that
+   * fails the comparison.
+   */
   smallestSeen: z.object({ from: z.number(), to: z.number() }).optional(),
 });
 
@@ -101,9 +104,9 @@ const lockCardSchema = z.object({
 
 const comparedLockSchema = z.object({ base: lockCardSchema, head: lockCardSchema });
 
-/** Something that broke in one of the results, such as a finding, a lost job or a divergence, or a margin that changed. It needs no statistics. */
+/** A correctness item that is compared without statistics: a finding, lost job, divergence or changed safety margin. */
 const correctnessSchema = z.object({
-  /** `unknown`: one side does not show the failure, but it could not have seen it. */
+  /** How the failure changed from base to head. `unknown`: the run without the failure could not have detected it. */
   change: z.enum(["appeared", "vanished", "unknown", "remained", "worsened", "improved"]),
   group: z.string(),
   what: z.string(),
@@ -112,7 +115,7 @@ const correctnessSchema = z.object({
   head: z.string(),
   /** True if this change fails the comparison. */
   fails: z.boolean(),
-  /** True: the head lacks evidence that it must have, so the comparison cannot pass. */
+  /** True if the head run lacks a required test or measurement, so that the comparison cannot pass. */
   blocks: z.boolean().optional(),
 });
 
@@ -136,7 +139,7 @@ export const compareResultSchema = z.object({
   metrics: z.array(comparedMetricSchema),
   correctness: z.array(correctnessSchema),
   spectra: z.array(z.object({ name: z.string(), base: latencySchema, head: latencySchema })),
-  /** Absent before 0.5, and for other kinds than locks. */
+  /** Each lock's headline figures in base and head. Present only when comparing lock runs, since 0.5. */
   locks: z.array(comparedLockSchema).optional(),
   /** Both sweeps, for the plots. */
   sweeps: z.object({ base: sweepSchema, head: sweepSchema }).optional(),

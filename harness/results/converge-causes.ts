@@ -15,7 +15,7 @@ const FAULT_STEPS: ReadonlySet<string> = new Set([
 
 function nameNeed({ kind, overlaps, text }: ConvergeStep): string[] {
   if (overlaps) return ["overlap"];
-  // The second word of an operation is its verb.
+  // Identify an operation by its verb, which is the second word of its text: `sets` in `fra sets price to 120`.
   return kind === "operation" ? text.split(" ").slice(1, 2) : FAULT_STEPS.has(kind) ? [kind] : [];
 }
 
@@ -27,7 +27,10 @@ const isAction = (need: string): boolean => need.endsWith("()");
 export const needsNoFault = ({ needs, shrinkingCutShort }: ConvergeFailure): boolean =>
   needs !== undefined && !shrinkingCutShort && needs.every(isAction);
 
-/** What a known finding must match besides its oracle: the faults, and an application's actions or an adapter's type of field. */
+/**
+ * Builds the key that matches a failure to a known finding: the faults involved, plus the application's actions or the
+ * CRDT field's type.
+ */
 export function keyByCause({ needs, steps, fieldType }: ConvergeFailure): Pick<FindingKey, "faults" | "causes"> {
   if (needs) return { faults: needs.filter((need) => !isAction(need)), causes: needs.filter(isAction) };
   const faults = steps.flatMap(nameNeed).filter((need) => need === "overlap" || FAULT_STEPS.has(need));
@@ -43,7 +46,7 @@ const needsAllOf = (failure: ConvergeFailure, other: ConvergeFailure): boolean =
 /** When this many fields of one type fail, the defect is attributed to the type's shared code. */
 const SHARED_BY_FIELDS = 3;
 
-/** What is wrong: a field or its type, a line that throws, or the view of an application. */
+/** Names the faulty component: a field, a field type, a source line that throws, or the application's view. */
 function nameSubject(failure: ConvergeFailure, all: readonly ConvergeFailure[]): string {
   const { about, fieldType, needs } = failure;
   if (about === undefined && needs) return "the view";
@@ -59,7 +62,7 @@ function repeats(failure: ConvergeFailure, other: ConvergeFailure): boolean {
   return needsAllOf(failure, other) && (failure.oracle === other.oracle || needsAllOf(other, failure));
 }
 
-/** One counterexample for each mistake, however many oracles and fields show it. Of equal ones, the earlier is kept. */
+/** Keeps the first counterexample of each defect, even if several oracles or fields expose that defect. */
 export function listDistinctCauses(failures: readonly ConvergeFailure[]): ConvergeFailure[] {
   const kept: ConvergeFailure[] = [];
   for (const failure of failures) {
@@ -69,7 +72,7 @@ export function listDistinctCauses(failures: readonly ConvergeFailure[]): Conver
   return kept;
 }
 
-/** The first counterexample of each oracle and field, and those of further mistakes. */
+/** Keeps the first counterexample for each oracle and field, plus any that expose a distinct defect. */
 export function firstOfEachCause(failures: readonly ConvergeFailure[]): ConvergeFailure[] {
   const distinct = listDistinctCauses(failures);
   return failures.filter(

@@ -48,13 +48,13 @@ export const convergeStepSchema = z.object({
 
 const convergeFailureSchema = z.object({
   oracle: z.string(),
-  /** The wrong field, or the exception. If two failures of one oracle differ in this, they can have different causes. */
+  /** The incorrect field or the exception, which distinguishes failures of the same oracle. */
   about: z.string().optional(),
   /** The type of the wrong field. */
   fieldType: z.string().optional(),
   /** The file and line of an exception. */
   place: z.string().optional(),
-  /** For an application: the actions and faults in these steps, and those that the schedule lacked before it was shrunk. */
+  /** For an application: the actions and faults in the counterexample. `lacks` lists those absent even from the unshrunk schedule. */
   needs: z.array(z.string()).optional(),
   lacks: z.array(z.string()).optional(),
   /** The members of an application's definition through which a replica receives remote changes. */
@@ -93,7 +93,7 @@ const convergeLimitSchema = z.object({
   kind: z.string(),
   /** The name of the action that is lost. */
   action: z.string().optional(),
-  /** The shortest example in words, and how many actions it has. */
+  /** A description of the shortest example of this data loss. `actions` is that example's length. */
   example: z.string(),
   actions: z.int(),
 });
@@ -101,7 +101,7 @@ const convergeLimitSchema = z.object({
 /** How long replicas that differed took to agree after the network had healed. In a round, each replica syncs once with each peer. */
 const agreementSchema = z.object({
   schedulesByRounds: z.record(z.string(), z.int()),
-  /** In virtual time, in which only timers take time, and messages none. */
+  /** The longest convergence time, in virtual ms. Only timers contribute, because messages arrive instantly. */
   longestMs: z.number(),
 });
 
@@ -130,11 +130,11 @@ export const convergeCrdtSchema = z.object({
   speeds: z.array(z.number()).optional(),
   /** The regions that a write must wait for. Absent if writes are local. */
   writesWaitFor: z.string().optional(),
-  /** What the type declares not to survive, such as `survivesOldBackups: false`. The run did not test it. */
+  /** The faults that were skipped because the data type declares them unsupported, as with `survivesOldBackups: false`. */
   untested: z.array(z.string()).optional(),
   /** The disabled options that would have increased this data type's coverage. */
   switchedOff: z.array(z.enum(["copies", "overlap"])).optional(),
-  /** The names of the properties that the type has. */
+  /** The names of the properties that apply to this data type. */
   offers: z.array(z.string()).optional(),
   /** True if the application's server may lose a write that it has not acknowledged. */
   writesLate: z.boolean().optional(),
@@ -146,9 +146,12 @@ export const convergeCrdtSchema = z.object({
   leftOut: z.array(z.string()).optional(),
   limits: z.array(convergeLimitSchema).optional(),
   agreement: agreementSchema.optional(),
-  /** The outcome of a few schedules in which the replicas shared no modules. Present only if it differs from the search's. */
+  /**
+   * The verdict of a few extra schedules in which each replica loaded its own modules. Present only if the main
+   * search's verdict differs.
+   */
   withSeparateModules: z.enum(["passed", "failed"]).optional(),
-  /** Only for types that are broken on purpose. */
+  /** For a deliberately broken data type: its defect, and whether the oracles detected it. */
   mutant: z
     .object({
       wrongThought: z.string(),
@@ -161,14 +164,14 @@ export const convergeCrdtSchema = z.object({
       shrunkTo: z.int().nullable(),
     })
     .optional(),
-  /** Only after an exhaustive search. */
+  /** The depth and coverage of an exhaustive search. Absent for random searches. */
   exhaustive: z
     .object({
       depth: z.int(),
       schedules: z.number(),
       pruned: z.number(),
       exhausted: z.boolean(),
-      /** About how many schedules there are. Absent: all of them ran. */
+      /** The estimated total number of schedules. Absent if the search ran them all. */
       estimatedSchedules: z.number().optional(),
       symmetry: z.boolean(),
       /** What the search does not cover. */
@@ -182,17 +185,20 @@ export const convergeResultSchema = z.object({
   kind: z.literal("converge"),
   /** `fuzz`, `zoo` or `exhaustive`. */
   mode: z.string(),
-  /** The version of the generator that made schedules of the seed. */
+  /** The version of the algorithm that generated the schedules from the seed. */
   generator: z.int().optional(),
   threads: z.int(),
   /** The names of the oracles that ran. */
   oracles: z.array(z.string()),
   crdts: z.array(convergeCrdtSchema),
-  /** If no data type was named: the same short schedules on last-writer-wins rows and on the CRDT. It never changes the verdict. */
+  /**
+   * An informational comparison of the CRDT with last-writer-wins rows on the same short schedules. Present only if no
+   * data type was named.
+   */
   baseline: z
     .object({
       name: z.string(),
-      /** How many schedules each kind of fault has. */
+      /** The number of schedules run for each kind of fault. */
       schedules: z.int(),
       /** How many writes each schedule has. */
       writes: z.int(),
@@ -245,7 +251,10 @@ export function uniteEvidence(
   };
 }
 
-/** The shortest example for each kind and action, the shortest first. The result does not depend on the order of the list. */
+/**
+ * Keeps the shortest example of each tolerated data loss, by kind and action. The output is sorted by length,
+ * regardless of the input order.
+ */
 export function keepShortestLimits(limits: readonly ConvergeLimit[]): ConvergeLimit[] {
   const write = ({ example, action }: ConvergeLimit) => `${example} ${action}`;
   const sorted = limits.toSorted(

@@ -35,7 +35,7 @@ const defectSchema = z.object({
   replay: z.string(),
 });
 
-/** A command that looks wrong, but does not fail the run. */
+/** A warning about a suspicious Redis command from the lock. It does not fail the run. */
 const suspicionSchema = defectSchema
   .pick({ tag: true, steps: true, replay: true })
   .extend({ message: z.string(), blockedMs: z.number().optional() });
@@ -45,9 +45,9 @@ const marginSchema = z.object({
   fault: z.string(),
   /** The safety margin as a sentence: `A worker may pause for up to 0.9 s.` */
   told: z.string(),
-  /** Nothing breaks if the fault lasts this long, or a clock steps this far, in ms. */
+  /** The longest fault duration or clock step that caused no violation, in ms. */
   standsMs: z.number(),
-  /** The smallest value with which something broke, in ms. null: nothing broke. */
+  /** The shortest fault duration or clock step that caused a violation, in ms. null if none did. */
   breaksMs: z.number().nullable(),
 });
 

@@ -50,7 +50,7 @@ export const describeSize = ({ size }: SubjectKey): string | undefined => size &
 export const listNewFindings = (result: Result): KeyedFinding[] =>
   readFindingsAndCoverage(result)?.found.filter((found) => !isCoveredBy(result.known ?? [], found)) ?? [];
 
-/** Says what became of each accepted finding. A property stays violated, but fails the run only for a new finding. */
+/** Records whether each accepted finding recurred. Accepted violations are still reported, but only new findings fail the run. */
 export function applyAccepted<Judged extends Result>(given: Judged, accepted: readonly AcceptedFinding[]): Judged {
   if (accepted.length === 0) return given;
   const result = blankSecretsIn(given);
@@ -64,7 +64,8 @@ export function applyAccepted<Judged extends Result>(given: Judged, accepted: re
     return { ...key, outcome };
   });
   const warnings = [...new Set([...result.warnings, ...warnOfWideEntries(entries, tested.found)])];
-  // A search has judged its known findings itself. A regression test fails while its counterexample does.
+  // Keep a simulation's verdict: its search has already allowed for known findings, and a regression test must fail
+  // even for a known one.
   if (result.kind === "simulation")
     return {
       ...result,
@@ -92,7 +93,7 @@ export function applyAccepted<Judged extends Result>(given: Judged, accepted: re
   return { ...marked, status, statusReason: explainKnownOnly(marked) };
 }
 
-/** An entry without `faults` may have been written for a rare fault, and now hide a bug that needs none. */
+/** Warns if a known finding without a `faults` list hides a fault-free violation. The entry may have been meant for a rare fault. */
 function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly KeyedFinding[]): string[] {
   const narrow = entries.filter(({ faults }) => faults !== undefined);
   const hidden = found.filter((one) => one.faults?.length === 0 && !isCoveredBy(narrow, one));

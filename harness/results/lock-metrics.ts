@@ -57,19 +57,19 @@ export interface CountMetric extends Metric<Proportion> {
 export interface LatencyMetric extends Metric<Latency> {
   kind: "latency";
   /**
-   * How stored latencies are compared. `acquire`, `release`: against the PINGs sent after that call. `median`: without a reference.
-   * Absent: only `compare --run` tests the metric.
+   * The reference for comparing this latency across stored runs: the PINGs sent after each `acquire` or `release`, or
+   * none for `median`. If absent, only `compare --run` tests the metric.
    */
   rule?: "acquire" | "release" | "median";
   /** True: every job should have a value. */
   isPerJob?: boolean;
-  /** True: reports show its maximum instead of a percentile, because a single call can matter. */
+  /** True to report the maximum latency instead of a percentile, because a single slow call can matter. */
   showsMaximum?: boolean;
   /** The metric's name in `benchmark.json` and histogram logs. Absent for the rounds' latencies, which are exported per round. */
   exportName?: string;
 }
 
-/** A lower rate is worse. */
+/** A throughput metric, for which higher is better. */
 export interface RateMetric extends Metric<number> {
   kind: "rate";
   unit: string;
@@ -79,14 +79,17 @@ export interface RateMetric extends Metric<number> {
 export interface ExactMetric extends Metric<number> {
   kind: "exact";
   unit: "ms" | "";
-  /** A smaller rise is ignored, in the metric's unit. */
+  /** The smallest increase that counts as a regression, in the metric's unit. */
   floor: number;
   /** The timing metric that this cost affects. Raising that metric's threshold accepts this cost too. */
   explains?: string;
   describeChange(head: string, base: string): string;
 }
 
-/** Processor time, which is compared as a multiple of the reference's. Waiting for a busy machine does not add to it. */
+/**
+ * A CPU time metric, which excludes time spent waiting for a busy machine. It is compared as a multiple of the CPU time
+ * of plain PINGs.
+ */
 export interface CpuMetric extends Metric<number> {
   kind: "cpu";
   unit: "ms";
@@ -165,7 +168,7 @@ function costsOf(call: "acquire" | "release"): ExactMetric[] {
 
 function leakOf(resource: "timer" | "listener" | "connection", state: string): ExactMetric {
   const read = ({ latency }: Measurements): number | undefined => latency?.leaks?.[`${resource}s`];
-  // A pool or a shared timer grows once, and not with each call.
+  // Ignore small per-call averages. They come from one-time allocations, such as a pool or a shared timer, rather than from leaks.
   const floor = 0.15;
   return {
     kind: "exact",
@@ -294,7 +297,7 @@ export const lockMetrics = {
     label: "CPU time per lock",
     unit: "ms",
     phase: "latency",
-    // On a loaded machine, the ratio of unchanged code varies by about a tenth.
+    // Allow for noise: on a loaded machine, the CPU time ratio varies by about 10% even for unchanged code.
     threshold: 0.3,
     isOptional: true,
     read: ({ latency }) => latency?.cpu?.cycleMs,
@@ -321,7 +324,8 @@ export const lockMetrics = {
     label: "Peak jobs/s",
     unit: "jobs/s",
     phase: "saturation",
-    // Its interval is wide, and its reference is measured in the same seconds, so little drift remains to allow for.
+    // A low threshold suffices: peak throughput has a wide confidence interval, and the interleaved no-lock reference
+    // cancels machine drift.
     threshold: 0.05,
     read: ({ fullLoad }) => fullLoad?.jobsPerSecond,
     isOnScreen: always,

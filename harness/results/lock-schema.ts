@@ -24,13 +24,13 @@ const jobCountsSchema = z.object({
   executed: z.int(),
   /** Jobs with more than one effect. */
   duplicated: z.int(),
-  /** Jobs with effects of executions that overlapped. */
+  /** The number of jobs that were duplicated by overlapping executions. */
   concurrentDuplicates: z.int(),
   /** Jobs whose second effect came after the first execution had ended. */
   sequentialDuplicates: z.int(),
   /** Sequential duplicates that no lock can prevent. They follow a planned kill, or an acknowledgement whose outcome is unknown. */
   inherentDuplicates: z.int(),
-  /** The duplicated jobs by why the queue delivered them again: `long job`, the name of a fault, or `unknown`. Absent before 0.4. */
+  /** Duplicate counts, keyed by the cause of the redelivery: `long job`, a fault's name, or `unknown`. Absent before 0.4. */
   duplicatesByCause: z.record(z.string(), z.int()).optional(),
   /** duplicated / executed, 0 to 1. */
   duplicateRate: z.number(),
@@ -67,11 +67,14 @@ const startsSchema = z.object({
 const contentionSchema = z.object({
   /** For each job whose first acquire failed: the time from this call to the grant. */
   waits: latencySchema,
-  /** From the end of a hold to the next grant of its key, if another worker had been refused in the meantime. */
+  /**
+   * The time from the end of a lock hold until the key's next grant. Counted only if another worker was refused the key
+   * in the meantime.
+   */
   nextGrants: latencySchema,
   /** How often several workers asked for a free key at the same time, and none got it. Only locks on several nodes have this. */
   splitVotes: z.int(),
-  /** Redis commands that carried the token of a hold, on the node that got most of them; null: no command trace. */
+  /** The Redis commands per lock hold, counted by lock token on the busiest node. null if commands were not traced. */
   commandsPerHold: z.object({ holds: z.int(), total: z.int(), most: z.int() }).nullable(),
   /** Grants whose lease had already ended when acquire returned, because the worker was paused. No lock can notice this. */
   unseenDeadGrants: z.int(),
@@ -94,13 +97,16 @@ const redisUsageSchema = z.object({
  * `cyclesPerSecond`.
  */
 const hotKeyFiguresSchema = z.object({
-  /** The mean time from a grant to the call of release. Timers are late, so it is longer than planned. null: no hold ended in the load. */
+  /**
+   * The mean time from grant to release, which exceeds the planned time because timers fire late. null if no hold ended
+   * during the load.
+   */
   meanHoldMs: z.number().nullable(),
-  /** The time for which keys were held, divided by the time for which they could have been. */
+  /** Key utilization: the time for which the keys were locked, as a fraction of the available time. */
   shareOfCeiling: z.number(),
-  /** From a call of release to the next grant of the key, if that went to a worker that was already waiting. */
+  /** The hand-over latency: from a release call until an already waiting worker is granted the key. */
   handOver: latencySchema,
-  /** Jain's index of the grants of each worker: 1 if all got as many, and 1/n if one of n got all. null: there was no grant. */
+  /** Jain's fairness index of the grants per worker: from 1/n (one worker got all) to 1 (equal shares). null if there were no grants. */
   fairness: z.number().nullable(),
   /** The longest wait for a key during the load. A wait without a grant counts, too. */
   longestStarvationMs: z.number(),
@@ -118,7 +124,7 @@ const machineUsageSchema = z.object({
   workerCpuMs: z.number(),
 });
 
-/** Plain round trips of the workers to the lock's server, each sent just after a call of the lock. */
+/** Reference latencies: plain Redis round trips, which workers send right after each acquire and release. */
 export const referenceSchema = z.object({
   /** Round trips outside pauses and the bursts that follow them, filtered like `acquireOutsideFaults`. */
   besideAcquire: latencySchema,
@@ -129,20 +135,20 @@ const armFiguresSchema = z.object({
   jobs: jobCountsSchema,
   /** The jobs that were completed during the load, divided by its length. Before 0.4, jobs that were completed after it counted, too. */
   throughputPerMin: z.number(),
-  /** Absent before 0.4. */
+  /** The growth of the job backlog during the load. Absent before 0.4. */
   backlog: backlogSchema.optional(),
   /** For each job that got the lock: the time from its first call of acquire to its first grant. Absent before 0.4. */
   grant: latencySchema.optional(),
-  /** Absent if the lock's commands cannot be told from others. */
+  /** The lock's load on Redis. Absent if the lock's commands cannot be distinguished from other traffic. */
   redisUsage: redisUsageSchema.optional(),
   acquire: latencySchema,
   /** Acquires outside pauses and the bursts that follow them. If `acquireInBursts` is absent, bursts are included here. */
   acquireOutsideFaults: latencySchema,
   /** Acquires during a pause or the following burst, which lasts until every job that arrived in the pause has requested its lock. */
   acquireInBursts: latencySchema.optional(),
-  /** The calls of release that have returned. Absent before 0.4. */
+  /** The latency of completed release calls. Absent before 0.4. */
   release: latencySchema.optional(),
-  /** Absent in virtual time, with `--rate max --keys N`, and before 0.5. */
+  /** The latency of plain Redis round trips. Absent in virtual time, with `--rate max --keys N`, and before 0.5. */
   reference: referenceSchema.optional(),
   /** The time from the planned arrival of a job to its acknowledgement. */
   response: latencySchema,
@@ -153,14 +159,14 @@ const armFiguresSchema = z.object({
   refusedDeliveries: z.int(),
   crashes: z.int(),
   cyclesPerSecond: z.number().nullable(),
-  /** Absent for a control, for `--rate max`, and in results of older versions. */
+  /** Lock contention metrics. Absent for a no-lock baseline, with `--rate max`, and in older results. */
   contention: contentionSchema.optional(),
-  /** Only with `--rate max --keys N`. */
+  /** Metrics for workers that compete for a few keys. Present only with `--rate max --keys N`. */
   hotKeys: hotKeyFiguresSchema.optional(),
   machine: machineUsageSchema.optional(),
 });
 
-/** One time step of a round. The steps go on after the load, until the queue is empty. */
+/** One interval of a round's time series. The series continues after the load ends, until the queue is empty. */
 export const seriesPointSchema = z.object({
   /** Start of the step, ms since the start of the round's load. */
   atMs: z.number(),
@@ -179,7 +185,7 @@ export const seriesPointSchema = z.object({
 /** One call of acquire: its round, its end in ms since the start of the load, and its duration in ms. */
 const acquirePointSchema = z.tuple([z.int(), z.number(), z.number()]);
 
-/** Calls of acquire for a chart, grouped by their outcome. Of many calls, only the slowest and a sample of the others are kept. */
+/** Acquire calls for a chart, grouped by outcome. Large runs keep only the slowest calls and a sample of the rest. */
 const acquirePointsSchema = z.object({
   granted: z.array(acquirePointSchema),
   refused: z.array(acquirePointSchema),
@@ -198,19 +204,19 @@ const armSchema = armFiguresSchema.extend({
   role: z.enum(["control", "lock"]),
   /** The options of the lock's library that differ from its defaults. */
   changedDefaults: z.array(changedDefaultSchema).optional(),
-  /** The lease of a lock inside the queue. Other locks have the TTL of the plan. */
+  /** The TTL of a queue's built-in lock. Absent for other locks, which use the plan's TTL. */
   ttlMs: z.number().optional(),
-  /** The longest TTL that Redis saw. null: the lock chooses its own, and none was seen. Absent: it was not recorded. */
+  /** The longest TTL that the lock sent to Redis. null if the lock picks its own TTL and none was observed. Absent if not recorded. */
   givenTtlMs: z.number().nullable().optional(),
   /** Whether a command of the lock carried a time of day. Absent: there is no trace. */
   sendsTimeOfDay: z.boolean().optional(),
-  /** True: the lock runs a function while it is held, so a wrapper turned it into acquire and release. Only with `--rate max`. */
+  /** True if a callback-style lock was wrapped to provide acquire and release. Recorded only with `--rate max`. */
   isWrapped: z.boolean().optional(),
   rounds: z.array(roundFiguresSchema),
   /** Step of the series, ms. */
   seriesStepMs: z.number(),
   series: z.array(seriesPointSchema),
-  /** Absent for a control, for rounds of several runs, and in results of older versions. */
+  /** Individual acquire calls, for the chart. Absent for a no-lock baseline, in merged runs, and in older results. */
   acquires: acquirePointsSchema.optional(),
 });
 
@@ -225,7 +231,7 @@ const sweepPointSchema = armFiguresSchema.extend({
 
 const kneeSchema = z.object({
   arm: z.string(),
-  /** The highest rate below `failedPerSecond`. null: the backlog grew at each rate. */
+  /** The highest sustained job rate below `failedPerSecond`. null if the backlog grew at every rate. */
   heldPerSecond: z.number().nullable(),
   /** The lowest rate at which the backlog grew. null: it never did. */
   failedPerSecond: z.number().nullable(),
@@ -235,7 +241,7 @@ export const sweepSchema = z.object({
   of: z.enum(SWEPT_OPTIONS),
   /** The sweep's points, sorted by the swept value. */
   points: z.array(sweepPointSchema),
-  /** Only in a sweep of the rate. */
+  /** The job rate at which each lock or baseline saturates. Present only for a rate sweep. */
   knees: z.array(kneeSchema).optional(),
   /** The swept value whose plan, history and `arms` are stored. */
   stored: z.number().optional(),
@@ -248,7 +254,7 @@ export const faultRecordSchema = z.object({
   round: z.int(),
   target: z.string(),
   params: z.record(z.string(), z.union([z.number(), z.string()])),
-  /** In ms since the start of the round's load. null: the fault waits for an event. */
+  /** The planned injection time, in ms since the round's load started. null if an event triggers the fault. */
   plannedAtMs: z.number().nullable(),
   /** The fault's planned duration. Absent if the fault has no duration, was not injected, or was recorded before 0.5. */
   plannedForMs: z.number().optional(),
@@ -261,7 +267,10 @@ export const faultRecordSchema = z.object({
   look: z.object({ colour: z.string(), pattern: z.string() }),
 });
 
-/** Whether the run could have failed. For this, the control needs at least 5 concurrent duplicates, during at least 2 faults. */
+/**
+ * Whether the run could have detected a broken lock. The no-lock baseline must show at least 5 concurrent duplicates
+ * across 2 or more faults.
+ */
 const powerSchema = z.object({
   concurrentDuplicatesInControl: z.int(),
   /** The number of faults during which the control had concurrent duplicates. */
@@ -270,9 +279,9 @@ const powerSchema = z.object({
 });
 
 /**
- * One-sided 95 % upper bounds of the rate of duplicates. Without a duplicate in n cases, the bound is 1 - 0.05^(1/n).
- * Duplicates that no lock can prevent do not count. If a round has faults that interrupt something or delete keys, only their
- * windows count. Windows that overlap count once.
+ * One-sided 95% upper bounds on the rate of preventable duplicates: 1 - 0.05^(1/n) if n cases had none. Overlapping
+ * fault windows count as one. If a round has faults that interrupt service or delete keys, the windows of its other
+ * faults are ignored.
  */
 const boundsSchema = z.object({
   arm: z.string(),
@@ -282,7 +291,7 @@ const boundsSchema = z.object({
 });
 
 const adviceSchema = z.object({
-  /** The P99.9 of the time from a grant to its release. A pause makes it longer than the job. */
+  /** The p99.9 lock hold time, from grant to release, including any pauses. */
   jobTimeP999Ms: z.number().nullable(),
   /** The suggested TTL: 1.5 times the p99.9 hold time. */
   suggestedTtlMs: z.number().nullable(),
@@ -304,7 +313,7 @@ const adviceSchema = z.object({
 /** A trial: an extra round that tests a lock in a harder failure case. Its failures are listed in the result's findings. */
 const trialSchema = z.object({
   scenario: z.string(),
-  /** The defect that a search in virtual time found with this plan. The verdict `broke` means that it also happened on real processes. */
+  /** The simulated defect that this trial replays. The verdict `broke` means that the defect reproduced on real processes. */
   defect: z.object({ tag: z.string(), title: z.string() }).optional(),
   arm: z.string(),
   round: z.int(),
@@ -320,7 +329,7 @@ const trialSchema = z.object({
   doubt: z.string().optional(),
   /** How often a worker got a key that another worker had held before. */
   takeOvers: z.int(),
-  /** How often a worker went on after its lease had ended, while another worker held the key. No lock can prevent this. */
+  /** How often a worker kept running a job after its lock had expired and passed to another worker. No lock can prevent this. */
   outlivedLeases: z.int(),
   /** Jobs that ran twice because a worker outlived its lease. */
   ranTwice: z.int(),
@@ -337,11 +346,11 @@ const exploredLockSchema = z.object({
   schedules: z.int(),
   /** The lock's defects, worst first, excluding failures that no lock can prevent. */
   mistakes: z.array(z.string()),
-  /** What looked wrong without breaking a check. Absent if nothing did, and before 0.6. */
+  /** Describes suspicious lock behavior that violated no check. Absent if there was none, and before 0.6. */
   harmless: z.string().optional(),
   /** The search's verdict on each property. These rows are merged into the result's property table. */
   properties: z.array(propertySchema).optional(),
-  /** The violations, and one example of each limit. Their events have the round 0. */
+  /** The search's violations, and one example of each tolerated failure. Their evidence events use round number 0. */
   findings: z.array(findingSchema).optional(),
   /** The command that searches for longer. */
   command: z.string(),
@@ -350,7 +359,7 @@ const exploredLockSchema = z.object({
 /** Jobs per second in short, interleaved slices on the same workers. Slices with the same index ran back to back. */
 const fullLoadSlicesSchema = z.object({ withLock: z.array(z.number()), withoutLock: z.array(z.number()) });
 
-/** How Redis's counters differed from what a lock's grants in a benchmark should have caused. */
+/** The mismatch between the grants that a lock reported in a benchmark and the writes and keys that Redis counted. */
 const benchmarkAuditSchema = z.object({
   grants: z.int(),
   /** The writes of one acquire and its release without load. */
@@ -362,13 +371,13 @@ const benchmarkAuditSchema = z.object({
 export const fullLoadSchema = z.object({
   arm: z.string(),
   jobsPerSecond: z.number(),
-  /** Absent for the baseline, and before 0.5. */
+  /** The throughput in each time slice, with and without the lock. Absent for the baseline, and before 0.5. */
   slices: fullLoadSlicesSchema.optional(),
   /** The mean length of a slice. Absent for the baseline, and before 0.6. */
   sliceMs: z.number().optional(),
   /** How busy the machine and the workers were during the slices. Absent for the baseline, and before 0.6. */
   machine: machineUsageSchema.optional(),
-  /** Only if Redis did not confirm every grant and release. */
+  /** Missing writes and leftover keys. Present only if Redis did not confirm every grant and release. */
   audit: benchmarkAuditSchema.optional(),
 });
 
@@ -381,11 +390,11 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
   perSecond: z.number(),
   /** Acquires that were refused, failed or never returned. They are not in the distributions. */
   notGranted: z.int().optional(),
-  /** How many of all cycles had a failed acquire or release, and what went wrong in the first. Absent before 0.7. */
+  /** The numbers of failed and total acquire/release cycles, and the first failure's message. Absent before 0.7. */
   failures: z.object({ count: z.int(), cycles: z.int(), first: z.string().optional() }).optional(),
   /** Set if a worker's lock stopped working, and did not recover without load. */
   lastingFailure: z.string().optional(),
-  /** Only if Redis did not confirm every grant and release. */
+  /** Missing writes and leftover keys. Present only if Redis did not confirm every grant and release. */
   audit: benchmarkAuditSchema.optional(),
   /** The benchmark's calls, split into consecutive slices of equal length. Their spread shows how noisy the machine was. */
   slices: z.array(timedCallsSchema),
@@ -394,7 +403,7 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
     .object({
       pauseMs: z.number(),
       phaseMs: z.number(),
-      /** The granted calls. Before 0.7, every call that returned. */
+      /** The latency of successful acquires. Before 0.7, it included every acquire that returned. */
       acquire: latencySchema,
       /** Calls that threw, or were refused although their key was free. Absent before 0.7. */
       errors: z.int().optional(),
@@ -416,20 +425,20 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
     .optional(),
   /** What one acquire and release leave behind, on average. Only for a user's JavaScript lock, and absent before 0.8. */
   leaks: z.object({ timers: z.number(), listeners: z.number(), connections: z.number() }).optional(),
-  /** How much the machine disturbed the measurement. Absent before 0.7. */
+  /** How much machine stalls affected the latency benchmark. Absent before 0.7. */
   stalls: z
     .object({
       /** The share of the calls that a stall of the machine may have delayed. */
       disturbedShare: z.number(),
       /** True if the latency distributions omit stalled calls. False if too few calls would have remained. */
       isFiltered: z.boolean(),
-      /** Every granted acquire. */
+      /** The latency of all successful acquires, including those that a machine stall may have delayed. */
       unfiltered: latencySchema,
     })
     .optional(),
 });
 
-/** Means over many calls on free keys. */
+/** The mean cost of one lock call on an uncontended key. */
 const callCostSchema = z.object({
   /** Redis commands, including those inside scripts. */
   commands: z.number(),
@@ -476,11 +485,11 @@ export const lockResultSchema = z.object({
   /** True: the run was in virtual time only because no Redis was found. */
   lacksRedis: z.literal(true).optional(),
   /**
-   * A long run in virtual time has parts. Figures and findings come from all parts that are done. Plan, history, rounds and
-   * faults come from the part `shown`.
+   * The parts into which a long simulation is split. Metrics and findings cover all finished parts, but the plan,
+   * history, rounds and faults are those of part number `shown`.
    */
   parts: z.object({ planned: z.int(), done: z.int(), shown: z.int() }).optional(),
-  /** With `--sweep`. Findings and verdict are those of all its steps. */
+  /** The measurements of a `--sweep`. The result's findings and verdict then cover all sweep steps. */
   sweep: sweepSchema.optional(),
   plan: z.object({
     file: z.string(),
@@ -491,9 +500,9 @@ export const lockResultSchema = z.object({
     rounds: z.int(),
     ttlMs: z.number().optional(),
     hotKeys: hotKeysSchema.optional(),
-    /** The handler that the verdict is about. Absent before 0.8. */
+    /** The job handler to which the verdict applies. Absent before 0.8. */
     handler: handlerSchema.optional(),
-    /** Only with `--queue bullmq`. Absent before 0.8. */
+    /** BullMQ's lock and stalled-job settings. Present only with `--queue bullmq`, since 0.8. */
     bullmq: z.object({ lockDurationMs: z.number(), stalledIntervalMs: z.number() }).optional(),
   }),
   /** Names of the checks that ran over the history. */
@@ -506,17 +515,17 @@ export const lockResultSchema = z.object({
   advice: adviceSchema,
   /** How many duplicated jobs the re-check prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */
   removed: z.object({ byLook: z.int().nullable(), byLock: z.array(z.object({ arm: z.string(), jobs: z.int() })) }),
-  /** The same jobs and faults with the plain handler, for the baseline and each lock. No verdict depends on these counts. */
+  /** Duplicate counts for the same jobs and faults without the "already done?" check. They do not affect the verdict. */
   plainHandler: z.array(z.object({ arm: z.string(), executed: z.int(), duplicated: z.int() })).optional(),
   duplicateExample: duplicateExampleSchema.optional(),
-  /** Absent: the run had no trials, for example because the user chose the faults. */
+  /** The extra rounds that test harder failure cases. Absent if there were none, as when the user specifies the faults. */
   trials: z.array(trialSchema).optional(),
   explored: z.array(exploredLockSchema).optional(),
   /** Each arm's peak jobs per second, with a saturated queue, empty jobs and no faults. */
   fullLoad: z.array(fullLoadSchema).optional(),
-  /** One entry for each lock. Absent if the run had no benchmark phase, and before 0.6. */
+  /** Each lock's latency benchmark. Absent if the run had no benchmark phase, and before 0.6. */
   latency: z.array(latencyBenchmarkSchema).optional(),
-  /** One entry for each lock that has benchmarks and runs in virtual time. Absent before 0.7. */
+  /** The commands, round trips and sleeps of each benchmarked lock that can be simulated. Absent before 0.7. */
   costs: z.array(lockCostsSchema).optional(),
   /** Workers that crashed in a benchmark. The history does not record them. */
   benchmarkCrashes: z.array(benchmarkCrashSchema).optional(),

@@ -21,7 +21,7 @@ const matrixCellSchema = z.object({
   broke: z.int(),
   durationMs: z.number(),
   evidence: z.array(findingSchema),
-  /** The faults, without those that lasted for the whole round. Absent: nothing was found. */
+  /** The injected faults, except those that lasted the whole round. Absent if the cell has no findings. */
   faults: z.array(cellFaultSchema).optional(),
   replay: z.string(),
 });

@@ -49,7 +49,7 @@ function makeTable(result: Result): Table {
 const LOCK_CHECKS = ["exclusion", "duplicates", "lost work"];
 
 interface Subject {
-  /** Absent: the run has one subject. */
+  /** The lock or data type that was checked. Absent if the run tested only one subject. */
   arm?: string;
   checks: readonly string[];
   tested: Record<string, number>;
@@ -101,7 +101,7 @@ function oracleRows(result: ConvergeResult): Property[] {
   );
 }
 
-/** The limit of a lock that passed the short-lease trial without fencing tokens. */
+/** The "not guaranteed" note for each lock that passed the short-lease trial without fencing tokens. */
 function leaseLimits({ status, trials = [] }: LockResult): Limit[] {
   const limited = trials.filter(({ scenario, fenced }) => status === "passed" && scenario === "short-lease" && !fenced);
   return limited.map(({ arm, renewed }) => ({
@@ -110,7 +110,7 @@ function leaseLimits({ status, trials = [] }: LockResult): Limit[] {
   }));
 }
 
-/** The verdict of version 0.1 did not count what was found only in virtual time. */
+/** Describes the defects that were found only in virtual time, which version 0.1 did not count in its verdict. */
 function unconfirmedMistakes({ explored = [], trials = [] }: LockResult): string[] {
   return explored.flatMap(({ arm, mistakes }) =>
     mistakes.flatMap((title) => {

@@ -29,9 +29,9 @@ export const faultScheduleSchema = z.strictObject({
   /** Determines the packet delays, and the random numbers of the code under test. */
   seed: z.int().nonnegative(),
   faults: z.array(commandFaultSchema),
-  /** Which of its trials the simulation plays, if it has several. */
+  /** Selects the workload or trial to run, if the simulation offers several. */
   trial: z.array(z.string()).optional(),
-  /** With `--tests`, the tables and columns that are not compared. Without it, a replay runs all tests to learn them. */
+  /** The tables and columns that `--tests` excludes from comparisons. If absent, a replay runs all tests to identify them. */
   bookkeeping: z.array(z.string()).optional(),
   /** The wall clock at the start, ms since the Unix epoch, with a fraction. Absent: the simulation's own start. */
   startMs: z.number().nonnegative().max(8e15).optional(),
@@ -39,17 +39,17 @@ export const faultScheduleSchema = z.strictObject({
   budget: z.strictObject({ events: z.number().positive(), eventsPerSecond: z.number().positive() }).optional(),
   /** True if `group.fetch` waits when the next process in rotation is still starting. If absent, a replay skips that process. */
   waitsForStarts: z.boolean().optional(),
-  /** True: HTTP clients keep their connections, as in Node. Without it, a replay makes one for each request. */
+  /** True if HTTP clients use keep-alive, as in Node. If absent, a replay opens a new connection for each request. */
   keepsHttpAlive: z.boolean().optional(),
-  /** The known findings that come before the violation. A replay goes on past them. */
+  /** The known findings that occur before the violation, and that a replay must therefore skip. */
   passesOver: z.array(findingKeySchema).optional(),
 });
 
-/** The smallest schedule that violates a property, as a fresh process ran it. */
+/** The smallest schedule that violates a property, with the timeline from rerunning it in a fresh process. */
 const counterexampleSchema = z.object({
   property: z.string(),
   kind: findingKeySchema.shape.kind,
-  /** The other kinds that have the same cause, and so get no finding of their own. */
+  /** Other violation kinds with the same cause, which are not reported separately. */
   alike: z.array(z.string()).optional(),
   message: z.string(),
   /** `file:line` of the assertion or the error. */
@@ -76,12 +76,12 @@ const counterexampleSchema = z.object({
 
 /** One shard's search progress, which is needed to merge shards. */
 const shardProgressSchema = z.object({
-  /** A hash of the run without faults and of the faults to try. Only shards that agree in it have split the same first pass. */
+  /** A hash of the fault-free run and the enabled faults. Equal hashes show that shards divided up the same single-fault schedules. */
   fingerprint: z.string(),
   /** Indexes of the command kinds, and of the commands, at which this shard still has faults to inject. */
   kindsLeft: z.array(z.int()),
   commandsLeft: z.array(z.int()),
-  /** The situations of `sim.sometimes` that this shard did not reach. Another one may. */
+  /** The `sim.sometimes` conditions that never occurred in this shard, though they may have in another. */
   unreached: z.array(z.string()),
   /** The entries of `leftOut` that are true only of this shard. */
   leftOut: z.array(z.string()),
@@ -106,7 +106,7 @@ export const oneSimulationSchema = z.object({
   kind: z.literal("simulation"),
   /** The simulation's name or file path. */
   simulation: z.string(),
-  /** True: it is a run of `harness app --virtual`, and `simulation` is the command of the program. */
+  /** True for a `harness app --virtual` run, in which `simulation` holds the program's command line. */
   isApp: z.boolean().optional(),
   /** True for a scenario that ran on real, reused processes. */
   isWarm: z.boolean().optional(),
@@ -125,12 +125,12 @@ export const oneSimulationSchema = z.object({
       /** The number of fault variants: each kind of fault with each of its durations. */
       variants: z.int(),
       commands: z.int(),
-      /** How many commands have had every variant. */
+      /** The number of commands at which every fault variant was injected. */
       commandsCovered: z.int(),
       /** Commands are of one kind if they differ only in ids and values. */
       kinds: z.int(),
       kindsCovered: z.int(),
-      /** The different pairs of successive commands, in all schedules. */
+      /** The number of distinct pairs of consecutive commands across all schedules, which approximates branch coverage. */
       branches: z.int(),
     })
     .optional(),
@@ -148,22 +148,19 @@ export const oneSimulationSchema = z.object({
     })
     .optional(),
   counterexample: counterexampleSchema.optional(),
-  /** The other findings of a search that went on, the gravest first. Each has its files in a folder within the run's folder. */
+  /** Additional findings, most severe first, if the search continued after a violation. `folder` is relative to the run folder. */
   further: z.array(counterexampleSchema.extend({ folder: z.string().regex(/^finding-\d+$/) })).optional(),
-  /** Only with `--shard`. `index` begins at 0. */
+  /** The shard that this run searched, with a zero-based `index`. Present only with `--shard`. */
   shard: shardSchema.optional(),
   share: shardProgressSchema.optional(),
-  /** The parts, if the result was merged or agents ran it. */
+  /** The shards that were merged into this result, by `harness merge` or from remote agents. */
   shards: z.array(mergedShardSchema).optional(),
   warnings: z.array(z.string()),
 });
 
 /** The result of `harness explore FILE`, and of a replay of its counterexample. */
 export const simulationResultSchema = oneSimulationSchema.extend({
-  /**
-   * Only for a folder, a pattern or several files: the result of each simulation, with the folder of its files within the run's folder.
-   * The properties of the whole have the simulation as their `arm`.
-   */
+  /** For a run of several simulations: each one's result and subfolder. In the combined property table, `arm` names the simulation. */
   simulations: z.array(oneSimulationSchema.extend({ folder: z.string().regex(/^simulations\/\w[\w.-]*$/) })).optional(),
 });
 

@@ -59,7 +59,7 @@ const listProperties = (member: SuiteMember): Property[] =>
     ? [{ name: "its search ends", state: "not tested", message: member.statusReason }]
     : noteReplay(member);
 
-/** The properties, with the command for the counterexample in its row. */
+/** Returns the properties, with the counterexample's rerun command added to the violated property's evidence. */
 export function noteReplay({ properties = [], counterexample }: SimulationResult): Property[] {
   return properties.map((one) =>
     one.state === "violated" && one.name === counterexample?.property

@@ -139,9 +139,9 @@ export function writeAtomically(file: string, text: string): void {
 }
 
 interface LatestLink {
-  /** Makes the link point to this run. Only the first call does something. */
+  /** Points the `latest` symlink to this run. Later calls have no effect. */
   point(): void;
-  /** Makes the link point to the run before this one, unless it already points to another run. */
+  /** Restores the `latest` symlink to the previous run, unless another run has since changed the link. */
   pointBack(): void;
 }
 

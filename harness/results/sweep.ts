@@ -2,7 +2,7 @@ import { groupBy } from "../core/collections.ts";
 import { addFigures, hasGrowingBacklog } from "./add-figures.ts";
 import type { ArmFigures, Knee, Sweep, SweepPoint } from "./lock-schema.ts";
 
-/** Joins the points of one arm and value, as if their rounds had been one run. The points come in the order of their values. */
+/** Merges sweep measurements that have the same lock and swept value, and sorts them by that value. */
 export function unitePoints(points: readonly SweepPoint[]): SweepPoint[] {
   return [...groupBy(points, ({ name, value }) => `${name}\n${value}`).values()]
     .map((same) => {
@@ -12,7 +12,7 @@ export function unitePoints(points: readonly SweepPoint[]): SweepPoint[] {
     .sort((a, b) => a.value - b.value);
 }
 
-/** The points of each arm, by its name. */
+/** Groups sweep measurements by the name of their lock or baseline. */
 export const groupByArm = (points: readonly SweepPoint[]): Map<string, SweepPoint[]> =>
   groupBy(points, ({ name }) => name);
 

@@ -20,7 +20,7 @@ export type KeyedCommand = (typeof KEYED_COMMANDS)[number];
 export interface SubjectKey extends FindingKey {
   /** The command of a program, or the name of a simulation, a lock or a data type. */
   subject: string;
-  /** For the duplicated or lost jobs of a lock: how many there were in the rounds. */
+  /** For a lock finding: the proportion of jobs that were duplicated or lost in the rounds. */
   size?: Proportion | undefined;
 }
 
@@ -88,7 +88,8 @@ function readSimulation(result: SimulationResult): FindingsAndCoverage {
           (kind?.split(" + ") ?? []).every(isTested)
         );
       }
-      // A search stops at its first new violation. No matching property is required, because editing an assertion renames it.
+      // Only a passing search counts, because a failing one stops early. Property names are not matched, since editing
+      // an assertion renames it.
       if (status !== "passed" || result.mode !== "search") return false;
       const isEnough = (together: readonly string[] | undefined) => faults.every((name) => together?.includes(name));
       if (faults.length > 0 && !(struck ?? [covered?.faults]).some(isEnough)) return false;
@@ -96,7 +97,7 @@ function readSimulation(result: SimulationResult): FindingsAndCoverage {
       // kind.
       const others = origin?.kind === "simulation" ? (origin.simulations ?? [origin]) : [];
       const other = others.find((one) => others.length === 1 || one.simulation === subject);
-      // Shards number their schedules in their own way.
+      // Schedule numbers are not comparable if either search was sharded.
       const isSplit = [result, other].some((one) => one?.shard ?? one?.shards);
       const isSameSearch =
         !isSplit && other?.seed === result.seed && isDeepStrictEqual(other.covered?.faults, covered?.faults);
@@ -159,7 +160,7 @@ function readApp(result: AppResult): FindingsAndCoverage {
   };
 }
 
-/** One finding for each incident of a violated property, or else for each class of its findings. */
+/** Lists the findings of the violated properties: one per recorded incident or, without incidents, one per finding class. */
 function keyByClass({ properties = [], findings }: Result): KeyedFinding[] {
   const ofRow = (row: Property): KeyedFinding[] => {
     if (row.state !== "violated") return [];

@@ -63,7 +63,7 @@ function uniteCrdt(parts: readonly ConvergeCrdt[]): ConvergeCrdt {
     events,
     elapsedMs,
     schedulesPerSecond: elapsedMs > 0 ? schedules / (elapsedMs / 1000) : first.schedulesPerSecond,
-    // Each run counts as one round. The speeds of its parts are not independent of each other.
+    // Use one speed sample per run, because samples within a run are not independent.
     speeds: parts.map((one) => one.schedulesPerSecond),
     histogram: addCountsByName(parts.map((one) => one.histogram)),
     sometimes: addCountsByName(parts.map((one) => one.sometimes)),
@@ -138,7 +138,7 @@ function uniteLock(runs: readonly [LockResult, ...LockResult[]]): LockResult {
   };
 }
 
-/** The points of a sweep that ran with one round. That round gets the number of the run. */
+/** Returns a single-round sweep's measurements, with the round renumbered to `index + 1` for merging. */
 const numberedPoints = ({ sweep }: LockResult, index: number): SweepPoint[] =>
   (sweep?.points ?? []).map((point) => ({
     ...point,
