@@ -16,7 +16,10 @@ export interface SearchOptions {
   seed: number;
   /** Processor time of all cores together. */
   timeMs: number;
-  /** Whether the user gave `--time`. A default time limit yields to `schedules`, and never cuts the first pass short. */
+  /**
+   * Whether the user set `--time`. The default time limit is ignored if `schedules` is set, and never interrupts the
+   * initial single-fault pass.
+   */
   isTimeGiven: boolean;
   /** `schedules` and `faults` override the simulation's own options. */
   schedules?: number | undefined;

@@ -22,7 +22,7 @@ export function describeNeededTime(left: number, spent: { schedules: number; cpu
   return `Trying each fault once needs ${count(left, "more schedule")}: rerun with ${option}.`;
 }
 
-/** The `--time` that this many schedules need, at the speed of those that ran. */
+/** Suggests a `--time` option for this many schedules, based on the speed so far. */
 export function estimateTimeOption(schedules: number, spent: { schedules: number; ms: number }): string {
   const neededMs = (spent.ms / Math.max(1, spent.schedules)) * schedules;
   return `--time ${Math.max(1, Math.ceil((TIME_MARGIN * neededMs) / 1000))}s`;

@@ -10,7 +10,7 @@ const MAX_CAUSES = 3;
 /** A known finding that has occurred. */
 export interface MatchedKnownFinding extends FindingKey {
   message: string;
-  /** The number of the schedule that first showed it. */
+  /** The number of the first schedule that produced this finding. */
   foundAfter: number;
 }
 
@@ -23,7 +23,7 @@ export interface ScheduleRun<Run> {
 /** Known findings, which the search skips. To check that a violation really is the known one, its schedule is rerun without each of the known finding's faults. */
 export class KnownFindings<Run extends Observed> {
   readonly keys: FindingKey[];
-  /** The keys that this search reported itself. They match by cause, regardless of the faults. */
+  /** The findings that this search has already reported. Later violations match them by cause, regardless of the faults. */
   private readonly reported = new Set<FindingKey>();
   private readonly occurred = new Map<FindingKey, MatchedKnownFinding>();
   private readonly play: (schedule: FaultSchedule) => Promise<Run>;
@@ -40,7 +40,10 @@ export class KnownFindings<Run extends Observed> {
     return [...this.occurred.values()];
   }
 
-  /** Looks for a subset of the faults under which a skipped violation counts as new. Returns `played` if there is none. */
+  /**
+   * Checks whether a known finding hides a new one, by rerunning the schedule with fewer faults. Returns the new
+   * failing run, or else `played`.
+   */
   async lookBehind(played: ScheduleRun<Run>, foundAfter: number): Promise<ScheduleRun<Run>> {
     const { schedule, run } = played;
     if (run.violation) return played;
@@ -86,7 +89,7 @@ export class KnownFindings<Run extends Observed> {
     this.baseline = undefined;
   }
 
-  /** True if the run began before its violation became known. */
+  /** Whether a run's violation was added to the known findings after that run had started. */
   isOutdated({ violation, struck }: Observed): boolean {
     return (
       violation !== undefined &&

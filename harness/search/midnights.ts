@@ -7,7 +7,7 @@ export interface ZonedRunTime {
   timeZone?: string | undefined;
 }
 
-/** The start times (Unix ms) for which midnight falls on this moment, in UTC and in the process's time zone. */
+/** Lists start times (Unix ms) that put midnight at `atMs` into the run, for both UTC and the process's time zone. */
 export function findStartsBeforeMidnight({ atMs, timeZone }: ZonedRunTime): number[] {
   if (atMs === undefined) return [];
   const midnightsMs = NEW_DAYS_MS.flatMap((dayMs) => [dayMs, dayMs - findOffsetMs(timeZone, dayMs)]);

@@ -37,7 +37,7 @@ export interface RunOrder {
   isSuspect?: boolean | undefined;
   /** True: return the run's observations even if the simulation throws. */
   ignoresError?: boolean | undefined;
-  /** The run is given up when it has used this much processor time. */
+  /** The CPU time limit after which the run is abandoned. */
   mostCpuMs?: number | undefined;
   /** The command order of an earlier run, which this run reproduces. Virtual time then uses the packet latency of real processes. */
   follows?: readonly TimedCommand[] | undefined;
@@ -67,13 +67,13 @@ export interface LoadOffer {
 export interface Observed {
   /** Credentials observed in the run's requests, which the reporting process must also redact. */
   seenSecrets?: string[] | undefined;
-  /** The outlines of the scenarios, if this simulation plays any. */
+  /** Summaries of the scenarios that this simulation runs, if any. */
   scenarios?: unknown;
   /** Alternative workloads, for simulations that can keep working while a fault is repeated. */
   loads?: LoadOffer[] | undefined;
   /**
-   * Extra schedules that the simulation requests, such as faults at a cron tick. They include clock skew, so the search adds no
-   * clock steps at commands.
+   * Extra schedules that the simulation requests, such as faults at a cron tick. They cover clock skew, replacing the
+   * search's own clock faults.
    */
   schedules?: Omit<FaultSchedule, "seed">[] | undefined;
   /** Descriptions of the state left over in Redis or PostgreSQL after the run, by subject. */
@@ -82,11 +82,11 @@ export interface Observed {
   outcome?: unknown;
   remarks?: Remarks | undefined;
   violation?: Violation | undefined;
-  /** The known violations, each with the names of the faults before it. */
+  /** The known violations that the run skipped, each with the names of the faults injected before it. */
   passedOver?: (Violation & { faults: string[] })[] | undefined;
-  /** True if the run could not go on after a known violation. */
+  /** True if a known violation forced the run to end early. */
   isCutShort?: boolean | undefined;
-  /** Why the run could not go on: the code needs something that is not simulated. */
+  /** Describes the unsimulated feature that forced the run to stop. */
   gap?: string | undefined;
   /** Whether the run was abandoned because it exceeded `mostCpuMs`. */
   isOutOfTime?: boolean | undefined;
@@ -107,7 +107,7 @@ export interface Observed {
   times?: ObservedTimeouts | undefined;
   /** True if a process has connected to Redis, even if it sent no command while faults could strike. */
   usesRedis?: boolean | undefined;
-  /** A hash of who sent which kind of command when. */
+  /** A hash of the run's command sequence, derived from each command's sender, kind and time. */
   shape: number;
   timeline?: RecordedTimeline | undefined;
   /** Whether a request waited for a starting process, so that `skipsStarting` would change this run. */

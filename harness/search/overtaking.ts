@@ -12,9 +12,9 @@ const GAP_MS = 10;
 const LOOKS_AHEAD = 200;
 
 /**
- * Draws conflicting commands of different processes, and gives the delays with which they arrive in reverse order. Each delay is one change
- * of priority in PCT (Burckhardt et al., 2010).
- * @param commands those of the run without faults, in its order
+ * Picks conflicting commands from different processes at random, and returns delay faults that reverse their arrival
+ * order. Each delay is one priority change in probabilistic concurrency testing (Burckhardt et al., 2010).
+ * @param commands the fault-free run's commands, in order
  */
 export function drawOvertaking(
   commands: readonly ReorderableCommand[],

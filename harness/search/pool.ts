@@ -20,14 +20,14 @@ export interface SearchProgress {
   schedules: number;
   cpuMs: number;
   budget: Budget;
-  /** The schedules of the first pass that have still to run, if the search knows them all. */
+  /** The number of schedules remaining in the search's systematic first pass, if known. */
   left?: number | undefined;
   /** The estimated wall-clock time until the first pass is complete. */
   remainingMs?: number | undefined;
 }
 
 export interface Campaign<Schedule, Outcome> {
-  /** The next schedule. Undefined if there is none, unless a later outcome gives rise to one. */
+  /** Returns the next schedule, or undefined if none is available now. A later outcome may produce more schedules. */
   next(): Schedule | undefined;
   /** Gets the outcomes in the order of their schedules. Returns true to end the campaign. */
   consume(schedule: Schedule, outcome: Outcome): boolean | Promise<boolean>;
@@ -43,11 +43,11 @@ interface Task<Schedule, Outcome> {
 }
 
 /**
- * Runs the schedules of a campaign on several runners. `next` and `consume` are called in the same order however many runners there are, and
- * however fast each one is. So a campaign that learns from outcomes gives the same findings on every machine.
- * @param runners each one takes part as soon as it is ready
- * @param concurrency with a second schedule in its queue, a runner does not wait for this process. A few long ones spread better without that
- * @throws the error of the first schedule that has one, or of a runner that did not start
+ * Runs a search's schedules in parallel. `next` and `consume` are called in an order that is independent of the
+ * runners' number and speed, so an adaptive search gives the same findings on every machine.
+ * @param runners each runner is used as soon as it is ready
+ * @param concurrency the schedules queued per runner. 2 avoids idle time, but 1 balances a few long schedules better
+ * @throws the earliest schedule's error, or a runner's startup error
  */
 export async function runInOrder<Schedule, Outcome>(
   runners: readonly (Runner<Schedule, Outcome> | Promise<Runner<Schedule, Outcome>>)[],

@@ -23,7 +23,7 @@ export class RepeatedFaultQueue<Schedule extends { faults: CommandFault[] }> {
     const series = faults.filter(({ name, at }) => name === last.name && at.command === last.at.command);
     const struck = new Set(series.map(({ at }) => at.process));
     const same = commands.filter((command) => command.kind === kind);
-    // A series moves on to the next process only if its earlier faults did too.
+    // Repeat the fault in a new process only if every earlier repetition also hit a different process.
     const inNextProcess = struck.size === series.length ? same.find(({ at }) => !struck.has(at.process)) : undefined;
     for (const next of [same[0], inNextProcess]) {
       if (!next || this.known.size >= MAX_SERIES) continue;

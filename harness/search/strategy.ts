@@ -38,7 +38,7 @@ export interface SeenCommand extends ZonedRunTime {
   words?: readonly string[] | undefined;
   /** Whether a transaction is still open after this command. Known on real processes only. */
   isInTransaction?: boolean | undefined;
-  /** Whether its transaction was explicitly made serializable. Known on real processes only. */
+  /** Whether the command's transaction was explicitly made serializable. Known only on real processes. */
   isSerializable?: boolean | undefined;
   /** For a scenario's statement outside a transaction: whether it can be paused before it commits. */
   autocommit?: Autocommit | undefined;
@@ -154,7 +154,7 @@ export class Strategy {
   private readonly firstPass: Iterator<SystematicSchedule, undefined>;
   private readonly singles: Iterator<SystematicSchedule, undefined>;
   private readonly midnights: Iterator<SystematicSchedule, undefined>;
-  /** The command of each systematic schedule that was drawn, and whether it belongs to the first pass. */
+  /** Maps each systematic schedule to the command that it targets. `isFirst` marks the schedules of the search's first pass. */
   private readonly aims = new WeakMap<FaultSchedule, { command: SeenCommand; isFirst: boolean }>();
   /** The number of pending single-fault schedules per command, and of first-pass schedules per kind. Finished entries are removed. */
   private readonly leftAtCommand = new Map<SeenCommand, number>();
