@@ -61,7 +61,10 @@ function commandOf(
   return waits && found !== before.at(-1) ? undefined : found;
 }
 
-/** Marks each command that repeats one whose reply was lost. @param entries with their replies */
+/**
+ * Marks the commands that a client resent after a lost reply.
+ * @param entries timeline entries whose replies have already been merged in
+ */
 function withResends(entries: readonly RecordedEntry[]): RecordedEntry[] {
   const resends = new Set(entries.map((entry, index) => hasLostReply(entry) && resendOf(entries, index)));
   return entries.map((entry) => (resends.has(entry) ? { ...entry, isSentAgain: true } : entry));

@@ -30,7 +30,7 @@ class Gate {
     this.holds += 1;
     return () => {
       this.holds -= 1;
-      // Each waiting request takes and ends a hold of its own, so draining recursively would overflow the stack.
+      // Prevent reentry: each queued request pauses and resumes this gate, so recursive draining would overflow the stack.
       if (this.isDraining) return;
       this.isDraining = true;
       try {
@@ -53,7 +53,7 @@ export interface Request {
   words?: readonly string[];
   /** The messages of a PostgreSQL request. */
   batch?: Batch;
-  /** If set, the commit of this request waits. */
+  /** Set if this SQL request is to be paused just before it commits. */
   heldCommit?: { commit: HeldCommit; openGate?(): void };
 }
 
@@ -62,7 +62,7 @@ export interface Sender {
   readonly starts: number;
 }
 
-/** Who connects, and to what: the host of an HTTP server, or the index of a Redis server. */
+/** A connection's client process and destination. `host` identifies an HTTP server, and `server` is a Redis server's index. */
 export interface LinkEnds<From extends Sender = Sender> {
   actor: From | undefined;
   host?: string;
@@ -128,7 +128,7 @@ export class Link<From extends Sender = Sender> implements Wire {
   private readonly start: number | undefined;
   private rest: Buffer | undefined;
   private isCut = false;
-  /** For each request without a reply, its entry in the timeline, or the words of a command of the handshake. */
+  /** The requests that await a reply. Each is a timeline entry or, for a handshake command, its arguments. */
   private readonly unanswered: (TimelineEntry | readonly string[] | undefined)[] = [];
   private framer: ReplyFramer | undefined;
   private isSubscribed = false;
@@ -348,7 +348,7 @@ export class Link<From extends Sender = Sender> implements Wire {
     this.incoming.pass(() => this.isCut || this.up.pass(tell));
   }
 
-  /** Breaks the connection. What is on its way to the server still arrives. */
+  /** Breaks the connection. Bytes already in flight still reach the server. */
   cut(): void {
     if (this.isCut) return;
     this.isCut = true;

@@ -74,7 +74,7 @@ function shownValue(bytes: string): string {
 export interface RecordedEntry extends TimelineEntry {
   /** The keys, channels, tables or hosts that the command accesses. */
   touches?: readonly string[] | undefined;
-  /** The line that called the function of `place`. */
+  /** The source location one stack frame above `place`. */
   caller?: string | undefined;
   /** True if this fault is displayed on its command's row instead of its own. */
   isWithCommand?: boolean | undefined;

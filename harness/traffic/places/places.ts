@@ -94,7 +94,7 @@ export const findOwnPlace = (stack?: string): string | undefined =>
 
 const esModules = new Map<string, boolean>();
 
-/** As for the loader, a file is an ES module if it does not compile as CommonJS. */
+/** Whether a file is an ES module. Like Holdfast's loader, this assumes so if the file does not compile as CommonJS. */
 const isEsm = (file: string): boolean =>
   remembered(esModules, file, () => {
     try {
