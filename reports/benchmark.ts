@@ -18,7 +18,7 @@ export const benchmark: BuiltInReporter = {
   },
 };
 
-/** Undefined for results without figures. */
+/** Converts a result to benchmark export entries. Undefined for result kinds without performance metrics. */
 function entriesOf(result: Result): BenchmarkEntry[] | undefined {
   switch (result.kind) {
     case "lock":

@@ -15,11 +15,11 @@ export interface ReportDocument {
   setting: string;
   /** The evidence that is shown beside the verdict. */
   evidence: readonly Block[];
-  /** The failures after the first. The terminal gives each a line, and a section of the report has the details. */
+  /** The failure causes after the first. The terminal prints one line for each. */
   furtherCauses?: readonly ShownCause[];
   /** A summary of long evidence, placed nearest the verdict: above the evidence in HTML, and below it in the terminal. */
   overview?: Table | undefined;
-  /** True: `evidence` has the lines of each new violation, so the table of properties does not repeat them. */
+  /** True if `evidence` already shows each new violation, so that the property table omits those details. */
   hasOwnEvidence?: boolean;
   /** Charts that replace the `figures` table in the HTML report. */
   charts?: (() => Markup) | undefined;
@@ -39,15 +39,15 @@ export interface ReportDocument {
   terminalSummary?: TerminalSummary | undefined;
 }
 
-/** A run on one screen. The page and Markdown have the details. */
+/** A run's one-screen summary for the terminal. */
 export interface TerminalSummary {
-  /** Printed between the setting and the verdict, without blank lines. */
+  /** The measurements, printed compactly between the run's description and its verdict. */
   figures: readonly Block[];
   /** True: a run that did not pass prints this summary too, unless it was interrupted. */
   isForEveryVerdict?: boolean;
   /** The finding whose events are printed above the verdict. */
   finding?: ShownCause | undefined;
-  /** Printed below the verdict: what it does not cover. */
+  /** Caveats printed below the verdict, such as what the run did not test. */
   notes: readonly string[];
 }
 
@@ -145,7 +145,7 @@ export interface Paint {
 
 /** The verdict's wording, shared by all report formats. */
 export interface SpokenVerdict {
-  /** Replaces the status where the status would mislead. */
+  /** A label to show instead of a misleading status, such as "inconclusive" instead of "passed". */
   word: string | undefined;
   headline: string;
   /** The reason of the verdict. Undefined if the headline already has it. */

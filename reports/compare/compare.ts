@@ -190,7 +190,7 @@ function appearedFindings(base: RunResult, head: RunResult): CompareResult["find
       .filter((one) => !known.some((key) => coversFinding(key, keyAppFinding(one))))
       .slice(0, maxFindings);
   }
-  // For a data type, the oracle identifies the finding. How it was found makes no difference.
+  // Match convergence findings by data type and oracle only, regardless of how they were found.
   const key = ({ arm, check, class: kind }: RunResult["findings"][number]) =>
     head.kind === "converge" ? `${arm}\n${check}` : `${arm}\n${check}\n${kind}`;
   const known = new Set(base.findings.map(key));
@@ -232,14 +232,14 @@ function byWeight(a: ComparedMetric, b: ComparedMetric): number {
 }
 
 /**
- * Options that are not compared: the folder of the output; a preset, since its values are compared; the seed and the
- * faults, which are compared as they were in the run.
+ * Options to skip when comparing two runs' configurations. They either affect only the output, or are compared through
+ * their resolved values (the preset, the seed and the faults).
  */
 const notCompared = new Set(
   "out json reporter quiet color noColor printConfig dryRun config label preset seed generator faults known".split(" "),
 );
 
-/** Options that may differ: what is under test, and how long. */
+/** Options that may differ between comparable runs, such as the code under test and the run's length. */
 const mayDiffer = new Set(
   "program env start effect effectFile effectHttp lock control sideBySide resume crdt scenario rounds duration time schedules repeat redisBin redis allowSaturation emitTest journal failOn shard".split(
     " ",
@@ -265,7 +265,7 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
     const isOldDefault =
       (key === "regions" && [base, head].every(hasDefaultRegions)) ||
       (key === "queueOn" && [base, head].every(hasDefaultQueuePlace));
-    // The findings of a program are compared fault by fault.
+    // App and simulation runs may select different faults, because their findings are compared per fault.
     const isChoiceOfFaults = /^(onlyFaults|skipFaults|bail)$/.test(key) && ["app", "simulation"].includes(base.kind);
     note(key, ours, theirs, isOfSchedules || !(mayDiffer.has(key) || isOldDefault || isChoiceOfFaults));
   }
@@ -293,13 +293,13 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
   return list;
 }
 
-/** With generator 1, the default was 3 regions, and results list it like an option of the user. */
+/** Whether a convergence run used the default `--regions`. Results of generator 1 store their default of 3 as if the user had set it. */
 function hasDefaultRegions(result: RunResult): boolean {
   if (result.kind !== "converge") return false;
   return result.config.regions === undefined || (result.generator === 1 && !result.replay.includes("--regions"));
 }
 
-/** Before 0.4, the queue of a run with faults had a server of its own by default. */
+/** Whether a run used the default `--queue-on`. That default changed in 0.4: before, runs with faults had a separate queue server. */
 const hasDefaultQueuePlace = ({ replay }: RunResult): boolean => !replay.includes("--queue-on");
 
 /** The message that says why two results are not comparable. Undefined: they are comparable. */

@@ -19,16 +19,16 @@ interface Failure<Result> {
   group: string;
   what: string;
   shown: string;
-  /** Whether another run went far enough to see this failure, if it has it. */
+  /** Whether the other run tested enough to have detected this failure. */
   isReachedBy(other: Result): boolean;
 }
 
 /**
- * Compares violations, lost jobs and divergences. If the base did not have one of them, the comparison fails. If one
- * has vanished, the report says so. No statistics are needed.
+ * Compares the violations, lost jobs and divergences of two runs, without statistics. New ones fail the comparison, and
+ * fixed ones are reported.
  */
 export function compareCorrectness(base: RunResult, head: RunResult): Correctness[] {
-  // The symptoms of an accepted cause vary from run to run, and a new bug can have the same ones.
+  // Compare by root cause, because an accepted defect's symptoms vary between runs, and a new bug can have the same symptoms.
   if (head.known?.some(({ cause }) => cause) && hasCauses(base))
     return [
       ...compareCauses(base, head),
@@ -73,8 +73,8 @@ function compareFailures<Result extends RunResult>(
 }
 
 /**
- * The failures of a lock run. If both sides have one arm, the keys use its name in `names`, so that different locks can
- * be compared.
+ * Indexes a lock run's failures. If each run tested one lock, the keys use the lock name from `names`, so that
+ * different locks can be compared.
  */
 function lockFailures(result: LockResult, names: LockResult): Map<string, Failure<LockResult>> {
   const found = new Map<string, Failure<LockResult>>();
@@ -127,7 +127,7 @@ function lockFailures(result: LockResult, names: LockResult): Map<string, Failur
 const roundsOf = ({ arms, parts }: LockResult, arm: string): number =>
   (arms.find(({ name }) => name === arm)?.rounds.length ?? 0) * (parts?.done ?? 1);
 
-/** For results of version 0.1, whose findings have no fault. */
+/** Indexes the failures of a `harness app` result from version 0.1, whose findings do not record their fault. */
 function olderAppFailures(result: AppResult): Map<string, Failure<AppResult>> {
   return new Map(
     uniteFindings([result.findings]).map(({ check, class: kind, count }) => [
@@ -223,7 +223,7 @@ function compareCells(base: MatrixResult, head: MatrixResult): Correctness[] {
   for (const cell of head.cells) {
     const old = before.get(`${cell.lock}\n${cell.scenario}`);
     before.delete(`${cell.lock}\n${cell.scenario}`);
-    // A lock that is broken on purpose must still break.
+    // For a deliberately broken lock, the regression is that its defect is no longer detected.
     const expectBreak = onPurpose.has(cell.lock);
     const wrong = (one: MatrixCell | undefined) =>
       one !== undefined &&

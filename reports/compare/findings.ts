@@ -39,8 +39,7 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
     .map((found): Correctness => {
       const wasTried = before.hasTried(sole ? { ...found, subject: before.subjects[0]! } : found, head);
       const row = { ...name(found), base: wasTried ? "none" : NOT_TESTED, head: "violated" };
-      // Without known findings, the base's search stopped at its first one. Accepted findings that it never reached must not count
-      // as new.
+      // An accepted finding is not new if the base never tested it. The base's search may have stopped at an earlier violation.
       const isExcused = !wasTried && isCoveredBy(head.known ?? [], found);
       return { ...row, change: isExcused ? "unknown" : "appeared", fails: !isExcused };
     });

@@ -54,7 +54,8 @@ export function judgeMetrics(pairs: readonly MetricPair[], options: CompareOptio
   const measured = pairs.map((pair) => measure(pair, options)).filter((one) => one !== undefined);
   const tested = measured.filter(({ by }) => by === "test");
   const adjusted = holm(tested.map(({ p }) => p));
-  // A metric that became better must not help to prove a regression: the head could then pass by losing that gain.
+  // Treat improved metrics as p = 1 in Holm's correction. Otherwise improving one metric could turn another into a
+  // significant regression.
   const ofHarm = holm(tested.map((one) => (tendsToHarm(one) ? one.p : 1)));
   const adjustedOf = new Map(tested.map((one, index) => [one, (tendsToHarm(one) ? ofHarm : adjusted)[index] ?? 1]));
   const metrics = measured.map((one) => judge(one, adjustedOf.get(one), tested.length, options));
@@ -128,8 +129,8 @@ function chooseMethod(base: MetricSeries, rounds: readonly number[], threshold: 
 }
 
 /**
- * Whether a count is constant across rounds, within the threshold. A polling lock sends more commands on a slower machine. With only
- * one round, a fractional count is the only sign of that.
+ * Whether a count is constant across rounds, within the threshold, unlike a polling lock's command count. With a single
+ * round, only a whole number counts as constant.
  */
 function isSteady(rounds: readonly number[], threshold: number): boolean {
   if (rounds.length === 1) return Number.isInteger(rounds[0]);
@@ -167,7 +168,7 @@ function judge(
   const { group, step, metric, name, unit, better } = pair.base;
   const isFar = isFarWorse(one, options);
   const { verdict, note } = isFar ? FAR_WORSE : judgeByMethod(one, pAdjusted ?? 1, testedMetrics, options);
-  // A machine drifts between two stored runs. An interval from their rounds alone would be too narrow to be called 95 %.
+  // Show a range where a 95% interval would mislead. Between stored runs, for example, an interval would ignore machine drift.
   const isRange =
     by === "count" ||
     !(options.paired || options.simulated) ||
@@ -246,8 +247,9 @@ const FAR_FACTOR = 2;
 const FAR_WORSE: Judged = { verdict: "regressed", note: "far beyond the threshold" };
 
 /**
- * Whether a metric's whole interval lies far beyond the threshold, which waives the minimum numbers of requests and pairs. In
- * virtual time, it suffices that every round is that far out, or the estimated shift of a rank-tested metric.
+ * Whether a regression is so large that it fails without the usual minimum of requests and pairs. The whole confidence
+ * interval must be far beyond the threshold. In virtual time, a rank-tested metric's estimate suffices, as does another
+ * metric's range over all rounds.
  */
 function isFarWorse(one: MeasuredPair, options: CompareOptions): boolean {
   const { pair, by, shift, range, threshold } = one;
@@ -271,8 +273,8 @@ function fewerRequests({ base, head }: MetricPair): MetricSeries["requests"] {
 }
 
 /**
- * Does all the evidence show a change for the worse? This is so if the whole interval lies beyond the threshold.
- * Where the rounds are too few for an interval, each round must be at least twice as bad.
+ * Whether a metric's whole confidence interval is worse than the threshold. With too few rounds for an interval, every
+ * round must be at least twice as bad.
  */
 function looksWorse(one: MeasuredPair): boolean {
   const { pair, base, head, shift, range, threshold } = one;
@@ -289,9 +291,9 @@ export type Thresholds = Readonly<Record<string, number>>;
 export interface CompareOptions {
   /** True: rounds with the same number were interleaved (`compare --run`). False: two stored results. */
   paired: boolean;
-  /** True: both sides ran in virtual time with one seed. Their rounds form pairs, whenever they ran. */
+  /** True if base and head were simulated with the same seed, so that their rounds can be paired even across separate runs. */
   simulated?: boolean;
-  /** Rounds to leave out at the start of both, as warm-up. */
+  /** The number of initial warm-up rounds to discard from both runs. */
   warmupRounds?: number;
   /** The smallest relative changes that count, 0.05 for 5 %. They override the defaults. */
   thresholds?: Thresholds;

@@ -22,7 +22,7 @@ import { hasSameNetwork } from "./seeds.ts";
 import { compareQuantile, listBenchmarkSlices } from "./stored-tail.ts";
 
 export const DEFAULT_THRESHOLD = 0.15;
-/** Factors that widen a timing's regression limit on a different or disturbed machine. */
+/** Factors that widen a timing's regression limit if the runs used different machines, or if machine stalls affected a benchmark. */
 export const MARGINS = { otherMachine: 1.5, disturbed: 2.5 } as const;
 export const DISTURBED = "the machine disturbed a latency benchmark";
 
@@ -68,13 +68,14 @@ interface Change extends Pick<LockRow, "metric" | "name" | "unit" | "divisors"> 
   head: number;
   /** The lowest and the highest ratio that the measurements allow. */
   interval: readonly [number, number];
-  /** How the machine may have changed a timing beyond its interval. `unknown`: its phase has neither a control nor a stall meter. */
+  /** Machine noise that the timing's confidence interval does not cover. `unknown`: neither a reference nor stalls were measured. */
   noise?: "stalls" | "other speed" | "unknown" | undefined;
 }
 
 /**
- * A metric has changed only if its whole interval lies beyond the threshold, and is the same only if its interval excludes a regression.
- * @param margin widens the limit for a change, but not the limit for "the same"
+ * Judges a metric by its confidence interval: changed if entirely beyond the threshold, and unchanged only if a
+ * regression is ruled out.
+ * @param margin widens the threshold for reporting a change, but not for the "unchanged" verdict
  */
 function judgeChange(change: Change, threshold: number, margin = 1): LockRow {
   const { metric, name, unit, better = "lower", base, head, divisors, interval } = change;
@@ -134,7 +135,10 @@ function judgeExact(metric: ExactMetric, sides: Sides, thresholds: Thresholds): 
   return [{ ...row, gated: isCauseGated(name, explains, thresholds), note, rule: "exact" }];
 }
 
-/** A user who raises the threshold of a timing accepts its causes too, unless they have a threshold of their own. */
+/**
+ * Whether a cost metric can fail the comparison. Raising the related timing's threshold exempts the cost, unless the
+ * cost has its own threshold.
+ */
 const isCauseGated = (name: string, explains: string, thresholds: Thresholds): boolean =>
   ownThresholdOf(name, thresholds) !== undefined || (ownThresholdOf(explains, thresholds) ?? 0) <= DEFAULT_THRESHOLD;
 
@@ -183,7 +187,7 @@ function judgeTiming(change: Change, sides: Sides, thresholds: Thresholds): Lock
   return { ...inconclusive(row, DISTURBED), looksWorse: row.looksWorse === true };
 }
 
-/** A ratio to a reference depends on the cores and caches that a run really had. Very different references mean different machines. */
+/** Flags two runs whose reference timings differ enough to indicate different hardware, which also distorts ratios to the reference. */
 const compareSpeeds = (base: number, head: number): Change["noise"] =>
   Math.max(base / head, head / base) > MARGINS.otherMachine ? "other speed" : undefined;
 
@@ -261,7 +265,8 @@ function compareRate(metric: RateMetric, sides: Sides): Change[] {
   return comparePlainRate(metric, sides).map((plain): Change => {
     if (metric.phase !== "saturation" || !before || !after) return plain;
     const [low, high] = intervalOfRatio(after, before);
-    // A lock that mostly waits does not get faster with the machine, so its own rate must have changed too.
+    // Unless the machine was saturated, require the absolute throughput to change too. A lock that mostly waits does
+    // not scale with CPU speed.
     const { machine } = sides[0].fullLoad ?? {};
     const speed = machine && findSaturation(machine) ? 1 : after.withoutLock / before.withoutLock;
     return {

@@ -22,7 +22,10 @@ function listGroups(result: RunResult): string[] {
   return [...new Set(result.properties?.map(({ arm = "" }) => arm))];
 }
 
-/** The head's name for a group of the base. If each side has only one, their names may differ. Undefined: the head did not run it. */
+/**
+ * Finds the head's counterpart of a base lock, data type or benchmark group. If each run has only one, they match
+ * regardless of name.
+ */
 export function findGroup(group: string, base: RunResult, head: RunResult): string | undefined {
   const [before, after] = [listGroups(base), listGroups(head)];
   return before.length === 1 && after.length === 1 && before[0] === group
@@ -39,7 +42,7 @@ export function matchLocks(base: RunResult, head: RunResult): [base: Measurement
   });
 }
 
-/** The benchmark results that only the base has. An older version of Holdfast may not know them. */
+/** Lists the benchmark metrics that the head run lacks. Empty if the head used an older Holdfast version, which may not measure them. */
 export function listLostMeasurements(base: RunResult, head: RunResult): Correctness[] {
   if (head.tool.version.localeCompare(base.tool.version, "en", { numeric: true }) < 0) return [];
   const lost = { change: "unknown", base: "measured", head: NOT_TESTED, fails: false, blocks: true } as const;
@@ -76,7 +79,7 @@ export const isPair = (match: Match): match is MetricPair => match.head !== unde
 /** Metrics that any completed call, job or schedule produces. Others may be missing because a version or lock does not record them. */
 const ALWAYS_MEASURED = /^((acquire|response)\.p50|achieved|cycles|fairness|schedules|benchmark)$/;
 
-/** The figures that the base has in more rounds than the head. */
+/** Lists the metrics that the head measured in fewer rounds than the base. */
 export function listLostFigures(matches: readonly Match[], base: RunResult, head: RunResult): Correctness[] {
   if (head.status === "interrupted") return [];
   const hasSameRounds =
@@ -169,7 +172,8 @@ export function listLostProperties(
     if (isNewViolation(row) && old?.state === "held")
       return [{ ...describe(row, old), change: "appeared", head: "violated", fails: true }];
     if (row.state !== "not tested" || lacksOnlyControl(row, head)) return [];
-    // Short interleaved rounds or an earlier failure can excuse an untested property, unless the base did better.
+    // Tolerate an untested property after short interleaved rounds or an earlier failure, unless that property passed
+    // in the base run.
     const isExcused = paired
       ? old?.state === "not tested" && row.name !== "progress" && head.kind === "lock"
       : head.status === "failed";

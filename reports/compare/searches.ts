@@ -36,7 +36,7 @@ function marginsOf({ margins, ttlMs }: ExploreResult): Map<string, Margin> {
     const shown = `${seconds(standsMs)}${breaksMs === null ? " or more" : ""}`;
     all.set(fault, { what: `margin for ${fault}`, shown, rankMs: standsMs });
   }
-  // This margin is missing only if the lock uses about the requested lease.
+  // A missing `worker-kill` margin means that a dead worker's key lasts about as long as the requested TTL.
   const leaseMs = all.get(KILL)?.rankMs;
   const shown = leaseMs === undefined ? `about ${seconds(ttlMs)}` : seconds(leaseMs);
   return all.set(KILL, { what: `wait after ${KILL}`, shown, rankMs: -(leaseMs ?? ttlMs) });

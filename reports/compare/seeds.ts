@@ -7,8 +7,8 @@ import type { RunResult } from "../../harness/results/result-schema.ts";
 const withoutTargets = ({ plan }: LockResult): string => plan.faultsText.replaceAll(/target=[^,)]*/g, "");
 
 /**
- * Whether two runs' faults differ only in their random choices. A fault file may have been edited, so with one only the targets may
- * differ.
+ * Whether two runs' faults differ only because of their seeds. Faults from a file, which may have been edited, must
+ * match except for their targets.
  */
 export function differsOnlyByDraw(base: LockResult, head: LockResult): boolean {
   const [asked, askedNow] = [base, head].map(({ config }) => [config.faults ?? []].flat().join("\n"));

@@ -42,11 +42,11 @@ export interface MetricSeries {
   hasTooFewSamples?: boolean;
   /** True if a single event determines the metric, so that only a drastic regression fails. */
   isExtreme?: boolean;
-  /** Changes smaller than this do not count, in the unit. */
+  /** The smallest absolute change that counts, in the metric's unit. */
   floor: number;
   /** True: a count, which does not depend on the speed of the machine. */
   isCount?: boolean;
-  /** The figure that the run's own report gives, where it is not the median of the rounds. */
+  /** The metric's value in the run's own report, if that value is not the median of the rounds. */
   overall?: number | undefined;
   /** Round -> value. */
   rounds: Map<number, number>;
@@ -103,7 +103,7 @@ function lockSeries(result: LockResult, side: Side): MetricSeries[] {
 
 const sharesKeys = ({ config }: LockResult): boolean => (config?.keys ?? "per-job") !== "per-job";
 
-/** An unfair lock has a better median wait than a fair one. So only the tail counts. */
+/** The p99 wait for a lock. The median is not compared, because it would favor an unfair lock. */
 const waitSeries = (arm: ArmResult | SweepPoint, step?: string): MetricSeries[] =>
   latencySeries(arm, "grant", ({ grant }) => grant, true)
     .filter(({ metric }) => metric === WAIT)

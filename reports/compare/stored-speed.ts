@@ -1,5 +1,5 @@
-// The speed of a lock in two stored results. They may come from different machines, so a time alone says little.
-// The fixed factors here apply only if a run did not record the stalls of its machine. Otherwise lock-rules.ts decides.
+// Compares a lock's speed in two stored results, which may come from different machines. This file's fixed thresholds
+// apply only if a run did not record machine stalls; otherwise lock-rules.ts applies.
 
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import type { ArmResult, Latency, LatencyBenchmark, LockResult } from "../../harness/results/lock-schema.ts";
@@ -18,7 +18,7 @@ import { compareTail, type TimedCalls } from "./stored-tail.ts";
 interface LockRun {
   arm: ArmResult;
   result: LockResult;
-  /** Set only if both sides have a latency benchmark. Otherwise their rounds are compared. */
+  /** The latency benchmark, if both runs have one. Otherwise the latencies of the rounds are compared. */
   benchmark: LatencyBenchmark | undefined;
 }
 
@@ -33,7 +33,7 @@ function listTimedCalls({ arm, result, benchmark }: LockRun, call: LockCall): Ti
   });
 }
 
-/** A round, a benchmark slice, or a pair of slices at full load. For a throughput, the times are those for each job. */
+/** One timing and its reference, from a round or a benchmark slice. Throughput is expressed as time per job. */
 interface Reading {
   ms: number;
   /** The reference time: a plain round trip, or a job in the no-lock slice. */
@@ -42,7 +42,7 @@ interface Reading {
   count: number;
 }
 
-/** A figure that is judged against a reference of its own run. */
+/** A metric that is normalized by a reference timing from the same run. */
 interface ReferencedFigure {
   metric: string;
   name: string;
@@ -52,11 +52,11 @@ interface ReferencedFigure {
   /** Whether this many samples, over all of the base's readings, are enough. */
   isEnough(count: number): boolean;
   read(run: LockRun): Reading[];
-  /** The figure of the whole run, as its own report gives it. */
+  /** The metric's value for the whole run, as shown in that run's report. */
   overall(run: LockRun): number | null;
 }
 
-/** A default run has about this many calls outside pauses. With fewer, the thresholds grow as the noise does. */
+/** The typical number of lock calls outside pauses in a default run. Smaller samples are noisier, and get wider thresholds. */
 const MEASURED_COUNT = 150;
 
 type Percentile = "p10" | "p50" | "p90";
@@ -67,7 +67,7 @@ function readMs(latency: Latency | undefined, percentile: Percentile): number | 
   try {
     return latencyAtPercentiles(latency.hdr, [10])[0]?.valueMs ?? null;
   } catch {
-    // The stored histogram may be missing or damaged. The percentiles beside it are still judged.
+    // Skip p10 if the stored histogram is missing or damaged. The other percentiles are stored separately.
     return null;
   }
 }
@@ -91,7 +91,7 @@ const latencyFigure = (call: LockCall, percentile: Percentile, threshold: number
 
 const VIRTUAL_REFERENCE_MS = 0.1;
 
-/** The compared timings and their thresholds. Noise only adds time, so p10 is the least disturbed and best reveals a per-call cost. */
+/** The compared timings and their thresholds. p10 has the tightest threshold, because machine noise affects the fastest calls least. */
 const FIGURES: readonly ReferencedFigure[] = [
   latencyFigure("acquire", "p10", 0.5),
   latencyFigure("release", "p10", 0.6),
@@ -110,7 +110,7 @@ const FIGURES: readonly ReferencedFigure[] = [
     read({ arm: { name }, result: { fullLoad } }) {
       const { withLock = [], withoutLock = [] } = fullLoad?.find(({ arm }) => arm === name)?.slices ?? {};
       return withoutLock.flatMap((without, pair) =>
-        // A slice without a done job counts as one job a second, so that its time is finite.
+        // Clamp the throughput to at least one job per second, so that the time per job is finite.
         without > 0
           ? { ms: 1_000 / Math.max(withLock[pair] ?? 0, 1), referenceMs: 1_000 / without, count: MEASURED_COUNT }
           : [],
@@ -208,7 +208,7 @@ function canUseReference(base: LockResult, head: LockResult): boolean {
   return !base.simulated || hasSameNetwork(base, head);
 }
 
-/** Whether jobs arrive at one given rate. Only then are two stored runs judged by their references. */
+/** Whether jobs arrive at one fixed rate, which is required for comparing stored runs by their reference timings. */
 export const hasSteadyLoad = ({ sweep, arms }: LockResult): boolean =>
   sweep === undefined && arms.every(({ cyclesPerSecond }) => cyclesPerSecond === null);
 
@@ -274,7 +274,8 @@ function judgeFigure(
   const harms = head.map(({ ms, referenceMs }) => harmOf(ms, expectedAt(referenceMs)));
   const harm = medianOf(harms);
   const limit = Math.log1p(threshold);
-  // Unchanged code reached half of the limit only in its worst pair of runs, so exceeding that in every round is suspicious.
+  // Flag a metric if every round exceeds half of the regression limit. Unchanged code got that far only in the noisiest
+  // runs measured.
   const looksWorse = harm <= limit && Math.min(...harms) > limit / 2;
   const clearVerdict = harm > limit ? "regressed" : harm < -limit ? "improved" : "unchanged";
   const shown = (ms: number) => (isThroughput ? 1_000 / ms : ms);
@@ -304,7 +305,7 @@ function judgeFigure(
   };
 }
 
-/** The times that the code of the base may take on another machine. */
+/** The predicted range of the base code's timing on another machine. */
 interface Expected {
   leastMs: number;
   mostMs: number;
@@ -325,7 +326,10 @@ function expectation(base: readonly Reading[], isThroughput: boolean): (referenc
   };
 }
 
-/** The logarithm of the factor by which a time lies outside of what is expected. Below zero, it is shorter. */
+/**
+ * The log-ratio of a timing to the nearest end of its expected range: positive if slower, negative if faster, and 0
+ * within the range.
+ */
 const harmOf = (ms: number, { leastMs, mostMs }: Expected): number =>
   Math.log(ms / Math.min(Math.max(ms, leastMs), mostMs));
 
@@ -343,14 +347,17 @@ function besideReferences(metric: ComparedMetric): ComparedMetric {
   return { ...rest, gated: false, verdict: "inconclusive", looksWorse: false, note: "not tested: no reference timing" };
 }
 
-/** Without a reference, each round of the head must be this many times as slow as each of the base. A latency must also grow by `ms`. */
+/**
+ * The regression limit without reference timings: every head round must be `factor` times as slow as every base round,
+ * and latency must rise by `ms`.
+ */
 export const BEYOND_ANY_MACHINE = { factor: 20, ms: 10 } as const;
 
 const BY_FACTOR = /^(acquire(OutsideFaults)?\.p50|(release|grant)\.p50|cycles)$/;
 
 function byFactor(metric: ComparedMetric, base: LockResult, head: LockResult): ComparedMetric {
   const { baseRounds, headRounds, better, verdict } = metric;
-  // The median of all calls may lie in a pause on one side, and outside of it on the other.
+  // The median acquire latency is not comparable if an injected pause may dominate it in only one of the runs.
   const mayBePause =
     metric.metric === "acquire.p50" && [base, head].some(hasPausedCalls) && !outlastsEveryGap(base, head);
   const isCopy = metric.metric === "acquireOutsideFaults.p50" && ![base, head].some(hasPausedCalls);
@@ -375,6 +382,6 @@ function byFactor(metric: ComparedMetric, base: LockResult, head: LockResult): C
 const hasPausedCalls = ({ arms }: LockResult): boolean =>
   arms.some(({ acquire, acquireOutsideFaults }) => acquireOutsideFaults.count < acquire.count);
 
-/** A lock may be so slow that each of its calls overlaps a pause. It must not escape by having no call to judge. */
+/** Whether the head's lock is so slow that every acquire overlaps a pause. Excluding paused calls would then hide the regression. */
 const outlastsEveryGap = (base: LockResult, head: LockResult): boolean =>
   hasSameNetwork(base, head) && comparedArms(head).some(({ acquireOutsideFaults }) => acquireOutsideFaults.count === 0);

@@ -39,7 +39,10 @@ export function compareTail(
   };
 }
 
-/** The ratios of head to base that sampling error, the differences between slices and a change in the PINGs allow. */
+/**
+ * Compares one latency quantile. The head/base interval allows for sampling error, variation between slices, and
+ * changes in PING latency.
+ */
 export function compareQuantile(
   baseSlices: readonly TimedCalls[],
   headSlices: readonly TimedCalls[],
@@ -90,7 +93,7 @@ function pool(slices: readonly TimedCalls[]): TimedCalls | undefined {
   try {
     return { calls: mergeLatencies(calls), reference: references.length > 0 ? mergeLatencies(references) : undefined };
   } catch {
-    // A damaged histogram rules out the tail. The stored medians can still be compared.
+    // Skip the tail latency comparison if a histogram is damaged. The stored medians can still be compared.
     return undefined;
   }
 }

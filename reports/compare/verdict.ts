@@ -51,7 +51,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
     );
   if (head.status === "interrupted") return outcome("inconclusive", "unknown", "The head run was interrupted.");
   const blocking = correctness.filter(({ blocks }) => blocks);
-  // A lock run may be UNKNOWN only for lack of a baseline, which a comparison does not need, so its properties decide instead.
+  // Ignore a lock run's own UNKNOWN status, and use its properties instead. The status may only reflect a missing no-lock baseline.
   if (blocking.some(({ change }) => change === "unknown") || (head.status === "unknown" && of !== "lock"))
     return outcome("inconclusive", "unknown", NO_VERDICT);
   if (blocking.length > 0)
@@ -95,7 +95,7 @@ export function conclude({ metrics, correctness, rounds, of, head }: Compared, o
   return outcome("unchanged", "passed", sentences([reason, left]));
 }
 
-/** A longer list of metrics is left to the table. */
+/** The maximum number of metrics to name in the verdict. The table lists them all. */
 const MAX_NAMED = 4;
 
 const isOpen = ({ verdict, isImprecise }: ComparedMetric): boolean => verdict === "inconclusive" && !isImprecise;
@@ -207,9 +207,9 @@ export function confirmComparison(first: CompareResult, second: CompareResult, o
 }
 
 /**
- * How small a change this machine can show, measured by comparing a configuration with itself. The noise of a metric is
- * the greatest change within its interval. The threshold is the default, or twice the noise if that is more, in whole
- * per cent.
+ * Suggests thresholds from a comparison of identical configurations. A metric's noise is the largest change within its
+ * confidence interval. The suggested threshold is twice that noise, rounded up to a whole percent, and never below the
+ * current threshold.
  */
 export function calibrationOf({ metrics }: CompareResult, own?: Thresholds): Calibration[] {
   return metrics

@@ -11,7 +11,7 @@ import { type Duplicates, describeDuplicates } from "../summary/lock-figures.ts"
 import { formatMultiple, inRoundTrips, type LockCall } from "../summary/reference.ts";
 import { formatJobsPerSecond, summariseThroughput } from "../summary/throughput.ts";
 
-/** The names and colours of the two sides in every chart. Their paths and commits stand beside the verdict. */
+/** The labels and colours of the base and head runs in every chart. */
 export const SIDES = [
   { side: "base", label: "Base", series: "s-control" },
   { side: "head", label: "Head", series: "s1" },

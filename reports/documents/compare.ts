@@ -76,7 +76,7 @@ export function compareDocument(result: CompareResult): ReportDocument {
   };
 }
 
-/** The locks of both sweeps in one plot. */
+/** Plots the base and head sweeps together, with one line per lock and run. */
 function bothSweeps(result: CompareResult): Section[] {
   if (!result.sweeps) return [];
   const locks = [result.sweeps.base, result.sweeps.head].flatMap((sweep, side) =>
@@ -189,7 +189,7 @@ function rounds(result: CompareResult) {
   return roundPairs(shown.length > 0 ? shown : result.metrics, hasPairs(result));
 }
 
-/** What each run was, and what differs between them. */
+/** Describes the base and head runs side by side, and lists their differences. */
 function sides(result: CompareResult): Block[] {
   const both = [result.base, result.head];
   const row = (what: string, of: (side: ComparedSide) => Cell): Cell[] => [what, ...both.map(of)];

@@ -130,7 +130,7 @@ const folded = (details: string, examples: readonly Example[]): Block[] =>
 /** Converts a counterexample to a displayable cause, with steps instead of history events. */
 export function exampleOf({ crdt, failure }: Example): ShownCause {
   const { oracle, index, seed, replay } = failure;
-  // Schedules are counted by oracle. If an oracle has several causes, the count of each is not known.
+  // Failed schedules are counted per oracle, so the count applies to this cause only if the oracle has no other causes.
   const isOnlyCause = counterexamplesOf([crdt]).first.filter((other) => other.failure.oracle === oracle).length <= 1;
   const finding = {
     check: oracle,
@@ -280,7 +280,10 @@ const MAX_APPLICATION_STEPS = 16;
 const MAX_DIFFERENCES_SHOWN = 4;
 const ROUTINE_STEP_KINDS: ReadonlySet<string> = new Set(["send", "deliver", "exchange", "timer"]);
 
-/** Chooses about `maxSteps` steps. A shrunk counterexample of an application keeps every action and fault, and gives up routine messages instead. */
+/**
+ * Selects about `maxSteps` counterexample steps to display. For an application, routine messages are dropped before
+ * actions and faults.
+ */
 function chooseSteps(failure: ConvergeFailure, all: readonly ShownStep[]): ShownStep[] {
   const routine = all.filter(
     ({ step, index }) => ROUTINE_STEP_KINDS.has(step.kind) && !step.refused && index !== failure.failedAt,
@@ -351,8 +354,8 @@ interface Layout {
 }
 
 /**
- * A counterexample as a space-time diagram: regions are lines, time goes down, messages are arrows. Beside each step
- * stands what it changed. Regions and events without any effect are left out.
+ * Draws a counterexample as a space-time diagram, with regions as vertical lines and messages as arrows. Each step is
+ * labelled with its changes. Regions and events without any effect are omitted.
  */
 function spaceTime(failure: ConvergeFailure, regionIds: readonly string[]): Markup {
   const rows = shownSteps(failure)

@@ -40,7 +40,10 @@ export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocu
   return () => html`<div class="cards">${draw()}</div>${result.status !== "failed" && drawDuplicateExample(result)}`;
 }
 
-/** The histograms that include the Redis pause, and the stalls of the machine. Empty if the run had no latency benchmark. */
+/**
+ * Draws two acquire latency histograms: one with the Redis pause, and one including machine stalls. Empty without a
+ * latency benchmark.
+ */
 export function drawDisturbedAcquires(result: LockResult, arms: DrawnArms): Markup {
   const draw = (metric: LatencyMetric, note: string | undefined): Markup =>
     latencyHistogram(

@@ -1,4 +1,4 @@
-// The page's account of duplicates: how many each combination of lock and handler had, and how one of them happened.
+// Renders the HTML report's duplicate counts for each lock and handler, and one example of a duplicated job.
 import { lockMetrics } from "../../harness/results/lock-metrics.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { Tone } from "../document.ts";

@@ -24,7 +24,7 @@ import { count, plain, quiet, toneOfDuplicates } from "./lock-tables.ts";
 /** No-break spaces, because HTML and Markdown would drop ordinary ones. The terminal prints ordinary spaces. */
 const INDENT = "\u00a0\u00a0";
 
-/** The metrics of the first screen. Undefined: nothing was measured. */
+/** The table of headline metrics. Undefined if nothing was measured. */
 export const headlineTable = (result: LockResult): Table | undefined =>
   tableOf(
     result,
@@ -53,7 +53,7 @@ type Row = [label: string, ...cells: Cell[]];
 function tableOf(result: LockResult, metrics: readonly LockMetric[], isDetailed = false): Table | undefined {
   const columns = columnsOf(result);
   const detailsOf = (metric: LockMetric): Row[] => {
-    // The page, which has the detailed table, draws the histogram instead.
+    // Omit the text histogram from the detailed table, because the HTML report draws it as a chart.
     if (metric === chooseAcquire(result) && !isDetailed) return histogramRows(metric, columns);
     if (metric === lockMetrics.fullLoad) return changeRows(columns);
     if (metric !== lockMetrics.duplicates) return [];

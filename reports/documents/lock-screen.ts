@@ -70,13 +70,13 @@ export function summariseForTerminal(result: LockResult, causes: readonly ShownC
   return {
     figures,
     isForEveryVerdict: true,
-    // The events of a mere duplicate show only that the job ran twice, which the verdict says.
+    // Omit the events of a duplicate finding: they show only that a job ran twice, which the verdict already states.
     finding: worst?.findings[0].check === "duplicates" ? undefined : worst,
     notes: [...others.map(({ arm, title }) => `Also in the report: ${visible(arm, 60)}: ${title}.`), ...conditions],
   };
 }
 
-/** Nearly every lock with a TTL has exactly these limits, so they have a wording that fits on one line. */
+/** The tolerated failures that nearly all TTL locks share, which the terminal summarizes in one line. */
 const USUAL_LIMITS = [LIMIT_LINES["outlived lease"], LIMIT_LINES["late grant"], LIMIT_LINES["lost writes"]];
 const USUAL_LIMITS_LINE =
   "Not guaranteed: exclusion if a job, a pause or an acquire outlasts the TTL, or Redis loses writes.";

@@ -20,7 +20,7 @@ export function causesOf(findings: readonly ShownFinding[]): Cause[] {
 /** A finding's title, explanation and fix. Undefined if only older versions produce this kind of finding. */
 export function textOfFinding(finding: Classified): FindingClass | undefined {
   const text = findingClassOf(finding);
-  // The class of an app finding has no `fix` unless its cause is proven.
+  // The cast is needed because `harness app` finding texts have no `fix` unless the cause is proven.
   return text ? { ...text, ...olderTextOf(finding) } : (appFindingTexts[finding.class] as FindingClass | undefined);
 }
 
@@ -54,11 +54,11 @@ export function meaningOf(finding: { check: string; class: string }): string | u
   return said.length === 0 ? undefined : said.join(" ");
 }
 
-/** The title of an oracle. It follows the name of the data type. Undefined for a user's oracle. */
+/** An oracle's failure title, worded to follow a data type's name. Undefined for a user-defined oracle. */
 export const titleOfOracle = (oracle: string): string | undefined => ORACLES.find(({ name }) => name === oracle)?.title;
 
 interface DescribedEvent {
-  /** Since the first event of the excerpt, ms. */
+  /** The event's time in ms, relative to the excerpt's first event. */
   sinceFirstMs: number;
   actor: string;
   what: string;
@@ -79,7 +79,7 @@ const LONG_KEY = 24;
 export function describeEvidence(evidence: readonly Evidence[]): DescribedEvidence {
   const common = { round: shared(evidence, "round"), key: shared(evidence, "key"), job: shared(evidence, "job") };
   const first = evidence[0]?.atNs ?? 0;
-  // The heading has the whole key. In the lines below it, its last part is enough.
+  // Abbreviate a long key to its last segment in the event lines, because the heading shows the full key.
   const key = String(common.key ?? "");
   const end = key.length > LONG_KEY ? /:[^:]+$/.exec(key)?.[0] : undefined;
   const brief = (text: string) => (end === undefined ? text : text.split(key).join(`…${end}`));
@@ -104,8 +104,8 @@ export function describeEvidence(evidence: readonly Evidence[]): DescribedEviden
 }
 
 /**
- * False if the commands in the evidence do not contain this token. A lock that runs a function hides its real token.
- * The history then has a substitute, which would only confuse the reader.
+ * Whether an event's lock token is worth showing. False if the traced Redis commands never use the token, as with the
+ * placeholder recorded for a callback-style lock.
  */
 function isTokenOfRedis({ token = "" }: Evidence, evidence: readonly Evidence[]): boolean {
   const words = evidence.flatMap(({ detail }) => [detail?.args ?? [], detail?.scriptArgs ?? []].flat()).map(String);

@@ -10,7 +10,7 @@ export interface Span {
 
 export interface LaneHold extends Span {
   key: string | undefined;
-  /** Until when the library had promised the lock, ms; absent where it promised nothing. */
+  /** The lock's expiry time according to its library, in ms. Undefined if the library reported none. */
   claimEndsMs: number | undefined;
   /** True: the end of the hold is not known. `toMs` is then its latest possible end, or the end of the excerpt. */
   open: boolean;
@@ -65,7 +65,7 @@ export function laneDiagram(evidence: readonly Evidence[]): LaneDiagram {
   return { endMs, lanes: all, faults: faultSpans(evidence, ms, endMs), overlaps: overlapsOf(all) };
 }
 
-/** Moves events without an execution into the first execution of their worker, if the excerpt has one. */
+/** Moves events that belong to no job execution into their worker's first execution lane, if there is one. */
 function withoutStrays(lanes: readonly Lane[]): Lane[] {
   return lanes.filter((lane) => {
     const home = lanes.find((other) => other !== lane && other.worker === lane.worker && other.execution !== undefined);
@@ -110,7 +110,7 @@ function isOver({ op, outcome }: Evidence): boolean {
   return op === "release" || op === "lost";
 }
 
-/** Whether the event has the exact end of a hold. The death of a worker and the reply to a release are seen later. */
+/** Whether an event marks the exact end of a lock hold. Worker deaths and release replies do not, because they are observed late. */
 const showsTheEnd = ({ op, phase }: Evidence): boolean => op === "lost" || (op === "release" && phase === "invoke");
 
 function claimEnd({ atNs, promiseEndsAtNs, validUntilMs, wallMs }: Evidence, atMs: number): number | undefined {

@@ -5,7 +5,7 @@ import { tagOf } from "../../harness/results/causes.ts";
 export interface Classified {
   check: string;
   class: string;
-  /** Missing in the results of older versions. */
+  /** The finding's kind. Its absence identifies a result from an older version. */
   kind?: string | undefined;
   evidence?: readonly {
     atNs: number;
@@ -22,7 +22,7 @@ const unchecked = (verb: string, act: string, step: string) => ({
   fix: `Compare the token and ${act} the key in one Lua script.`,
 });
 
-/** Finding texts for results from versions that did not record a command's sender, and so proved less or had other causes. */
+/** Finding texts for older results, which did not record who sent each command and so need different explanations. */
 const OLDER: Readonly<Record<string, Partial<FindingClass>>> = {
   "ownership: deleted": unchecked("deleted", "delete", "deletion"),
   "ownership: extended": unchecked("extended", "extend", "extension"),
@@ -41,7 +41,7 @@ const OLDER: Readonly<Record<string, Partial<FindingClass>>> = {
   },
 };
 
-/** What differs from today's text of the class, if an older version stored the finding. */
+/** Returns the text overrides for a finding that an older version stored, if any apply. */
 export function olderTextOf(finding: Classified): Partial<FindingClass> | undefined {
   const { check, kind, evidence } = finding;
   if (kind !== undefined || evidence === undefined) return undefined;

@@ -38,7 +38,7 @@ export function causeInSchedule(findings: readonly Finding[]): Cause {
   if (mistake === undefined || root.check === "exclusion") return cause;
   if (told === root) return { ...cause, title: mistake };
   if (told.check !== "exclusion") return cause;
-  // Only the finding of a semaphore has a title of its own.
+  // A mutual exclusion finding has a custom title only for a semaphore, which allows several holders.
   const holders =
     told.title !== undefined ? "Too many workers" : isOneWorker ? "Two jobs of one worker" : "Two workers";
   return { ...cause, title: `${holders} held the same lock, because ${asClause(mistake)}`, why: explanation };

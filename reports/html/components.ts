@@ -137,8 +137,8 @@ export function command(text: string): Markup {
 }
 
 /**
- * A closed section with many elements. With JavaScript, the elements are added to the page when somebody opens the
- * section. Without it, they are part of the page from the start.
+ * Defers rendering of a large collapsed section until the reader expands it. Without JavaScript, the content is
+ * rendered immediately.
  */
 export const folded = (content: Fragment): Markup => html`<noscript>${content}</noscript>`;
 

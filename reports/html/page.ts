@@ -263,7 +263,7 @@ export function renderBundleHtml(results: readonly Result[]): string {
   });
 }
 
-/** An inconclusive comparison passes, but the top of the page must not hide what it saw. */
+/** The headline for a bundle of passing reports. It mentions any inconclusive comparison, since that also counts as a pass. */
 function whyBundlePasses(results: readonly Result[]): string {
   const open = results.find((result) => result.kind === "compare" && result.verdict === "inconclusive");
   if (open === undefined) return "Nothing was found.";

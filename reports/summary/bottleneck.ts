@@ -37,7 +37,7 @@ export function findBottleneck(
   return { what: "harness", why: `in one round, half of the jobs were enqueued at least ${formatMs(lateMs)} late` };
 }
 
-/** Undefined: neither the processors nor a worker's event loop were saturated. */
+/** Reports saturated CPUs or a saturated worker event loop as the bottleneck. Undefined if neither was saturated. */
 export function findSaturation({ busyShare = 0, workerBusyShare }: MachineUsage): Bottleneck | undefined {
   if (busyShare >= SATURATED) return { what: "machine", why: `its processors were ${percent(busyShare)} busy` };
   if (workerBusyShare < SATURATED) return undefined;

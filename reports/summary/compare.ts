@@ -88,7 +88,7 @@ function nothingCompared({ status, rounds, metrics, correctness }: CompareResult
   return status === "interrupted" && rounds.base + rounds.head + metrics.length + correctness.length === 0;
 }
 
-/** The end of the headline. Empty if each metric has a clear result. */
+/** A headline suffix about inconclusive metrics. Empty if every metric has a clear result. */
 function unclearMetrics({ metrics }: CompareResult): string {
   const gated = metrics.filter((metric) => metric.gated);
   if (gated.length === 0) return ", and no metric could be tested";
@@ -98,7 +98,7 @@ function unclearMetrics({ metrics }: CompareResult): string {
   return `, and ${what} gave no clear result`;
 }
 
-/** What became of the failures of the base. */
+/** A headline phrase that counts the results tested in only one run, or else the base failures that did not recur. */
 function failuresNow({ correctness }: CompareResult): string {
   const unknown = correctness.filter(({ change }) => change === "unknown").length;
   if (unknown > 0)

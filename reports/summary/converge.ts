@@ -65,7 +65,7 @@ function describeModuleControl({ name, withSeparateModules }: ConvergeCrdt): str
   ];
 }
 
-/** Replicas can agree on a view that lacks an update. A pass must say so in its first sentence. */
+/** A headline suffix about tolerated data loss, because replicas can converge and pass even though an update was lost. */
 function describeLosses(crdts: readonly ConvergeCrdt[]): string {
   const limits = crdts.flatMap((crdt) => crdt.limits ?? []);
   const update = limits.find(({ kind }) => kind !== "restore");
@@ -79,7 +79,7 @@ function describeLosses(crdts: readonly ConvergeCrdt[]): string {
 /** The title of an oracle. For a user's oracle, this is its name. */
 export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? visible(oracle, 60);
 
-/** The shortest counterexample of the most frequent failure. One that needs no fault goes before it. */
+/** Picks the counterexample to feature: a fault-free one if possible, or else the shortest one of the most frequent failure. */
 export function worstExample(result: ConvergeResult): Example | undefined {
   const crdt = result.crdts.find((one) => one.mutant === undefined && crdtVerdict(one) === "broke");
   const failure = crdt && findWorst(crdt);
@@ -161,7 +161,7 @@ export function endText(
   const merges = steps.filter(({ kind }) => kind === "exchange");
   if (JUDGES_AGREED_VIEW.includes(oracle)) return "After the final exchange, all replicas agree on a wrong view";
   if (merges.length === 0) return "After the last step";
-  // Version 0.1 stored neither the single merges nor the wrong replica.
+  // Use generic wording for results from 0.1, which recorded neither the individual merges nor which replica was wrong.
   if (merges.every(({ received }) => received === undefined)) return "After all replicas had exchanged everything";
   const [id, other] = [region, comparedWith].map((index) => visible(regionIds[index ?? -1] ?? "", 20));
   const isNew = steps.some((step) => step.kind === "join" && step.region === region);
@@ -179,7 +179,8 @@ export function changesOfStep(
   const before = steps.slice(0, index).findLast(({ region, value }) => region === step.region && value !== undefined);
   const changes = changesBetween(before?.value ?? valueAtStart, step.value).map(focusChange);
   if (before !== undefined || valueAtStart !== undefined || step.kind !== "operation") return changes;
-  // Version 0.1 did not store the value before the first step. So the empty fields look as if the operation had changed them.
+  // Keep only the fields that the operation names. Results from 0.1 lack the initial value, so untouched fields would
+  // appear changed.
   const named = changes.filter(({ place }) => step.text.includes(` ${place}`));
   return named.length > 0 ? named : changes;
 }
@@ -452,14 +453,14 @@ export function changesBetween(before: string | undefined, after: string): Chang
     .filter((change) => change.before !== change.after);
 }
 
-/** The entries of objects and maps within a value, by their place. A text of another form is one entry. */
+/** Flattens a printed object or Map into entries keyed by path. Unparsable text becomes a single entry. */
 function entriesOf(text: string): Map<string, string> {
   const entries = new Map<string, string>();
   const rest = readValue(text.trim(), [], entries);
   return rest?.trim() === "" ? entries : new Map([["", text]]);
 }
 
-/** Reads one value, and returns the rest of the text. Undefined: the text has another form. */
+/** Parses one printed value into `entries`, and returns the remaining text. Undefined on a syntax error. */
 function readValue(text: string, path: readonly string[], entries: Map<string, string>): string | undefined {
   const opening = /^(?:Map\s*)?\{\s*/.exec(text)?.[0];
   if (opening === undefined) {

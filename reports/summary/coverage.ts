@@ -22,7 +22,7 @@ export function describeShallowSearch({
   covered,
   shard,
 }: SimulationResult): string | undefined {
-  // A shard has only its part of the first pass.
+  // Skip the low-coverage warning for a shard, which by design runs only some of the single-fault schedules.
   if (covered && !shard && covered.kindsCovered < covered.kinds) {
     const share = `${formatNumber(covered.kindsCovered)} of ${plural(covered.kinds, "kind")} of command`;
     return `Coverage is low: the search tried every fault at only ${share}. Increase --schedules.`;
@@ -43,7 +43,7 @@ export function describeDepth({ schedulesByFaults = [] }: SimulationResult): str
     `${formatNumber(three)} had three`,
   ];
   if (more > 0) counts.push(`${formatNumber(more)} had more`);
-  // The first schedule never has a fault. Further ones vary the start and the random numbers.
+  // Every search has one fault-free schedule, so report the count only if there were more, with other start times or seeds.
   if (none > 1) counts.push(`${formatNumber(none)} had none`);
   return `${enumerate(counts)}.`;
 }
@@ -68,7 +68,7 @@ function describeCommands({ covered, isApp, shards }: SimulationResult): string 
 
 /** A stored result may have a name that this version does not know. */
 function nameKind(stored: string, isApp = false): string {
-  // The grace period of `harness app` is longer than that of a simulation.
+  // Use the raw fault name for `harness app`, because the display name assumes a simulation's shorter grace period.
   if (isApp && stored === "worker-terminate") return stored;
   const name = COMMAND_FAULTS.find((known) => known === stored);
   return name ? nameFault({ name }) : visible(stored, 40);

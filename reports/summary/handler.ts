@@ -4,7 +4,7 @@ import { formatDuration } from "../format.ts";
 
 export const DONE_CHECK = 'the "already done?" check';
 
-/** Results before 0.8 do not store their handler, and never had a marker. */
+/** The job handler that the run tested. Results before 0.8 do not store it, so it is inferred from `--ack`. */
 export const judgedHandler = ({ plan, config }: LockResult): Handler =>
   plan.handler ?? (config.ack === "after" ? "plain" : "redelivery check");
 
@@ -16,7 +16,7 @@ const STEPS: Readonly<Record<Exclude<Handler, "plain">, string>> = {
 const MARKER_CAVEATS =
   "If the lock is busy, throw; set attempts and backoff. A crash before the marker repeats the job.";
 
-/** What the user's own handler has to do for a pass to apply to it. */
+/** Tells users what their own job handler must do to be as safe as the handler that passed. */
 export function adviseOnHandler(result: LockResult): string[] {
   const { status, power, arms, plainHandler = [] } = result;
   const handler = judgedHandler(result);

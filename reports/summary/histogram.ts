@@ -41,7 +41,7 @@ function readValuesMs({ hdr, count }: Latency): number[] {
   try {
     return latencyAtPercentiles(hdr, percentiles).map(({ valueMs }) => Math.max(valueMs, SHORTEST_MS));
   } catch {
-    // The stored histogram may be missing or damaged. The percentiles beside it are still right.
+    // Omit the chart data if the stored histogram is missing or damaged. The stored percentiles remain valid.
     return [];
   }
 }

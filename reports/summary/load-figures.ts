@@ -7,7 +7,7 @@ import { formatMs, formatNumber, formatShare, nothing } from "../format.ts";
 export interface LoadFigure {
   /** The metric's name in `--threshold`. */
   metric: string;
-  /** The two lines of a heading. Together they are its label. */
+  /** The metric's label, split into two lines for a table heading. */
   name: readonly [string, string];
   unit: "ms" | "share" | "index" | "count";
   better: "lower" | "higher";
@@ -30,7 +30,10 @@ export function formatValue({ unit }: Pick<LoadFigure, "unit">, value: number | 
 export const showFigure = (figure: LoadFigure, figures: ArmFigures): string =>
   formatValue(figure, figure.read(figures));
 
-/** A single round's p99 is only one sample of a spread or a comparison, so it needs fewer values than a figure that is reported. */
+/**
+ * The minimum samples for one round's p99. It is lower than for a reported p99, because per-round values only feed
+ * ranges and comparisons.
+ */
 const MIN_COUNT_FOR_ROUND_P99 = 100;
 
 function percentiles(metric: string, name: string, pick: (figures: ArmFigures) => Latency | undefined) {
@@ -139,7 +142,7 @@ const response = percentiles("response", "Response", ({ response }) => response)
 export const jobFigures = {
   responseP50: response.p50,
   responseP99: response.p99,
-  // Jobs that still run at the end of a short round would make a count of done jobs look like a backlog.
+  // Measure backlog growth directly. A count of completed jobs would miss those still running at the end of a short round.
   backlog: {
     metric: "backlog",
     name: ["Backlog", "growth"],
@@ -152,7 +155,7 @@ export const jobFigures = {
   commands: { ...commands("job"), needsLock: true },
 } as const satisfies Record<string, LoadFigure>;
 
-/** The figures that fit the load of these arms, and that at least one of them has. */
+/** Selects the metrics for this kind of load (hot keys, `--rate max` or a fixed rate), omitting those that were never measured. */
 export function chooseFigures(arms: readonly ArmFigures[]): LoadFigure[] {
   const isClosedLoop = arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);
   const all = arms.some(({ hotKeys }) => hotKeys) ? hotKeyFigures : isClosedLoop ? cycleFigures : jobFigures;

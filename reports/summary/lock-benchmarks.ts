@@ -32,7 +32,7 @@ export function describePhase(phase: Phase, result: LockResult): string {
   }
 }
 
-/** A machine that stalled during more of the latency benchmark than this was busy with other work. */
+/** If stalls affected more than this fraction of the latency benchmark, the machine is considered busy with other work. */
 const MAX_DISTURBED_SHARE = 0.4;
 
 export const isDisturbed = ({ latency }: { latency: LatencyBenchmark | undefined }): boolean =>

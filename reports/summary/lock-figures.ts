@@ -35,7 +35,7 @@ export function listCauses(arms: readonly ArmResult[]): string[] {
   return [LONG_JOB, ...faults, UNKNOWN_CAUSE].filter((cause) => seen.has(cause));
 }
 
-/** The arms of the first screen: the baseline, and the locks. */
+/** The locks and the main no-lock baseline, which the report's summary shows. */
 export const headlineArms = (result: LockResult): ArmResult[] =>
   result.arms.filter((arm) => arm.role === "lock" || arm === mainBaseline(result));
 
@@ -118,7 +118,7 @@ export function explainBacklog(result: LockResult): string[] {
   return [`The backlog grew (${shares.join("; ")}). ${adviseOnBacklog(result)}`];
 }
 
-/** With random arrivals, jobs already queue for long when this share of the slots is in use. */
+/** The utilization of the workers' job slots above which random arrivals cause long queueing delays. */
 const FULL_SLOTS = 0.8;
 
 function adviseOnBacklog(result: LockResult): string {

@@ -39,7 +39,7 @@ export function headline(result: LockResult): string {
   if (control === undefined || result.power === null || control.jobs.offered === 0) {
     return `The performance of ${names || "the lock"} was measured.`;
   }
-  // Only the rounds count here. In a trial, jobs may run twice on purpose.
+  // Count duplicates from the regular rounds only, because failure trials may duplicate jobs deliberately.
   const { offered, duplicated, maxExecutionsOfOneJob } = control.jobs;
   const twice = locks.reduce((sum, { jobs }) => sum + jobs.duplicated, 0);
   const outcome =
@@ -64,7 +64,7 @@ function failure(result: LockResult): string {
   if (worst === undefined) return `Violated: ${namePropertiesIn("violated", result.properties)}.`;
   const broken = new Set(causes.map(({ arm }) => arm)).size;
   const jobs = result.arms.find(({ name }) => name === worst.arm)?.jobs;
-  // The duplicates of the trials are no part of the jobs that are counted here.
+  // Show "N of M jobs" only if all duplicates came from the regular rounds, because the job total excludes failure trials.
   const isOfComparison = worst.told.check === "duplicates" && jobs?.duplicated === worst.told.count;
   const often = isOfComparison
     ? ` (${formatNumber(worst.told.count)} of ${plural(jobs.offered, "job")})`
@@ -100,7 +100,7 @@ export function explainFailure(result: LockResult): { why: string; fix: string |
 /** Formats a `--ttl` value, rounded up to a tenth of a second: `5.7s`. */
 const ttlOption = (ms: number): string => `${Math.ceil(ms / 100) / 10}s`;
 
-/** The text below the headline of a run without a violation. A pass under faults needs none. */
+/** The explanation below the headline of a lock run without violations. Undefined for a run that passed under faults. */
 export const lockReason = ({ status, power, statusReason }: LockResult): string | undefined =>
   status === "passed" && power !== null ? undefined : statusReason;
 

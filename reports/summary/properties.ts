@@ -15,7 +15,7 @@ export interface PropertyTable {
   leftOut: string | undefined;
   /** The failures reported as "not guaranteed", one line each. */
   limits: readonly string[];
-  /** The guesses that changed a verdict, one line each. */
+  /** The assumptions that affected a verdict, one line each. */
   assumptions: readonly string[];
   /** The known findings. Those that differ only in their faults share a line. */
   known: readonly KnownLine[];
@@ -143,7 +143,7 @@ const MAX_UNITS = 3;
 /** The maximum number of causes shown per property, to keep the page small. */
 const MAX_CAUSES = 20;
 
-/** For each unit, the highest count: the properties were tested by the same events. */
+/** The highest test count per unit among the passed properties. Counts are not summed, because the same events test every property. */
 function unitsOf(properties: readonly Property[]): Map<string, number> {
   const most = new Map<string, number>();
   for (const property of properties) {
@@ -153,7 +153,10 @@ function unitsOf(properties: readonly Property[]): Map<string, number> {
   return most;
 }
 
-/** @param sample with many units, only those of this property are named */
+/**
+ * Formats the properties' test counts, such as `179 hand-overs, 1,311 schedules`.
+ * @param sample if set, only this property's units are listed
+ */
 function testedText(properties: readonly Property[], sample?: Property): string {
   const named = unitsOf(sample ? [sample] : properties);
   return [...unitsOf(properties)]

@@ -15,7 +15,7 @@ export function nameKnee({ heldPerSecond, failedPerSecond }: Knee): string {
   return `${failedPerSecond === null ? "at least " : ""}${formatSweptValue("rate", heldPerSecond)}`;
 }
 
-/** The points of each arm, the baseline first. */
+/** Groups a sweep's measurements by lock, with the no-lock baseline first. */
 export const listArms = ({ points }: Sweep): SweepPoint[][] =>
   [...groupByArm(points).values()].sort((a, b) => Number(a[0]!.role === "lock") - Number(b[0]!.role === "lock"));
 
@@ -35,12 +35,12 @@ export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => stri
     const knee = sweep.knees?.find(({ arm }) => arm === point.name);
     return knee ? `${nameKnee(knee)} ${point.role === "lock" ? `with ${nameArm(point)}` : "without a lock"}` : [];
   });
-  // Rates that a busy machine decided must not read as a ranking of the locks.
+  // Say if the machine was the bottleneck, so that readers do not take the rates as a ranking of the locks.
   const isBusy = sweep.knees.some((knee) => findKneeBottleneck(sweep, knee)?.what === "machine");
   return `Highest sustained rate${isBusy ? ", with the machine at its limit" : ""}: ${enumerate(held)}.`;
 }
 
-/** A knee this close to that of the baseline is the same, because the rates of a sweep are up to this factor apart. */
+/** A lock's highest sustained rate counts as equal to the baseline's within this factor, which is the sweep's resolution. */
 const SAME_KNEE = 1.1;
 
 /** The bottleneck at the first unsustained rate, unless it was the lock itself. */

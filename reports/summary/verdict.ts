@@ -132,7 +132,7 @@ const NEXT_AFTER_BASELINE =
 /** Readers might take exit code 0 to mean that all locks passed. */
 const exitCodeSentence = "This does not fail the command. Use `--fail-on` to change that.";
 
-/** Whether the reason adds anything to the headline. It does not if replicas failed, or if the zoo has a verdict. */
+/** Whether a convergence run's status reason adds to its headline. False if replicas failed, or if a `--zoo` run has a verdict. */
 function saysMore({ status, crdts }: Extract<Result, { kind: "converge" }>): boolean {
   if (status === "failed") return crdts.every(({ failures, mutant }) => failures.length === 0 && mutant === undefined);
   return status !== "passed" || crdts.every(({ mutant }) => mutant === undefined);

@@ -189,7 +189,7 @@ function renderCause(
     `${sign} `,
   );
   const again = replay === undefined ? [] : [`  Rerun: ${paint.link(visible(replay, 1000))}`];
-  // A brief counterexample has no steps and no fix. The page has them.
+  // In brief mode, omit a counterexample's steps and fix. The HTML report includes them.
   if (brief && example !== undefined) return [title, paragraph(visible(why, 1500), width, "  "), ...again].join("\n");
   const said = [
     ...(steps ?? []),
@@ -235,7 +235,7 @@ export function proofLines(
       ? [line]
       : [line, paint.strong(paragraph(`← ${note}`, width, indent))];
   });
-  // The number of a lock's round only locates the events in the history. The page has it.
+  // Omit the round number of a lock finding. It is useful only for searching the history, and the HTML report shows it.
   const heading = findingClassOf(findings[0]) ? common.filter((part) => !part.startsWith("round ")) : common;
   if (heading.length > 0) lines.unshift(paint.quiet(`    ${heading.join(", ")}`));
   const more = evidence.length - maxEvents;

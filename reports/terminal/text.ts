@@ -89,7 +89,7 @@ export function renderTable({ head, align, rows, narrow }: Table, paint: Paint, 
       const heads = above.some((text) => text !== "")
         ? [paint.quiet(line(above)), paint.strong(line(head))]
         : [paint.quiet(line(head))];
-      // A table without a heading for its first column is a short list of figures.
+      // Omit the rule below the header if the first heading is empty, as in a short list of figures.
       return [...heads, ...(cellText(head[0]) === "" ? [] : [paint.quiet(rule)]), ...rows.map(line)].join("\n");
     })
     .join("\n\n");

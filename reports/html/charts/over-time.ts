@@ -105,7 +105,7 @@ interface Panel {
   bottom: number;
 }
 
-/** `moving` follows the zoom. `fixed` has the labels and the value axis. */
+/** A chart panel's SVG layers: `moving` is transformed by zooming, while `fixed` holds the labels and the value axis. */
 interface Drawn {
   moving: Markup;
   fixed: Markup;
@@ -163,7 +163,7 @@ function drawRates(arms: readonly TimedArm[], binned: readonly Binned[], time: R
   };
 }
 
-/** A drawing whose width follows the window, while its lines and dots keep their size. Its own width is 10,000. */
+/** An SVG, 10,000 units wide, that stretches with the window while its strokes and dots keep their size. */
 const stretched = ({ top, bottom }: Panel, content: Markup | readonly Markup[]): Markup =>
   html`<svg class="stretched" y="${top}" width="100%" height="${bottom - top}" viewBox="0 0 10000 ${bottom - top}" preserveAspectRatio="none">${content}</svg>`;
 

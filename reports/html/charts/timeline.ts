@@ -26,7 +26,7 @@ const faultRowHeight = 16;
  */
 export function eventTimeline(evidence: readonly Evidence[], label: string, near: readonly FaultSpan[] = []): Markup {
   const diagram = laneDiagram(evidence);
-  // Where nobody asks for a lock or does a job, the list of events says more than a drawing.
+  // Skip the diagram if it would show no lock, job or command events. The plain event list is clearer then.
   const isWorthDrawing = diagram.lanes.some(({ marks }) =>
     marks.some(({ kind, command }) => kind !== "other" || command),
   );
@@ -177,7 +177,7 @@ interface Band {
 }
 
 function drawOverlap({ fromMs, toMs }: Span, place: TimeScale, { top, bottom }: Band, named: boolean): Markup {
-  // On a phone, the label is half as wide as the drawing.
+  // Anchor the label on the side with enough room, because on a phone it takes half of the chart's width.
   const [anchor, at] =
     place.share(fromMs) < 45
       ? ["start", fromMs]
