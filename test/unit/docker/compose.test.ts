@@ -159,7 +159,12 @@ describe("the image", () => {
       ([, folder]) => folder!,
     );
     expect(imported).toContain("build");
-    const wanted = [...packed.filter((file) => file !== "dist"), ...imported, "build.mjs", "package-lock.json"];
+    const wanted = [
+      ...packed.filter((file) => file !== "dist" && !file.startsWith("!")),
+      ...imported,
+      "build.mjs",
+      "package-lock.json",
+    ];
     for (const name of wanted) expect(kept).toContain(name);
   });
 
