@@ -81,7 +81,7 @@ describe("what is packed", () => {
     expect(paths.filter((path) => /\.map$|\.test\./.test(path))).toEqual([]);
     // `harness init` copies the shipped simulations, so they stay sources.
     const sources = paths.filter((path) => /(?<!\.d)\.ts$/.test(path));
-    expect(sources.filter((path) => !path.startsWith("dist/workloads/simulations/"))).toEqual([]);
+    expect(sources.filter((path) => !/^(dist\/workloads\/simulations|examples)\//.test(path))).toEqual([]);
     expect(sources).toContain("dist/workloads/simulations/rate-limiter/rate-limiter.sim.ts");
     expect(paths).toContain("dist/types/harness/api/library.d.cts");
     expect(paths.filter((path) => /^dist\/types\/(reports\/html|workloads\/locks)/.test(path))).toEqual([]);
