@@ -125,7 +125,7 @@ describe.skipIf(chromiumPath === undefined)(`HTML reports in a browser${withoutB
     const boxes = await Promise.all((await page.locator(".cards > figure").all()).map((one) => one.boundingBox()));
     expect(boxes.map((box) => box!.y + box!.height <= 768)).toEqual([true, true, true]);
     await page.setViewportSize({ width: 400, height: 768 });
-    expect(await page.locator(".figures > .scroll").evaluate((one) => one.scrollWidth - one.clientWidth)).toBe(0);
+    expect(await page.locator(".handlers > .scroll").evaluate((one) => one.scrollWidth - one.clientWidth)).toBe(0);
     await close(page);
   });
 
