@@ -44,7 +44,7 @@ export const crashVerdicts: Benchmark = {
   async run() {
     const payments = ["--postgres", fixture("crash-rows.sql"), "--effect-sql", "SELECT invoice FROM payments"];
     const mails = ["--effect", "sent (\\S+)", "--start", "node add-mail.mjs {id}"];
-    // A loss may take longer than in 0.7.0, which did not wait for an hourly sweeper.
+    // A loss has a looser goal, because its verdict must wait for an hourly sweeper.
     const cases = [
       [
         "a lost job",
