@@ -43,7 +43,7 @@ export function keyByCause({ needs, steps, fieldType }: ConvergeFailure): Pick<F
 const needsAllOf = (failure: ConvergeFailure, other: ConvergeFailure): boolean =>
   listNeeds(other).every((need) => listNeeds(failure).includes(need));
 
-/** When this many fields of one type fail, the defect is attributed to the type's shared code. */
+/** When this many CRDT fields of one type fail, they are reported as one defect in the type's shared code. */
 const SHARED_BY_FIELDS = 3;
 
 /** Names the faulty component: a field, a field type, a source line that throws, or the application's view. */
@@ -55,7 +55,10 @@ function nameSubject(failure: ConvergeFailure, all: readonly ConvergeFailure[]):
   return fields.size >= SHARED_BY_FIELDS ? `each ${fieldType}` : about;
 }
 
-/** Whether a failure duplicates another: it needs the same actions and faults, or fails the same oracle with a superset of them. */
+/**
+ * Whether two counterexamples show the same defect: `failure` needs the same actions and faults as `other`, or fails the same check
+ * with a superset of them.
+ */
 function repeats(failure: ConvergeFailure, other: ConvergeFailure): boolean {
   if (failure.oracle === other.oracle && (failure.oracle === "CRASH" || !failure.needs || failure.shrinkingCutShort))
     return true;

@@ -7,7 +7,7 @@ import { mergedShardSchema } from "./shards.ts";
 /** A message between two regions, by its number within the schedule. */
 const convergeMessageSchema = z.object({
   number: z.int(),
-  /** The numbers of the regions, from 0. */
+  /** The 0-based indexes of the sending and the receiving region. */
   from: z.int(),
   to: z.int(),
 });
@@ -18,11 +18,14 @@ export type ViewChange = z.infer<typeof viewChangeSchema>;
 
 /** One step of a counterexample, with the state of its region after the step. */
 export const convergeStepSchema = z.object({
-  /** `operation`, `clock`, `send`, `deliver`, `again`, `lose`, `cut`, `heal`, `restart`, `amnesia`, `collect`, `forward`, `exchange`, ... */
+  /**
+   * The type of a counterexample step: `operation`, `clock`, `send`, `deliver`, `again`, `lose`, `cut`, `heal`, `restart`,
+   * `amnesia`, `collect`, `forward`, `exchange`, ...
+   */
   kind: z.string(),
   /** The number of the region where the step happens. For `cut` and `heal`, one end of the link. */
   region: z.int(),
-  /** One sentence: `fra sets price to 120`. */
+  /** The step's description for reports, such as `fra sets price to 120`. */
   text: z.string(),
   /** The messages that the region sends in this step. */
   sent: z.array(convergeMessageSchema).optional(),
@@ -30,19 +33,19 @@ export const convergeStepSchema = z.object({
   received: convergeMessageSchema.optional(),
   /** The received or lost message's content, as text. */
   content: z.string().optional(),
-  /** True: the region receives a message while the call of this step is under way. */
+  /** True if the replica receives a message while this step's call is still in progress. */
   overlaps: z.boolean().optional(),
-  /** For `cut` and `heal`, the other end of the link. */
+  /** For a step that cuts or heals a network link, the region at the other end of the link. */
   peer: z.int().optional(),
   /** The clocks of the region after the step: its wall clock, and the last timestamp of its hybrid logical clock. */
   clock: z.object({ wallMs: z.number(), l: z.number().optional(), c: z.number().optional() }).optional(),
-  /** What the region shows after the step, as text. */
+  /** The replica's visible value after this step, as text. */
   value: z.string().optional(),
-  /** For an application: the first few fields of the view that the step changed. */
+  /** The first few fields of the replica's visible data that this step changed. Set only for applications, not for plain CRDTs. */
   changes: z.array(viewChangeSchema).optional(),
   /** Why an operation or a message was refused. */
   refused: z.string().optional(),
-  /** For an answer of a server: the index of the step whose write it acknowledges. */
+  /** If this step is a server's reply, the index of the step whose write it acknowledges. */
   acknowledges: z.int().optional(),
 });
 
@@ -50,17 +53,20 @@ const convergeFailureSchema = z.object({
   oracle: z.string(),
   /** The incorrect field or the exception, which distinguishes failures of the same oracle. */
   about: z.string().optional(),
-  /** The type of the wrong field. */
+  /** The CRDT type of the field that has the wrong value. */
   fieldType: z.string().optional(),
   /** The file and line of an exception. */
   place: z.string().optional(),
-  /** For an application: the actions and faults in the counterexample. `lacks` lists those absent even from the unshrunk schedule. */
+  /**
+   * The application's actions and the faults that remain in the shrunk counterexample. `lacks` lists those absent even before
+   * shrinking.
+   */
   needs: z.array(z.string()).optional(),
   lacks: z.array(z.string()).optional(),
-  /** The members of an application's definition through which a replica receives remote changes. */
+  /** The names of the functions in the user's replica definition through which a replica receives remote changes. */
   syncsBy: z.array(z.string()).optional(),
   seed: z.int(),
-  /** The number of the schedule. */
+  /** The index of the failing schedule within the search. */
   index: z.int(),
   /** The number of events in the failing schedule, before and after shrinking. */
   eventsBefore: z.int(),
@@ -72,15 +78,15 @@ const convergeFailureSchema = z.object({
   failedAt: z.int(),
   /** The number of the region that failed. */
   region: z.int(),
-  /** The region that disagrees with the failed one, if either value could be correct on its own. */
+  /** The region whose value differs from the failed region's. Set if the replicas diverged, but either value could be correct. */
   comparedWith: z.int().optional(),
   expected: z.string(),
   actual: z.string(),
   /** For an application: the first few fields in which the wrong view (`after`) differs from the expected one (`before`). */
   differences: z.array(viewChangeSchema).optional(),
-  /** What a new replica shows. */
+  /** The initial value of a new replica, as text. */
   valueAtStart: z.string().optional(),
-  /** What each region shows at the time of the failure. */
+  /** Each replica's value at the time of the failure, as text. */
   values: z.array(z.string()).optional(),
   replay: z.string(),
   /** The name of the counterexample's file in the run folder. */
@@ -89,9 +95,9 @@ const convergeFailureSchema = z.object({
 
 /** A tolerated data loss, which is reported but does not fail the run. */
 const convergeLimitSchema = z.object({
-  /** `lost update` or `restore`. */
+  /** The kind of data loss: `lost update`, or `restore` for a loss after the server is restored from a backup. */
   kind: z.string(),
-  /** The name of the action that is lost. */
+  /** The name of the application action whose update is lost. */
   action: z.string().optional(),
   /** A description of the shortest example of this data loss. `actions` is that example's length. */
   example: z.string(),
@@ -119,14 +125,14 @@ export const convergeCrdtSchema = z.object({
   elapsedMs: z.number(),
   /** How many events of each kind ran. */
   histogram: z.record(z.string(), z.int()),
-  /** Situations that should happen at least once, and how often each happened. */
+  /** Coverage counters: how often each situation that the search should exercise actually occurred. */
   sometimes: z.record(z.string(), z.int()),
   /** How many schedules failed, for each oracle. `failures` has the first few of them. */
   failed: z.record(z.string(), z.int()),
   failures: z.array(convergeFailureSchema),
   /** The kinds of operations that the data type always refused, and that are therefore untested. */
   alwaysRefused: z.array(z.string()).optional(),
-  /** Schedules per second, for each round or part of the run, to compare runs. */
+  /** Samples of the search speed in schedules per second, which `harness compare` uses to detect a slowdown. */
   speeds: z.array(z.number()).optional(),
   /** The regions that a write must wait for. Absent if writes are local. */
   writesWaitFor: z.string().optional(),
@@ -138,7 +144,10 @@ export const convergeCrdtSchema = z.object({
   offers: z.array(z.string()).optional(),
   /** True if the application's server may lose a write that it has not acknowledged. */
   writesLate: z.boolean().optional(),
-  /** Counts of the activity that the run exercised, by unit. A property passes only with such evidence. Absent before generator 4. */
+  /**
+   * Counts of what the schedules exercised. A property is reported as passed only if these show that it was tested. Absent before
+   * version 4 of the schedule generator.
+   */
   evidence: z.record(z.string(), z.union([z.int(), z.boolean(), z.record(z.string(), z.boolean())])).optional(),
   /** The largest sizes in any schedule: operations, and keys in one field or rows in one view. */
   reached: z.object({ operations: z.int(), rows: z.int() }).optional(),
@@ -147,8 +156,8 @@ export const convergeCrdtSchema = z.object({
   limits: z.array(convergeLimitSchema).optional(),
   agreement: agreementSchema.optional(),
   /**
-   * The verdict of a few extra schedules in which each replica loaded its own modules. Present only if the main
-   * search's verdict differs.
+   * The verdict of a few extra schedules in which replicas did not share JavaScript module state. Present only if the main search's
+   * verdict differs.
    */
   withSeparateModules: z.enum(["passed", "failed"]).optional(),
   /** For a deliberately broken data type: its defect, and whether the oracles detected it. */
@@ -157,10 +166,10 @@ export const convergeCrdtSchema = z.object({
       wrongThought: z.string(),
       caughtBy: z.array(z.string()),
       killed: z.boolean(),
-      /** The oracle that found the mistake, and after how many schedules. null: none found it. */
+      /** The check that detected the deliberate defect, and the number of schedules that it took. Null if the defect went undetected. */
       oracle: z.string().nullable(),
       schedulesUntilFound: z.int().nullable(),
-      /** How many events the shortest schedule has. */
+      /** The number of events in the shrunk counterexample. */
       shrunkTo: z.int().nullable(),
     })
     .optional(),
@@ -183,7 +192,7 @@ export const convergeCrdtSchema = z.object({
 export const convergeResultSchema = z.object({
   ...envelopeShape,
   kind: z.literal("converge"),
-  /** `fuzz`, `zoo` or `exhaustive`. */
+  /** The search mode: `fuzz` (random schedules), `zoo` (deliberately broken CRDTs) or `exhaustive`. */
   mode: z.string(),
   /** The version of the algorithm that generated the schedules from the seed. */
   generator: z.int().optional(),
@@ -208,7 +217,7 @@ export const convergeResultSchema = z.object({
     })
     .optional(),
   warnings: z.array(z.string()),
-  /** The parts from which this result was merged. */
+  /** The shards from which this result was merged, if the run was distributed. */
   shards: z.array(mergedShardSchema).optional(),
 });
 
@@ -220,8 +229,8 @@ export type ConvergeCrdt = z.infer<typeof convergeCrdtSchema>;
 export type ConvergeResult = z.infer<typeof convergeResultSchema>;
 
 /**
- * Migrates a result that does not record its generator. The NOT-REPEATABLE oracle identifies generator 2. Older rerun commands get
- * `--generator 1`, because the same seed now produces different schedules.
+ * Migrates an old `harness converge` result that lacks the schedule generator's version. Only version 2 had the NOT-REPEATABLE
+ * check. Older rerun commands get `--generator 1`, because the same seed now produces different schedules.
  */
 export function withGenerator(result: ConvergeResult): ConvergeResult {
   if (result.generator !== undefined) return result;
@@ -236,7 +245,7 @@ export function withGenerator(result: ConvergeResult): ConvergeResult {
 export const causeOf = ({ oracle, about = "" }: Pick<ConvergeFailure, "oracle" | "about">): string =>
   `${oracle}/${about}`;
 
-/** Merges the coverage, schedule sizes, tolerated losses and convergence times of a campaign's parts. */
+/** Merges the coverage, schedule sizes, tolerated losses and convergence times of one data type's partial results, such as shards. */
 export function uniteEvidence(
   parts: readonly ConvergeCrdt[],
 ): Pick<ConvergeCrdt, "evidence" | "reached" | "limits" | "agreement"> {

@@ -1,4 +1,4 @@
-// A passing convergence run on one screen.
+// Builds the one-screen terminal summary of a passing `harness converge` run.
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import type { Table, TerminalSummary } from "../document.ts";
 import { formatNumber, plural, visible } from "../format.ts";
@@ -9,7 +9,10 @@ const MAX_ROWS = 6;
 /** A list of caveats is cut after about this many characters. The report has all of them. */
 const MAX_NOTE_LENGTH = 160;
 
-/** Returns undefined for `--zoo`, whose output is the list of the broken implementations. */
+/**
+ * Builds the terminal summary of `harness converge`. Undefined for `--zoo`, which prints its list of deliberately broken CRDTs
+ * instead.
+ */
 export function summariseConvergence(result: ConvergeResult): TerminalSummary | undefined {
   if (result.mode === "zoo") return undefined;
   const { limits = [] } = propertyTableOf(result) ?? {};

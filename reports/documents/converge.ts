@@ -127,10 +127,13 @@ function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[
 const folded = (details: string, examples: readonly Example[]): Block[] =>
   examples.length === 0 ? [] : [{ details, blocks: [{ causes: examples.map(exampleOf) }] }];
 
-/** Converts a counterexample to a displayable cause, with steps instead of history events. */
+/**
+ * Converts a CRDT counterexample to the form in which reports show a finding. Its timeline has schedule steps instead of history
+ * events.
+ */
 export function exampleOf({ crdt, failure }: Example): ShownCause {
   const { oracle, index, seed, replay } = failure;
-  // Failed schedules are counted per oracle, so the count applies to this cause only if the oracle has no other causes.
+  // Failed schedules are counted per check, not per defect, so show the count only if the check found a single defect.
   const isOnlyCause = counterexamplesOf([crdt]).first.filter((other) => other.failure.oracle === oracle).length <= 1;
   const finding = {
     check: oracle,
@@ -275,7 +278,10 @@ function together(crdts: readonly ConvergeCrdt[]): Counted {
 }
 
 const maxSteps = 30;
-/** An application's step takes about two lines, because it shows a message or a change. */
+/**
+ * The maximum number of steps to print for an application's counterexample. Each takes about two lines, because it shows a message
+ * or a change.
+ */
 const MAX_APPLICATION_STEPS = 16;
 const MAX_DIFFERENCES_SHOWN = 4;
 const ROUTINE_STEP_KINDS: ReadonlySet<string> = new Set(["send", "deliver", "exchange", "timer"]);
@@ -343,7 +349,7 @@ const maxDrawnSteps = 60;
 const maxChanges = 2;
 const rowHeight = 62;
 const LONGEST_LANE_NAME = 14;
-/** The middle of a row's first line of text. */
+/** The vertical offset, in px, from the top of a diagram row to the middle of its first line of text. */
 const rowMiddle = 14;
 const headHeight = 26;
 const regionColours = ["s1", "s-control", "s2", "s3", "s4", "s5", "s6"] as const;
@@ -365,7 +371,7 @@ function spaceTime(failure: ConvergeFailure, regionIds: readonly string[]): Mark
   const atEnd = failure.failedAt >= failure.steps.length;
   const count = rows.length + (atEnd ? 1 : 0);
   const nameOf = (region: number) => clip(regionIds[region] ?? String(region), LONGEST_LANE_NAME);
-  // A letter takes about 7 px.
+  // Make each region's column wide enough for its name, at about 7 px per character.
   const laneWidth = Math.max(50, ...regions.map((region) => 8 + 7 * nameOf(region).length));
   const layout: Layout = {
     x: (region) => 1 + (regions.indexOf(region) + 0.5) * laneWidth,
@@ -433,7 +439,10 @@ const faultMark = (x: number, y: number, isCorrect = false): Markup =>
     ? html`<circle class="ring" cx="${x}" cy="${y}" r="5"/>`
     : html`<circle class="faulty-ring" cx="${x}" cy="${y}" r="10"/><path class="faulty-cross" d="M${x - 4} ${y - 4}l8 8M${x + 4} ${y - 4}l-8 8"/>`;
 
-/** Operations are filled, messages are rings, everything else (clocks, crashes, links, collections) is a square. */
+/**
+ * Draws a step's marker in the diagram: a dot for an operation, a ring for a message, and a square for anything else, such as a
+ * crash.
+ */
 function shapeOf(kind: string, x: number, y: number): Markup {
   if (kind === "lose") return html``;
   if (kind === "operation") return html`<circle class="dot" cx="${x}" cy="${y}" r="6"/>`;

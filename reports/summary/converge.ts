@@ -14,13 +14,13 @@ import { enumerate, formatDuration, formatNumber, interruptedHeadline, plural, v
 
 type CrdtVerdict = "held" | "broke" | "killed" | "survived";
 
-/** The verdict of a data type. A mutant is `killed` if the oracles found its mistake. */
+/** The verdict for one CRDT. A deliberately broken one is `killed` if the checks detected its defect, as in mutation testing. */
 export function crdtVerdict({ failures, failed, mutant }: ConvergeCrdt): CrdtVerdict {
   if (mutant !== undefined) return mutant.killed ? "killed" : "survived";
   return failures.length > 0 || Object.keys(failed).length > 0 ? "broke" : "held";
 }
 
-/** The result in one line. */
+/** The one-line verdict of a `harness converge` report. */
 export function convergeHeadline(result: ConvergeResult): string {
   if (result.status === "interrupted") return interruptedHeadline;
   const mutants = result.crdts.filter(({ mutant }) => mutant !== undefined);
@@ -115,7 +115,7 @@ function replicasSentence({ crdt, failure }: Example): string {
   return ids.length === 1 ? `${ids[0]} is a replica.` : `${enumerate(ids)} are replicas of the same data.`;
 }
 
-/** What happened in the faulty step of an example, and what was expected instead. */
+/** Describes what happened in a counterexample's failing step, and what was expected instead. */
 export function exampleSentence(
   failure: Pick<
     ConvergeFailure,
@@ -150,10 +150,13 @@ export function exampleSentence(
   return `When ${visible(step.text, 200)}${changed || ", the result is wrong"}. Expected: ${visible(expected, 200)}.${shown}`;
 }
 
-/** These oracles judge the view on which all replicas have agreed. */
+/** The checks that inspect the final converged value. Their failures are reported as "all replicas agree on a wrong view". */
 const JUDGES_AGREED_VIEW: readonly string[] = ["CALM-RUN", "CONCURRENT-LOSS", "REST-CHECK"];
 
-/** Says when and where a failure occurred that no single step caused. Merge laws and versions are checked before the final exchange. */
+/**
+ * Describes when and on which replica a failure was detected, if no single step caused it. Merge laws and versions are checked
+ * before the final sync.
+ */
 export function endText(
   { oracle, steps, region, comparedWith }: Pick<ConvergeFailure, "oracle" | "steps" | "region" | "comparedWith">,
   regionIds: readonly string[],
@@ -217,7 +220,7 @@ export function shownSteps({ steps, failedAt }: Pick<ConvergeFailure, "steps" | 
   return shown;
 }
 
-/** The text of an operation without its values and numbers. Undefined for other steps. */
+/** An operation's description without its strings and numbers, for collapsing similar steps in a report. Undefined for other steps. */
 const patternOf = ({ kind, region, text }: ConvergeStep): string | undefined =>
   kind === "operation" ? `${region} ${text.replace(/"[^"]*"|-?\d+/g, "")}` : undefined;
 
@@ -262,7 +265,7 @@ function oracleCounts({ failed, failures }: ConvergeCrdt): [string, number][] {
   return counts.length > 0 ? counts : failures.map(({ oracle }): [string, number] => [oracle, 1]);
 }
 
-/** "LOST-UPDATE (7,204 schedules), CAUSALITY (311)". */
+/** Lists the failed checks with their schedule counts, such as "LOST-UPDATE (7,204 schedules), CAUSALITY (311)". */
 export function oraclesOf(crdt: ConvergeCrdt): string {
   const known = oracleCounts(crdt);
   const shown = known.slice(0, 20);
@@ -289,7 +292,7 @@ export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): { first: Exam
   return { first: all.filter(isFirst), others: all.filter((example) => !isFirst(example)) };
 }
 
-/** What ran, in one line. */
+/** Describes a `harness converge` run in one line: its search mode, regions, parallelism, seed and duration. */
 export function convergeSetting(result: ConvergeResult): string {
   if (result.crdts.length === 0)
     return `${visible(result.mode, 40)}, seed ${result.seed}; no data type finished its search.`;
@@ -311,7 +314,7 @@ export function describeParallelism({ shards, threads }: Pick<ConvergeResult, "s
 /** Says how far a counterexample was shrunk. */
 export function shrunkText({ eventsBefore, eventsAfter, shrinkingCutShort }: ConvergeFailure): string {
   const events = plural(eventsBefore, "event");
-  // Splitting two overlapping calls into consecutive events simplifies a schedule, but adds an event.
+  // Shrinking can add an event when it makes two overlapping calls sequential, so say "simplified" instead of "shrunk".
   if (shrinkingCutShort !== true && eventsAfter > eventsBefore) return `simplified to ${plural(eventsAfter, "event")}`;
   if (shrinkingCutShort !== true) return `${events} shrunk to ${formatNumber(eventsAfter)}`;
   if (eventsAfter >= eventsBefore) return `${events}, not shrunk: there was no time left`;
@@ -435,7 +438,7 @@ export const regionIdsOf = ({ regionIds }: ConvergeCrdt, { values }: ConvergeFai
 
 /** A changed path within a value, with its old and new content. Undefined content means that the path is absent. */
 interface Change {
-  /** `counters.a`; empty for the whole value. */
+  /** The path of the changed field, such as `counters.a`. Empty for the whole value. */
   place: string;
   before: string | undefined;
   after: string | undefined;

@@ -71,7 +71,7 @@ export function ownModule(ref: CrdtRef | undefined): string | undefined {
   return ref === undefined || ref.path.startsWith(builtFile("workloads")) ? undefined : ref.path;
 }
 
-/** An expression for the path of a user's module, so that a test finds it from any working directory. */
+/** JavaScript source for the path of a user's CRDT module, so that a generated test finds it from any working directory. */
 interface ModulePlace extends Pick<RegressionTest, "imports"> {
   code: string;
 }
@@ -87,7 +87,10 @@ export function locateModule(module: string, file: TestFile): ModulePlace {
 
 const PLACEHOLDER = "the module under test";
 
-/** A test that fails while the data type has this bug. @param place absent for a built-in type */
+/**
+ * Generates a regression test that replays a CRDT counterexample, and fails until the bug is fixed.
+ * @param place the path expression of the user's module. Absent for a built-in data type
+ */
 export function makeReplicaTest(
   counterexample: AnyContent,
   steps: readonly { text: string }[],

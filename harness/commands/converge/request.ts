@@ -26,7 +26,7 @@ export const convergeTable = { ...convergeOptions, ...knownOptions, ...commonOpt
 
 type ConvergeFlags = Resolved<typeof convergeTable>;
 
-/** Checks the options, and makes the plan. Starts nothing. @throws UsageError */
+/** Validates the options of `harness converge` and builds its plan, without starting the run. @throws UsageError */
 export async function makeConvergeRequest(asked: ConvergeFlags, context: RequestContext): Promise<ConvergeRequest> {
   const options = withoutOverridden(convergeTable, asked, OVERRIDES);
   const { origins } = options;
@@ -71,7 +71,8 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
     ...request,
     plan,
     rerunOf({ name, argument = name, path }, failedIndex) {
-      // A path in a configuration file starts at the file's folder, but a path in a flag starts at the working directory.
+      // Adjust the CRDT's path for the rerun command: a configured path is relative to the configuration file, but a flag's path is
+      // relative to the working directory.
       const needsRebasing =
         crdtFolder !== context.cwd && !isAbsolute(argument) && ownModule({ name, path }) !== undefined;
       const crdt = needsRebasing ? `./${relative(context.cwd, crdtFolder)}/${argument.replace(/^\.\//, "")}` : argument;
@@ -109,7 +110,10 @@ const OVERRIDES: Overrides<typeof convergeTable> = {
 
 type ConvergeValues = ConvergeFlags["values"];
 
-/** The data types of one --crdt: `yjs,automerge`. Several versions of one library are one data type: `yjs@13.5.0,yjs@13.6.33`. */
+/**
+ * Splits a --crdt value such as `yjs,automerge` into data types. Versions of one library, as in `yjs@13.5.0,yjs@13.6.33`, stay
+ * together as one data type.
+ */
 function splitCrdts(text: string): string[] {
   const joined: string[] = [];
   for (const name of splitList(text)) {
@@ -121,7 +125,7 @@ function splitCrdts(text: string): string[] {
   return joined;
 }
 
-/** The CRDTs that the user named. With --zoo and without names, all that are broken on purpose. */
+/** Resolves the CRDTs to test: those that the user named or, for `--zoo` without names, all deliberately broken ones. */
 function crdtsOf(
   { crdt, crdtArgs, zoo }: ConvergeValues,
   origins: Readonly<Record<string, Origin>>,

@@ -31,7 +31,7 @@ export interface ConvergeRequest extends ResolvedRequest {
   rerunOf?(ref: CrdtRef, index: number | undefined): string;
   /** The queue that distributes shards to remote agents. Undefined for a local run. */
   agents?: Agents | undefined;
-  /** The test file for the counterexamples. */
+  /** The path from `--emit-test`, to which regression tests for the counterexamples are written. */
   emitTest?: string | undefined;
   /** The last-writer-wins data type that the default run's report uses as a baseline. */
   baseline?: CrdtRef | undefined;
@@ -108,7 +108,7 @@ function unfinishedRun(plan: ConvergePlan, done: readonly CrdtRun[], statusReaso
   return { mode, seed, threads, crdts, warnings, durationMs: 0, files: {}, status: "interrupted", statusReason };
 }
 
-/** Makes the result. Also writes the counterexamples and the test file into the folder. */
+/** Builds the result of `harness converge`, and writes the counterexample files and any `--emit-test` file. */
 export function convergeResult(
   request: ConvergeRequest,
   found: ConvergeRun,
@@ -209,7 +209,7 @@ function shareText(schedules: number, about: number): string {
   return `${Math.min(99, percent)}% of about ${count} schedules`;
 }
 
-/** Lets agents run the schedules, and joins their answers into one result. */
+/** Distributes the schedules to agents on other machines, and merges their results into one. */
 async function recordOnAgents(
   request: ConvergeRequest,
   agents: Agents,
@@ -254,7 +254,7 @@ async function recordOnAgents(
   });
 }
 
-/** The number of threads of all agents that answered. */
+/** The total number of threads on the remote agents that returned a result. */
 function threadsOf(answered: readonly AnsweredShard<ShardAnswer>[]): number {
   const byAgent = new Map(answered.map(({ answer }) => [answer.agent.name, answer.run.threads]));
   return [...byAgent.values()].reduce((sum, threads) => sum + threads, 0);
