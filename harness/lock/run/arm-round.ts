@@ -29,7 +29,7 @@ export interface RoundHandler {
 /** The inputs for running one round of a lock or baseline. The servers must be running and empty. */
 interface ArmRoundOptions extends RoundHandler {
   arm: PlannedArm;
-  /** A second handler that runs in the same workers, under the same faults. */
+  /** A second job handler, without the "already done?" check, that runs in the same workers under the same faults. */
   plainHandler?: RoundHandler | undefined;
   plan: LockPlan;
   /** How long a worker may take to end, beyond the TTL and the longest job, ms. */
@@ -54,7 +54,7 @@ interface ArmRoundOptions extends RoundHandler {
   onPhase(phase: ArmRoundPhase): void;
 }
 
-/** The command trace of one round of an arm: begun when the workers are connected, ended when they are gone. */
+/** Records the Redis commands of one test round, from when the workers have connected until they have exited. */
 export interface ArmRoundTrace {
   start(keys: readonly KeyTemplate[], journal: Journal): Promise<void>;
   /** Records the commands that are still being read, and ends the trace. May be called again. */
@@ -65,7 +65,7 @@ const FINISH_GRACE_MS = 10_000;
 /** How long the queue may take to drain, beyond the time after which it delivers a lost job again, ms. */
 const DRAIN_GRACE_MS = 5_000;
 
-/** How long workers may take to end, and the effect log to answer, when the run is ended early, ms. */
+/** After an abort, how long to wait for the workers to exit. The next constant limits the wait for the log of job side effects. */
 const ABORTED_FINISH_MS = 500;
 const ABORTED_READ_MS = 3_000;
 
@@ -80,7 +80,7 @@ export type ArmRoundPhase = "load" | "drain" | "end";
  */
 export async function runArmRound(options: ArmRoundOptions): Promise<void> {
   const { workers, plainHandler } = options;
-  // Faults, milestones and the events of worker processes concern both handlers.
+  // If the workers run two job handlers, record faults and process events in both handlers' journals, because they affect both.
   const journal = plainHandler ? teeJournal(options.journal, plainHandler.journal) : options.journal;
   try {
     const before = await runLoad(options, journal);
@@ -139,7 +139,8 @@ async function runLoad(options: ArmRoundOptions, journal: Journal): Promise<Serv
     mark(journal, "load-end", journal.now(), readBusyShare && { busyShare: readBusyShare() });
     const faultsOver = driver.allOver();
     if (queue && round.faults.some(({ takeoverWaitMs }) => takeoverWaitMs)) {
-      // Once no job is left, no worker can take over a lock, so a fault must not wait for that.
+      // A fault may last until another worker takes over the paused holder's lock. End it once the queue is empty, because no
+      // takeover can happen then.
       const drained = drainQueue(queue, Number.POSITIVE_INFINITY, takeoversOver.signal);
       await Promise.race([faultsOver, drained]).finally(() => takeoversOver.abort());
     }

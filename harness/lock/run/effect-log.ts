@@ -2,7 +2,10 @@ import { Redis } from "ioredis";
 import type { EffectOutcome, Witness } from "../../contracts/job.ts";
 import type { LockNode } from "../../contracts/lock-adapter.ts";
 
-/** An entry of the effect log: one effect that happened. */
+/**
+ * One side effect that a job performed, as recorded in the effect log. Two entries from different executions of a job reveal a
+ * duplicate.
+ */
 export interface EffectLogEntry extends EffectOwner {
   effect: string;
   outcome: "accepted" | "fenced" | "would-refuse";
@@ -15,7 +18,7 @@ export interface EffectLogEntry extends EffectOwner {
   readVersion?: number | undefined;
 }
 
-/** The orchestrator's view of the effect log. */
+/** Lets the orchestrator read and clear the effect log, the Redis stream in which jobs record their side effects. */
 export interface EffectLogReader {
   /** Clears the effect log. Called before each round. */
   empty(): Promise<void>;
@@ -66,7 +69,7 @@ function parseEntry(fields: readonly string[]): EffectLogEntry {
   return { ...entry, document, value: number("value"), version: number("version"), readVersion: number("readVersion") };
 }
 
-/** Which execution an effect belongs to. */
+/** Identifies the job execution that performed a side effect. */
 interface EffectOwner {
   job: string;
   key: string;
@@ -75,16 +78,18 @@ interface EffectOwner {
 }
 
 export interface EffectLogClient {
-  /** The effect log as one execution of a job sees it. */
+  /** Returns the interface through which one execution of a job records its side effects. */
   forExecution(owner: EffectOwner): Witness;
   close(): void;
 }
 
 /**
- * KEYS: log, seen, document. ARGV: execution, effect, job, key, fencing token or "", mode, value, name of the
- * document, version that the execution read or "". Modes: `record` has no document; `write` sets its value; `fenced`
- * first compares the token with the highest one so far; `unfenced` does so too, but accepts the write. Gives {first,
- * accepted}. An effect that is sent again gets the answer of the first time.
+ * The Lua script that records a job's side effect. It is idempotent: a resent effect gets the same `accepted` as the first time.
+ * KEYS: log, seen, document.
+ * ARGV: execution, effect, job, key, fencing token or "", mode, value, document name, version that the execution read or "".
+ * Modes: `record` only logs; `write` also sets a shared document; `fenced` rejects the write if its token is below the highest so
+ * far; `unfenced` makes the same comparison, but accepts the write.
+ * Returns {first, accepted}.
  */
 const EFFECT = `
 local execution, effect, job, key, token, mode, value, document, readVersion = unpack(ARGV)
@@ -171,12 +176,12 @@ export function connectEffectLog(node: LockNode, { enforceFencing }: { enforceFe
   };
 }
 
-/** The effect log's keys. It holds nothing else, and is emptied before each round. */
+/** The Redis keys in which jobs record their side effects. Their database holds nothing else, and is flushed before each round. */
 const effectLogKeys = {
   /** Stream: one entry per effect, in the order in which they reached the effect log. */
   log: "witness:log",
-  /** Hash: the effects that are in the log already, each with its outcome. */
+  /** A Redis hash from each recorded side effect to its outcome, so that a resent effect is not logged twice. */
   seen: "witness:seen",
-  /** Hash of a shared document: value, version, highest fencing token. */
+  /** The Redis hash that stores a document which jobs write to: its value, its version and the highest fencing token seen. */
   document: (name: string) => `witness:document:${name}`,
 } as const;

@@ -16,7 +16,7 @@ const WAKE_EARLY_US = 1_200;
 const NAP_US = 200;
 /** The longest blocking sleep while a job awaits the queue's confirmation. */
 const NAP_WHILE_UNCONFIRMED_US = 50;
-/** How much longer than requested a nap takes (the kernel's timer slack), µs. */
+/** How much longer than requested a short blocking sleep takes, because of the kernel's timer slack. */
 const NAP_SLACK_US = 60;
 
 /** Precise sleeps cost CPU time before every job. If the mean gap between jobs is below this, a timer sends them in batches instead. */

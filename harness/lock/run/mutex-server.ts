@@ -52,9 +52,9 @@ export async function startMutexServer(): Promise<MutexServer> {
 
 /** Who holds which key. A holder is any value that identifies a client, such as its connection. */
 interface KeyHolders<Holder> {
-  /** Returns the token. Undefined: the key is held already, even if by the same holder. */
+  /** Locks the key and returns its ownership token. Returns undefined if the key is already locked, even by the same holder. */
   acquire(key: string, holder: Holder): number | undefined;
-  /** False: the token does not hold the key. */
+  /** Unlocks the key. Returns false if the token does not own it. */
   release(key: string, token: number): boolean;
   /** Frees all keys of the holder. */
   leave(holder: Holder): void;

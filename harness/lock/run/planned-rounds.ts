@@ -24,7 +24,7 @@ import {
 
 /** One planned round of one arm (a lock, or a baseline without a lock). */
 export interface PlannedArmRound {
-  /** The run's main plan, or the trial's own plan. */
+  /** The settings for this round: the run's main plan, or the separate plan of an extra failure test (a trial). */
   plan: LockPlan;
   round: PlannedRound;
   arm: PlannedArm;
@@ -35,14 +35,14 @@ export interface PlannedArmRound {
   plainHandler?: PlannedArmRound | undefined;
 }
 
-/** Every round of every arm, in the order of the plan. The trials come last. */
+/** Lists the rounds of every lock and no-lock baseline in planned order, followed by the extra failure tests (trials). */
 export function listArmRounds(plan: LockPlan): PlannedArmRound[] {
   return [...listOwnRounds(plan), ...listTrialRounds(plan.trials)];
 }
 
 /**
- * The order in which rounds run. Normally that is the plan's balanced order, so that drift in the machine's speed favours no arm.
- * Among concurrent rounds the longest go first, so that all end at about the same time.
+ * Orders the rounds of a run. Sequential rounds keep the plan's balanced order, so that drift in the machine's speed favors neither
+ * a lock nor its baseline. Concurrent rounds start longest first, so that all end at about the same time.
  */
 export function orderArmRounds(plan: LockPlan, isConcurrent = false): PlannedArmRound[] {
   const plannedRounds = listArmRounds(plan);
@@ -121,7 +121,7 @@ export interface WorkerSetup {
   /** A folder for the servers' files. The caller removes it at the end. */
   temporaryFolder: string;
   supervisor: Supervisor;
-  /** Hosts that have joined, and run some of the workers. */
+  /** The other machines that have joined this run, and run some of its workers. */
   hosts?: RemoteHosts | undefined;
   /** Servers and network that fit the plan. They are emptied before each round. The caller closes them. */
   servers: RunServers;
@@ -180,7 +180,7 @@ export function workersFor(
   return workers;
 }
 
-/** The lock that asks the run's mutex server gets the server's address as an option. */
+/** Passes the address of the run's in-memory mutex server to the built-in `mutex-server` lock. Other locks are returned unchanged. */
 function withMutexServer(arm: PlannedArm, { mutexAddress }: RunServers): PlannedArm {
   const { lock } = arm;
   if (lock.name !== MUTEX_SERVER) return arm;

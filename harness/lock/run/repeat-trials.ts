@@ -8,9 +8,10 @@ import { isSameTrial, judgeTrials } from "../judge-trials.ts";
 const MAX_ATTEMPTS = 3;
 
 /**
- * Plans another attempt at each trial whose situation did not occur. A lock that has already failed needs none.
- * @param trials all trials that have run, with repeats after their first attempts
- * @param folder the run folder, which still has their journals
+ * Plans a retry of each extra failure test (trial) that failed to produce the situation it was meant to test. Locks that have
+ * already failed are skipped.
+ * @param trials all trials that have run, with retries after their first attempts
+ * @param folder the run folder, which still has their event journals
  */
 export async function planRepeats(
   trials: readonly PlannedTrial[],

@@ -22,7 +22,7 @@ export interface RunResources {
 interface ResourceOptions extends Omit<RunServersOptions, "keyPrefix"> {
   hosts: RemoteHosts | undefined;
   signal: AbortSignal;
-  /** True: a round may overload the machine, so no other round overlaps it or inherits its processes. */
+  /** True in a parameter sweep. Its rounds may overload the machine, so they neither overlap nor reuse worker processes. */
   isSweep: boolean;
 }
 
@@ -58,8 +58,8 @@ export async function openResources(options: ResourceOptions): Promise<RunResour
 }
 
 /**
- * Chooses how many sets of servers to start. Three let both baselines and a lock run concurrently, and a fourth runs the trials. A
- * lock in another language gets more, because it has many trials, which mostly wait.
+ * Chooses how many independent sets of Redis servers to start. Three let a lock and both no-lock baselines run concurrently, and a
+ * fourth runs the extra failure tests. A lock in another language gets more, because it has many such tests, which mostly wait.
  */
 function countServerSets({ plan, externalServers, toxiproxyUrl }: ResourceOptions): number {
   if (externalServers.length > 0 || toxiproxyUrl !== undefined) return 1;

@@ -19,11 +19,14 @@ import type { AddressOwner } from "../trace/node-trace.ts";
 export interface RunNetwork {
   faults: FaultNetwork;
   nodes: NodeNetwork;
-  /** How a worker must mark its connections, once the nodes are added. Absent: this proxy cannot tell clients apart. */
+  /**
+   * Returns the source address or ports that identify a worker's connections to the fault proxy. Call it after adding the Redis
+   * nodes. Absent if the proxy cannot tell clients apart.
+   */
   markOf?(worker: number): ClientMark;
   /** Maps each client address that Redis sees to the workers that used it. Absent if the proxy does not report this. */
   owners?: ReadonlyMap<string, readonly AddressOwner[]>;
-  /** Listens to each request and its reply, if the plan takes its trace from the proxy. */
+  /** Subscribes to each Redis request and reply that passes the proxy, if the run traces commands there instead of with MONITOR. */
   onExchange?(listener: (exchange: Exchange) => void): void;
   /** Rejects when the proxy ends by itself. */
   died: Promise<never>;
@@ -44,10 +47,13 @@ export function openNetwork(options: RunNetworkOptions): Promise<RunNetwork> {
   return toxiproxyUrl === undefined ? ownProxy(options) : toxiproxy(toxiproxyUrl, options);
 }
 
-/** The proxy can tell at least this many clients apart, so that the cells of a matrix can share it. */
+/** The fault proxy is set up for at least this many workers, so that test cases with different worker counts can share one proxy. */
 export const MIN_PROXY_CLIENTS = 8;
 
-/** The system reuses ports, so one address can have several owners in a round. Only the latest ones are kept. */
+/**
+ * The most workers remembered for one client address. The operating system reuses ports, so several workers may use an address in
+ * turn.
+ */
 const MAX_OWNERS = 8;
 
 async function ownProxy({ plan, supervisor }: RunNetworkOptions): Promise<RunNetwork> {
@@ -125,7 +131,7 @@ export function isAboutServerLinks(
   { name, targets, parameters }: Pick<PlannedFault, "name" | "targets" | "parameters">,
   topology: TopologyName,
 ): boolean {
-  // A failover cuts the replication link by itself.
+  // A failover always counts as a fault on server-to-server connections, because it cuts the replication link.
   if (faultNamed(name)?.effects(parameters).takesKeys === "failover") return true;
   const { nodes = 0, sentinels = 0 } = topologyNamed(topology) ?? {};
   const servers = [...numbered("node", nodes), ...numbered("sentinel", sentinels)];

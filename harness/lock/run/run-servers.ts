@@ -34,7 +34,10 @@ export interface RunServers {
   lockNodes: readonly LockNode[];
   /** The lock's servers, bypassing the proxy. A server on a Unix socket is still proxied. */
   directNodes: readonly LockNode[];
-  /** The queue's addresses for a plan. A trial may put the queue on a different server than the main rounds do. */
+  /**
+   * Returns the addresses of the job queue's Redis server. Each plan chooses whether the queue shares the lock's server or has its
+   * own.
+   */
   queueNodes(plan: Pick<LockPlan, "queueOn">): QueueNodes;
   witnessNode: LockNode;
   network: FaultNetwork | undefined;
@@ -44,14 +47,14 @@ export interface RunServers {
   proxyTraces: readonly ProxyTrace[] | undefined;
   /** Address of the mutex server, for the lock `mutex-server`. */
   mutexAddress: string;
-  /** How a worker must mark its connections, so that the proxy knows whose they are. */
+  /** Returns the source address or ports that a worker must use, so that the fault proxy can attribute its connections. */
   markOf(worker: number): { mark?: ClientMark };
   /**
    * Waits until every server answers again, at the address that workers use.
    * @throws Error that names a server that does not answer
    */
   answers(): Promise<void>;
-  /** Removes everything that a round left on the servers, except on the effect log. */
+  /** Resets the lock's and the queue's Redis servers between rounds. The log of job side effects is cleared separately. */
   empty(): Promise<void>;
   /** Rejects when a server or the proxy ends by itself. */
   broken: Promise<never>;
@@ -125,7 +128,7 @@ export async function startRunServers(options: RunServersOptions): Promise<RunSe
     },
     async answers() {
       const primary = sentinelGroup && (await agreedPrimary(nodes, sentinelGroup));
-      // After a failover in a cluster, the former primary stays dead.
+      // In a cluster, ping only the live servers, because a failover leaves the former primary dead.
       const serving = cluster ? nodes.filter(({ server }) => server?.alive) : clientNodes;
       await Promise.all((primary ? [primary] : serving).map(answersAt));
     },

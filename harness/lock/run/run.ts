@@ -22,7 +22,7 @@ import { type RoundWorkers, WorkerRefusal } from "./worker-process.ts";
 export interface LockProgress {
   phase: ArmRoundPhase;
   armRound: PlannedArmRound;
-  /** The number of rounds known so far. Trials may be added later. */
+  /** The total number of rounds, for the progress display. It grows if extra failure tests are added during the run. */
   total: number;
 }
 
@@ -32,11 +32,11 @@ export interface RunRoundsOptions extends WorkerSetup {
   signal: AbortSignal;
   /** Further sets of servers, on which other rounds can run at the same time. */
   spareServers?: readonly RunServers[] | undefined;
-  /** True: the rounds only count duplicates, so a lock's round need not have the machine to itself. */
+  /** True if a lock's rounds may run alongside other rounds, because they only count duplicate jobs and measure no latency. */
   isConcurrent?: boolean | undefined;
-  /** Supplies trials that are not known at the start of the run. Called once all planned rounds have started. */
+  /** Supplies extra failure tests (trials) that are not known at the start of the run. Called once all planned rounds have started. */
   moreTrials?: (() => Promise<readonly PlannedTrial[]>) | undefined;
-  /** Called whenever all trials have ended. Returns retries for those whose planned failure case did not occur. */
+  /** Called whenever all extra failure tests (trials) have ended. Returns a retry for each one whose planned failure did not occur. */
   repeatTrials?: ((played: readonly PlannedTrial[]) => Promise<readonly PlannedTrial[]>) | undefined;
   onProgress(progress: LockProgress): void;
   /** Resolves when the search in virtual time ends. Rounds that need the whole machine wait for this promise. */
@@ -92,7 +92,7 @@ export async function runRounds(options: RunRoundsOptions): Promise<void> {
 }
 
 interface EarlyEnd {
-  /** Aborted by the signal of the caller, or by `breakOff`. */
+  /** Aborts when the caller cancels the run, or when `breakOff` ends it after an error. */
   signal: AbortSignal;
   /** Ends the run early, for this reason. */
   breakOff(error: unknown): void;
@@ -113,8 +113,8 @@ function earlyEnd(options: RunRoundsOptions): EarlyEnd {
 }
 
 /**
- * Plays rounds in their order, each on the first free set of servers. Some rounds need the machine to themselves for their load.
- * Only draining overlaps those:
+ * Runs test rounds in order, each on the first free set of Redis servers. While a timing-sensitive round generates load, other
+ * rounds may only drain their job queues:
  *
  * ```
  * servers        | load 1 | drain 1 |       | load 3 | drain 3 |
@@ -192,7 +192,10 @@ class RoundScheduler {
     await Promise.all(this.serverSets.map(({ playing }) => playing));
   }
 
-  /** True if a round needs the machine to itself: it times a lock's calls, replays a defect, or retries a trial. */
+  /**
+   * True if no other load may run during this round, because it is sensitive to timing: it measures lock latency, replays a defect,
+   * or retries a failure test.
+   */
   private runsAlone({ arm, trial }: PlannedArmRound): boolean {
     if (trial) return trial.defect !== undefined || trial.isRepeat === true;
     return arm.role === "lock" && !this.options.isConcurrent;
@@ -250,7 +253,7 @@ async function tryLocks(plannedRounds: readonly PlannedArmRound[], options: RunR
           // Only a setup error ends the run here. The checks report any other lock error later.
           if (error instanceof WorkerRefusal) throw error;
         });
-        // A process that ends its work normally can be reused.
+        // Shut down a built-in lock's worker gracefully, so that its process can be reused.
         if (isBuiltIn(armRound.arm.lock)) await workers.finish(FIRST_CREATION_MS);
       } finally {
         workers.kill();

@@ -64,7 +64,7 @@ export interface WorkerProcessOptions {
   assignment: WorkerAssignment;
   supervisor: Supervisor;
   onTrigger(trigger: TriggerLine): void;
-  /** The lock gave an answer that its contract does not allow. */
+  /** Called when a lock method returns a value that the lock adapter interface does not allow. */
   onBreach(breach: WorkerRefusal): void;
   /** A process that an earlier worker used, and left clean. Absent: a new process is started. */
   reused?: ConnectedProcess | undefined;
@@ -80,7 +80,7 @@ export interface ProcessHandle {
   signal(name: "SIGKILL" | "SIGTERM" | "SIGCONT"): void;
   /** SIGSTOP. Resolves once the process is seen stopped. */
   stop(): Promise<void>;
-  /** Called when the worker reports an event that a fault waits for. */
+  /** Called when the worker reports an event that triggers a planned fault, such as acquiring a lock. */
   onTrigger: (trigger: TriggerLine) => void;
 }
 
@@ -150,7 +150,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
       return connecting;
     },
     tryLock: () => answered(channel.call("tryLock"), BUSY_LIMIT_MS),
-    // If the call fails, the history shows a worker that takes no jobs.
+    // Ignore a failed call, because the recorded history already shows that this worker took no jobs.
     takeJobs: (triggers) => channel.call("takeJobs", triggers).catch(() => {}),
     timePings: (schedule) => channel.call("timePings", schedule),
     countLeaks: () => channel.call("countLeaks"),
@@ -185,7 +185,7 @@ export function startWorkerProcess(options: WorkerProcessOptions): WorkerProcess
       if (code !== 0) throw new Error(`worker:${assignment.worker} ended with ${signal ?? `code ${code}`}: ${stderr}`);
     },
     kill() {
-      // Another worker may use the process by now.
+      // Do not kill a process that has returned to the pool, because another worker may be using it.
       if (!isRecycled) connected.signal("SIGKILL");
     },
     terminate(graceMs) {
@@ -334,9 +334,9 @@ const IN_TURN_MS = 50;
 
 type TriggersFor = (worker: number, isReplacement?: boolean) => ArmedTrigger[];
 
-/** The workers of one round of one arm. Each worker is one process. When it ends, a new process takes its place. */
+/** The worker processes that run one round for a lock or a no-lock baseline. A process that dies is replaced by a new one. */
 export interface RoundWorkers {
-  /** The workers as faults see them. A fault acts on the current process of the worker. */
+  /** The handles through which faults pause or kill workers. Each acts on the worker's current process, even after a restart. */
   readonly targets: readonly FaultWorker[];
   /** Starts the processes, which load their modules and do not connect yet. May be called again, to wait for it. */
   load(): Promise<void>;
@@ -348,7 +348,7 @@ export interface RoundWorkers {
   /** Has each worker acquire and release once. Rejects with a WorkerRefusal when the lock cannot reach its server or log in. */
   tryLock(): Promise<void>;
   takeJobs(triggersFor: TriggersFor): Promise<void>;
-  /** Times PINGs instead of the lock, on the first worker, which must not be connected. */
+  /** Times plain Redis PINGs as a baseline for the lock's latency. Uses the first worker, which must not have connected its lock. */
   timePings(schedule: CallSchedule): Promise<TimedCycle[]>;
   /** Counts the timers, listeners and connections that the first worker's lock leaks. */
   countLeaks(): Promise<Leaks>;
@@ -384,7 +384,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
   let triggersOf: TriggersFor = () => [];
   let ending = false;
   let crashes = 0;
-  /** Processes that a fault has ended. */
+  /** The worker processes that an injected fault terminated. Their exits do not count as crashes. */
   const endedByFault = new Set<WorkerProcess>();
   const { broken, breakWith } = createFailureChannel();
 
@@ -450,7 +450,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       void next.takeJobs(triggersOf(next.assignment.worker, true));
       record(next, "ready");
     } catch (error) {
-      // If a fault has ended the new process meanwhile, `endAndReplace` starts the next one.
+      // Ignore the startup error if an injected fault killed the new process, because `endAndReplace` then starts another.
       if (!endedByFault.has(next)) throw error;
     }
   }
@@ -458,7 +458,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
   /** Ends the process of a worker for a fault, and starts the next incarnation when the process is gone. */
   async function endAndReplace(worker: number, graceMs?: number): Promise<bigint> {
     const process = processOf(worker);
-    // Another fault may come while the process shuts down.
+    // A second fault may hit this process while it shuts down. Only the first fault starts a replacement.
     const isFirst = !endedByFault.has(process);
     endedByFault.add(process);
     const atNs = nowNs();
@@ -505,7 +505,7 @@ export function createRoundWorkers({ count, assign, startProcess }: RoundWorkers
       triggersOf = triggersFor;
       for (const process of processes) {
         const begun = process.takeJobs(triggersFor(process.assignment.worker));
-        // With `--rate max` there is no queue.
+        // Wait for each worker to subscribe to the job queue before starting the next, except with `--rate max`, which has no queue.
         if (process.assignment.plan.load.kind !== "max") await withinTime(IN_TURN_MS, begun, () => {});
       }
     },
