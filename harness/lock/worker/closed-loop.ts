@@ -17,7 +17,10 @@ import {
   validateRelease,
 } from "./contract-answers.ts";
 
-/** Maps each outcome of acquire and release to its history event's `phase`. */
+/**
+ * Classifies each acquire or release outcome for the recorded history: `ok` (succeeded), `fail` (failed) or `info` (outcome
+ * unknown).
+ */
 const PHASES = {
   granted: "ok",
   released: "ok",

@@ -1,7 +1,10 @@
 import type { Lock } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 
-/** A non-cluster client reaches only a third of a cluster's keys, so its chance of passing with ten keys is 1 in 59,049. */
+/**
+ * How many keys to lock when checking that a lock's client supports Redis Cluster. A single-node client reaches a third of the keys,
+ * so it passes with a probability of 1 in 59,049.
+ */
 const KEYS_TRIED = 10;
 
 /** @throws Error if the client of the lock does not follow the redirections of a cluster */

@@ -23,7 +23,7 @@ export interface Workloads {
   job: Job;
 }
 
-/** A connected worker: its lock, its queue, its effect log, its journal. */
+/** A worker that has created its lock and connected to Redis, and is ready to take jobs. */
 export interface ConnectedWorker extends Pick<ExecutionTools, "lock" | "journal" | "assignment" | "ending" | "breach"> {
   reference: ReferenceProbe | undefined;
   /** The number of acquires and releases, which is counted only in a benchmark. */
@@ -58,11 +58,14 @@ interface WorkerEnvironment {
   connectEffectLog(node: LockNode): EffectLogClient;
   /** The second job handler, without the "already done?" check, if the worker runs one. */
   plainHandler?: HandlerSetup | undefined;
-  /** Opens the connection for reference PINGs. Absent in virtual time, where machine speed does not matter. */
+  /**
+   * Opens the connection for the PINGs that lock latency is compared with. Absent in virtual time, where machine speed does not
+   * matter.
+   */
   connectReference?(): ReferenceProbe;
   /** Records memory, event loop delay and open handles from now on; gives the function that ends it. */
   startSampling(journal: Journal): () => void;
-  /** The lock broke its contract: the run ends with this reason. */
+  /** Aborts the run, because a lock method returned a value that the lock adapter interface does not allow. */
   breach(breach: ContractBreach): void;
 }
 
@@ -101,7 +104,7 @@ export async function connectWorker(
   );
   const holds = new Map<string, AbortController>();
   const ending = new AbortController();
-  // Locks may listen to this signal in every acquire.
+  // Disable Node's listener leak warning, because a lock may add an abort listener in every acquire.
   setMaxListeners(0, ending.signal);
   const lose: LostListener = (notice) => {
     const { key, token, reason } = validateLostNotice(notice, path);
@@ -262,7 +265,7 @@ export function watchOpenResources(
   return async () => {
     for (let poll = 0; poll < MAX_POLLS; poll += 1) {
       if (count(openNow()) <= before) return true;
-      // At the next turn of the event loop, the timer of this wait is no longer among the open resources.
+      // Wait one more event loop turn after the timer, so that this timer is not itself counted as an open resource.
       await new Promise((resolve) => setTimeout(() => setImmediate(resolve), POLL_MS));
     }
     return false;

@@ -71,13 +71,14 @@ export async function executeDelivery(delivery: Delivery, tools: ExecutionTools)
   const state = assignment.arm.look ? await checkDelivery(delivery, marker, record) : "current";
   if (state === "done") return await releaseThenAcknowledge(hold, delivery, tools, record);
   if (state === "stale" || state === "failed") {
-    // A lock that remembers finished jobs must not treat this job as done.
+    // Release with an error, so that a lock which remembers finished jobs does not mark this skipped job as done.
     const error = new Error("the job was not done");
     await release(hold, delivery, tools, record, { error });
     return;
   }
   const performing = perform(hold, delivery, execution, tools, record);
-  // Send the reference PING only after the job has started, so that it delays neither the "already done?" check nor the job.
+  // Send the PING that acquire latency is compared with only after the job has started, so that it delays neither the "already
+  // done?" check nor the job.
   tools.reference?.sample("acquire");
   const failure = await performing;
   if (failure) {
@@ -244,7 +245,7 @@ async function checkDelivery(
   }
 }
 
-/** The job has taken effect, so it is acknowledged even if its marker cannot be set. */
+/** Sets a job's "done" marker. An error is only recorded, because the job has run and must still be acknowledged. */
 async function setMarker(marker: DoneMarker, record: RecordStep): Promise<void> {
   await marker.set().catch((error: unknown) => {
     record({
@@ -296,7 +297,10 @@ async function perform(
   }
 }
 
-/** Wraps the effect log to journal each effect both before the call, so that a kill cannot hide it, and after it. */
+/**
+ * Wraps a job's side effects so that each is recorded in the worker's event journal twice: before the call, so that a kill cannot
+ * hide it, and after it.
+ */
 function journalled(
   witness: Witness,
   hold: HeldLock,

@@ -180,7 +180,10 @@ export class LockWorker {
     return timeCalls(this.connectedWorker(), schedule);
   }
 
-  /** Times the latency benchmark's reference PINGs. This process is never told to connect, so it runs none of the lock's code. */
+  /**
+   * Times the plain Redis PINGs that lock latency is compared with. This process never creates the lock, so the lock cannot slow
+   * them down.
+   */
   timePings(schedule: CallSchedule): Promise<TimedCycle[]> {
     this.reference ??= connectAsReference(this.loaded!.assignment);
     return timeCalls(this.reference, schedule);
@@ -253,8 +256,8 @@ function connectAsReference(assignment: WorkerAssignment): BenchmarkCaller {
 const stopOwnGroup = (): void => void process.kill(-process.pid, "SIGSTOP");
 
 /**
- * True if many lock cycles wait only for Redis, which is the one case in which write batching helps. Processes are not reused after
- * such a plan.
+ * True if workers acquire and release free keys as fast as Redis answers, which is the only load that gains from batched socket
+ * writes. Processes are not reused after such a run.
  */
 const measuresCycles = ({ load }: WorkerAssignment["plan"]): boolean =>
   load.kind === "max" && load.holdMs === undefined && load.hotKeys === undefined;
@@ -304,8 +307,9 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
 const RETRY_PAUSES_MS = [200, 2_000];
 
 /**
- * Acquires and releases an unused key, before any fault. Wrong answers are left to the checks.
- * @throws Error when the lock cannot reach its server or log in, or throws at every try
+ * Smoke-tests the lock before any fault, by acquiring and releasing an unused key. A wrong result is not an error here, because the
+ * correctness checks report it later.
+ * @throws Error when the lock cannot reach its server or log in, or throws at every attempt
  */
 export async function tryLock(lock: Lock, assignment: WorkerAssignment, pausesMs = RETRY_PAUSES_MS): Promise<void> {
   const failure = await tryOnce(lock, assignment, "holdfast-first-try");
@@ -374,7 +378,10 @@ export function createLockOf(
   return nodes === 1 ? create : (context) => create({ ...context, nodes: context.nodes.slice(0, nodes) });
 }
 
-/** Creates the baseline's no-op lock. For a lock in another language it uses the same bridge, so that the bridge's cost cancels out. */
+/**
+ * Creates the no-op lock for the no-lock throughput baseline. For a lock in another language, the no-op also runs in a subprocess,
+ * so that the cost of calling it cancels out.
+ */
 async function createBaselineLock(assignment: WorkerAssignment, clock: WallClock): Promise<Lock> {
   const { plan, arm, lockNodes, keyPrefix } = assignment;
   const baseline = plan.arms.find(({ role }) => role === "control");
@@ -390,7 +397,8 @@ async function loadLockOf({ arm: { lock }, mark }: WorkerAssignment): Promise<Cr
       createLockOf(await runInLockContext(() => loadWorkload(lock.path)), lock.path, readCallOption(lock.options)),
     );
   const { createBridgedLock } = await import("../bridge/bridged-lock.ts");
-  // A bridge process cannot mark its connections for the proxy, so it connects to this worker's dedicated ports.
+  // A lock in another language cannot choose its source address, so give it this worker's dedicated ports, by which the fault proxy
+  // identifies it.
   const ownPorts = mark && "ownPorts" in mark ? mark.ownPorts : {};
   return (context) => {
     const nodes = context.nodes.map((node) => ({ ...node, port: ownPorts[node.port] ?? node.port }));
@@ -465,7 +473,10 @@ function startSampling(journal: Journal): () => void {
   let used = readUsedTimes();
   process.on("uncaughtExceptionMonitor", sampleBeforeDeath);
 
-  /** The delay histogram covers only completed event loop turns, so the remaining time belongs to the current turn. */
+  /**
+   * Takes a last sample before a crash. Node's delay histogram covers only completed event loop turns, so the time that it lacks is
+   * counted as the current turn's delay.
+   */
   function sampleBeforeDeath(): void {
     const endedMs = delay.count === 0 ? 0 : (delay.count * delay.mean) / 1e6;
     sample(performance.now() - sampledAtMs - endedMs);
@@ -520,7 +531,10 @@ export function markConnections(mark: ClientMark): void {
   currentMark = mark;
 }
 
-/** Returns undefined for a connection that does not go to the proxy. */
+/**
+ * Sets the port or source address by which the fault proxy identifies this worker. Returns undefined for a connection that does not
+ * go to the proxy.
+ */
 function applyMark(mark: ClientMark, { port, localAddress }: Destination): ConnectOverride {
   if ("ownPorts" in mark) {
     const own = mark.ownPorts[Number(port)];

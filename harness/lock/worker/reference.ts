@@ -4,7 +4,10 @@ import { ioredisOptions, type LockNode } from "../../contracts/lock-adapter.ts";
 import type { Journal } from "../../history/journal.ts";
 import { REFERENCE_WORD } from "../../redis/commands.ts";
 
-/** Times plain round trips to the lock's server. They say how fast machine and network were when the lock was called. */
+/**
+ * Times plain PINGs to the lock's Redis server, so that lock latency can be compared with the speed of the machine and network at
+ * that moment.
+ */
 export interface ReferenceProbe {
   /** Sends a PING without waiting for the reply. Call it after the lock call has returned, so that it never delays that call. */
   sample(beside: ReferenceDetail["beside"]): void;
@@ -13,7 +16,10 @@ export interface ReferenceProbe {
   close(): void;
 }
 
-/** The minimum gap between a worker's reference PINGs for one kind of lock call, so that their cost does not grow with the load. */
+/**
+ * The minimum time between the latency-baseline PINGs that a worker sends after acquires (or after releases), so that their cost
+ * does not grow with the load.
+ */
 const MIN_GAP_NS = 20e6;
 
 /**

@@ -1,7 +1,7 @@
 import type { Lock, LockCapabilities } from "../../contracts/lock-adapter.ts";
 import { messageOf } from "../../core/errors.ts";
 
-/** The key with which `redisKeys` is tested. */
+/** A sample lock name, which is passed to a lock's `redisKeys()` to see which Redis keys it maps to. */
 export const PROBE_KEY = "holdfast-key-1";
 
 /**
