@@ -19,10 +19,16 @@ interface AuditedSystem {
   signal: AbortSignal;
 }
 
-/** Ends a benchmark's audit. Resolves with the mismatch, or with undefined if Redis's counters match the lock's calls. */
+/**
+ * Checks after a benchmark that the lock really wrote and deleted its keys. Resolves with the mismatch, or with undefined if Redis's
+ * counters match the lock's calls.
+ */
 export type FinishAudit = () => Promise<BenchmarkAudit | undefined>;
 
-/** The first calls may also set the lock up, so the control run is repeated. */
+/**
+ * How many times to measure the Redis writes of an isolated lock call. Once is not enough, because the first calls may include
+ * setup.
+ */
 const CONTROL_RUNS = 3;
 /**
  * How many unchanged readings of Redis's counters confirm a mismatch with the lock's calls. The last releases may still be in
@@ -53,7 +59,7 @@ export async function startAudit(system: AuditedSystem): Promise<FinishAudit> {
   async function compare(): Promise<BenchmarkAudit> {
     const { releases, writes, keys } = await read();
     const grants = releases - start.releases;
-    // A failed or in-flight lock call may legitimately have keys in Redis.
+    // Count the acquires without a release. Failed or in-flight calls may still have keys in Redis, which must not count as leaked.
     const unreleased = (await system.countCalls()).acquires - releases;
     const explainedKeys = start.keys + grants * keysPerGrant + unreleased * writesPerGrant;
     return {

@@ -1,7 +1,10 @@
 // Counts a worker's lock calls, so that a benchmark can compare them with Redis's counters.
 import type { Lock } from "../../contracts/lock-adapter.ts";
 
-/** Only a granted lock is released, so `releases` counts the grants whose jobs have ended. */
+/**
+ * How often a benchmark called the lock. Only an acquired lock is released, so `releases` also counts the successful acquires whose
+ * jobs have ended.
+ */
 export interface CallCounts {
   acquires: number;
   releases: number;

@@ -1,4 +1,4 @@
-// A lock's processor time. Unlike its latency, it does not include the wait for a busy machine.
+// Estimates the CPU time that a lock uses. Unlike latency, CPU time does not include the wait for a busy machine.
 
 import { groupBy } from "../../core/collections.ts";
 import type { LatencyBenchmark } from "../../results/lock-schema.ts";
@@ -6,7 +6,7 @@ import { type Estimate, intervalOfRatio } from "../../statistics/intervals.ts";
 import { confidenceShares, quantile, sorted } from "../../statistics/quantiles.ts";
 import type { TimedCycle } from "./time-calls.ts";
 
-/** A sample spans this many of a worker's cycles, so it includes the lock's background work between them. */
+/** Each CPU time sample spans this many acquire-release cycles, so that it includes the lock's background work between them. */
 const CYCLES_PER_SAMPLE = 10;
 const MIN_SAMPLES = 10;
 
@@ -27,7 +27,7 @@ function estimateCycleMs(cycles: readonly TimedCycle[]): Estimate | undefined {
   if (samplesMs.length < MIN_SAMPLES) return undefined;
   const [low, high] = confidenceShares(samplesMs.length, 0.5);
   const at = (share: number): number => quantile(samplesMs, share) ?? 0;
-  // A coarse CPU clock can report zero time for a sample.
+  // Give no estimate if the confidence interval reaches zero, which happens when the CPU clock is too coarse.
   return at(low) > 0 ? { value: at(0.5), interval: [at(low), at(high)] } : undefined;
 }
 

@@ -1,4 +1,5 @@
-// A benchmark has no history, but a worker that crashes in it fails the run all the same.
+// Turns worker crashes during a benchmark into findings that fail the run. Benchmarks record no events, so the usual checks cannot
+// see these crashes.
 import type { Finding } from "../../contracts/check.ts";
 import { lastErrorLine } from "../../core/errors.ts";
 import { type Journal, nullJournal } from "../../history/journal.ts";

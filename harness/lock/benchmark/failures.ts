@@ -11,7 +11,7 @@ import type { TimedCycle } from "./time-calls.ts";
 const RECOVERY_MS = 10_000;
 
 /**
- * The control run for failed calls, which may only mean that the benchmark overloaded the lock.
+ * Tells a broken lock from one that the benchmark merely overloaded, by calling it again without load.
  * @param sendSingleCalls has every worker make a few calls, far apart
  * @returns the last failure of a worker whose lock worked at first, and then never again
  */
@@ -44,7 +44,10 @@ export const judgeLastingFailures = (benchmarks: readonly LatencyBenchmark[]): I
     return { arm, property: progress.property, message: `${stopped} ${sentence(`Its ${lastingFailure}`)} ${advice}` };
   });
 
-/** Counters cannot show that two workers held one key, so a failed audit makes the verdict UNKNOWN, and is not a violation. */
+/**
+ * Reports benchmarks in which Redis's write or key counts did not match the lock's calls. Counts cannot prove that two workers held
+ * one key, so the verdict is UNKNOWN instead of FAILED.
+ */
 export function judgeAudits(latency: readonly LatencyBenchmark[], fullLoad: readonly FullLoad[]): Property[] {
   return Object.entries({ latency, throughput: fullLoad }).flatMap(([benchmark, results]) =>
     results.flatMap(({ arm, audit }): Property[] => {

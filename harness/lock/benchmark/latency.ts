@@ -11,9 +11,12 @@ import type { BenchmarkPhase } from "./phase.ts";
 import { countDueInStalls, countStalledCycles, recordStallsDuring, selectUndisturbedCycles } from "./stalls.ts";
 import type { CallSchedule, TimedCycle } from "./time-calls.ts";
 
-/** High enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
+/** The latency benchmark's acquire rate: high enough for a p99 within seconds, and low enough that calls do not queue on two cores. */
 const CALLS_PER_SECOND = 300;
-/** The rate of reference PING pairs, which equals one worker's acquire rate in a run with four workers. */
+/**
+ * How many pairs of plain PINGs are timed per second, as a baseline for lock latency. It equals one worker's acquire rate in a run
+ * with four workers.
+ */
 const PINGS_PER_SECOND = CALLS_PER_SECOND / 4;
 /** A lock that completes fewer calls than this share of `CALLS_PER_SECOND` is overloaded. */
 const SUSTAINED_SHARE = 0.9;
@@ -48,12 +51,15 @@ export interface LatencyConditions extends Pick<CallSchedule, "serverPids"> {
   workerCount: number;
   /** True if the user supplied the Redis servers. They are never put under full load, and a partition replaces the Redis pause. */
   isExternal: boolean;
-  /** Times PINGs in a process without the lock, so that a lock cannot slow down its own reference. */
+  /**
+   * Times the plain PINGs that lock latency is compared with. They run in a separate process, so that the lock cannot slow them
+   * down.
+   */
   timePings(schedule: CallSchedule): Promise<TimedCycle[]>;
   countLeaks: (() => Promise<Leaks>) | undefined;
 }
 
-/** The lock cycles and reference PINGs of one measurement period. */
+/** The timed acquire-release cycles of one measurement period, and the plain PINGs that they are compared with. */
 interface Block {
   cycles: TimedCycle[];
   pings: TimedCycle[];
@@ -74,7 +80,7 @@ export async function measureLatency(
   }
 
   async function sendWithPings(forMs: number, perSecond: number): Promise<Block> {
-    // The PINGs start between two workers' turns, so that they do not compete for a processor.
+    // Offset the PINGs by half the gap between two lock calls, so that they do not compete with a worker for a processor.
     const startNs = nextStartNs() + 0.5e9 / CALLS_PER_SECOND;
     const gapNs = Number.isFinite(perSecond) ? 1e9 / PINGS_PER_SECOND : 0;
     const [cycles, pings] = await Promise.all([
@@ -189,7 +195,10 @@ async function collectSamples(
   };
 }
 
-/** Pairs each lock cycle with the reference PINGs that followed it, so that the stall filter drops both together. */
+/**
+ * Attaches to each acquire-release cycle the baseline PINGs that followed it, so that both are discarded together if the machine
+ * stalled.
+ */
 const attachPings = ({ cycles, pings }: Block): TimedCycle[] =>
   cycles.map((cycle, index) => {
     const nextDueNs = cycles[index + 1]?.dueNs ?? Number.POSITIVE_INFINITY;
@@ -220,6 +229,7 @@ export const permanentJitter = (faults: readonly PlannedFault[], roundMs: number
   });
 
 /**
+ * Computes the latency benchmark's statistics. Cycles near a machine stall are excluded, if enough others remain.
  * @param cycles the timed acquire-release pairs, in scheduled order. A slow lock hits the concurrency limit, and has fewer than
  * planned
  */

@@ -82,7 +82,10 @@ const ADDING_METHODS = [
   [EventTarget.prototype, "addEventListener"],
 ] as const;
 
-/** Only emitters that several cycles share count. A cycle's own emitter is garbage-collected with its listeners. */
+/**
+ * Starts counting leaked event listeners. Only emitters shared by several acquire-release cycles count, because any other is
+ * garbage-collected with its listeners.
+ */
 function watchListeners(context: AsyncLocalStorage<Cycle>): () => number {
   const watched = new Map<Emitter, { cycles: Set<Cycle>; countsBefore: Map<string, number> }>();
   const restores = ADDING_METHODS.map(([prototype, name]) => {

@@ -21,7 +21,7 @@ const FULL_BENCHMARK_FROM_MS = 15_000;
 
 /** The share of their full length for which the benchmarks run. A `--duration` below the default shortens them too. */
 export const benchmarkScale = ({ roundMs, rounds }: LockPlan): number =>
-  // Round lengths are rounded down to whole milliseconds.
+  // Add 1 ms to each round, because round lengths were rounded down and would otherwise sum to less than `--duration`.
   Math.min(1, ((roundMs + 1) * rounds.length) / FULL_BENCHMARK_FROM_MS);
 
 const TYPICAL_MS_PER_LOCK = 16_000;

@@ -40,7 +40,7 @@ interface BenchmarkOptions extends WorkerSetup {
 
 const MESSAGE_DELAY_NS = 20e6;
 const SINGLE_CALL_GAP_NS = 3e6;
-/** How late a worker on a busy machine may still send the audit's control call. */
+/** How late a worker on a busy machine may still send the isolated lock call that measures Redis writes per acquire. */
 const SINGLE_CALL_WAIT_NS = 5e9;
 /** A benchmark's timeout, on top of one round's length. Only a lock that blocks its worker reaches this limit. */
 const TIMEOUT_MS = 120_000;
@@ -104,7 +104,8 @@ async function runStep(step: Step, options: BenchmarkOptions, results: Benchmark
 
 function planSteps(plan: LockPlan): Step[] {
   const plannedRounds = listArmRounds({ ...plan, trials: [], rounds: plan.rounds.slice(0, 1) });
-  // With onSkip "drop", a refused job would be acknowledged and so count as done.
+  // Leave a job in the queue if its lock is refused. With `--on-skip drop`, it would be acknowledged and would inflate the
+  // throughput.
   const atFullLoad: LockPlan = { ...plan, queueOn: "own", timesReference: false, onSkip: "leave" };
   const hasBaseline = plan.arms.some(({ role }) => role === "control");
   const steps: Step[] = [];
@@ -166,7 +167,10 @@ async function throughputOf(
   }
 }
 
-/** Runs a measurement with its audit. Rejects if a worker crashes or stops responding. */
+/**
+ * Runs a benchmark, and lets it verify through Redis's counters that the lock really wrote its keys. Rejects if a worker crashes or
+ * stops responding.
+ */
 async function runPhase<Measured>(
   workers: RoundWorkers,
   { plan, servers, startedAtMonotonicNs, signal }: BenchmarkOptions,

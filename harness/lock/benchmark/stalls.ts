@@ -22,11 +22,14 @@ const MARGIN_NS = 10e6;
 const BURST_GAP_NS = 100e6;
 /** Machine stalls shorter than this fraction of the median acquire latency are ignored. */
 const NEGLIGIBLE_SHARE = 0.1;
-/** A cycle that used a processor for less than this share of its time was waiting, and not computing. */
+/**
+ * An acquire-release cycle that used the CPU for less than this fraction of its duration was mostly waiting, so it is not blamed for
+ * a machine stall.
+ */
 const BUSY_SHARE = 0.4;
 /**
- * The largest fraction of cycles that may be blamed for stalls. Beyond it, their stalls would cover nearly all samples, and nothing
- * would be filtered.
+ * The largest fraction of lock calls that may be suspected of causing machine stalls, which keeps their samples. Beyond it, none is
+ * suspected, because nearly every stall would be blamed on the lock and nothing would be filtered.
  */
 const MAX_TAIL_SHARE = 0.15;
 
@@ -105,5 +108,5 @@ export const countDueInStalls = (stalls: readonly Stall[], perSecond: number): n
 
 const callsNsOf = ({ acquireNs = 0, releaseNs = 0 }: TimedCycle): number => acquireNs + releaseNs;
 
-/** If the processor time is unknown, the lock may have computed throughout both calls. */
+/** The CPU time of an acquire and its release. If it was not measured, assumes that the lock computed throughout both calls. */
 const busyNsOf = (cycle: TimedCycle): number => Math.min(cycle.cpuNs ?? Number.POSITIVE_INFINITY, callsNsOf(cycle));

@@ -12,7 +12,10 @@ import { type JobSpan, type SliceSchedule, sliceAt, sliceUsesLock, type TimedJob
 
 /** The warm-up is not shortened for short runs, because cold workers reach only half of their peak throughput. */
 const WARM_UP_MS = 2_000;
-/** The measurement runs in blocks until its 95% interval is this narrow on each side, within the two time limits. */
+/**
+ * The throughput benchmark stops once the 95% confidence interval of its lock/no-lock ratio is this narrow on each side, subject to
+ * a minimum and a maximum duration.
+ */
 const TARGET_MARGIN = 0.05;
 const MIN_MEASURE_MS = 3_000;
 const MAX_MEASURE_MS = 6_000;
@@ -91,7 +94,10 @@ export function needsMoreSlices({ withLock, withoutLock }: FullLoadSlices, measu
 
 const spansOf = (timed: readonly TimedJobs[]): JobSpan[] => timed.flatMap(({ spans }) => spans);
 
-/** Chooses a time slice long enough that an average job with the lock finishes within the discarded start of the next slice. */
+/**
+ * Chooses how often the throughput benchmark switches between lock and no lock. The start of each period is discarded, and must be
+ * long enough for an average locked job from the previous period to finish.
+ */
 export function chooseSliceMs(spans: readonly JobSpan[], previous: SliceSchedule): number {
   const jobMs = meanLockedJobMs(spans, previous) ?? MAX_SLICE_MS;
   return Math.round(Math.min(MAX_SLICE_MS, Math.max(MIN_SLICE_MS, jobMs / HANDOVER_SHARE)));
@@ -107,13 +113,16 @@ export function requireSeparateSlices(spans: readonly JobSpan[], schedule: Slice
     );
 }
 
-/** Only the later half of the jobs counts, because the workers may still have been warming up. */
+/** The mean duration of jobs that used the lock. Only the later half counts, because the workers may still have been warming up. */
 function meanLockedJobMs(spans: readonly JobSpan[], schedule: SliceSchedule): number | null {
   const locked = spans.filter(([startNs]) => sliceUsesLock(sliceAt(schedule, startNs))).sort(([a], [b]) => a - b);
   return mean(locked.slice(Math.floor(locked.length / 2)).map(([startNs, endNs]) => (endNs - startNs) / 1e6));
 }
 
-/** Jobs per second in each slice. Jobs finish in batches, so one that crosses a slice's edge counts in proportion. */
+/**
+ * Computes jobs per second in each of the alternating time slices with and without the lock. Jobs finish in batches, so one that
+ * crosses a slice's edge counts proportionally.
+ */
 export function ratesBySlice(spans: readonly JobSpan[], { startNs, sliceNs, pairs }: SliceSchedule): FullLoadSlices {
   const slices: FullLoadSlices = { withLock: [], withoutLock: [] };
   for (let slice = 0; slice < 2 * pairs; slice += 1) {

@@ -47,7 +47,7 @@ export interface TimedCycle {
   /** Absent unless the lock was granted. */
   acquireNs?: number;
   releaseNs?: number;
-  /** The latencies of the two reference PINGs that followed this acquire and release. */
+  /** The latencies of two plain Redis PINGs sent shortly after this acquire and release, as a baseline for them. */
   pingAfterAcquireNs?: number | undefined;
   pingAfterReleaseNs?: number | undefined;
 }
@@ -74,7 +74,7 @@ export async function timeCalls(worker: BenchmarkCaller, schedule: CallSchedule)
   async function runSlot(): Promise<void> {
     while (journal.now() < endNs + catchUpNs) {
       const index = cycles.length;
-      // Workers take turns, so that they do not compete for a processor.
+      // Stagger the workers' lock calls, so that they do not compete for a processor.
       const cycle: TimedCycle = {
         worker: assignment.worker,
         dueNs: startNs + (index * workers + assignment.worker - 1) * gapNs,
@@ -100,7 +100,10 @@ export async function timeCalls(worker: BenchmarkCaller, schedule: CallSchedule)
   return cycles;
 }
 
-/** Lets `timeCalls` time the reference: acquire and release are one PING each. */
+/**
+ * Creates a stub lock whose acquire and release each send one PING, so that the same code can time both a lock and bare Redis round
+ * trips.
+ */
 export const createPingLock = ({ ping }: ReferenceProbe): BenchmarkCaller["lock"] => ({
   acquire: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "granted", token: "" }),
   release: async () => ((await ping()) === undefined ? asFailure("no reply") : { outcome: "released" }),

@@ -8,7 +8,7 @@ import { executeDelivery } from "../worker/execution.ts";
 
 /** Time slices that alternate between running jobs with the lock (first) and without it. Workers switch by a shared clock. */
 export interface SliceSchedule {
-  /** In ns since the start of the run. */
+  /** When the first time slice begins, relative to the start of the run. */
   startNs: number;
   sliceNs: number;
   pairs: number;
@@ -29,7 +29,10 @@ export const sliceAt = ({ startNs, sliceNs }: SliceSchedule, atNs: number): numb
 
 export const sliceUsesLock = (slice: number): boolean => slice % 2 === 0;
 
-/** @param noLock grants every acquire immediately */
+/**
+ * Runs jobs in alternating time slices with and without the lock, and returns when each job started and ended.
+ * @param noLock a stub that grants every acquire immediately
+ */
 export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: SliceSchedule): Promise<TimedJobs> {
   const { now } = worker.journal;
   const spans: JobSpan[] = [];
@@ -46,7 +49,7 @@ export async function timeJobs(worker: ConnectedWorker, noLock: Lock, schedule: 
     if (isDone) spans.push([startNs, now()]);
   });
   const [loopBefore, cpuBefore] = [performance.eventLoopUtilization(), process.cpuUsage()];
-  // An extra half slice lets the jobs of the last slice finish.
+  // Wait for all of the benchmark's time slices, plus half a slice so that the last jobs can finish.
   await sleep(toDelayMs((schedule.startNs + (2 * schedule.pairs + 0.5) * schedule.sliceNs - now()) / 1e6));
   const { user, system } = process.cpuUsage(cpuBefore);
   return { spans, busyShare: performance.eventLoopUtilization(loopBefore).utilization, cpuMs: (user + system) / 1_000 };
