@@ -5,7 +5,7 @@ import { machineDelayMs } from "../../history/fault-windows.ts";
 import { indexRound } from "../../history/round-index.ts";
 import { subtractPauses, traceLateness } from "../../history/trace-times.ts";
 
-// The message prefix for a scenario whose required situation did not occur.
+// Starts the message for a failure test that proved nothing, because the situation it was meant to provoke never occurred.
 
 export const NOT_REACHED = "A situation that this test requires did not occur:";
 
@@ -22,7 +22,7 @@ export function whyScenarioNotReached(
   return `${NOT_REACHED} ${needed}.${why === undefined ? "" : ` ${why}`}`;
 }
 
-/** If a job or a fault starts more than this many ms late, the matrix cell did not run as planned. */
+/** If a job or a fault starts more than this late, the machine counts as too busy for the test's timing to be trusted. */
 export const MAX_START_DELAY_MS = 150;
 
 /** Why the run was not the planned one: a fault failed, or it was cut short. Undefined: it ran as planned. */

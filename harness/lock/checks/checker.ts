@@ -11,13 +11,16 @@ import type { LockRound } from "./round.ts";
 /** Checks one lock property, such as mutual exclusion, against a round's history. */
 export interface Checker {
   property: string;
-  /** The finding classes that the checker reports, by tag, such as `ownership: deleted`. */
+  /** Describes each kind of problem that this checker can report, keyed by its tag, such as `ownership: deleted`. */
   classes: Readonly<Record<string, FindingClass>>;
-  /** Names the evidence that the property needs in order to pass in one lock's rounds. */
+  /** Selects what must have happened in a run, such as contested acquires, before this property may be reported as passed. */
   claim: PropertyKind | ((rounds: readonly LockRound[]) => PropertyKind);
-  /** Counts the round's evidence for the property, or returns a short reason why the property is not applicable. */
+  /**
+   * Counts the events that exercised the property in a round, such as contested acquires, or returns a short reason why it is not
+   * applicable.
+   */
   tested(round: LockRound): PropertyEvidence["evidence"] | string;
-  /** A more specific reason for missing evidence than the claim's default message. */
+  /** Explains why the round did not exercise the property. If it returns undefined, the report uses a generic message. */
   whyNotTested?(round: LockRound): string | undefined;
   cases(round: LockRound): Anomaly[];
   /** Describes possible violations that the history can neither prove nor rule out. */
@@ -38,11 +41,11 @@ export interface Anomaly {
   message(): string;
   notes(): readonly EventNote[];
   /**
-   * The condition, such as an outlived lease, under which no lock could have prevented this. The judge decides whether to tolerate
-   * it.
+   * Set if no lock could have prevented this anomaly, for example because the job outlasted its TTL. The run may then report it as
+   * not guaranteed instead of failing.
    */
   limit?: Limit | undefined;
-  /** True if this occurrence deserves only a warning. Overrides the finding class's `suspicion`. */
+  /** True to report this anomaly as a warning, and false as a violation. If absent, the default for its kind applies. */
   isHarmless?: boolean | undefined;
   /** Overrides the finding class's default cause and fix. */
   diagnosis?: (() => Diagnosis | undefined) | undefined;

@@ -4,23 +4,25 @@ import { capabilitiesOf, clockErrorNs, findIncarnation, type RoundIndex } from "
 import { type ExecutionEffect, effectsByJob } from "./effects.ts";
 import { plannedKill } from "./holds.ts";
 
-/** A job that had more than one effect. */
+/** A duplicate job: one whose side effect was performed by more than one execution. */
 export interface Duplicate {
   index: RoundIndex;
   job: string;
   /** The job's effects, in the order in which they were sent. */
   effects: readonly ExecutionEffect[];
   /**
-   * `concurrent`: two of its executions worked at the same time. `sequential`: none did. `inherent`: sequential, and
-   * any lock has such duplicates. Before each repetition, the worker was killed by a planned fault, or the result of
-   * its acknowledgement is unknown, or the queue refused the acknowledgement.
+   * How the job came to run twice. `concurrent`: two executions overlapped. `sequential`: none did. `inherent`: sequential, and
+   * unavoidable with any lock, because each earlier execution was killed by a fault, or its acknowledgement was lost or refused.
    */
   class: "concurrent" | "sequential" | "inherent";
   /** The two executions that the finding shows as evidence. */
   pair: readonly [ExecutionEffect, ExecutionEffect];
 }
 
-/** The jobs of a round that had more than one effect. In a control arm, they prove that the faults can cause duplicates. */
+/**
+ * Finds the jobs whose side effect happened more than once. In the no-lock baseline, they prove that the injected faults can cause
+ * duplicates.
+ */
 export const duplicatesOf = oncePerObject((index: RoundIndex): readonly Duplicate[] =>
   [...effectsByJob(index)].flatMap(([job, effects]) => (effects.length > 1 ? [classify(index, job, effects)] : [])),
 );
@@ -64,8 +66,8 @@ export function redeliveryCause(index: RoundIndex, { steps }: ExecutionEffect): 
   if (!steps || steps.acks.some(({ end }) => end?.phase === "ok")) return undefined;
   const unknown = steps.acks.find(({ end }) => end?.phase === "info" && end.outcome === "unknown");
   if (unknown) return unknown.end;
-  // A `gone` acknowledgement means that the queue redelivers the job. That excuses a duplicate, unless the queue's own lock is under
-  // test.
+  // If the queue rejected the acknowledgement (`gone`), it redelivers the job. The duplicate is then not the lock's fault, unless
+  // the queue's own lock is under test.
   const gone = steps.acks.find(({ end }) => end?.phase === "fail" && end.outcome === "gone");
   if (gone && capabilitiesOf(index).decides) return gone.end;
   const incarnation = findIncarnation(index, steps);

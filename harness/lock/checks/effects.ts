@@ -9,7 +9,10 @@ export interface ExecutionEffect {
   job: string;
   /** The steps that the worker recorded. Absent if the worker's journal was lost. */
   steps: Execution | undefined;
-  /** The effect log's entry, or else the confirmation that the worker received. */
+  /**
+   * The event that proves the side effect happened: its entry in the shared effect log, or else the confirmation that the worker
+   * received.
+   */
   proof: HistoryEvent;
   /** When the worker sent the effect. */
   atNs: number;
@@ -19,8 +22,8 @@ export interface ExecutionEffect {
 }
 
 /**
- * The effects of each job, in the order in which they were sent. The effect log has them. If a round was interrupted, the
- * log may be incomplete; then the answers that the workers got from the effect log count as well.
+ * Lists each job's side effects in the order in which they were sent. They come from the shared effect log, and from the
+ * confirmations that workers recorded, because the log may be incomplete after an interrupted round.
  */
 export const effectsByJob = oncePerObject(
   (index: RoundIndex): ReadonlyMap<string, readonly ExecutionEffect[]> => readEffects(index),

@@ -32,7 +32,7 @@ export function evidenceOf(round: LockRound, { notes, executions, kind }: Anomal
     .filter((event) => !noted.has(event))
     .slice(-MAX_COMMANDS);
   const faults = kind === "violation" ? faultEventsIn(round, span, workers).slice(-MAX_FAULT_EVENTS) : [];
-  // A command of a real server is recorded when the trace is read, which may be after the reply.
+  // Order Redis commands by when the server ran them. Their recorded time is when the trace was read, which may be after the reply.
   const timeOf = (event: HistoryEvent) => (event.op === "trace" ? round.timeOf(event as CommandEvent) : event.atNs);
   return [...new Set([...commands, ...noted.keys(), ...faults])]
     .map((event) => {
@@ -74,14 +74,17 @@ function withoutRepeats(round: LockRound, commands: readonly CommandEvent[]): Co
   const identify = (event: CommandEvent) => {
     const { worker, node, command, args, physicalKey } = event.detail;
     const reply = (event as HistoryEvent).detail?.reply ?? replayedReply(round, event);
-    // Each refused attempt may carry a new token.
+    // Ignore the token when comparing refused commands, because each retry of an acquire may use a new one.
     const words = reply === "nil" || reply === "0" ? [physicalKey, args[0]] : args;
     return `${worker} ${node} ${command} ${words} ${reply}`;
   };
   return [...groupBy(commands, identify).values()].map(([first]) => first!);
 }
 
-/** The commands of these workers that a fault hit, and the start and end of each other fault that reached them. */
+/**
+ * Lists the fault events for a finding's timeline: each of these workers' commands that a fault hit, and the start and end of other
+ * faults that affected them.
+ */
 export function faultEventsIn(round: LockRound, span: Span, workers: readonly number[]): HistoryEvent[] {
   return [...new Set([...new Set(workers)].flatMap((worker) => round.faultsDuring(span, worker)))]
     .flatMap((fault) =>

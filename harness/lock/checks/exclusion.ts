@@ -84,7 +84,8 @@ export const mutualExclusion: Checker = {
       why: "A fault broke the lock's assumption that Redis keeps its keys and measures time correctly.",
       fix: `${FENCE} Keep the token counter in a store that survives Redis data loss. A longer TTL or renewal cannot protect a lost key.`,
     },
-    // Only stored results and emitted tests still have this class.
+    // No check reports this kind of finding any more. It stays defined, because older stored results and generated regression tests
+    // name it.
     "linearizability: granted while held": {
       title: "The lock was granted while another worker held it",
       why: "The other holder's lease could not have ended yet.",
@@ -212,7 +213,7 @@ function whoHeld({ earlier, holders, startNs, endNs }: Overlap): string {
   return `${who} ${holders.length === 2 ? "both" : "all"} held ${earlier.key} for ${duration(endNs - startNs)}`;
 }
 
-/** Explains an overlap by an expired lease. This takes precedence over any server or clock fault. */
+/** Explains two simultaneous lock holders by the expiry of one holder's lease. This takes precedence over any server or clock fault. */
 function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): OverlapExplanation | undefined {
   const leases = [earlier, later].map((hold) => ({ hold, lease: leaseAt(round, hold, startNs) }));
   const ended = leases.find(({ hold, lease }) => hasExpired(hold, lease, startNs));
@@ -225,7 +226,8 @@ function endedLease(round: LockRound, { earlier, later, startNs }: Overlap): Ove
       ? `${who} got the lock after its lease had ended`
       : `${who}'s lease expires ${duration(leftNs)} after this event`;
   const tag = "exclusion: expired hold";
-  // An expired lease is no excuse if a quorum lock granted it after it had already expired.
+  // Two holders after a lease has expired are normally unavoidable. It is still a violation if a quorum lock's acquire returned a
+  // lease that had already expired.
   const limit = lateGrantOf(round, hold)?.isViolation ? undefined : "outlived lease";
   const promised: EventNote = [
     hold.acquire.end,
@@ -261,7 +263,7 @@ function leaseAt(round: LockRound, hold: Hold, atNs: number): LeasePromise {
   return { endNs, from: fault?.injected ?? hold.acquire.end, basis: "automatic renewal" };
 }
 
-/** True if the lock has promised to tell this holder of a loss. */
+/** True if the lock claims to notify this holder when its lease is lost, for example through an abort signal. */
 export const signalsLostLock = ({ capabilities }: LockRound, { acquire }: Hold): boolean =>
   capabilities.tellsLoss || acquire.end.detail?.watchesLease === true;
 
@@ -273,7 +275,8 @@ function renewalStoppedBy(round: LockRound, hold: Hold, atNs: number): FaultWind
   if (signalsLostLock(round, hold)) return undefined;
   const key = round.decidingKeyOf(hold);
   if (key && key.end?.how !== "expired" && key.end?.how !== "unknown") return undefined;
-  // Neither a single error nor a pause that leaves most of the lease excuses a lock for not renewing.
+  // A fault that ended with most of the lease left does not explain a missed renewal, because the lock had time to retry. Nor does a
+  // single error reply.
   const leavesTime = ({ effects, endNs }: FaultWindow) =>
     key?.end?.how === "expired" &&
     !effects.link &&
@@ -384,9 +387,11 @@ function lateEffect(round: LockRound, hold: Hold, effect: HistoryEvent): Anomaly
   }
   if (round.renewal === "auto") return undefined;
   const { endNs, from, basis } = round.promiseOf(hold, atNs);
-  // A lease can appear to end before acquire was called only if the worker's clock jumped. It is then still valid.
+  // The write is not late if the lease was still running. The same goes for a lease that seems to end before acquire was called,
+  // which only a clock jump can cause.
   if (endNs > atNs || endNs < (acquire.invoke?.atNs ?? 0)) return undefined;
-  // Check the key too: it may outlive the promised lease, and a lock that chooses its own TTL may renew outside the trace.
+  // Before reporting a write as late, check whether the Redis key still existed. It may outlive the requested TTL, and a lock that
+  // chooses its own TTL may have renewed it unobserved.
   const key = round.decidingKeyOf(hold);
   const { choosesTtl, tellsLoss } = round.capabilities;
   // A wrapper such as `withLock` may have waited for the lock, so its lease may start as late as the grant.

@@ -16,7 +16,10 @@ export interface FailedRenewal {
   hasStopped: boolean;
 }
 
-/** A renewal may come this many intervals after the previous one, because timers are late or have jitter. */
+/**
+ * A lock counts as having stopped renewing only after this multiple of its usual renewal interval, because timers can be late or
+ * jittered.
+ */
 const LATEST_INTERVALS = 1.25;
 
 /** A single renewal that got an error reply, after which the key expired during the job. No other fault was active. */

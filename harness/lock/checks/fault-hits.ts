@@ -2,7 +2,10 @@ import type { FaultDetail, HistoryEvent } from "../../contracts/history.ts";
 import { oncePerObject } from "../../core/collections.ts";
 import type { FaultWindow } from "../../history/fault-windows.ts";
 
-/** An event for each command that a fault hit. The trace lacks a command that the proxy answered or dropped. */
+/**
+ * Creates a history event for each Redis command that a fault hit. Commands that the proxy answered or dropped never reach Redis, so
+ * its trace lacks them.
+ */
 export const listFaultHits = oncePerObject(({ healed, id, name, params }: FaultWindow): readonly HistoryEvent[] => {
   if (!healed) return [];
   const { hits = [] } = healed.detail as Partial<FaultDetail>;

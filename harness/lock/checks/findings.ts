@@ -5,7 +5,7 @@ import { evidenceOf, stderrOf } from "./evidence.ts";
 import { callBudgetNs } from "./hang.ts";
 import type { LockRound } from "./round.ts";
 
-/** A checker's observation, classified as a violation, a warning, or not guaranteed (`limit`). */
+/** Wrong or suspicious lock behavior, classified as a violation, a warning, or a failure that no lock can prevent (`limit`). */
 export interface ClassifiedAnomaly extends Anomaly {
   round: LockRound;
   property: string;
@@ -22,7 +22,7 @@ export function findingsOf(cases: readonly ClassifiedAnomaly[]): Record<"finding
   const explaining = new Set<string>();
   for (const violation of [...shown.values()].filter(({ kind }) => kind === "violation")) {
     for (let link = findCausalLink(violation, cases); link; link = findCausalLink(link.reason, cases)) {
-      // As the example of a cause, show the occurrence that led to the reported violation.
+      // A cause may have occurred many times. Show the occurrence that led to the reported violation.
       if (!explaining.has(idOf(link.reason))) shown.set(idOf(link.reason), link.reason);
       explaining.add(idOf(link.reason));
     }
@@ -65,10 +65,7 @@ interface CausalLink {
   isProven: boolean;
 }
 
-/**
- * True if a harmless leftover key disappeared more than a call's time limit before `laterNs`, and so cannot explain a wait at that
- * time.
- */
+/** True if a leftover Redis key disappeared too early to have blocked a lock call at `laterNs`: by more than the call's time limit. */
 const isLongGone = ({ kind, atNs, blockedNs, round }: ClassifiedAnomaly, laterNs: number): boolean =>
   kind === "warning" && blockedNs !== undefined && laterNs - (atNs + blockedNs) > callBudgetNs(round);
 

@@ -34,8 +34,8 @@ export function countHandOvers(round: LockRound): number {
 }
 
 /**
- * The thresholds for reporting a key as never granted. A release in flight at the end of a round causes fewer refusals, for a
- * shorter time.
+ * A free key is reported as stuck only after this many refused acquires, spread over this fraction of the round. A release still in
+ * flight at the end causes fewer.
  */
 const LEAST = { refusals: 10, shareOfRound: 0.1 };
 

@@ -34,7 +34,8 @@ export function detectHang(round: LockRound, execution: Execution, { invoke, end
     pending.endNs - pending.startNs - coveredNs(pending, [...taken, ...workerPauses(round.index, execution.worker)]);
   if (countedNs <= budgetNs) return undefined;
   const faults = round.faultsDuring(pending, execution.worker);
-  // A fault excuses a slow call only if the call would otherwise have met its time limit. Injected error replies add no delay.
+  // Blame a slow lock call on a fault only if the call would otherwise have met its time limit. Injected error replies add no delay,
+  // so they do not count.
   const delaying = faults.filter((one) => holdsCommands(one) && one.params.error === undefined);
   const fault = countedNs - coveredNs(pending, delaying) <= budgetNs ? delaying[0] : undefined;
   const shortFaults = countShortFaults(round, execution, pending, budgetNs);
@@ -91,7 +92,10 @@ export function detectHang(round: LockRound, execution: Execution, { invoke, end
   };
 }
 
-/** A renewal or a release needs only a few commands, even if it must load a script. */
+/**
+ * A renewal or release that sends this many commands is diagnosed as a retry loop. It normally needs fewer, even if it must load a
+ * script.
+ */
 const MANY_REQUESTS = 6;
 
 /** The commands that a worker sent for a job's key, while none of its other jobs was calling the lock. */
@@ -110,7 +114,7 @@ const holdsCommands = ({ effects }: FaultWindow): boolean => (effects.server ?? 
  */
 function countShortFaults(round: LockRound, execution: Execution, pending: Span, budgetNs: number): number {
   if (!round.plan.excusesLimits || round.capabilities.budgetMs !== undefined) return 0;
-  // After an earlier fault, the client may still wait for its next try to connect.
+  // Include faults from shortly before the lock call, because the Redis client may still be waiting to reconnect.
   const faults = round
     .faultsDuring({ ...pending, startNs: pending.startNs - budgetNs }, execution.worker)
     .filter(holdsCommands);

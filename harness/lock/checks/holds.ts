@@ -29,7 +29,7 @@ export interface Hold {
   endEvent?: HistoryEvent;
 }
 
-/** All holds of a round, in the order in which they began. */
+/** Lists each period in which a worker believed that it held a lock, ordered by start time. */
 export const holdsOf = oncePerObject((index: RoundIndex): readonly Hold[] => readHolds(index));
 
 function readHolds(index: RoundIndex): Hold[] {
@@ -55,7 +55,10 @@ function readHolds(index: RoundIndex): Hold[] {
   return holds.sort((a, b) => a.startNs - b.startNs);
 }
 
-/** The part of a hold that is certain although the worker's clock may be wrong. Only this part may prove an overlap. */
+/**
+ * Shrinks a lock-holding period by the worker's clock error at both ends, so that clock error cannot make two holders appear to
+ * overlap.
+ */
 export function trimClockError<Some extends Pick<Hold, "startNs" | "endNs" | "errorNs">>(hold: Some): Some {
   const { startNs, endNs, errorNs } = hold;
   return errorNs === 0 ? hold : { ...hold, startNs: startNs + errorNs, endNs: endNs - errorNs };
@@ -138,10 +141,10 @@ export interface LeasePromise {
 }
 
 /**
- * The promise for a hold that the lock does not renew by itself, as it was known at a moment. Extensions that returned later do not count.
- * - The lock returned `validUntil`: this time counts. It is converted to the monotonic clock when the call returns, so that
- *   later jumps of the worker's clock do not change it.
- * - Otherwise the promise lasts for a TTL from the call of acquire, or of the last extension that succeeded.
+ * Computes when a holder's lease ends, as known at `atNs`, for a lock that does not renew itself.
+ * - If the lock returned `validUntil`, that time counts. It is converted to the monotonic clock when the call returns, so that later
+ * jumps of the worker's clock do not change it.
+ * - Otherwise the lease lasts one TTL from the call of acquire, or of the last successful extend.
  */
 export function promisedLeaseOf(
   { acquire, execution }: Hold,

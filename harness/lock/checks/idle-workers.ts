@@ -82,7 +82,7 @@ function idleStretches(index: RoundIndex, plan: LockPlan): IdleStretch[] {
   for (const change of loadChangesOf(index, plan)) {
     const { atNs } = change;
     if (change.kind === "arrived") {
-      // A worker may get the job before the queue has confirmed it to the producer.
+      // Do not count a job as waiting if it was already delivered, which can happen before the queue confirms it to the producer.
       if (taken.has(change.job)) continue;
       if (waiting.size === 0) waitingSinceNs = atNs;
       waiting.add(change.job);

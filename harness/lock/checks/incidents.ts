@@ -1,4 +1,5 @@
-// Traces every violation to its cause and its faults, so that accepting one mistake does not excuse another with the same symptom.
+// Records the root cause and the preceding faults of every violation, so that a bug which the user has accepted as known does not
+// hide another bug with the same symptom.
 
 import type { FaultEffects } from "../../contracts/fault.ts";
 import { groupBy } from "../../core/collections.ts";
@@ -9,7 +10,10 @@ import type { Property } from "../../verdict/property.ts";
 import { type ClassifiedAnomaly, findCausalLink } from "./findings.ts";
 import type { Hold } from "./holds.ts";
 
-/** Faults of one kind look alike to a lock. For example, a timeout turns any delay into an error. */
+/**
+ * Groups faults that a lock cannot tell apart. For example, a client timeout makes a delay look like an error, so both are
+ * `redis-unavailable`.
+ */
 const FAULT_KINDS: Readonly<Record<string, (effects: FaultEffects) => unknown>> = {
   clock: ({ clock }) => clock,
   "lost-keys": ({ takesKeys }) => takesKeys,
@@ -25,7 +29,7 @@ const FAULT_KINDS: Readonly<Record<string, (effects: FaultEffects) => unknown>> 
  */
 const MAX_TRACED = 200;
 
-/** Adds the distinct incidents to each violated property. */
+/** Adds to each violated property its incidents: the distinct combinations of symptom, root cause and preceding faults. */
 export function withIncidents(rows: readonly Property[], cases: readonly ClassifiedAnomaly[]): Property[] {
   return rows.map((row) => {
     if (row.state !== "violated") return row;
@@ -91,12 +95,13 @@ const holdsOf = ({ round, executions }: ClassifiedAnomaly): Hold[] =>
   );
 
 /**
- * True if a holder's key was on fewer than a majority of the servers. The grant check allows this if another key existed, because a
- * lock may pass its key to the next holder.
+ * True if a worker held the lock although it had written its key to fewer than a majority of the servers. This alone is not always a
+ * violation, because a lock may pass an existing key to the next holder.
  */
 function hasHolderWithoutKey(found: ClassifiedAnomaly): boolean {
   const { round } = found;
-  // While Redis refuses all writes, the trace shows no key to follow.
+  // A missing key is evidence only if the trace tracks the lock's keys. A simulated run without any key also qualifies, because
+  // Redis may have refused all writes.
   const areKeysKnown = round.isFollowed || (round.capabilities.isSimulated === true && round.entries.length === 0);
   return areKeysKnown && holdsOf(found).some((hold) => round.keysOf(hold).length < round.quorum);
 }

@@ -139,9 +139,9 @@ function keptOut(round: LockRound): Map<string, number> {
     const last = acquires.at(-1);
     if (job === undefined || key === undefined || !last?.invoke) continue;
     const { atNs } = last.invoke;
-    // A grant after the end of the round leaves no time for the job.
+    // Treat a job as still waiting if it got the lock only after the round had timed out, because it had no time left to run.
     const wasWaiting = !last.end || (isGranted(last) && last.end.atNs > endOfDrainNs);
-    // A function such as withLock may throw when it is refused.
+    // For a wrapper such as `withLock`, count an error as a refusal too, because it may throw when the lock is taken.
     const refused = wasWaiting || (tellsLoss ? isPlainRefusal(last) : isUnsuccessful(last));
     if (atNs >= (lastTries.get(job)?.atNs ?? 0))
       lastTries.set(job, {

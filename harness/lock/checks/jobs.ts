@@ -71,7 +71,7 @@ export const jobs: Checker = {
   tested: ({ index, plan }) => (plan.load.kind === "max" ? "--rate max has none" : { jobs: effectsByJob(index).size }),
   whyNotTested: whyNoJob,
   cases(round) {
-    // A semaphore admits several holders, so it cannot prevent duplicate jobs.
+    // For a semaphore, check only for lost jobs. It admits several holders, so it cannot prevent duplicates.
     if (round.capabilities.holders > 1) return lostJobs(round);
     return [
       ...duplicatesOf(round.index).map((one) => duplicate(round, one)),
@@ -83,8 +83,8 @@ export const jobs: Checker = {
 };
 
 /**
- * Concurrent executions are tolerated on the same terms as their lock overlap. Without an overlap, the first holder had lost its
- * lease or died.
+ * Returns why no lock could have kept two executions from running concurrently, or undefined if the lock is at fault. If they never
+ * held the lock together, the first must have lost its lease or died.
  */
 function limitOf(round: LockRound, pair: readonly (Execution | undefined)[]): Anomaly["limit"] {
   const overlap = overlapsOf(round).find(({ holders }) =>

@@ -1,4 +1,4 @@
-// A key that an acquire wrote, although no grant came of it. The call may have returned, thrown, or kept waiting.
+// Detects Redis keys that an acquire wrote without obtaining the lock. The call may have been refused, thrown, or kept waiting.
 import type { Diagnosis } from "../../contracts/check.ts";
 import { greatest } from "../../core/collections.ts";
 import { duration } from "../../core/words.ts";
@@ -34,7 +34,8 @@ export function detectKeyLeftByAcquire(round: LockRound, entry: KeyEntry): Anoma
   const blocked = findBlockedAcquire(round, call.name, unheld);
   const isLate = call.endNs + round.errorNs < startNs;
   const isQuorum = round.capabilities.nodes > 1;
-  // A key on a minority of the servers keeps nobody out, and a fault may deliver a command long after its call.
+  // A leftover key is a violation only if no fault explains it, since a fault can deliver a command long after its call. A key that
+  // a quorum lock leaves during the call is exempt, because a minority of servers blocks nobody.
   const needsNoFault = isLate
     ? startNs - call.endNs > expiryGraceNs(round) && round.faultsDuring({ startNs: 0, endNs: startNs }).length === 0
     : !isQuorum && isUndisturbed(round, call, entry);
@@ -116,7 +117,7 @@ function isExplainedByFault(round: LockRound, entry: KeyEntry, call: AcquireSpan
   const faults = round.faultsDuring(since, call.execution.worker);
   if (faults.length === 0) return false;
   if (round.capabilities.nodes === 1) return isLate;
-  // Slowness alone is no excuse, because the trace would still show an attempt to delete the key.
+  // A merely slow server explains the leftover key only if the trace shows that the lock tried to delete it.
   return (
     faults.some(({ effects }) => effects.worker ?? effects.clock ?? effects.link ?? effects.server === "gone") ||
     round

@@ -52,7 +52,7 @@ function anomalyAt({ index }: LockRound, event: HistoryEvent, kind: string, said
     tag: `hygiene: ${kind}`,
     atNs: event.atNs,
     executions: last ? [last] : [],
-    // The text of an error may have its own full stop.
+    // End the message with exactly one period, even if the quoted error already has one.
     message: () => `${said.replace(/(?<!\.)\.$/, "")}.`,
     notes: () => [[event, said]],
   };

@@ -127,7 +127,7 @@ function thiefOf(
 /** True if the change violates ownership: the holder's lease was still valid, and the entry was not shared with other holders. */
 function isTheft(round: LockRound, { hold, entry, change, verb }: HeldKeyChange): boolean {
   if (change.atNs + 1e6 >= round.reliableUntilNs(hold, entry, change.atNs)) return false;
-  // The holders of a semaphore share the TTL of their key, and in a string also its value.
+  // A semaphore's holders share their key's TTL, and a string key's value too, so changing these does not violate ownership.
   if (round.capabilities.holders > 1 && (verb === "extended" || entry.type === "string")) return false;
   // A very long TTL is only for garbage collection, with the real lease stored in the value. Any worker may refresh such a TTL.
   const isLease = (change.ttlMs ?? 0) < LONG_LEASE_FACTOR * round.plan.ttlMs || !change.isChecked;
@@ -193,7 +193,8 @@ function separateRead(round: LockRound, { hold, entry, change }: HeldKeyChange):
         detail.worker === change.worker && detail.node === entry.node && detail.physicalKey === entry.physicalKey,
     );
   const kindOf = ({ detail }: CommandEvent) => keyChangeOf(detail).kind;
-  // After a pause, the worker's other timers and jobs may send commands between the read and the write.
+  // Also consider the sender's last command before the other holder took the key, because after a pause, unrelated commands can come
+  // between its read and its write.
   const before = own.filter((event) => event !== change.event && round.timeOf(event) < entry.startNs).at(-1);
   const last = own.filter((event) => event !== change.event).at(-1);
   return [before, last].find((event) => event && kindOf(event) === "read");

@@ -211,7 +211,10 @@ function refusals(round: LockRound): Anomaly[] {
   });
 }
 
-/** Redis counts a TTL in whole milliseconds, so a key can outlive its lease by up to 1 ms. */
+/**
+ * True if the acquire came within 1 ms of a key's expiry. A refusal is then correct, because Redis counts TTLs in whole
+ * milliseconds.
+ */
 const isInLastMs = (round: LockRound, { execution, invoke }: FailedAcquire): boolean =>
   round
     .entriesNamed(execution.key ?? "")
@@ -241,8 +244,8 @@ function findFreeSince(
 }
 
 /**
- * True if a failed acquire is excused: a fault hit it, or a wrapper such as `withLock` sent no command for the key, perhaps because
- * it takes another lock first.
+ * True if failing to acquire a free lock is not a defect: a fault hit the call, or a wrapper such as `withLock` sent no command for
+ * the key, perhaps because it takes another lock first.
  */
 function isExcused(round: LockRound, attempt: FailedAcquire): boolean {
   const { index, capabilities, errorNs } = round;
@@ -352,7 +355,8 @@ function sharedKeys(round: LockRound): Anomaly[] {
 /** A call that failed because it relied on a script that the server did not have any more. */
 function forgottenScript(round: LockRound, execution: Execution, { invoke, end }: RecordedCall): Anomaly | undefined {
   if (!end?.error?.includes("NOSCRIPT")) return undefined;
-  // The lock may have sent the script again just before Redis forgot it.
+  // Do not report NOSCRIPT if Redis lost its script cache during or just before the call, because the lock may have reloaded the
+  // script a moment earlier.
   const isForgottenMeanwhile = faultWindows(round.index).some(
     ({ effects, startNs, endNs, injected }) =>
       (effects.forgetsScripts || effects.server === "gone") &&
@@ -372,7 +376,10 @@ function forgottenScript(round: LockRound, execution: Execution, { invoke, end }
   };
 }
 
-/** Compares the answer to a release with what became of the key. The order of the commands at the server is the linearization. */
+/**
+ * Detects a release whose result contradicts what happened to its Redis key, such as success after the key had expired. The server's
+ * command order is the ground truth.
+ */
 function wrongAnswer(round: LockRound, hold: Hold): Anomaly | undefined {
   const { execution, acquire } = hold;
   const { invoke, end } = execution.releases[0] ?? {};

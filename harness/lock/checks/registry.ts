@@ -26,7 +26,10 @@ export const checkers: readonly Checker[] = [
 
 const classes = new Map(checkers.flatMap((checker) => Object.entries(checker.classes)));
 
-/** Looks up a finding's class. Undefined if it comes from another Holdfast version or from a user's check. */
+/**
+ * Looks up the title, explanation and fix for a kind of finding. Undefined if it comes from another Holdfast version or from a
+ * user's check.
+ */
 export const findingClassOf = (finding: Pick<Finding, "check" | "class">): FindingClass | undefined =>
   classes.get(tagOf(finding));
 

@@ -223,7 +223,8 @@ function leftByRelease(round: LockRound, entry: KeyEntry): Anomaly | undefined {
         event.detail.worker === hold.execution.worker &&
         round.timeOf(event) <= end.atNs + round.errorNs,
     );
-  // A job that turns out to be redelivered also ends with an error, so that the lock does not count it as done.
+  // Find out whether the job ended with an error. That includes a job skipped as a stale delivery, whose lock is also released with
+  // an error.
   const threw = hold.execution.skips.find(({ error, outcome }) => error !== undefined || outcome === "stale");
   const diagnosis = () => {
     if (sent)

@@ -179,7 +179,7 @@ function lostKey(round: LockRound, hold: Hold): Anomaly | undefined {
     return undefined;
   // The renewal must be clearly late, because a real server may be slow even without a fault.
   const lateNs = (next ? round.timeOf(next) : hold.endNs) - key.endNs;
-  // After a fault of the network, the lock may still wait for the reply to its last renewal.
+  // A recent network fault can explain a missing renewal, because the lock may still be waiting for the previous renewal's reply.
   const mayWait = round
     .faultsDuring({ startNs: last.atNs - ttlNs, endNs: last.atNs })
     .some(({ effects }) => effects.link);
@@ -216,7 +216,8 @@ function lostKey(round: LockRound, hold: Hold): Anomaly | undefined {
       "The lock notices its expiry too late.",
       "Use a timer to abort the job before the lease expires. Measure the lease with a monotonic clock, from when the last successful renewal was sent.",
     );
-  // Omit the diagnosis if a miscounted majority, or a renewal that sets no TTL, would leave the same history.
+  // Suggest a cause only for a single-server lock whose renewals reset the TTL. Otherwise a miscounted majority or an ineffective
+  // renewal could equally explain the expiry.
   return anomalyOf(
     hold,
     { ...found, message, ...(round.capabilities.nodes === 1 && !idle && { diagnosis }) },
@@ -370,7 +371,8 @@ function extendedNothing(round: LockRound, hold: Hold): Anomaly | undefined {
     entry.written.worker === hold.execution.worker && !round.holderOf(entry) && entry.startNs > hold.startNs;
   const later = round.entriesNamed(hold.key).filter(isOwn);
   if (!invoke || !end || later.some(({ startNs }) => startNs < invoke.atNs)) return undefined;
-  // If Redis has lost the counter of the tokens, the next holder gets the same token.
+  // Report nothing if the next holder got the same token because Redis lost its token counter. The renewal could not tell that key
+  // from its own.
   const hasSameToken = (entry: KeyEntry) =>
     entry !== key && !isOwn(entry) && entry.value === key.value && entry.startNs > key.endNs;
   if (key.end.how === "lost" && key.type === "string" && round.entriesNamed(hold.key).some(hasSameToken))
@@ -403,7 +405,8 @@ function takenAgain(round: LockRound, hold: Hold): Anomaly | undefined {
       entry.physicalKey === key.physicalKey &&
       (entry.member ?? entry.value) === (key.member ?? key.value),
   );
-  // With several servers, a renewal may write the key to some of them while a majority still has it.
+  // Ignore a key that was rewritten before the lock was lost: a quorum lock may restore it on some servers while a majority still
+  // has it.
   if (!anew || anew.startNs < key.endNs) return undefined;
   const wentOnNs = hold.endNs - anew.startNs;
   const waitedNs = longestCpuWaitMs(round, hold, anew.startNs, hold.endNs) * 1e6;
@@ -448,7 +451,7 @@ export function countCommandsInHold(round: LockRound, hold: Hold): number {
 function flood(round: LockRound, hold: Hold): Anomaly | undefined {
   // The duration can be negative, because a lease may expire before acquire returns.
   const heldNs = Math.max(0, hold.endNs - hold.startNs);
-  // Where a worker calls extend itself, the lock may send two commands for each call.
+  // The command budget per server is 10, plus 10 for each TTL that the lock was held, plus 2 for each explicit call of extend.
   const allowed =
     round.capabilities.nodes *
     (10 + (10 * heldNs) / (Math.max(1, round.ttlMs) * 1e6) + 2 * hold.execution.extends.length);

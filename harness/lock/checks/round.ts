@@ -20,7 +20,10 @@ import { executedAtNs, isTimeKnown, timeErrorNs } from "../../history/trace-time
 import { type Hold, holdsOf, type LeasePromise, promisedLeaseOf } from "./holds.ts";
 import { acquiresDuring, traceOf } from "./trace.ts";
 
-/** A lease that is this many times longer than asked has a mistaken unit. Rounding, or the shortest TTL of a library, adds less. */
+/**
+ * A TTL this many times longer than requested is reported as a mix-up of seconds and milliseconds. Rounding, or a library's minimum
+ * TTL, adds less.
+ */
 export const LONG_LEASE_FACTOR = 100;
 /** When sentinels start a failover by themselves, the harness may hear of it this much later than the workers, ns. */
 const FAILOVER_NOTICE_LAG_NS = 2e9;
@@ -48,7 +51,10 @@ export class LockRound {
   readonly errorNs: number;
   /** How many servers are a majority. */
   readonly quorum: number;
-  /** A lock that declares no renewal counts as `auto` if it sends commands while a job runs. */
+  /**
+   * Who renews the lease: the lock itself (`auto`), its caller (`manual`) or nobody. A lock that declares none counts as `auto` if
+   * it sends commands while a job runs.
+   */
   readonly renewal: "auto" | "manual" | "none";
   /** The longest TTL of a lock that chooses its own, ms. Undefined: it takes the TTL of the plan, or none was seen. */
   readonly chosenTtlMs: number | undefined;
@@ -112,14 +118,14 @@ export class LockRound {
     return this.entriesByName.get(name) ?? [];
   }
 
-  /** The commands on the keys of a lock that the servers ran in a span. */
+  /** Lists the Redis commands that ran on the named lock's keys within a time span. */
   commandsOn(name: string, { startNs, endNs }: Span): CommandEvent[] {
     return (this.commandsByName.get(name) ?? []).filter(
       (event) => this.timeOf(event) >= startNs && this.timeOf(event) <= endNs,
     );
   }
 
-  /** The entries that the acquire of a hold wrote, on all servers. Empty: the trace does not show them. */
+  /** The Redis keys or members that a holder's acquire wrote, on all servers. Empty if the command trace does not show them. */
   entriesOf(hold: Hold): readonly KeyEntry[] {
     return this.entriesByHold.get(hold) ?? [];
   }
@@ -134,7 +140,10 @@ export class LockRound {
     return longestFirst.filter(({ node }, at) => longestFirst.findIndex((other) => other.node === node) === at);
   }
 
-  /** The Redis entry whose end cost the holder its majority. Undefined if the trace shows no majority. */
+  /**
+   * The Redis key whose expiry or deletion ended the holder's ownership: its only key or, for a quorum lock, the one that cost it
+   * the majority. Undefined if the trace shows no majority.
+   */
   decidingKeyOf(hold: Hold): KeyEntry | undefined {
     return this.keysOf(hold)[this.quorum - 1];
   }
@@ -207,7 +216,7 @@ export class LockRound {
   hasOtherCall(execution: Execution, atNs: number): boolean {
     const isOther = (other: Execution) =>
       other !== execution && other.worker === execution.worker && other.key === execution.key;
-    // A fault can delay a command until long after its call.
+    // Look for other lock calls back to the start of any active fault, because a fault can deliver a command long after its call.
     const faults = this.faultsDuring({ startNs: atNs - SAME_CALL_NS, endNs: atNs }, execution.worker);
     const startNs = Math.min(atNs, ...faults.map((fault) => fault.startNs)) - SAME_CALL_NS - this.errorNs;
     return (
@@ -242,7 +251,7 @@ export class LockRound {
     const key = this.decidingKeyOf(hold);
     const given = key && this.leaseStartOf(hold, lastChangeOf(key, Math.min(atNs, hold.endNs)));
     const { choosesTtl, keepsTtl } = this.capabilities;
-    // A key may outlive the lease that the lock was asked for.
+    // Cap the lease at the requested TTL. The Redis key may live longer, but the caller cannot rely on that.
     const ttlMs =
       choosesTtl && !keepsTtl
         ? Math.min(given?.ttlMs ?? this.ttlMs, this.plan.ttlMs)
@@ -277,7 +286,7 @@ export class LockRound {
     );
   }
 
-  /** After a failover another server has the keys, and that one is not traced. */
+  /** Returns the Redis command trace up to the first failover, and marks the rest as a gap, because the new primary is not traced. */
   private replayedTrace(): readonly TraceEvent[] {
     const failover = faultWindows(this.index).find(({ effects }) => effects.takesKeys === "failover");
     const [first] = this.trace;
@@ -288,7 +297,10 @@ export class LockRound {
     return [...this.trace.filter((event) => event.atNs < fromNs), gap];
   }
 
-  /** Assigns to a hold the Redis entries that its worker wrote during the acquire and did not roll back. */
+  /**
+   * Works out which Redis keys or members belong to a lock holder: those that its worker wrote during the acquire and did not roll
+   * back.
+   */
   private claimEntries(hold: Hold): void {
     const { key, execution, acquire, startNs, errorNs } = hold;
     const calledNs = (acquire.invoke?.atNs ?? startNs) - errorNs;

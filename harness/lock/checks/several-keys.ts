@@ -1,4 +1,5 @@
-// A lock may need several keys on one server, and take them one at a time.
+// Checks for locks that take several keys on one server, one at a time. They can deadlock, or lose the first key while waiting for
+// the last.
 import { duration } from "../../core/words.ts";
 import type { KeyEntry } from "../../history/keys.ts";
 import { type Anomaly, workerName } from "./checker.ts";

@@ -7,11 +7,14 @@ import type { ClassifiedAnomaly } from "./findings.ts";
 import type { LockRound } from "./round.ts";
 
 export interface ClassifyOptions {
-  /** The scenario that the rounds ran. They must then run on time, and its required situations must occur. */
+  /**
+   * The failure scenario under test, if any. It can pass only if its jobs and faults ran on time and provoked the intended
+   * situation.
+   */
   scenario?: Pick<Scenario, "reach" | "premises"> | undefined;
   /**
-   * The finding tag that an emitted regression test looks for. It counts as a violation, even if it is normally a warning or a late
-   * grant.
+   * The kind of finding that a generated regression test looks for. It fails the test even if it is normally tolerated, as a warning
+   * or as an acquire that returned after its TTL.
    */
   defect?: string | undefined;
 }
@@ -30,7 +33,10 @@ interface Facts {
   isPremise: boolean;
   /** A fencing token refused the late write. */
   isFenced: boolean;
-  /** True if faults, which are sized for the plan's TTL, may outlast the shorter TTL that a self-renewing lock chose. */
+  /**
+   * True if a self-renewing lock chose its own TTL and a fault interrupted it. Faults are sized for the requested TTL, so they may
+   * outlast that lease through no defect of the lock.
+   */
   outlastsOwnTtl(): boolean;
 }
 

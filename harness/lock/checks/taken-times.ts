@@ -31,7 +31,8 @@ export const lockedPeriodsOf = oncePerObject((round: LockRound): ((name: string)
   for (const entry of round.entries) {
     const { startNs, endNs, changes } = entry;
     const hold = round.holderOf(entry);
-    // A release may deliberately keep the key for a while, or pass it to a waiting worker.
+    // Count the lock as taken for up to one more lease if the release changed the key, because it may deliberately keep the key or
+    // pass it to a waiter.
     const sinceNs = hold
       ? (changes.findLast(({ atNs }) => atNs >= hold.endNs && atNs <= hold.execution.last.atNs + round.errorNs)?.atNs ??
         (entry.end?.by ? hold.endNs : undefined))
@@ -54,7 +55,8 @@ export const lockedPeriodsOf = oncePerObject((round: LockRound): ((name: string)
         (faults.length === 0 || round.capabilities.nodes > 1) &&
         (round.capabilities.isSimulated || call.endNs - call.startNs < leaseNs / 4);
       if (isClean) continue;
-      // A paused server runs pending commands when it resumes, even if their sender is gone.
+      // A failed acquire may hold the key until one lease after the last fault, because a paused Redis runs pending commands when it
+      // resumes, even if their sender is gone.
       const endNs =
         Math.max(call.endNs, ...faults.map((fault) => fault.endNs)) + leaseNs + clockErrorNs(round.index, execution);
       if (!round.isFollowed || round.isUnknown(key, { ...call, endNs }))
@@ -80,14 +82,16 @@ function takenBy(round: LockRound, { execution, acquire, endNs, errorNs }: Hold,
     endNs,
     ...execution.extends.map(({ end }) => end?.atNs ?? processOrRoundEndNs(round, execution)),
   );
-  // A wrapper such as `withLock` may swallow the error of its release, or send it later.
+  // Look for faults around the release. A wrapper such as `withLock` may swallow a release error or release later, so its success
+  // then does not prove that the key is free.
   const faults = round.faultsDuring(
     { startNs: endNs, endNs: (release?.end?.atNs ?? lastNs) + leaseNs },
     execution.worker,
   );
   const isReleased = release?.end?.phase === "ok" && (round.capabilities.tellsLoss || faults.length === 0);
   if (isReleased) return { execution, startNs, endNs: release.end!.atNs + errorNs };
-  // A fault may deliver a renewal late, and a lock may renew until its release has returned.
+  // Find the latest time at which the key could have been renewed. A fault may deliver a renewal late, and a lock may renew until
+  // its release returns.
   const renewedNs = Math.max(
     lastNs,
     release?.end?.atNs ?? 0,
@@ -114,6 +118,6 @@ function longestLeaseMs(round: LockRound): number {
   }, round.ttlMs);
 }
 
-/** True if the attempt itself wrote the blocking key, which therefore does not excuse its failure. */
+/** True if a failed acquire was blocked by a key that it wrote itself. Such a key does not justify the failure. */
 export const isLockedByAttempt = (time: LockedPeriod, { execution, invoke }: Omit<FailedAcquire, "end">): boolean =>
   (time.writer === execution.worker || time.execution === execution) && time.startNs >= invoke.atNs;

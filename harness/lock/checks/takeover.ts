@@ -19,10 +19,10 @@ export interface OverlapExplanation extends Pick<Anomaly, "tag" | "limit" | "dia
 }
 
 export interface OverlappingHolders {
-  /** The holder whose lease explains the overlap, or else the first one. */
+  /** The worker that already held the lock when `later` acquired it. Among several, one whose lease had expired is preferred. */
   earlier: Hold;
   later: Hold;
-  /** All who held the lock, including `later`. */
+  /** All simultaneous holders of the lock, including the one that acquired it last. */
   holders: readonly Hold[];
 }
 
@@ -271,7 +271,7 @@ export function findCausingClockFault(
   // A script that receives no timestamp must have taken the time from Redis.
   const sent = [written.event, taking].map(({ detail }) => detail.scriptArgs ?? detail.args);
   if (!hasTime([value]) || !sent.some(hasTime) || isBlind(round, entry, taking)) return undefined;
-  // A worker that sends back its own timestamp is using it as an owner token.
+  // No clock is to blame if the worker merely sent back its own timestamp, because it then serves as an owner token.
   if (taking.detail.worker === written.worker && wordsOf(taking.detail).includes(value)) return undefined;
   const faults = [written.worker, taking.detail.worker].flatMap((number) => clockFaults(round, number));
   return faults.find(
@@ -289,7 +289,8 @@ function isBlind(round: LockRound, entry: KeyEntry, taking: CommandEvent): boole
       ? !does.isByName
       : does.kind === "expire" && readExpiry(detail.command, detail.args)?.isAbsolute;
   if (!change || change.isChecked || namesTime) return false;
-  // An acquire may have read the timestamp in an earlier command. A release must check the owner regardless of any timestamp.
+  // An unconditional write may still depend on the stored timestamp, if the worker read the key first. That does not apply to a
+  // release, which must check the owner anyway.
   const hasRead = round
     .commandsOn(lockNameOf(entry), { startNs: entry.startNs, endNs: change.atNs })
     .some(
@@ -302,7 +303,10 @@ function isBlind(round: LockRound, entry: KeyEntry, taking: CommandEvent): boole
 const clockFaults = ({ index }: LockRound, number: number | undefined): FaultWindow[] =>
   faultWindows(index).filter(({ effects, workers }) => effects.clock?.of === "worker" && workers.includes(number ?? 0));
 
-/** A clock steps when its fault begins and when it ends. One that runs too fast or too slow is wrong all the time. */
+/**
+ * True if a clock fault distorted time measurement in this period. An offset does so only when it starts or ends, and a wrong clock
+ * speed throughout.
+ */
 function changesWithin(fault: FaultWindow, fromNs: number, toNs: number): boolean {
   if ((fault.effects.clock?.speed ?? 1) !== 1) return intersects(fault, fromNs, toNs);
   return [fault.injected, fault.healed].some((event) => event && event.atNs >= fromNs && event.atNs <= toNs);

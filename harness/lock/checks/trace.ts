@@ -12,7 +12,10 @@ import {
 } from "../../history/trace-events.ts";
 import { amendTraceEvent, executedAtNs, timeErrorNs } from "../../history/trace-times.ts";
 
-/** The trace of a round. Each command has its sender, and each event of a lock's key has the name of that lock in `key`. */
+/**
+ * Returns the Redis commands of a round, each attributed to the worker that sent it. Events on a lock's Redis key get the lock's
+ * name in `key`.
+ */
 export const traceOf = oncePerObject((index: RoundIndex): readonly TraceEvent[] =>
   withNames(index, withFieldsAsKeys(index, withSenders(index, index.trace as readonly TraceEvent[]))),
 );
@@ -105,8 +108,8 @@ const connectionOf = ({ detail }: { detail: { node: number; client: string } }):
   `${detail.node} ${detail.client}`;
 
 /**
- * Completes and corrects the senders: a command belongs to the worker that owned its address at that time. Histories of older versions,
- * and runs without the built-in proxy, record no owners. There, the senders are inferred.
+ * Attributes each traced Redis command to the worker that was using its client address at that time. Older versions and runs without
+ * the built-in proxy record no addresses, so their senders are inferred.
  */
 function withSenders(index: RoundIndex, trace: readonly TraceEvent[]): readonly TraceEvent[] {
   const owners = new Map(

@@ -65,7 +65,10 @@ export const blockedAcquireNotes = (call: AcquireSpan | undefined): EventNote[] 
   [call?.execution.acquires[0]?.end, `the answer: ${call?.execution.acquires[0]?.end?.outcome}`],
 ];
 
-/** A release may leave a key on purpose: it writes a marker into it, or gives it a last TTL. */
+/**
+ * True if a release left this Redis key on purpose, by writing a marker into it or giving it a final TTL. Such a key is not reported
+ * as orphaned.
+ */
 export function isReleaseMarker(round: LockRound, entry: KeyEntry): boolean {
   const isOfRelease = (change: EntryChange) =>
     [0, round.errorNs].some((earlierNs) =>
@@ -73,14 +76,14 @@ export function isReleaseMarker(round: LockRound, entry: KeyEntry): boolean {
     );
   const hold = round.holderOf(entry);
   if (!hold) return isOfRelease(entry.written) || entry.written.event.detail.client === "fault";
-  // The release may have changed another field of the hash.
+  // Check all of the holder's entries on this server, because the release may have changed a different field of the same hash.
   const isChanged = (own: KeyEntry) =>
     own.node === entry.node &&
     (own.end?.by ? isOfRelease(own.end.by) : own.changes.length > 0 && isOfRelease(lastChangeOf(own)));
   return round.entriesOf(hold).some(isChanged);
 }
 
-/** The acquire that wrote an entry. Undefined: none did, or several jobs of its worker were asking. */
+/** Finds the acquire call that wrote a Redis key. Undefined if there is none, or if several of that worker's acquires were in flight. */
 export function findWritingAcquire(round: LockRound, entry: KeyEntry): AcquireSpan | undefined {
   const calls = acquiresDuring(round.index)({ startNs: entry.startNs - round.errorNs, endNs: entry.startNs }).filter(
     ({ name, execution }) => name === lockNameOf(entry) && execution.worker === entry.written.worker,

@@ -153,8 +153,9 @@ function isKeyKnown({ trace, entries }: LockRound, name: string): boolean {
 }
 
 /**
- * A grant whose key had expired on too many servers when acquire returned. The caller of a lock on one server cannot tell this from a pause
- * right after the grant. The Redlock algorithm requires the check, unless the worker was paused after the last reply.
+ * Detects an acquire that succeeded after its key had already expired. This is tolerated on one server, where it looks like a pause
+ * right after acquiring. For a quorum lock it is a violation, because Redlock requires an elapsed-time check, unless the worker was
+ * paused after the last reply.
  */
 export function lateGrantOf(
   round: LockRound,
@@ -228,7 +229,7 @@ const MARGIN = { part: 0.05, ms: 50 };
 /** The tolerance for a lock's reported expiry time. Clocks count whole milliseconds, and replies take time even without a fault. */
 const DEADLINE_ERROR_NS = 10e6;
 
-/** Compares two recorded facts: what the caller was promised, and the TTL that Redis got. */
+/** Detects a key whose TTL in Redis is shorter than the caller requested, or than the expiry that the lock reported. */
 function shortLease(round: LockRound, hold: Hold): Anomaly | undefined {
   const given = round
     .keysOf(hold)
