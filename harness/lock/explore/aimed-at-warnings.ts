@@ -26,12 +26,15 @@ const RIVAL_MS = 300;
 /** How long a rival holds the lock before the delayed command arrives. */
 const HEAD_START_MS = 100;
 
-/** The schedules in which the command of a warning would do harm. They depend on no seed. */
+/**
+ * Builds schedules that try to turn a warning into a violation, by making the unsafe command race with another worker. They use no
+ * randomness.
+ */
 export function schedulesForWarning(schedule: Schedule, target: SuspiciousRequest): Schedule[] {
   const { key } = schedule.jobs[target.job - 1]!;
   const arrived = schedule.jobs.filter(({ atMs }) => atMs <= target.atMs);
-  // Try two job lists. Keeping all earlier jobs certainly reproduces the command. Dropping the refused ones makes the rival the next
-  // holder on its first attempt.
+  // Build the schedules from two lists of earlier jobs. Keeping all of them is sure to reproduce the unsafe command. Dropping those
+  // that were refused the lock lets the added competitor acquire it on its first attempt.
   const pasts = [arrived.slice(0, Math.max(1, target.lastGrantedJob)), arrived];
   return pasts
     .slice(0, pasts[0]!.length < arrived.length ? 2 : 1)
@@ -71,7 +74,7 @@ function abandoned(past: Schedule, { worker, atMs, leaseMs }: SuspiciousRequest,
   ];
 }
 
-/** The schedule with rivals and further faults, in a round that is long enough for them. */
+/** Adds competing jobs and faults to a schedule, and lengthens it so that they fit. */
 export function extendSchedule(past: Schedule, rivals: Schedule["jobs"], ...faults: Fault[]): Schedule {
   const neededMs = rivals.at(-1)!.atMs + COMMAND_FAULT_WINDOW_MS;
   return {

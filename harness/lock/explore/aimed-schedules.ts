@@ -27,7 +27,7 @@ import {
 
 type Lock = Pick<ScenarioLock, "capabilities">;
 
-/** One worker gets the key, and others ask for it again and again. */
+/** Builds the basic fault-free schedule: one worker acquires the lock, and the others request it repeatedly. */
 export function contentionSchedule({ capabilities: { renewal } }: Lock): Schedule {
   const holdMs = renewal === "none" ? 300 : 2.1 * TTL_MS;
   // Time two competing jobs so that one holds the key when a delayed acquire completes, and the other when a delayed release
@@ -63,9 +63,9 @@ export function* targetedSchedules(holder: FirstHolder, schedule: Schedule, lock
   yield* atEndOfLease(holder, schedule);
   // A single worker gets all the Redis errors, so that no other worker can finish its jobs if it gives up.
   yield { ...schedule, workers: 1, jobs: [jobAt(0, 300), jobAt(100, 300)], faults: [refusals] };
-  // A lock that rounds its TTL down to whole seconds loses nearly half of a 1.9 s lease.
+  // Test a TTL of 1.9 s, because a lock that rounds down to whole seconds loses nearly half of it.
   yield { ...schedule, ttlMs: 1_900 };
-  // A command times out, but Redis runs it.
+  // Test a command that times out in the client during a Redis pause, but still runs afterwards.
   yield { ...schedule, commandTimeoutMs: 300, faults: [{ name: "redis-pause", forMs: 700, when: at(0) }] };
   yield { ...schedule, workers: 1, concurrency: 3, jobs: schedule.jobs.slice(0, 2) };
   yield {
@@ -85,11 +85,11 @@ export function* targetedSchedules(holder: FirstHolder, schedule: Schedule, lock
   if (renewal !== "auto" && leaseMs > PAST_LEASE_MS && leaseMs <= LONGEST_WAIT_MS)
     yield { ...withOverdueJob(schedule, leaseMs), roundMs: leaseMs + ROUND_MS };
   if (fencing === "none") {
-    // The lock must be released after a job that throws. A lock with fencing tokens runs a job that cannot throw.
+    // Test that the lock is released after a job throws. Locks with fencing tokens are skipped, because their test job cannot throw.
     yield { ...schedule, jobsThrow: true, jobs: [jobAt(0, 50), jobAt(100, 50)] };
     return;
   }
-  // The counter of the fencing tokens must not expire while nobody uses the lock.
+  // Leave the lock idle for a long time, to test that its fencing token counter does not expire.
   const idleMs = Math.min(Math.max(IDLE_MS, holder.longestTtlMs + 5_000), LONGEST_IDLE_MS);
   yield { ...schedule, roundMs: idleMs + 1_000, jobs: [0, 200, idleMs].map((atMs) => jobAt(atMs, 50)) };
 }
@@ -135,12 +135,15 @@ const cutOff = (worker: number, servers: ServerRange, when: FaultStart): Fault =
   when,
 });
 
-/** The holder loses its connection, and Redis its scripts or keys. */
+/**
+ * Generates faults that hit just after a worker acquires the lock: a connection reset, a script cache flush, a restart without data,
+ * and a failover.
+ */
 function* serverLosses(worker: number, nodes: number): Generator<Fault> {
   yield { name: "reset", worker, forMs: 20, when: SOON };
   yield { name: "redis-script-flush", when: SOON };
   yield { name: "redis-restart", keepsKeys: false, when: SOON, ...(nodes > 1 && { servers: majorityOf(nodes) }) };
-  // The key reaches the replica before this failover begins.
+  // Test a failover that keeps the lock's key: it starts only after the key has been replicated.
   if (nodes === 1) yield { name: "redis-failover", lagMs: 30, when: SOON };
 }
 
@@ -212,7 +215,7 @@ function* withFewerServers({ worker }: FirstHolder, schedule: Schedule, nodes: n
     yield { ...silent, faults: [{ name: "redis-pause", servers, forMs: SILENCE_MS, when: at(0) }] };
 }
 
-/** Schedules for a lock that is renewed. */
+/** Generates schedules that aim faults and job endings at a lock's lease renewals. */
 function* withRenewals({ worker, commands }: FirstHolder, schedule: Schedule, nodes: number): Generator<Schedule> {
   const renewalMs = commands.find(({ atMs }) => atMs > 100)?.atMs;
   if (renewalMs === undefined) return;
@@ -243,7 +246,8 @@ function* withRenewals({ worker, commands }: FirstHolder, schedule: Schedule, no
   yield { ...schedule, jobs, faults: [cut(20)] };
   yield { ...schedule, jobs, faults: [slow(250), cut(260)] };
   yield { ...schedule, jobs, faults: [clockStep(worker, -60_000, at(renewalMs + 10)), cut(20)] };
-  // One server lacks the key, and others are cut off. A lock that counts every reply as a success still sees a majority.
+  // Test a quorum renewal in which one server lacks the key and others are unreachable. A lock that counts every reply as a success
+  // wrongly sees a majority.
   const fewer = cutOff(worker, { from: 2, to: Math.floor(nodes / 2) + 1 }, at(renewalMs + 20));
   if (nodes > 2) yield { ...schedule, jobs, faults: [lacksKey, fewer] };
   const others = ["k2", "k3", "k4"].map((key, index) => jobAt(20 * (index + 1), 100, key));

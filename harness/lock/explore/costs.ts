@@ -27,7 +27,10 @@ const SLOW_NETWORK: Schedule = {
   faults: [{ name: "written", plan: `latency(base=${DELAY_MS}ms, target=client:1)`, told: "Every reply was delayed." }],
 };
 
-/** Hold times vary, so that no retry interval happens to line up with all of them. */
+/**
+ * The schedule that measures how long a waiter takes to get a released lock. Hold times vary, so that no retry interval lines up
+ * with all of them.
+ */
 const BUSY_KEYS: Schedule = {
   ...COMMON,
   workers: 2,

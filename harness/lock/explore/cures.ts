@@ -16,8 +16,8 @@ import type { PlayedSchedule, SchedulePlayer } from "./play.ts";
 import type { Schedule } from "./schedule.ts";
 
 /**
- * The properties that leftover state can violate. Mutual exclusion is excluded: any change may shift a race's timing, so a passing
- * rerun would prove nothing.
+ * The lock properties whose violations are diagnosed by rerunning without a leftover key or with a restarted worker. Mutual
+ * exclusion is excluded: any change may shift a race's timing, so a passing rerun would prove nothing.
  */
 const CURABLE = ["progress", "release", "renewal"];
 const MAX_REMOVALS = 6;
@@ -143,7 +143,7 @@ async function restartWorker(finding: Finding, { schedule, played, play }: Exper
   const fix = isRenewal
     ? "Keep the renewal loop alive after an error or a release, or start a new one for each acquisition."
     : "Reset what the lock keeps in memory, such as a flag, a promise or a closed connection, on every path out of the call (`finally`).";
-  // An error that names its own cause, such as NOSCRIPT, says more than a restart does.
+  // Keep an existing proven diagnosis, such as a NOSCRIPT error, because it is more specific than "restarting the worker helped".
   return !isRenewal && finding.diagnosis?.certainty === "proven"
     ? undefined
     : { ...finding, diagnosis: provenCause(cause, fix) };

@@ -34,7 +34,10 @@ export interface Defect extends FindingExample {
   shrunkInMs: number;
   /** True: with slightly other timing, the schedule did not always show the defect. So a real run may miss it. */
   needsExactTiming: boolean;
-  /** The same bug's symptoms in other schedules, one finding per class. They are not confirmed in a fresh process. */
+  /**
+   * Other symptoms of the same bug, seen in other schedules. Unlike the main finding, they have not been reproduced in a fresh
+   * process.
+   */
   consequences: readonly Finding[];
 }
 
@@ -48,17 +51,23 @@ export interface DefectCollectorOptions {
   cpuMs(): number;
   /** Called with all defects so far whenever one is appended, or gets a better schedule or a new consequence. */
   onDefects?(defects: readonly Defect[]): void;
-  /** True to skip examples of non-guaranteed properties, and to leave the schedules of warnings unshrunk. */
+  /**
+   * True for a quicker search, which collects no examples of failures that no lock can prevent, and does not minimize the schedules
+   * behind warnings.
+   */
   isBrief?: boolean | undefined;
   /** True to report schedules without shrinking them. */
   keepsSchedules?: boolean | undefined;
-  /** If set, only violations with such a tag are reported. */
+  /** Filters violations by their kind, such as `ownership: deleted`. If absent, all are reported. */
   accepts?: ((tag: string) => boolean) | undefined;
 }
 
 /** At most this many schedules test whether one warning leads to harm. */
 const MAX_PROVOCATIONS = 60;
-/** The most schedules per warning and command from which the search tries to force a violation. */
+/**
+ * How many times the search tries to escalate the same warning about the same Redis command into a violation, each time from a
+ * different schedule.
+ */
 const MAX_AIMS = 3;
 /**
  * The most schedules to try as a better example of a defect whose current one is long or timing-sensitive. Long candidates are tried
@@ -90,8 +99,8 @@ function causesOf(schedule: Schedule, { findings, warnings, faults, faultCalls }
 }
 
 /**
- * The key includes the kind, because a finding may be tolerated under some faults and a violation under others. The tolerated one
- * must not hide the violation.
+ * The key that deduplicates findings. It includes the severity, because a finding may be tolerated under some faults and a violation
+ * under others, and the tolerated one must not hide the violation.
  */
 const nameOf = ({ kind, tag }: Pick<Cause, "kind" | "tag">): string => `${kind} ${tag}`;
 
@@ -193,7 +202,7 @@ export class DefectCollector {
       this.unconfirmed.add(seen.tag);
       return;
     }
-    // Use the confirming process's findings, because only it records source lines and tests the causes.
+    // Use the findings from the rerun in a fresh process, because only that run records source lines and verifies causes.
     if (confirmed.faultCalls) Object.assign(defect, { findings: confirmed.findings, faultCalls: confirmed.faultCalls });
     const isShown = (one: Finding) => defect.findings.some((other) => tagOf(other) === tagOf(one));
     const shrunk = { ...defect, consequences: defect.consequences.filter((one) => !isShown(one)) };
@@ -218,8 +227,8 @@ export class DefectCollector {
   }
 
   /**
-   * Queues schedules in which each warning's command would do harm. Follow-up schedules get a lower cap, because they repeat the
-   * warnings that they came from.
+   * Queues schedules that make each unsafe command from a warning race with another worker. Fewer are queued if this schedule is
+   * itself such a follow-up, because it repeats the original warning.
    */
   aimAtWarnings(schedule: Schedule, { targets }: ScheduleOutcome, isProvocation: boolean): void {
     for (const [tag, target] of Object.entries(targets)) {
@@ -264,7 +273,7 @@ export class DefectCollector {
     return examples;
   }
 
-  /** Says that a violation did not happen again in a fresh process. */
+  /** Returns a message if a violation could not be reproduced in a fresh process, which makes the search inconclusive. */
   doubt(): string | undefined {
     const tag = [...this.unconfirmed].find((one) => !this.reported.has(nameOf({ kind: "violation", tag: one })));
     return (
@@ -295,7 +304,7 @@ function withConsequences(defect: Defect, { findings, schedule }: FindingGroup):
     ...finding,
     message: [finding.message, ...describeScheduleSteps(schedule)].join(" "),
     causedBy: defect.tag,
-    // Drop the diagnosis, because the consequence's own schedule may not have revealed the root cause.
+    // Drop this symptom's own diagnosis, because the schedule that showed it may not have revealed the root cause.
     diagnosis: undefined,
   });
   return news.length === 0 ? defect : { ...defect, consequences: [...defect.consequences, ...news.map(asConsequence)] };
@@ -320,7 +329,10 @@ const isBetter = (one: Defect, other: Defect): boolean =>
   (isFaultFree(one) || !isFaultFree(other)) &&
   (other.needsExactTiming || describeScheduleSteps(one.schedule).length < describeScheduleSteps(other.schedule).length);
 
-/** The lowest rank is reported first. `worker-stop` ranks later, because a real run on a busy machine may excuse its findings. */
+/**
+ * Ranks failing schedules so that the simplest is reported first. A worker pause ranks later, because its replay on a busy machine
+ * may be inconclusive.
+ */
 const rankOf = ({ schedule }: FindingGroup): number =>
   (isFaultFree({ schedule }) ? 0 : 1) +
   describeScheduleSteps(schedule).length +

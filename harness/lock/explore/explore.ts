@@ -29,12 +29,15 @@ export interface ExploreOptions
   cores?: number | undefined;
   /** The defect that an emitted regression test looks for, and the schedule that once reproduced it. */
   known?: { schedule: Schedule; defect: KnownDefect } | undefined;
-  /** The control run for a lock that fails a plain acquire and release in virtual time. True: it fails on real processes, too. It throws if the lock cannot work at all. */
+  /**
+   * Called if a plain acquire and release fail in the simulation, to tell a broken lock from a simulator limitation. Resolves with
+   * true if they fail on real processes too, and throws if the lock cannot work at all.
+   */
   failsOnRealProcesses?: (() => Promise<boolean>) | undefined;
 }
 
 export interface LockExploration extends LockSearchResult {
-  /** How much of each fault the lock tolerates. Not measured for a known defect, or in a brief search. */
+  /** The longest pause, delay or clock jump that the lock tolerates. Empty in a regression test or a quick search. */
   margins: ToleranceMargin[];
   /** What the search could not test, as sentences. */
   warnings: string[];
@@ -187,7 +190,10 @@ export async function violatesExclusionWithoutFaults(subject: LockUnderSearch, o
   }
 }
 
-/** Counts a lock's costs in a fresh process, so that they do not depend on what a search did to the lock. */
+/**
+ * Counts a lock's commands, round trips and sleeps per call. Uses a fresh process, so that state left by a search cannot affect
+ * them.
+ */
 export async function countCosts(
   subject: LockUnderSearch,
   owner: ProcessOwner,

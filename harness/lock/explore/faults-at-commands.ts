@@ -50,8 +50,8 @@ export function withFaultsAtCommands(holder: FirstHolder, schedule: Schedule, no
   });
 }
 
-// Faults last just beyond the lease. They use the plan language, so that a schedule also runs on real processes and in an emitted
-// test.
+// Each fault lasts slightly longer than the lock's TTL. All can be written in the fault language, so that a schedule also runs on
+// real processes and in a generated test.
 
 const forMs = PAST_LEASE_MS;
 

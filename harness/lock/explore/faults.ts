@@ -23,13 +23,13 @@ export const majorityOf = (nodes: number): ServerRange => ({ from: 1, to: Math.f
 /** The faults that the proxy applies to a single Redis command. */
 export const PROXY_FAULTS = ["delay-reply", "delay-request", "error-reply", "lose-reply", "reset-after-apply"] as const;
 
-/** A fault as text: in the plan language, and as a sentence. Emitted tests have their faults in this form. */
+/** A fault as text, both in the fault language and as an English sentence. Generated regression tests store faults in this form. */
 export interface WrittenFault {
   plan: string;
   told: string;
 }
 
-/** A fault of a schedule. The names are those of the plan language. */
+/** A fault that the lock search can inject. The names match those of the fault language. */
 export type Fault =
   | { name: "worker-stop" | "latency" | "reset"; worker: number; when: FaultStart; forMs: number }
   | { name: "worker-kill" | "worker-terminate"; worker: number; when: FaultStart }
@@ -49,12 +49,12 @@ export const nthCommand = (nth: number, names: string, fromMs = 0): AimedCommand
 
 export const formatMsAsSeconds = (ms: number): string => `${ms / 1_000} s`;
 
-/** How long a fault waits for its command. A connection whose reply was lost is reset at the end of this time. */
+/** How long a fault aimed at one Redis command stays armed. If it dropped a reply, the connection is reset when this time ends. */
 export const COMMAND_FAULT_WINDOW_MS = 3_000;
 
-/** A fault's duration in the plan. */
+/** How long a fault must stay active, including the time that it waits for the Redis command it targets. */
 function measureLengthMs(fault: Exclude<Fault, { name: "written" }>): number {
-  // The fault must outlast its delay, because healing it ends the delay.
+  // Keep the fault active for longer than the delay that it injects, because ending the fault releases the delayed message.
   if ("command" in fault)
     return fault.forMs < COMMAND_FAULT_WINDOW_MS ? COMMAND_FAULT_WINDOW_MS : COMMAND_FAULT_WINDOW_MS + fault.forMs;
   if (fault.name === "redis-failover") return fault.lagMs + 100;

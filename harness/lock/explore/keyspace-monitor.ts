@@ -1,4 +1,5 @@
-// Reads the simulated servers after each write. Unlike a replay of the trace, this also follows lists, streams and counters.
+// Tracks what a lock stores, by reading the simulated Redis after each write. Unlike inferring state from the command trace, this
+// also covers lists, streams and counters.
 import type { HistoryEvent } from "../../contracts/history.ts";
 import { remembered } from "../../core/remembered.ts";
 import { keyChangeOf } from "../../history/key-changes.ts";

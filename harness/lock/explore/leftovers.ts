@@ -27,7 +27,7 @@ export interface Leftover extends StoredItem {
 export interface Aftereffect {
   name: string;
   atMs: number;
-  /** The earliest time at which the aftereffect existed and all faults had ended. */
+  /** The earliest time at which this leftover state existed and all faults had ended, so that the lock should work again. */
   quietAtMs: number;
   outlastsLease: boolean;
 }

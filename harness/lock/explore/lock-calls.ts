@@ -33,7 +33,10 @@ interface SentCommand {
 class Connection {
   readonly parser = new RequestParser();
   readonly unanswered: SentCommand[] = [];
-  /** After a subscription, messages arrive that answer no command. */
+  /**
+   * True once the connection has sent SUBSCRIBE. Replies are then no longer matched to commands, because published messages arrive
+   * among them.
+   */
   private isSubscribed = false;
   private nowNs = 0;
   private readonly framer = new ReplyFramer(({ bytes }) => {
@@ -59,7 +62,7 @@ export class LockCalls {
   watch({ time, network }: VirtualWorld): void {
     this.calls = new CallSiteTracker(time, network, (socket, packet) => {
       const worker = /^worker:(\d+)$/.exec(findHandle(socket)?.process.name ?? "")?.[1];
-      // A lock may also speak to other servers than Redis.
+      // Ignore connections that do not start with a RESP array (`*`), because a lock may also talk to servers other than Redis.
       if (!worker || (!this.connections.has(socket) && packet[0] !== 0x2a)) return;
       const commands: string[][] = [];
       const { parser, unanswered } = remembered(this.connections, socket, () => new Connection());
@@ -94,7 +97,7 @@ export class LockCalls {
       const underWay = this.sent.filter(
         (one) => one.atNs <= event.atNs && event.atNs <= (one.repliedAtNs ?? 0) && isTraced(one, detail),
       );
-      // Equal commands may be under way together, such as to several servers. Their replies cannot be told apart.
+      // Attach a reply only if all identical commands in flight got the same one, because their replies cannot be told apart.
       const [reply, different] = new Set(underWay.map((one) => one.reply));
       if (detail.client !== "lua" && reply && !different) Object.assign(detail, { reply });
     }
@@ -146,7 +149,7 @@ const isTraced = ({ worker, name, args }: SentCommand, traced: CommandDetail): b
   name === traced.command &&
   traced.args.every((arg, at) => args[at]?.startsWith(at === 0 && isScript(name) ? arg.replace(/#\w{8}$/, "") : arg));
 
-/** The commands that a fault's `SET|EVAL` stands for. */
+/** Expands a fault's command pattern, such as `SET|EVAL`, into command names, including variants such as EVALSHA. */
 const commandNames = (pattern: unknown): string[] =>
   String(pattern)
     .split("|")

@@ -21,7 +21,7 @@ const SHORT_JOB_MS = 100;
 const RENEWED_JOB_MS = 2_500;
 /** A fault comes this long before a renewal, when the least of the lease is left. */
 const BEFORE_RENEWAL_MS = 5;
-/** Of a lock with many commands, only the first ones get a fault. */
+/** When measuring how much delay a lock tolerates, faults are aimed at only this many of its first Redis commands. */
 const MAX_COMMANDS = 4;
 
 /** A fault whose size is varied to find how much of it a lock tolerates. */
@@ -40,7 +40,10 @@ export interface MeasuredLock {
   holder: FirstHolder;
   /** How many may hold the lock at the same time. */
   holders?: number | undefined;
-  /** The failing schedules that the search found. A reported margin must not contradict any of them. */
+  /**
+   * The failing schedules that the search found. The report must not claim that the lock tolerates a fault which broke it in one of
+   * them.
+   */
   broken?: readonly Schedule[] | undefined;
   /** True if the lock fails even without a fault. */
   failsWithoutFault?: boolean | undefined;
@@ -134,7 +137,7 @@ export async function findToleranceMargins(
   breaks: (schedule: Schedule) => Promise<boolean>,
   isTimeOver: () => boolean = () => false,
 ): Promise<ToleranceMargin[]> {
-  // These schedules never fill a semaphore, so they would not put it to the test.
+  // Measure no fault tolerance for a semaphore, because the two workers used here can never exceed its permits.
   if ((lock.holders ?? 1) > 1) return [];
   if (lock.failsWithoutFault || (await breaks(askedFor(SHORT_JOB_MS, lock.renewal)))) return [];
   const margins: ToleranceMargin[] = [];

@@ -21,7 +21,7 @@ import type { PlayedSchedule, SchedulePlayer } from "./play.ts";
 import type { SuspiciousMoment } from "./random-schedules.ts";
 import { LONG_JOB } from "./schedule.ts";
 
-// What the search needs to know of a history. The events themselves stay in the process that ran the schedule.
+// Summarizes a schedule's run for the search. The full event history stays in the subprocess that ran the schedule.
 
 export interface ScheduleOutcome extends Omit<PlayedSchedule, "round" | "leftovers"> {
   aftereffects?: Aftereffect[];
@@ -29,7 +29,10 @@ export interface ScheduleOutcome extends Omit<PlayedSchedule, "round" | "leftove
   order: string | undefined;
   /** The names of the commands that the lock sent. */
   commands: string[];
-  /** By finding or warning tag: the times at which a follow-up schedule should add a competing acquire. */
+  /**
+   * For each kind of finding, the times at which a follow-up schedule should add a competing acquire, to try to break mutual
+   * exclusion.
+   */
   moments: Record<string, SuspiciousMoment[]>;
   /** By warning tag: the Redis command that caused the warning, if any. */
   targets: Record<string, SuspiciousRequest | undefined>;
@@ -141,7 +144,10 @@ function acquiresInSteps(round: LockRound): boolean {
   );
 }
 
-/** The times at which to provoke a finding: the end of its lease, or else its last two evidence events. */
+/**
+ * Chooses when a competing acquire is most likely to turn a finding into a violation: when the holder's lease ends, or else at the
+ * finding's last two events.
+ */
 function momentsOf({ evidence }: Finding, round: ArmRound): SuspiciousMoment[] {
   const startNs = loadStartNs(indexRound(round));
   const lease = evidence.find(({ promiseEndsAtNs }) => promiseEndsAtNs !== undefined);
@@ -188,7 +194,7 @@ function targetOf({ evidence }: Finding, round: LockRound): SuspiciousRequest | 
   };
 }
 
-/** `j1` is the first job of a schedule. */
+/** Parses the 1-based number from a job name such as `j1`. */
 const numberOfJob = ({ job }: Execution): number => Number(job?.slice(1));
 
 /** The commands that the lock sent, without those inside scripts. The trace has a command once for each of its keys. */
@@ -200,7 +206,7 @@ const commandsOf = ({ trace }: LockRound): CommandEvent[] =>
         physicalKey === (findKeys(command, args)[0] ?? "") && !/^(MULTI|EXEC|DISCARD|UNWATCH)$/.test(command),
     );
 
-/** `EVAL` stands for scripts sent by their hash, too. */
+/** Returns a traced Redis command's name, treating EVALSHA as EVAL. */
 const nameOfCommand = ({ detail }: HistoryEvent): string =>
   detail?.command === "EVALSHA" ? "EVAL" : String(detail?.command);
 

@@ -71,7 +71,8 @@ export class TimerFollower {
     // Skip schedules with a custom TTL, in which every timer derived from the TTL would look new.
     if (schedule.ttlMs !== undefined) return [];
     return timers.flatMap((timer) => {
-      // One line may set timers of many lengths: with jitter, with a backoff, or in a helper such as `sleep`.
+      // Identify a timer by its source line and rough length, because one line may set many lengths: with jitter, with a backoff, or
+      // in a helper such as `sleep`.
       const name = `${timer.place} ${Math.round(Math.log2(timer.forMs))}`;
       if (this.known.has(name)) return [];
       this.known.add(name);
@@ -82,7 +83,7 @@ export class TimerFollower {
     });
   }
 
-  /** The timers that no schedule waited for, as an entry of `leftOut`. */
+  /** Describes the lock's long timers that no schedule waited for, so that the report can list them as not tested. */
   listUnfollowed(): string[] {
     const lengths = new Set(this.unfollowedMs.toSorted((a, b) => a - b).map((ms) => duration(ms * 1e6)));
     return lengths.size === 0 ? [] : [`what happens when the lock's long timers fire (${[...lengths].join(", ")})`];
@@ -98,7 +99,8 @@ function untilItFires(schedule: Schedule, { worker, atMs, forMs }: LockTimer, se
   const past = { ...schedule, jobs, ownTimerMs: Math.max(forMs, schedule.ownTimerMs ?? 0) };
   const { key } = jobs[0]!;
   const firesMs = atMs + forMs;
-  // One of the first two rival jobs goes to another worker. The third arrives when a late command may have freed the key.
+  // Add two competing jobs just before the timer fires, so that one goes to another worker. Add a third afterwards, when a late
+  // command may have freed the key.
   const rivals = [jobAt(firesMs - 100, 700, key), jobAt(firesMs - 80, 700, key), jobAt(firesMs + 400, 100, key)];
   const fromMs = Math.max(0, atMs - SAME_CALL_MS);
   const cut: Fault = { name: "partition", worker, servers, when: at(fromMs), forMs: firesMs + 300 - fromMs };

@@ -12,7 +12,7 @@ import { jobAt, LONGEST_WAIT_MS, PAST_LEASE_MS, ROUND_MS, type Schedule, TTL_MS 
 export interface LockTimings {
   /** The TTL that the lock gives its key in the usual schedules. */
   leaseMs: number;
-  /** How long a schedule can let a worker wait without becoming slow to play. */
+  /** The longest wait for this lock that is still fast to simulate. It is shorter for a lock that retries often. */
   longestWaitMs: number;
   /** How long a worker waited for a taken key, and whether it then gave up. Absent: the lock refuses at once. */
   wait?: { forMs: number; hasGivenUp: boolean } | undefined;
@@ -35,7 +35,10 @@ const FIRST_HOLD_MS = 7_000;
 /** The delay between the holder's acquire and its rival's. */
 export const RIVAL_AT_MS = 100;
 
-/** @param contended a round in which workers have asked for a taken key */
+/**
+ * Measures a lock's built-in durations, such as its acquire timeout and retry interval, by running probe schedules.
+ * @param contended a round in which workers requested a lock that was already held
+ */
 export async function observeLockTimings(contended: LockRound, play: SchedulePlayer): Promise<LockTimings> {
   const times = await observeWaits(contended, play);
   if (contended.holds.length === 0) return times;
@@ -43,7 +46,7 @@ export async function observeLockTimings(contended: LockRound, play: SchedulePla
   return { ...times, jobRetryMs, replyTimeoutMs: await measureReplyTimeoutMs(play) };
 }
 
-/** One job, which is delivered once and may take as long as the longest outage. */
+/** A probe schedule for measuring a lock's timeouts: a single job, which is not redelivered even during the longest Redis outage. */
 const ALONE: Schedule = {
   workers: 1,
   jobs: [jobAt(0, 50)],
@@ -133,12 +136,15 @@ const LONG_OUTAGE: Schedule = {
   seed: 0,
 };
 
-/** @param holder the worker that gets the first job of `usual` */
+/**
+ * Generates schedules that are long enough to reach the lock's own TTL and timeouts.
+ * @param holder the worker that gets the first job of the base schedule `usual`
+ */
 export function* schedulesForLockTimings(times: LockTimings, holder: number, usual: Schedule): Generator<Schedule> {
   const { leaseMs, longestWaitMs, wait } = times;
   yield LONG_OUTAGE;
   if (wait) {
-    // A waiter dies, and may leave its place in a queue behind.
+    // Kill a worker while it waits for the lock, to test whether its stale entry in a wait queue blocks others.
     const death: Fault = {
       name: "worker-kill",
       worker: (holder % usual.workers) + 1,
@@ -164,17 +170,17 @@ export function* schedulesForLockTimings(times: LockTimings, holder: number, usu
     yield { ...usual, jobs: [jobAt(0, 300), ...rivals], faults: [pause], visibilityMs: roundMs, roundMs };
   }
   if (leaseMs <= LONGEST_RENEWED_MS && usual.renewEveryMs === undefined) {
-    // Only a job that outlasts the lease shows the renewals.
+    // Run a job for about twice the lock's own TTL, because a shorter job would not exercise renewal.
     const forMs = Math.ceil(2.1 * leaseMs);
     const long = { ...usual, workers: 1, jobs: [jobAt(0, forMs)], visibilityMs: forMs + ROUND_MS, roundMs: forMs };
     yield long;
-    // The first renewal shows that the lock renews, and the second gets an error.
+    // Fail the second renewal with an error reply. The first must succeed, so that the checks can see that the lock renews itself.
     const command = nthCommand(2, "EVAL|PEXPIRE|EXPIRE|SET", RIVAL_AT_MS);
     yield { ...long, faults: [{ name: "error-reply", worker: 1, forMs: 2 * leaseMs, command }] };
   }
 }
 
-/** Describes the leases and waits that were too long to test, for the result's `leftOut` list. */
+/** Describes the leases and waits that were too long to simulate, so that the report can list them as not tested. */
 export function listUntestedWaits({ leaseMs, longestWaitMs, wait }: LockTimings): string[] {
   return [
     ...(leaseMs > longestWaitMs

@@ -28,7 +28,7 @@ import { MAX_WORKERS, type Schedule, scenarioOf } from "./schedule.ts";
 /** The lock under test, with the queue, jobs and checks that a search needs to run it. */
 export interface LockUnderSearch {
   lock: MatrixLock;
-  /** The queue's module. `jobs` has the job modules, by name. */
+  /** The module that implements the job queue. */
   queue: ModuleRef;
   jobs: Readonly<Record<string, ModuleRef & { needsFencing: boolean }>>;
   /** The modules with the user's own checks. */
@@ -40,7 +40,7 @@ export interface LockUnderSearch {
  * @throws UsageError if its faults conflict
  */
 export function planOfSchedule(schedule: Schedule, subject: LockUnderSearch): LockPlan {
-  // Without the proxy a schedule is played in half the time.
+  // Use the fault proxy only if a fault needs it, because it doubles the time to simulate a schedule.
   const proxied = schedule.faults.some((fault) => /client:|on=command|failover/.test(serializeFault(fault).plan));
   return {
     ...planOfCell(cellOf(schedule, subject), workloadsOf(subject)),
@@ -89,7 +89,10 @@ export interface PlayedSchedule {
   /** Suspicious behavior that did no harm. */
   warnings: readonly Finding[];
   broke: boolean;
-  /** Most schedules do not test all properties. `mergeProperties` joins the tables of a search. */
+  /**
+   * Whether each lock property passed, failed or was not tested in this schedule. The search merges these results over all
+   * schedules.
+   */
   properties: Property[];
   leftOut: string[];
   /** Set if a check threw an error, as a sentence. Then the schedule may have a defect that nobody saw. */
@@ -110,7 +113,10 @@ interface PlayOptions {
 /** Runs a schedule in virtual time. Resolves with undefined if its faults conflict. */
 export type SchedulePlayer = (schedule: Schedule, options?: PlayOptions) => Promise<PlayedSchedule | undefined>;
 
-/** @param defect a finding tag that counts as a violation, even if it is normally a warning or not guaranteed */
+/**
+ * Creates the function that runs a schedule against the lock in virtual time, and checks the result.
+ * @param defect a kind of finding that counts as a violation, even if it is normally a warning or not guaranteed
+ */
 export function createSchedulePlayer(subject: LockUnderSearch, defect?: string): SchedulePlayer {
   let checks: ReturnType<typeof loadChecks> | undefined;
   // A package may read the host name while loading, so workers with separate host names need separate module copies.
@@ -136,7 +142,8 @@ export function createSchedulePlayer(subject: LockUnderSearch, defect?: string):
     checks ??= loadChecks(plan);
     await checks;
     const { areTimersExact } = schedule;
-    // The code of a shipped lock is bundled with that of the workers, so its timers cannot be told from theirs.
+    // Track timers only for the user's locks. A built-in lock is bundled with the worker's code, so their timers cannot be told
+    // apart.
     const timers = subject.lock.family === "own" && !schedule.judgesOnlyGrants ? new TimerMonitor() : undefined;
     const keyspace = new KeyspaceMonitor();
     const onWorld = (world: VirtualWorld) => {

@@ -3,7 +3,10 @@ import type { FirstHolder } from "./faults-at-commands.ts";
 import { jobAt, MAX_WORKERS, type Schedule } from "./schedule.ts";
 
 const HOLD_MS = 20;
-/** Less than a round trip, so that a release falls into each gap between two commands of an acquire. */
+/**
+ * The step by which an acquire is shifted against a release. It is shorter than a round trip, so that the release falls between
+ * every two commands of the acquire.
+ */
 const STEP_MS = 0.1;
 const STEPS = 20;
 /** How many seeds to try for simultaneous acquires. A seed determines packet delays and the lock's own random choices. */

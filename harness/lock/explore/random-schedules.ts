@@ -130,12 +130,12 @@ const onlySent = (names: string, sent: readonly string[]): string =>
 export function drawFault(random: RandomStream, name: LockSearchFaultName, workers: number, lock: KnownLock): Fault {
   const { commands, capabilities } = lock;
   const nth = random.whole(1, 4);
-  // Jobs come at multiples of 100 ms. If a fault began at the same moment, chance would decide on real processes which comes first.
+  // Start the fault 30 ms before a possible job arrival. If both coincided, their order on real processes would be random.
   const atMs = Math.max(0, random.whole(0, 15) * 100 - 30);
   const isKnown = commands.length > 0 && random.float() < 0.5;
   const names = isKnown ? random.pick(commands) : onlySent(random.pick(USUAL_COMMANDS), commands);
   const worker = random.whole(1, workers);
-  // Fault durations on both sides of the lease length.
+  // Pick a fault duration that may be shorter or longer than the lock's 1.2 s TTL.
   const forMs = random.pick([200, 700, 1_300, 1_700, 2_400]);
   const when = drawMoment();
   switch (name) {

@@ -24,7 +24,10 @@ export class ReusePlanner {
     this.ownTimes = ownTimes;
   }
 
-  /** The first schedule is the baseline, so it must have no faults. */
+  /**
+   * Returns a schedule that uses the lock again, if this one left a new kind of state behind. The first call defines what is normal,
+   * so its schedule must have no faults.
+   */
   follow(schedule: Schedule, aftereffects: readonly Aftereffect[]): Schedule[] {
     this.known ??= new Set(aftereffects.map(({ name }) => name));
     const { known } = this;
@@ -33,7 +36,7 @@ export class ReusePlanner {
     return news.length > 0 && ++this.differences <= MAX_FOLLOWED ? [this.withReuse(schedule, news)] : [];
   }
 
-  /** Describes the leftover state that was not tested, for the result's `leftOut` list. */
+  /** Says, for the report's list of untested cases, if the lock left more kinds of state behind than the search could follow up. */
   listUnfollowed(): string[] {
     return this.differences > MAX_FOLLOWED
       ? [`using the lock again after more than ${MAX_FOLLOWED} kinds of leftover`]
@@ -49,7 +52,8 @@ export class ReusePlanner {
     const reuses = Array.from({ length: schedule.workers }, (_, index) =>
       jobAt(startMs + index * stepMs, this.holdMs, past[0]!.key),
     );
-    // Allow two leases, because a wait counts as too long only one lease after the previous holder's has ended.
+    // If a leftover key outlasts its TTL, extend the schedule by two TTLs, because the checks report a blocked acquire only one TTL
+    // after the previous lease has ended.
     const { leaseMs = TTL_MS, longestWaitMs = 0 } = this.ownTimes ?? {};
     const waitMs = news.some(({ outlastsLease }) => outlastsLease) && leaseMs <= longestWaitMs ? 2 * leaseMs : 0;
     const roundMs = Math.ceil(Math.max(schedule.roundMs ?? ROUND_MS, startMs + reuses.length * stepMs + waitMs));

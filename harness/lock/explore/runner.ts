@@ -18,7 +18,10 @@ export interface ScheduleRun {
 export class ScheduleRunner {
   private loaded: { subject: LockUnderSearch; play: SchedulePlayer } | undefined;
 
-  /** Loads fresh copies of the lock. @param defect the tag that an emitted test names */
+  /**
+   * Loads a fresh copy of the lock's module for each simulated worker.
+   * @param defect the kind of finding that a generated regression test looks for
+   */
   async load(subject: LockUnderSearch, defect?: string): Promise<void> {
     this.loaded = { subject, play: createSchedulePlayer(subject, defect) };
     await this.loaded.play({ ...LONG_JOB, jobs: [] });
@@ -41,7 +44,10 @@ export class ScheduleRunner {
     return observeLock(this.loaded!.subject.lock, this.loaded!.play);
   }
 
-  /** @param explains true to record each command's source line, and to test causes by rerunning the schedule. Both are slow */
+  /**
+   * Runs one schedule, and measures its CPU time.
+   * @param explains true to record each command's source line, and to test causes by rerunning the schedule. Both are slow
+   */
   run(schedule: Schedule, explains = false): Promise<ScheduleRun> {
     return withCpuMs(async () => {
       const { play } = this.loaded!;

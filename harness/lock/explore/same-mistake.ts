@@ -25,7 +25,7 @@ export const isSameMistake = (seen: FindingGroup, known: FindingGroup): boolean 
 export const outlivedLease = (seen: FindingGroup): boolean =>
   findingClassOf(rootOf(seen))?.outlivedLease === true || OVERLAP_SYMPTOM_TAGS.includes(seen.tag);
 
-/** True if the finding may be a consequence, so that another schedule may show its reason. */
+/** True if the finding may be only a symptom of another bug, which a different schedule could reveal. */
 export const mayBeConsequence = (seen: FindingGroup): boolean =>
   reasonsOf(seen).length > 0 || rootOf(seen).kind === "warning";
 
@@ -43,7 +43,8 @@ function isConsequence(seen: FindingGroup, known: FindingGroup): boolean {
   if (seen.schedule.faults.length === 0 && known.schedule.faults.length > 0) return false;
   if (hasRoot(known, "exclusion: worker's clock") && !hasFault(seen, "worker-clock")) return false;
   if (hasFinding(known, seen.tag, ...reasonsOf(seen))) return true;
-  // A bug that needs no fault also causes its violations in other schedules, alongside unrelated warnings.
+  // A known bug that needs no fault can appear in any schedule. Attribute these findings to it if it has all their violations,
+  // ignoring warnings.
   const harm = seen.findings.filter(({ kind }) => kind !== "warning");
   return known.schedule.faults.length === 0 && harm.every((finding) => hasFinding(known, tagOf(finding)));
 }
@@ -58,7 +59,8 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
     tags: KEYLESS_GRANT_TAGS,
     explains: (seen) =>
       hasFinding(seen, ...KEYLESS_GRANT_TAGS) ||
-      // While Redis refuses all writes, the trace may show no key at all.
+      // Two holders while Redis is out of memory also indicate a lock granted without its key, although the trace then shows no key
+      // to prove it.
       (hasFault(seen, "redis-oom") && hasRoot(seen, "exclusion: broken promise")),
   },
   {
@@ -71,7 +73,7 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
   {
     tags: ["exclusion: released early"],
     explains: (seen) =>
-      // The checks do not always see who deleted a key.
+      // Attribute two holders after a DEL to the known early release, because the checks cannot always tell who deleted the key.
       (hasRoot(seen, "exclusion: broken promise") && showsDeletion(seen)) ||
       // A lock that does not await the job also crashes on the job's error. If Redis returned errors, those could be the cause
       // instead.
@@ -79,7 +81,8 @@ const MISTAKES: readonly { tags: readonly string[]; explains(seen: FindingGroup,
   },
   {
     tags: ["renewal: ran out"],
-    // Near a fault, the checks report only the overlap, and not that the renewals stopped.
+    // Attribute two holders after a key's expiry to the known renewal bug. Near a fault, the checks report only the two holders, and
+    // not the missing renewal.
     explains: (seen, known) =>
       hasRoot(seen, "exclusion: broken promise") &&
       rootOf(seen).evidence.some(({ detail }) => detail?.kind === "expired") &&

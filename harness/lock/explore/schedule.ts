@@ -4,7 +4,7 @@ import { UsageError } from "../../core/errors.ts";
 import { findingClassOf } from "../checks/registry.ts";
 import { type Fault, formatMsAsSeconds, minRoundMsForFault, serializeFault } from "./faults.ts";
 
-/** A schedule as an emitted test has it: its faults are text. */
+/** A schedule in the form that generated regression tests store, with its faults as text. */
 export type WrittenSchedule = Readonly<z.infer<typeof scheduleSchema>>;
 
 /** One test case of the lock search: jobs that compete for a lock, and the faults injected meanwhile. */
@@ -48,9 +48,15 @@ const scheduleSchema = z.strictObject({
   visibilityMs: z.number().positive().optional(),
   /** Each worker has a host name of its own. Default: all are on one host. */
   hasOwnHosts: z.literal(true).optional(),
-  /** The length of the lock's own timer that this schedule waits for. */
+  /**
+   * The length of a timer in the lock's code, such as a retry delay, that this schedule waits for. The checks' time limits are
+   * extended by it.
+   */
   ownTimerMs: z.number().positive().optional(),
-  /** Only the grants are judged. After a long outage, an application may choose to exit or to stop reconnecting. */
+  /**
+   * True to check only that each successful acquire was valid. Progress is not required, because an application may exit or stop
+   * reconnecting after a long outage.
+   */
   judgesOnlyGrants: z.literal(true).optional(),
   /** Each job throws an error at its first try, after its work. */
   jobsThrow: z.literal(true).optional(),
@@ -136,7 +142,7 @@ export const LONG_JOB: Schedule = {
   seed: 0,
 };
 
-/** For a lock that refuses a key whose work is done: each job has a key of its own. */
+/** Gives each job a different lock name, for locks that permanently refuse a name once its job is done. */
 export const withKeyPerJob = (schedule: Schedule): Schedule => ({
   ...schedule,
   jobs: schedule.jobs.map((job, index) => ({ ...job, key: `k${index + 1}` })),
@@ -177,7 +183,7 @@ function roughly(ms: number): string {
   return minutes < 120 ? `${minutes} min` : `${Math.round(minutes / 60)} h`;
 }
 
-/** The schedule as a scenario of the matrix, from which a plan is made. */
+/** Converts a schedule to a `Scenario`, the test case format from which runnable plans are built. */
 export function scenarioOf(schedule: Schedule): Scenario {
   const { jobs, workers, concurrency = 1, ttlMs = TTL_MS, roundMs = ROUND_MS } = makeRoomForFaults(schedule);
   const faults = schedule.faults.map((fault) => serializeFault(fault).plan).join(", ");

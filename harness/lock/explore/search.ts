@@ -39,7 +39,7 @@ export interface SearchOptions extends Pick<DefectCollectorOptions, "confirm" | 
   budget: Budget;
   /** The faults to exclude from all schedules. */
   skipFaults?: readonly LockSearchFaultName[] | undefined;
-  /** True: a violation may be a known finding, so the search must be complete even after one. */
+  /** True if the user has accepted some findings as known. The search then must not stop at a violation, which may be one of them. */
   hasKnownFindings?: boolean | undefined;
   runners: readonly (Runner<Schedule, ScheduleRun> | Promise<Runner<Schedule, ScheduleRun>>)[];
   onProgress?(progress: SearchProgress): void;
@@ -135,7 +135,7 @@ export async function searchForKnownDefect(
   return await search({ ...options, seed: defect.seed, budget, isBrief: true }, isAsked);
 }
 
-/** The classes of `ownership` differ only in the command that changed the key of another worker. */
+/** Treats all ownership violations as one bug, because they differ only in the command that changed another worker's key. */
 const mistakeOf = (tag: string): string => (tag.startsWith("ownership: ") ? "ownership" : tag);
 
 interface PlannedSchedule {

@@ -16,7 +16,7 @@ export const hasFewSteps = ({ schedule }: HasSchedule): boolean => describeSched
 
 export const isFaultFree = ({ schedule }: HasSchedule): boolean => schedule.faults.length === 0;
 
-/** A schedule is reliable if it shows its defect with this many other timings, too. */
+/** A failing schedule counts as reproducible if it also fails under this many random variations of its timing. */
 const OTHER_TIMINGS = 6;
 
 /** A generous limit on the schedules run to shrink one defect. Unlike a time limit, it gives the same result on any machine. */
@@ -76,7 +76,7 @@ function withOtherTiming(schedule: Schedule, variant: number): Schedule {
   const random = randomStream(schedule.seed, "timing", variant);
   let lastMs = 0;
   const jobs = schedule.jobs.map((job) => {
-    // One process sends all jobs, so they keep their order.
+    // Jitter each job's arrival without reordering the jobs, because in a real run one process sends them all.
     lastMs = Math.max(lastMs, job.atMs + random.whole(-JITTER_MS, JITTER_MS));
     // Shorten the job to mimic a late fault. Never lengthen it, because it could then outlive its lease.
     return { key: job.key, atMs: lastMs, forMs: Math.max(1, job.forMs - random.whole(0, JITTER_MS)) };
@@ -130,7 +130,7 @@ const workerOf = (fault: Fault): number | undefined => ("worker" in fault ? faul
 
 /** Removes one worker and its faults from a schedule, unless no fault would remain. Later workers are renumbered. */
 function* withoutWorker(schedule: Schedule, worker: number): Generator<Schedule> {
-  // Workers without faults are alike, so only the last of them is tried.
+  // Workers that no fault targets are interchangeable, so try removing only the last of adjacent ones.
   const hasFault = (one: number) => schedule.faults.some((fault) => workerOf(fault) === one);
   if (worker < schedule.workers && !hasFault(worker) && !hasFault(worker + 1)) return;
   const faults = schedule.faults

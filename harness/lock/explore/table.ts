@@ -19,10 +19,16 @@ export class SearchTable {
   private unviolated: Property[] = [];
   /** The first violation of each property. */
   private readonly violations = new Map<string, Finding>();
-  /** The incidents of each property. `seen` is undefined if the schedule has no finding tagged with the incident's cause. */
+  /**
+   * The distinct violations of each property, with their causes and faults. `seen` is the root cause's finding, if the schedule
+   * reported one.
+   */
   private readonly incidents = new Map<string, (Incident & { seen: FindingGroup | undefined })[]>();
 
-  /** Records a schedule's incidents. The shrinker's schedules are included, because they show which faults an incident does not need. */
+  /**
+   * Records each violation in a schedule with its cause and faults. Schedules tried during shrinking are included, because they show
+   * which faults a violation does not need.
+   */
   addIncidents(schedule: Schedule, { properties, findings }: ScheduleOutcome): void {
     for (const row of properties) {
       if (row.state !== "violated" || !row.incidents) continue;
@@ -34,7 +40,10 @@ export class SearchTable {
     }
   }
 
-  /** An incident whose own events prove no cause is attributed to the defect that explains it. */
+  /**
+   * Attaches the recorded violations to a failed property. One without a proven cause is attributed to the reported defect that
+   * explains it.
+   */
   private withIncidents(row: Property, defects: readonly Defect[]): Property {
     const incidents = this.incidents.get(row.name)?.map(({ seen, ...incident }): Incident => {
       if (!seen || seen.findings[0]!.diagnosis?.certainty === "proven" || seen.tag === GRANT_WITHOUT_KEY)
@@ -50,7 +59,10 @@ export class SearchTable {
     return row.state === "violated" && incidents ? { ...row, incidents } : row;
   }
 
-  /** @param counts returns true if violations with this tag should be recorded */
+  /**
+   * Merges one schedule's property results into the search's totals.
+   * @param counts returns true if violations of this kind should be recorded
+   */
   add(
     schedule: Schedule,
     { properties, findings, leftOut }: ScheduleOutcome,
@@ -103,7 +115,7 @@ export class SearchTable {
   }
 }
 
-/** A warning is among the findings if it explains a violation. */
+/** True if a finding fails the run. Lists of findings also contain unavoidable failures, and warnings that explain a violation. */
 const isViolation = ({ inherent, kind }: Finding): boolean => !inherent && kind !== "warning";
 
 const propertyOf = ({ property, check }: Finding): string => property ?? check;
