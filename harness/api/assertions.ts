@@ -1,4 +1,4 @@
-import { exampleOf } from "../../reports/documents/converge.ts";
+import { presentCounterexample } from "../../reports/documents/converge.ts";
 import { documentOf } from "../../reports/documents/registry.ts";
 import { causesOf } from "../../reports/evidence/describe.ts";
 import { shownFolder } from "../../reports/format.ts";
@@ -101,7 +101,7 @@ export function judgeConvergence(result: ConvergeResult, name?: string): Asserti
   if (broken.length === 0 && result.status === "failed") return yes(result, `${list(namesOf(crdts))} converged`);
   if (broken.length === 0) return passedUnlessCutShort(result, `${list(namesOf(crdts))} converged`);
   const failures = broken.flatMap((crdt) =>
-    crdt.failures.slice(0, maxCounterexamples).map((failure) => exampleOf({ crdt, failure })),
+    crdt.failures.slice(0, maxCounterexamples).map((failure) => presentCounterexample({ crdt, failure })),
   );
   const what = broken.map(
     (crdt) => `${crdt.name}: ${list(Object.entries(crdt.failed).map(([oracle, count]) => `${oracle} in ${count}`))}`,

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { exampleSentence } from "../../reports/summary/converge.ts";
+import { describeFailingStep } from "../../reports/summary/converge.ts";
 import type { appOptions } from "../app/options.ts";
 import type { virtualOptions } from "../app/virtual/options.ts";
 import { prepareApp } from "../commands/app/prepare.ts";
@@ -12,7 +12,7 @@ import { compareTable, makeCompareRequest, makeInterleavedRequest } from "../com
 import { compareRun, compareStored } from "../commands/compare/run.ts";
 import type { compareOptions, exploreOptions, matrixOptions } from "../commands/config/command-options.ts";
 import { commonOptions, type knownOptions } from "../commands/config/common-options.ts";
-import { convergeTable, makeConvergeRequest } from "../commands/converge/request.ts";
+import { convergeOptionTable, makeConvergeRequest } from "../commands/converge/request.ts";
 import { recordConvergeRun } from "../commands/converge/run.ts";
 import { exploreTable, makeExploreRequest, recordExploreRun } from "../commands/explore/explore.ts";
 import type { CommandIo } from "../commands/io.ts";
@@ -72,7 +72,7 @@ export interface ConvergeRunOptions extends GatedRunOptions, CodeSection<typeof 
  * `UnavailableError` if something is missing.
  */
 export async function converge(given: ConvergeRunOptions = {}): Promise<ConvergeResult> {
-  const { options, context, io } = await resolveCall("converge", ["converge"], convergeTable, given);
+  const { options, context, io } = await resolveCall("converge", ["converge"], convergeOptionTable, given);
   return await runFromCode(recordConvergeRun, await makeConvergeRequest(options, context), io);
 }
 
@@ -315,7 +315,7 @@ export async function replay(
   const outcome = await runReplay(crdtOfCounterexample(stored.crdt, path, cwd), stored, options);
   return outcome.oracle === ""
     ? { failure: undefined }
-    : { failure: outcome, message: exampleSentence(outcome, listRegionIds(stored.crdt)) };
+    : { failure: outcome, message: describeFailingStep(outcome, listRegionIds(stored.crdt)) };
 }
 
 function read(counterexample: AnyContent | string | URL, cwd: string): { stored: AnyContent; path?: string } {

@@ -1,4 +1,4 @@
-import { type ConvergeCrdt, uniteEvidence } from "../results/converge-schema.ts";
+import { type ConvergeCrdt, mergeCrdtCoverage } from "../results/converge-schema.ts";
 import type { Shard } from "../results/shards.ts";
 import { addCountsByName, sum } from "../statistics/sums.ts";
 import type { ConvergeRun } from "./crdt-run.ts";
@@ -81,7 +81,7 @@ function mergeCrdts(pieces: readonly ConvergeCrdt[]): ConvergeCrdt {
   const failed = addCountsByName(pieces.map((piece) => piece.failed));
   return {
     ...first,
-    ...uniteEvidence(pieces),
+    ...mergeCrdtCoverage(pieces),
     schedules,
     elapsedMs,
     schedulesAsked:

@@ -1,7 +1,7 @@
 // Groups counterexamples by defect. Every step of a shrunk counterexample is necessary, so its faults and actions indicate the
 // cause.
 import type { FindingKey } from "../verdict/finding-key.ts";
-import { type ConvergeFailure, type ConvergeStep, causeOf } from "./converge-schema.ts";
+import { type ConvergeFailure, type ConvergeStep, failureCauseKey } from "./converge-schema.ts";
 
 const FAULT_STEPS: ReadonlySet<string> = new Set([
   "clock",
@@ -24,14 +24,18 @@ const listNeeds = ({ needs, steps }: ConvergeFailure): readonly string[] => need
 const isAction = (need: string): boolean => need.endsWith("()");
 
 /** Whether an application's shrunk counterexample has no faults, so that the failure can occur on a healthy network. */
-export const needsNoFault = ({ needs, shrinkingCutShort }: ConvergeFailure): boolean =>
+export const failsWithoutFaults = ({ needs, shrinkingCutShort }: ConvergeFailure): boolean =>
   needs !== undefined && !shrinkingCutShort && needs.every(isAction);
 
 /**
  * Builds the key that matches a failure to a known finding: the faults involved, plus the application's actions or the
  * CRDT field's type.
  */
-export function keyByCause({ needs, steps, fieldType }: ConvergeFailure): Pick<FindingKey, "faults" | "causes"> {
+export function findingKeyOfFailure({
+  needs,
+  steps,
+  fieldType,
+}: ConvergeFailure): Pick<FindingKey, "faults" | "causes"> {
   if (needs) return { faults: needs.filter((need) => !isAction(need)), causes: needs.filter(isAction) };
   const faults = steps.flatMap(nameNeed).filter((need) => need === "overlap" || FAULT_STEPS.has(need));
   return {
@@ -50,7 +54,7 @@ const SHARED_BY_FIELDS = 3;
 function nameSubject(failure: ConvergeFailure, all: readonly ConvergeFailure[]): string {
   const { about, fieldType, needs } = failure;
   if (about === undefined && needs) return "the view";
-  if (about === undefined || fieldType === undefined) return causeOf(failure);
+  if (about === undefined || fieldType === undefined) return failureCauseKey(failure);
   const fields = new Set(all.filter((other) => other.fieldType === fieldType).map((other) => other.about));
   return fields.size >= SHARED_BY_FIELDS ? `each ${fieldType}` : about;
 }
@@ -76,10 +80,11 @@ export function listDistinctCauses(failures: readonly ConvergeFailure[]): Conver
 }
 
 /** Keeps the first counterexample for each oracle and field, plus any that expose a distinct defect. */
-export function firstOfEachCause(failures: readonly ConvergeFailure[]): ConvergeFailure[] {
+export function keepFirstFailurePerCause(failures: readonly ConvergeFailure[]): ConvergeFailure[] {
   const distinct = listDistinctCauses(failures);
   return failures.filter(
     (failure) =>
-      distinct.includes(failure) || failures.find((other) => causeOf(other) === causeOf(failure)) === failure,
+      distinct.includes(failure) ||
+      failures.find((other) => failureCauseKey(other) === failureCauseKey(failure)) === failure,
   );
 }

@@ -223,8 +223,8 @@ export const convergeResultSchema = z.object({
 
 export type ConvergeStep = z.infer<typeof convergeStepSchema>;
 export type ConvergeFailure = z.infer<typeof convergeFailureSchema>;
-export type ConvergeLimit = z.infer<typeof convergeLimitSchema>;
-export type Agreement = z.infer<typeof agreementSchema>;
+export type ToleratedDataLoss = z.infer<typeof convergeLimitSchema>;
+export type ConvergenceTimes = z.infer<typeof agreementSchema>;
 export type ConvergeCrdt = z.infer<typeof convergeCrdtSchema>;
 export type ConvergeResult = z.infer<typeof convergeResultSchema>;
 
@@ -232,7 +232,7 @@ export type ConvergeResult = z.infer<typeof convergeResultSchema>;
  * Migrates an old `harness converge` result that lacks the schedule generator's version. Only version 2 had the NOT-REPEATABLE
  * check. Older rerun commands get `--generator 1`, because the same seed now produces different schedules.
  */
-export function withGenerator(result: ConvergeResult): ConvergeResult {
+export function addMissingGeneratorVersion(result: ConvergeResult): ConvergeResult {
   if (result.generator !== undefined) return result;
   if (result.oracles.includes("NOT-REPEATABLE")) return { ...result, generator: 2 };
   const named = <Part extends { replay: string }>(part: Part): Part =>
@@ -242,21 +242,21 @@ export function withGenerator(result: ConvergeResult): ConvergeResult {
 }
 
 /** The cause of a failure, as far as it is known: its oracle, together with the wrong field or the exception. */
-export const causeOf = ({ oracle, about = "" }: Pick<ConvergeFailure, "oracle" | "about">): string =>
+export const failureCauseKey = ({ oracle, about = "" }: Pick<ConvergeFailure, "oracle" | "about">): string =>
   `${oracle}/${about}`;
 
 /** Merges the coverage, schedule sizes, tolerated losses and convergence times of one data type's partial results, such as shards. */
-export function uniteEvidence(
+export function mergeCrdtCoverage(
   parts: readonly ConvergeCrdt[],
 ): Pick<ConvergeCrdt, "evidence" | "reached" | "limits" | "agreement"> {
   if (parts.some(({ evidence }) => evidence === undefined)) return { evidence: undefined, reached: undefined };
-  const limits = keepShortestLimits(parts.flatMap((part) => part.limits ?? []));
+  const limits = keepShortestLossExamples(parts.flatMap((part) => part.limits ?? []));
   const most = (what: "operations" | "rows") => Math.max(...parts.map(({ reached }) => reached?.[what] ?? 0));
   return {
     evidence: parts.map(({ evidence }) => evidence!).reduce(addEvidence),
     reached: { operations: most("operations"), rows: most("rows") },
     limits: limits.length > 0 ? limits : undefined,
-    agreement: addAgreements(parts.map(({ agreement }) => agreement)),
+    agreement: mergeConvergenceTimes(parts.map(({ agreement }) => agreement)),
   };
 }
 
@@ -264,8 +264,8 @@ export function uniteEvidence(
  * Keeps the shortest example of each tolerated data loss, by kind and action. The output is sorted by length,
  * regardless of the input order.
  */
-export function keepShortestLimits(limits: readonly ConvergeLimit[]): ConvergeLimit[] {
-  const write = ({ example, action }: ConvergeLimit) => `${example} ${action}`;
+export function keepShortestLossExamples(limits: readonly ToleratedDataLoss[]): ToleratedDataLoss[] {
+  const write = ({ example, action }: ToleratedDataLoss) => `${example} ${action}`;
   const sorted = limits.toSorted(
     (a, b) => a.actions - b.actions || a.example.length - b.example.length || (write(a) < write(b) ? -1 : 1),
   );
@@ -274,7 +274,7 @@ export function keepShortestLimits(limits: readonly ConvergeLimit[]): ConvergeLi
   );
 }
 
-export function addAgreements(parts: readonly (Agreement | undefined)[]): Agreement | undefined {
+export function mergeConvergenceTimes(parts: readonly (ConvergenceTimes | undefined)[]): ConvergenceTimes | undefined {
   const measured = parts.filter((part) => part !== undefined);
   if (measured.length === 0) return undefined;
   return {

@@ -4,7 +4,7 @@ import { parseJson } from "../core/text-file.ts";
 import { appResultSchema } from "./app-schema.ts";
 import { benchResultSchema } from "./bench-schema.ts";
 import { compareResultSchema } from "./compare-schema.ts";
-import { convergeResultSchema, withGenerator } from "./converge-schema.ts";
+import { addMissingGeneratorVersion, convergeResultSchema } from "./converge-schema.ts";
 import { exploreResultSchema } from "./explore-schema.ts";
 import { lockResultSchema } from "./lock-schema.ts";
 import { matrixResultSchema } from "./matrix-schema.ts";
@@ -52,7 +52,7 @@ export function parseResult(text: string, source: string): Result {
   }
   const parsed = resultSchema.safeParse(value);
   if (parsed.success)
-    return withPropertyTable(parsed.data.kind === "converge" ? withGenerator(parsed.data) : parsed.data);
+    return withPropertyTable(parsed.data.kind === "converge" ? addMissingGeneratorVersion(parsed.data) : parsed.data);
   throw broken(source, `${describeIssues(parsed.error)}. Perhaps a newer version of Holdfast wrote it`);
 }
 

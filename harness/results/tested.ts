@@ -5,7 +5,7 @@ import { type FindingKey, uniqueFaultNames } from "../verdict/finding-key.ts";
 import type { Property } from "../verdict/property.ts";
 import type { AppResult } from "./app-schema.ts";
 import { tagOf } from "./causes.ts";
-import { keyByCause } from "./converge-causes.ts";
+import { findingKeyOfFailure } from "./converge-causes.ts";
 import type { ConvergeResult } from "./converge-schema.ts";
 import type { ExploreResult } from "./explore-schema.ts";
 import { lockMetrics, measurementsOf } from "./lock-metrics.ts";
@@ -213,7 +213,7 @@ function readConverge(result: ConvergeResult): FindingsAndCoverage {
         ? found
         : own.map((failure) => ({
             ...found,
-            ...keyByCause(failure),
+            ...findingKeyOfFailure(failure),
             message: `Expected ${failure.expected}; it shows ${failure.actual}.`,
           }));
     }),

@@ -6,8 +6,8 @@ import { addFigures, powerOfCounts } from "./add-figures.ts";
 import type { Benchmark, BenchResult } from "./bench-schema.ts";
 import { uniteFindings } from "./causes.ts";
 import type { Status } from "./common-schema.ts";
-import { firstOfEachCause } from "./converge-causes.ts";
-import { type ConvergeCrdt, type ConvergeResult, uniteEvidence } from "./converge-schema.ts";
+import { keepFirstFailurePerCause } from "./converge-causes.ts";
+import { type ConvergeCrdt, type ConvergeResult, mergeCrdtCoverage } from "./converge-schema.ts";
 import type { ArmResult, Bounds, LockResult, Power, SweepPoint } from "./lock-schema.ts";
 import type { RunResult } from "./result-schema.ts";
 import { assembleSweep } from "./sweep.ts";
@@ -68,8 +68,8 @@ function uniteCrdt(parts: readonly ConvergeCrdt[]): ConvergeCrdt {
     histogram: addCountsByName(parts.map((one) => one.histogram)),
     sometimes: addCountsByName(parts.map((one) => one.sometimes)),
     failed: addCountsByName(parts.map((one) => one.failed)),
-    failures: firstOfEachCause(failures),
-    ...uniteEvidence(parts),
+    failures: keepFirstFailurePerCause(failures),
+    ...mergeCrdtCoverage(parts),
   };
 }
 

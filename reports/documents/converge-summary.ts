@@ -2,7 +2,7 @@
 import type { ConvergeResult } from "../../harness/results/converge-schema.ts";
 import type { Table, TerminalSummary } from "../document.ts";
 import { formatNumber, plural, visible } from "../format.ts";
-import { exhaustiveSentences } from "../summary/converge.ts";
+import { describeExhaustiveCoverage } from "../summary/converge.ts";
 import { propertyTableOf } from "../summary/properties.ts";
 
 const MAX_ROWS = 6;
@@ -22,7 +22,7 @@ export function summariseConvergence(result: ConvergeResult): TerminalSummary | 
   return {
     figures: [{ table: baselineTable(result) ?? typeTable(result) }],
     notes: [
-      ...(result.crdts.length === 1 ? exhaustiveSentences(result) : []),
+      ...(result.crdts.length === 1 ? describeExhaustiveCoverage(result) : []),
       ...listBriefly("Not guaranteed", limits),
       ...listBriefly("Not tested", result.leftOut ?? []),
       ...listBriefly("Never occurred", [...neverOccurred]),

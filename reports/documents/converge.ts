@@ -1,6 +1,6 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { skipCommonStart } from "../../harness/results/common-start.ts";
-import { firstOfEachCause } from "../../harness/results/converge-causes.ts";
+import { keepFirstFailurePerCause } from "../../harness/results/converge-causes.ts";
 import type {
   ConvergeCrdt,
   ConvergeFailure,
@@ -14,30 +14,30 @@ import { formatDuration, formatNumber, nothing, plural, visible } from "../forma
 import { countBars } from "../html/charts/bars.ts";
 import { clip, html, type Markup, name } from "../html/markup.ts";
 import {
-  type Arrow,
-  agreementSentences,
-  arrowsOf,
+  type CrdtCounterexample,
   changesOfStep,
   clockLabel,
-  convergeSetting,
+  collapseRepeatedSteps,
   counterexamplesOf,
   crdtVerdict,
+  type DisplayedScheduleStep,
+  describeConvergenceTimes,
+  describeConvergeSetup,
   describeCoverageGaps,
   describeDifferences,
+  describeExhaustiveCoverage,
+  describeFailureWithCause,
+  describeFinalStateFailure,
+  describeLargestSchedules,
+  describeShrinking,
   describeWriteWaits,
-  type Example,
-  endText,
-  exhaustiveSentences,
-  oraclesOf,
+  formatFailedOracleCounts,
+  formatReplicaValue,
+  listMessageArrows,
+  type MessageArrow,
   oracleTitle,
-  reachedSentences,
+  pickFeaturedCounterexample,
   regionIdsOf,
-  type ShownStep,
-  shownSteps,
-  shrunkText,
-  valueText,
-  withCause,
-  worstExample,
 } from "../summary/converge.ts";
 import { columns, padEnd, paragraph } from "../terminal/text.ts";
 import { summariseConvergence } from "./converge-summary.ts";
@@ -45,17 +45,19 @@ import { summariseConvergence } from "./converge-summary.ts";
 /** The report of `harness converge`: what ran, the counterexamples, and what the schedules contained. */
 export function convergeDocument(result: ConvergeResult): ReportDocument {
   const { crdts } = result;
-  const worst = worstExample(result);
+  const worst = pickFeaturedCounterexample(result);
   const mutants = crdts.filter(({ mutant }) => mutant !== undefined);
   const others = crdts.filter(({ mutant }) => mutant === undefined);
   const examples = counterexamplesOf(others);
-  const isOther = ({ failure }: Example) => failure !== worst?.failure;
+  const isOther = ({ failure }: CrdtCounterexample) => failure !== worst?.failure;
   return {
     kind: "convergence report",
-    setting: convergeSetting(result),
-    evidence: worst ? [{ causes: [exampleOf(worst)] }] : [],
+    setting: describeConvergeSetup(result),
+    evidence: worst ? [{ causes: [presentCounterexample(worst)] }] : [],
     causes: others
-      .flatMap((crdt) => firstOfEachCause(crdt.failures).map((failure) => exampleOf({ crdt, failure })))
+      .flatMap((crdt) =>
+        keepFirstFailurePerCause(crdt.failures).map((failure) => presentCounterexample({ crdt, failure })),
+      )
       .map(({ id: _, ...cause }) => cause),
     terminalSummary: summariseConvergence(result),
     sections: [
@@ -75,7 +77,7 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
         title: worst ? "Other counterexamples" : "Counterexamples",
         lead: "Each counterexample was shrunk as far as time allowed.",
         blocks: [
-          { causes: examples.first.filter(isOther).map(exampleOf) },
+          { causes: examples.first.filter(isOther).map(presentCounterexample) },
           ...folded("More of the same kinds", examples.others.filter(isOther)),
           ...folded("How the deliberately broken data types were detected", counterexamplesOf(mutants).first),
         ],
@@ -86,7 +88,7 @@ export function convergeDocument(result: ConvergeResult): ReportDocument {
 }
 
 function agreementSections(result: ConvergeResult): Section[] {
-  const sentences = agreementSentences(result);
+  const sentences = describeConvergenceTimes(result);
   if (sentences.length === 0) return [];
   const note = "In a round, each replica syncs once with each peer, and its timers fire. Messages take no time.";
   const charts = result.crdts.slice(0, maxCharts).flatMap(({ name, agreement }, index): Block[] => {
@@ -124,14 +126,14 @@ function baselineSections({ baseline, crdts: [crdt] }: ConvergeResult): Section[
   return [{ id: "baseline", title: "Schedules that lost an update", lead, blocks: [{ table }, ...story] }];
 }
 
-const folded = (details: string, examples: readonly Example[]): Block[] =>
-  examples.length === 0 ? [] : [{ details, blocks: [{ causes: examples.map(exampleOf) }] }];
+const folded = (details: string, examples: readonly CrdtCounterexample[]): Block[] =>
+  examples.length === 0 ? [] : [{ details, blocks: [{ causes: examples.map(presentCounterexample) }] }];
 
 /**
  * Converts a CRDT counterexample to the form in which reports show a finding. Its timeline has schedule steps instead of history
  * events.
  */
-export function exampleOf({ crdt, failure }: Example): ShownCause {
+export function presentCounterexample({ crdt, failure }: CrdtCounterexample): ShownCause {
   const { oracle, index, seed, replay } = failure;
   // Failed schedules are counted per check, not per defect, so show the count only if the check found a single defect.
   const isOnlyCause = counterexamplesOf([crdt]).first.filter((other) => other.failure.oracle === oracle).length <= 1;
@@ -140,7 +142,7 @@ export function exampleOf({ crdt, failure }: Example): ShownCause {
     class: oracleTitle(oracle),
     arm: crdt.name,
     count: isOnlyCause ? (crdt.failed[oracle] ?? 1) : 1,
-    message: withCause({ crdt, failure }),
+    message: describeFailureWithCause({ crdt, failure }),
     evidence: [],
   };
   return {
@@ -152,7 +154,7 @@ export function exampleOf({ crdt, failure }: Example): ShownCause {
       ? {}
       : {
           steps: [
-            `Found in schedule ${formatNumber(index)} of seed ${seed}, ${shrunkText(failure)}.${describeStepCount(failure)}`,
+            `Found in schedule ${formatNumber(index)} of seed ${seed}, ${describeShrinking(failure)}.${describeStepCount(failure)}`,
           ],
           example: {
             picture: () => spaceTime(failure, regionIdsOf(crdt, failure)),
@@ -183,7 +185,7 @@ const typeTable = (crdts: readonly ConvergeCrdt[], { status }: ConvergeResult): 
     formatNumber(crdt.events),
     formatNumber(crdt.schedulesPerSecond),
     formatDuration(crdt.elapsedMs),
-    oraclesOf(crdt),
+    formatFailedOracleCounts(crdt),
   ]),
 });
 
@@ -226,7 +228,13 @@ function coverage(result: ConvergeResult): Block[] {
   const all: readonly Counted[] = shown.length > 0 ? shown : [together(crdts)];
   const left = all.length - maxCharts;
   return [
-    { list: [...exhaustiveSentences(result), ...reachedSentences(result), ...describeCoverageGaps(result)] },
+    {
+      list: [
+        ...describeExhaustiveCoverage(result),
+        ...describeLargestSchedules(result),
+        ...describeCoverageGaps(result),
+      ],
+    },
     ...all.slice(0, maxCharts).flatMap((crdt, index): Block[] => {
       const counts = countsOf(crdt, index);
       return index === 0 ? counts : [{ details: `Coverage of ${visible(crdt.name, 60)}`, blocks: counts }];
@@ -290,12 +298,12 @@ const ROUTINE_STEP_KINDS: ReadonlySet<string> = new Set(["send", "deliver", "exc
  * Selects about `maxSteps` counterexample steps to display. For an application, routine messages are dropped before
  * actions and faults.
  */
-function chooseSteps(failure: ConvergeFailure, all: readonly ShownStep[]): ShownStep[] {
+function chooseSteps(failure: ConvergeFailure, all: readonly DisplayedScheduleStep[]): DisplayedScheduleStep[] {
   const routine = all.filter(
     ({ step, index }) => ROUTINE_STEP_KINDS.has(step.kind) && !step.refused && index !== failure.failedAt,
   );
   if (!failure.needs || all.length - routine.length > maxSteps) return all.slice(-maxSteps);
-  const changesView = ({ index }: ShownStep): number => Number(changesOfStep(failure, index).length > 0);
+  const changesView = ({ index }: DisplayedScheduleStep): number => Number(changesOfStep(failure, index).length > 0);
   const omitted = routine
     .sort((a, b) => changesView(a) - changesView(b) || a.index - b.index)
     .slice(0, Math.max(0, all.length - MAX_APPLICATION_STEPS));
@@ -306,7 +314,7 @@ function chooseSteps(failure: ConvergeFailure, all: readonly ShownStep[]): Shown
 function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint, width: number): string[] {
   const ids = regionIdsOf(crdt, failure).map((id) => visible(id, 20));
   const laneWidth = Math.max(4, ...ids.map(columns)) + 2;
-  const all = shownSteps(failure);
+  const all = collapseRepeatedSteps(failure);
   const chosen = chooseSteps(failure, all);
   const left = all.length - chosen.length;
   const indent = " ".repeat(8 + ids.length * laneWidth + 1);
@@ -330,7 +338,7 @@ function exampleLines(crdt: ConvergeCrdt, failure: ConvergeFailure, paint: Paint
     const lanes = ids.map((_, lane) =>
       padEnd(lane === failure.region ? paint.tone("bad", "✗") : paint.quiet("│"), laneWidth),
     );
-    lines.push(paragraph(endText(failure, ids), width, indent, `        ${lanes.join("")} `));
+    lines.push(paragraph(describeFinalStateFailure(failure, ids), width, indent, `        ${lanes.join("")} `));
   }
   if (failure.failedAt >= failure.steps.length) {
     const differences = describeDifferences(failure, ids).slice(0, MAX_DIFFERENCES_SHOWN);
@@ -364,7 +372,7 @@ interface Layout {
  * labelled with its changes. Regions and events without any effect are omitted.
  */
 function spaceTime(failure: ConvergeFailure, regionIds: readonly string[]): Markup {
-  const rows = shownSteps(failure)
+  const rows = collapseRepeatedSteps(failure)
     .filter(({ step, index }) => index === failure.failedAt || !step.text.startsWith("nothing to do"))
     .slice(0, maxDrawnSteps);
   const regions = touchedRegions(rows, failure.region);
@@ -383,17 +391,18 @@ function spaceTime(failure: ConvergeFailure, regionIds: readonly string[]): Mark
       html`<g class="${colour(region)}"><line class="region-line" x1="${layout.x(region)}" x2="${layout.x(region)}" y1="${headHeight - 6}" y2="${height}"/><text class="label strong on" x="${layout.x(region)}" y="12" text-anchor="middle">${nameOf(region)}</text></g>`,
   );
   const rowOf = new Map(rows.map(({ index }, row) => [index, row]));
-  const arrows = arrowsOf(failure).map((arrow) => drawArrow(arrow, layout, rowOf));
+  const arrows = listMessageArrows(failure).map((arrow) => drawArrow(arrow, layout, rowOf));
   const marks = rows.map(({ step, index }, row) => drawMark(step, layout, row, index === failure.failedAt));
   const end =
     atEnd && regions.map((region) => faultMark(layout.x(region), layout.y(rows.length), region !== failure.region));
   const items = rows.map((row, place) => stepItem(failure, row, place + 1));
-  const last = atEnd && html`<li class="faulty">${expectation(failure, endText(failure, regionIds))}</li>`;
+  const last =
+    atEnd && html`<li class="faulty">${expectation(failure, describeFinalStateFailure(failure, regionIds))}</li>`;
   const left = failure.steps.length - (rows.at(-1)?.index ?? 0) - 1;
   return html`<div class="steps"><svg width="${width}" height="${height}" role="img" aria-label="Space-time diagram of the steps">${lanes}${arrows}${marks}${end}</svg><ol>${items}${last}</ol></div>${rows.length === maxDrawnSteps && left > 0 && html`<p class="small quiet">${left} more steps are in the result file.</p>`}`;
 }
 
-function touchedRegions(rows: readonly ShownStep[], failed: number): number[] {
+function touchedRegions(rows: readonly DisplayedScheduleStep[], failed: number): number[] {
   const touched = rows.flatMap(({ step: { region, peer, sent = [], received } }) => [
     region,
     ...(peer === undefined ? [] : [peer]),
@@ -406,18 +415,19 @@ const MAX_CHANGES_IN_TERMINAL = 2;
 
 function describeChanges(failure: ConvergeFailure, index: number): string[] {
   const lines = changesOfStep(failure, index).map(
-    ({ place, before, after }) => `${visible(place || "value", 40)}: ${valueText(before)} → ${valueText(after)}`,
+    ({ place, before, after }) =>
+      `${visible(place || "value", 40)}: ${formatReplicaValue(before)} → ${formatReplicaValue(after)}`,
   );
   return lines.length > MAX_CHANGES_IN_TERMINAL ? [...lines.slice(0, MAX_CHANGES_IN_TERMINAL), "…"] : lines;
 }
 
-function stepItem(failure: ConvergeFailure, { step, index }: ShownStep, number: number): Markup {
+function stepItem(failure: ConvergeFailure, { step, index }: DisplayedScheduleStep, number: number): Markup {
   const clock = clockLabel(step);
   const refused = step.refused !== undefined && html` <span class="quiet">refused: ${name(step.refused)}</span>`;
   const text = html`<span class="n">${number}</span> ${name(step.text, 160)}${clock !== "" && html` <span class="quiet">${clock}</span>`}${refused}${step.content !== undefined && html` <code class="quiet">${name(step.content, 90)}</code>`}`;
   if (index === failure.failedAt) return html`<li class="faulty" data-n="${number}">${expectation(failure, text)}</li>`;
   const changes = changesOfStep(failure, index).slice(0, maxChanges);
-  return html`<li data-n="${number}">${text}${changes.map(({ place, before, after }) => html`<br><code class="change">${name(place === "" ? "value" : place, 40)}: ${before !== undefined && html`<del>${valueText(before)}</del> → `}<ins>${valueText(after)}</ins></code>`)}</li>`;
+  return html`<li data-n="${number}">${text}${changes.map(({ place, before, after }) => html`<br><code class="change">${name(place === "" ? "value" : place, 40)}: ${before !== undefined && html`<del>${formatReplicaValue(before)}</del> → `}<ins>${formatReplicaValue(after)}</ins></code>`)}</li>`;
 }
 
 function expectation(failure: ConvergeFailure, text: Markup | string): Markup {
@@ -451,7 +461,7 @@ function shapeOf(kind: string, x: number, y: number): Markup {
   return html`<rect class="ring" x="${x - 5}" y="${y - 5}" width="10" height="10" rx="1.5"/>`;
 }
 
-function drawArrow({ from, to, target }: Arrow, { x, y }: Layout, rowOf: ReadonlyMap<number, number>): Markup {
+function drawArrow({ from, to, target }: MessageArrow, { x, y }: Layout, rowOf: ReadonlyMap<number, number>): Markup {
   const [start, stop] = [rowOf.get(from.step), to && rowOf.get(to.step)];
   if (start === undefined || (to !== undefined && stop === undefined)) return html``;
   const [x1, y1] = [x(from.region), y(start)];

@@ -1,7 +1,7 @@
 import { diagnose } from "../../harness/converge/oracles/diagnosis.ts";
 import { NOT_REPEATABLE, REFUSED } from "../../harness/converge/oracles/registry.ts";
 import { skipCommonStart } from "../../harness/results/common-start.ts";
-import { listDistinctCauses, needsNoFault } from "../../harness/results/converge-causes.ts";
+import { failsWithoutFaults, listDistinctCauses } from "../../harness/results/converge-causes.ts";
 import type {
   ConvergeCrdt,
   ConvergeFailure,
@@ -80,14 +80,14 @@ function describeLosses(crdts: readonly ConvergeCrdt[]): string {
 export const oracleTitle = (oracle: string): string => titleOfOracle(oracle) ?? visible(oracle, 60);
 
 /** Picks the counterexample to feature: a fault-free one if possible, or else the shortest one of the most frequent failure. */
-export function worstExample(result: ConvergeResult): Example | undefined {
+export function pickFeaturedCounterexample(result: ConvergeResult): CrdtCounterexample | undefined {
   const crdt = result.crdts.find((one) => one.mutant === undefined && crdtVerdict(one) === "broke");
   const failure = crdt && findWorst(crdt);
   return crdt && failure && { crdt, failure };
 }
 
 const faultlessFirst = (a: ConvergeFailure, b: ConvergeFailure): number =>
-  Number(needsNoFault(b)) - Number(needsNoFault(a));
+  Number(failsWithoutFaults(b)) - Number(failsWithoutFaults(a));
 
 function findWorst(crdt: ConvergeCrdt): ConvergeFailure | undefined {
   const [oracle] = oracleCounts(crdt)[0] ?? [];
@@ -98,25 +98,27 @@ function findWorst(crdt: ConvergeCrdt): ConvergeFailure | undefined {
 }
 
 /** Introduces the replicas of a counterexample, and says what happened. */
-export function explainExample(example: Example): string {
+export function explainCounterexample(example: CrdtCounterexample): string {
   const { failure } = example;
-  return failure.steps.length === 0 ? withCause(example) : `${replicasSentence(example)} ${withCause(example)}`;
+  return failure.steps.length === 0
+    ? describeFailureWithCause(example)
+    : `${replicasSentence(example)} ${describeFailureWithCause(example)}`;
 }
 
 /** Describes a counterexample's failure, and adds the cause if its steps prove one. */
-export function withCause({ crdt, failure }: Example): string {
+export function describeFailureWithCause({ crdt, failure }: CrdtCounterexample): string {
   const cause = diagnose(failure, crdt.regionIds)?.cause;
-  const happened = exampleSentence(failure, crdt.regionIds);
+  const happened = describeFailingStep(failure, crdt.regionIds);
   return cause === undefined ? happened : `${happened} ${visible(cause, 300)}`;
 }
 
-function replicasSentence({ crdt, failure }: Example): string {
+function replicasSentence({ crdt, failure }: CrdtCounterexample): string {
   const ids = regionIdsOf(crdt, failure).map((id) => visible(id, 20));
   return ids.length === 1 ? `${ids[0]} is a replica.` : `${enumerate(ids)} are replicas of the same data.`;
 }
 
 /** Describes what happened in a counterexample's failing step, and what was expected instead. */
-export function exampleSentence(
+export function describeFailingStep(
   failure: Pick<
     ConvergeFailure,
     | "oracle"
@@ -138,14 +140,14 @@ export function exampleSentence(
   const where = failure.place === undefined ? "" : ` (${visible(failure.about ?? failure.place, 300)})`;
   const values = `Expected: ${visible(expected, 200)}. Shown: ${visible(actual, 200)}${where}.`;
   if (steps.length === 0) return values;
-  if (step === undefined) return `${endText(failure, regionIds)}. ${values}`;
+  if (step === undefined) return `${describeFinalStateFailure(failure, regionIds)}. ${values}`;
   if (oracle === "CRASH" || oracle === "VIEW-CHECK" || oracle === REFUSED)
     return `When ${visible(step.text, 200)}, ${visible(actual, 200)}${where}. Expected: ${visible(expected, 200)}.`;
   const change = changesOfStep(failure, failedAt).find(({ place }) => place !== "" && expected.startsWith(place));
   const changed =
     change === undefined
       ? ""
-      : `, ${visible(change.place, 60)} changes from ${valueText(change.before)} to ${valueText(change.after)}`;
+      : `, ${visible(change.place, 60)} changes from ${formatReplicaValue(change.before)} to ${formatReplicaValue(change.after)}`;
   const shown = change === undefined ? ` Shown: ${visible(actual, 200)}.` : "";
   return `When ${visible(step.text, 200)}${changed || ", the result is wrong"}. Expected: ${visible(expected, 200)}.${shown}`;
 }
@@ -157,7 +159,7 @@ const JUDGES_AGREED_VIEW: readonly string[] = ["CALM-RUN", "CONCURRENT-LOSS", "R
  * Describes when and on which replica a failure was detected, if no single step caused it. Merge laws and versions are checked
  * before the final sync.
  */
-export function endText(
+export function describeFinalStateFailure(
   { oracle, steps, region, comparedWith }: Pick<ConvergeFailure, "oracle" | "steps" | "region" | "comparedWith">,
   regionIds: readonly string[],
 ): string {
@@ -180,7 +182,7 @@ export function changesOfStep(
   if (step?.value === undefined) return [];
   if (step.changes) return step.changes.map(toChange);
   const before = steps.slice(0, index).findLast(({ region, value }) => region === step.region && value !== undefined);
-  const changes = changesBetween(before?.value ?? valueAtStart, step.value).map(focusChange);
+  const changes = diffReplicaValues(before?.value ?? valueAtStart, step.value).map(focusChange);
   if (before !== undefined || valueAtStart !== undefined || step.kind !== "operation") return changes;
   // Keep only the fields that the operation names. Results from 0.1 lack the initial value, so untouched fields would
   // appear changed.
@@ -189,7 +191,7 @@ export function changesOfStep(
 }
 
 /** A step as reports show it, with its index in the counterexample. */
-export interface ShownStep {
+export interface DisplayedScheduleStep {
   step: ConvergeStep;
   index: number;
 }
@@ -201,8 +203,11 @@ const FEWEST_FOLDED = 4;
  * A counterexample's steps for display. Some defects need hundreds of similar operations, so each such sequence collapses into its
  * last step, which has the resulting value.
  */
-export function shownSteps({ steps, failedAt }: Pick<ConvergeFailure, "steps" | "failedAt">): ShownStep[] {
-  const shown: ShownStep[] = [];
+export function collapseRepeatedSteps({
+  steps,
+  failedAt,
+}: Pick<ConvergeFailure, "steps" | "failedAt">): DisplayedScheduleStep[] {
+  const shown: DisplayedScheduleStep[] = [];
   for (let start = 0; start < steps.length; ) {
     const pattern = patternOf(steps[start]!);
     let end = start + 1;
@@ -237,8 +242,8 @@ export function describeDifferences(
   return differences.map(toChange).map(({ place, before, after }) => {
     const values =
       comparedWith === undefined
-        ? `${valueText(after)}, expected ${valueText(before)}`
-        : `${valueText(after)} at ${wrong}, ${valueText(before)} at ${other}`;
+        ? `${formatReplicaValue(after)}, expected ${formatReplicaValue(before)}`
+        : `${formatReplicaValue(after)} at ${wrong}, ${formatReplicaValue(before)} at ${other}`;
     return `${visible(place, 80) || "view"}: ${values}`;
   });
 }
@@ -249,7 +254,7 @@ function focusChange(change: Change): Change {
   return { ...change, before, after };
 }
 
-export const valueText = (value: string | undefined): string =>
+export const formatReplicaValue = (value: string | undefined): string =>
   value === undefined ? "nothing" : visible(value, LONGEST_VALUE);
 
 /**
@@ -258,7 +263,8 @@ export const valueText = (value: string | undefined): string =>
  */
 function oracleCounts({ failed, failures }: ConvergeCrdt): [string, number][] {
   const isLast = (oracle: string) => Number(oracle !== NOT_REPEATABLE);
-  const needsFault = (oracle: string) => Number(!failures.some((one) => one.oracle === oracle && needsNoFault(one)));
+  const needsFault = (oracle: string) =>
+    Number(!failures.some((one) => one.oracle === oracle && failsWithoutFaults(one)));
   const counts = Object.entries(failed).sort(
     ([a, some], [b, more]) => isLast(a) - isLast(b) || needsFault(a) - needsFault(b) || more - some,
   );
@@ -266,7 +272,7 @@ function oracleCounts({ failed, failures }: ConvergeCrdt): [string, number][] {
 }
 
 /** Lists the failed checks with their schedule counts, such as "LOST-UPDATE (7,204 schedules), CAUSALITY (311)". */
-export function oraclesOf(crdt: ConvergeCrdt): string {
+export function formatFailedOracleCounts(crdt: ConvergeCrdt): string {
   const known = oracleCounts(crdt);
   const shown = known.slice(0, 20);
   const left = known.length - shown.length;
@@ -277,23 +283,26 @@ export function oraclesOf(crdt: ConvergeCrdt): string {
   return [...list, ...(left > 0 ? [`${left} more`] : [])].join(", ");
 }
 
-export interface Example {
+export interface CrdtCounterexample {
   crdt: ConvergeCrdt;
   failure: ConvergeFailure;
 }
 
 /** Splits the counterexamples into the first of each data type and cause, and all others. */
-export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): { first: Example[]; others: Example[] } {
+export function counterexamplesOf(crdts: readonly ConvergeCrdt[]): {
+  first: CrdtCounterexample[];
+  others: CrdtCounterexample[];
+} {
   const all = crdts.flatMap((crdt) => crdt.failures.toSorted(faultlessFirst).map((failure) => ({ crdt, failure })));
   const first = new Set(
     crdts.flatMap((crdt) => listDistinctCauses([findWorst(crdt) ?? [], crdt.failures.toSorted(faultlessFirst)].flat())),
   );
-  const isFirst = ({ failure }: Example) => first.has(failure);
+  const isFirst = ({ failure }: CrdtCounterexample) => first.has(failure);
   return { first: all.filter(isFirst), others: all.filter((example) => !isFirst(example)) };
 }
 
 /** Describes a `harness converge` run in one line: its search mode, regions, parallelism, seed and duration. */
-export function convergeSetting(result: ConvergeResult): string {
+export function describeConvergeSetup(result: ConvergeResult): string {
   if (result.crdts.length === 0)
     return `${visible(result.mode, 40)}, seed ${result.seed}; no data type finished its search.`;
   const regions = [...new Set(result.crdts.map(({ regions }) => regions))].join(" or ");
@@ -312,7 +321,7 @@ export function describeParallelism({ shards, threads }: Pick<ConvergeResult, "s
 }
 
 /** Says how far a counterexample was shrunk. */
-export function shrunkText({ eventsBefore, eventsAfter, shrinkingCutShort }: ConvergeFailure): string {
+export function describeShrinking({ eventsBefore, eventsAfter, shrinkingCutShort }: ConvergeFailure): string {
   const events = plural(eventsBefore, "event");
   // Shrinking can add an event when it makes two overlapping calls sequential, so say "simplified" instead of "shrunk".
   if (shrinkingCutShort !== true && eventsAfter > eventsBefore) return `simplified to ${plural(eventsAfter, "event")}`;
@@ -322,7 +331,7 @@ export function shrunkText({ eventsBefore, eventsAfter, shrinkingCutShort }: Con
 }
 
 /** Reports the largest schedule sizes, because the search cannot find defects that need larger ones. */
-export function reachedSentences({ crdts, mode }: ConvergeResult): string[] {
+export function describeLargestSchedules({ crdts, mode }: ConvergeResult): string[] {
   return crdts.flatMap(({ name, reached, evidence }) => {
     if (mode !== "fuzz" || !reached?.operations) return [];
     const [operation, row, where] = evidence?.actions ? ["action", "row", "a view"] : ["operation", "key", "one field"];
@@ -332,7 +341,7 @@ export function reachedSentences({ crdts, mode }: ConvergeResult): string[] {
 }
 
 /** How long the replicas of each application took to agree after the network had healed. */
-export function agreementSentences({ crdts }: ConvergeResult): string[] {
+export function describeConvergenceTimes({ crdts }: ConvergeResult): string[] {
   return crdts.flatMap(({ name, agreement }) => {
     if (agreement === undefined) return [];
     const rounds = Math.max(...Object.keys(agreement.schedulesByRounds).map(Number));
@@ -374,7 +383,7 @@ export function describeWriteWaits(result: ConvergeResult): string[] {
 }
 
 /** What an exhaustive search covered, in one sentence each. */
-export function exhaustiveSentences(result: ConvergeResult): string[] {
+export function describeExhaustiveCoverage(result: ConvergeResult): string[] {
   return result.crdts.flatMap(({ name, exhaustive }) => {
     if (exhaustive === undefined) return [];
     const { depth, schedules, pruned, exhausted, estimatedSchedules, symmetry, notes } = exhaustive;
@@ -391,7 +400,7 @@ export function exhaustiveSentences(result: ConvergeResult): string[] {
   });
 }
 
-export interface Arrow {
+export interface MessageArrow {
   number: number;
   from: { region: number; step: number };
   /** Where the message arrived or was lost. Undefined if it was still in flight. */
@@ -401,9 +410,9 @@ export interface Arrow {
 }
 
 /** The messages of a counterexample as arrows between its steps. A message delivered twice is two arrows. */
-export function arrowsOf({ steps }: ConvergeFailure): Arrow[] {
+export function listMessageArrows({ steps }: ConvergeFailure): MessageArrow[] {
   const sent = new Map<number, { region: number; step: number; target: number }>();
-  const arrows: Arrow[] = [];
+  const arrows: MessageArrow[] = [];
   const arrived = new Set<number>();
   for (const [index, step] of steps.entries()) {
     if (step.received !== undefined) {
@@ -448,7 +457,7 @@ interface Change {
  * The differences between two values of a replica. The values are texts such as `{counters: Map{"a": 1}, sets:
  * Map{}}`. Objects and maps are compared entry by entry, everything else as a whole.
  */
-export function changesBetween(before: string | undefined, after: string): Change[] {
+export function diffReplicaValues(before: string | undefined, after: string): Change[] {
   const [old, now] = [entriesOf(before ?? "{}"), entriesOf(after)];
   const places = new Set([...old.keys(), ...now.keys()]);
   return [...places]

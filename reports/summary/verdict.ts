@@ -10,7 +10,7 @@ import { exploreHeadline, failuresOfSearch } from "../documents/explore.ts";
 import { simulationVerdict } from "../documents/simulation.ts";
 import { enumerate, visible } from "../format.ts";
 import { compareHeadline, suggestGitDiff, suggestMorePairs, verdictWord } from "./compare.ts";
-import { convergeHeadline, explainExample, worstExample } from "./converge.ts";
+import { convergeHeadline, explainCounterexample, pickFeaturedCounterexample } from "./converge.ts";
 import { explainFailure, headline as lockHeadline, lockReason } from "./lock.ts";
 import { mainCause, matrixSentences, matrixWord } from "./matrix.ts";
 
@@ -68,13 +68,13 @@ function speakByKind(result: Result): SpokenVerdict {
       };
     }
     case "converge": {
-      const example = result.status === "failed" ? worstExample(result) : undefined;
+      const example = result.status === "failed" ? pickFeaturedCounterexample(result) : undefined;
       const next = result.baseline && result.status === "passed" ? ` ${NEXT_AFTER_BASELINE}` : "";
       const own = saysMore(result) ? `${reason}${next}` : undefined;
       return {
         word: undefined,
         headline: convergeHeadline(result),
-        reason: example === undefined ? own : explainExample(example),
+        reason: example === undefined ? own : explainCounterexample(example),
         fix: example && diagnose(example.failure, example.crdt.regionIds)?.fix,
       };
     }

@@ -1,11 +1,11 @@
-import { convergeTable, makeConvergeRequest } from "../../commands/converge/request.ts";
+import { convergeOptionTable, makeConvergeRequest } from "../../commands/converge/request.ts";
 import { serializePlan } from "../../results/store.ts";
 import { defineCommand } from "../command.ts";
 import { printPlan } from "../dry-run.ts";
 
 export const command = defineCommand({
   name: "converge",
-  options: convergeTable,
+  options: convergeOptionTable,
   firstOptions: ["crdt", "regions", "time", "schedules", "seed", "exhaustive", "emitTest", "out", "dryRun"],
   examples: [
     { command: "converge --regions 3", does: "tests the CRDT that comes with Holdfast, for ten seconds" },

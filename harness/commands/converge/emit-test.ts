@@ -8,7 +8,7 @@ import { UsageError } from "../../core/errors.ts";
 import { builtFile } from "../../core/folders.ts";
 import { markSecretsInFile } from "../../core/secrets.ts";
 import { makeFolders, writing } from "../../core/storage-error.ts";
-import { firstOfEachCause } from "../../results/converge-causes.ts";
+import { keepFirstFailurePerCause } from "../../results/converge-causes.ts";
 import { writeAtomically } from "../../results/store.ts";
 import {
   findTestRunner,
@@ -26,7 +26,7 @@ const ELSEWHERE = "another file with --emit-test";
  * @throws UsageError if the file exists, because it may contain the user's edits
  * @throws StorageError if the file cannot be written
  */
-export function checkTestFile(path: string | undefined): void {
+export function checkTestFileCreatable(path: string | undefined): void {
   if (path === undefined) return;
   if (existsSync(path)) {
     throw new UsageError(`--emit-test: ${path} already exists and will not be overwritten. Choose a new file name.`, {
@@ -42,7 +42,7 @@ export function checkTestFile(path: string | undefined): void {
  * Writes a regression test for the first counterexample of each data type and cause. Returns a status message for the user.
  * @param path the test file's absolute path
  */
-export function emitTests(
+export function writeRegressionTests(
   path: string,
   { crdts, files, status }: ConvergeRun,
   refs: readonly CrdtRef[],
@@ -50,9 +50,9 @@ export function emitTests(
 ): string {
   const testFile = { name: path, runner: findTestRunner(cwd, dirname(path)) };
   const tests = crdts.flatMap(({ name, failures }) => {
-    const module = ownModule(refs.find((ref) => ref.name === name));
-    const place = module === undefined ? undefined : locateModule(module, testFile);
-    return firstOfEachCause(failures).flatMap(({ file, steps }) =>
+    const module = userModulePath(refs.find((ref) => ref.name === name));
+    const place = module === undefined ? undefined : generateModulePathCode(module, testFile);
+    return keepFirstFailurePerCause(failures).flatMap(({ file, steps }) =>
       file === undefined ? [] : makeReplicaTest(contentOf(files[file]!, file), steps, place),
     );
   });
@@ -67,16 +67,16 @@ export function emitTests(
 }
 
 /** The path of a user's module. Undefined for a built-in data type. */
-export function ownModule(ref: CrdtRef | undefined): string | undefined {
+export function userModulePath(ref: CrdtRef | undefined): string | undefined {
   return ref === undefined || ref.path.startsWith(builtFile("workloads")) ? undefined : ref.path;
 }
 
 /** JavaScript source for the path of a user's CRDT module, so that a generated test finds it from any working directory. */
-interface ModulePlace extends Pick<RegressionTest, "imports"> {
+interface ModulePathCode extends Pick<RegressionTest, "imports"> {
   code: string;
 }
 
-export function locateModule(module: string, file: TestFile): ModulePlace {
+export function generateModulePathCode(module: string, file: TestFile): ModulePathCode {
   const parts = relative(dirname(file.name), module).split(sep);
   if (runsAsCommonJs(file))
     return { imports: { "node:path": ["resolve"] }, code: `resolve(__dirname, ${JSON.stringify(parts.join("/"))})` };
@@ -94,7 +94,7 @@ const PLACEHOLDER = "the module under test";
 export function makeReplicaTest(
   counterexample: AnyContent,
   steps: readonly { text: string }[],
-  place?: ModulePlace,
+  place?: ModulePathCode,
 ): RegressionTest {
   const { crdt, oracle, seed, index, expected, actual } = counterexample;
   const text = formatReplayFile(

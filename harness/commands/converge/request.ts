@@ -19,16 +19,16 @@ import { commonOptions, knownOptions } from "../config/common-options.ts";
 import { baseFolder, pathOf } from "../config/config-file.ts";
 import { type RequestContext, resolveRequest } from "../request.ts";
 import { findWorkload, refuseUnloadable } from "../workloads.ts";
-import { checkTestFile, ownModule } from "./emit-test.ts";
+import { checkTestFileCreatable, userModulePath } from "./emit-test.ts";
 import type { ConvergeRequest } from "./run.ts";
 
-export const convergeTable = { ...convergeOptions, ...knownOptions, ...commonOptions } as const;
+export const convergeOptionTable = { ...convergeOptions, ...knownOptions, ...commonOptions } as const;
 
-type ConvergeFlags = Resolved<typeof convergeTable>;
+type ConvergeFlags = Resolved<typeof convergeOptionTable>;
 
 /** Validates the options of `harness converge` and builds its plan, without starting the run. @throws UsageError */
 export async function makeConvergeRequest(asked: ConvergeFlags, context: RequestContext): Promise<ConvergeRequest> {
-  const options = withoutOverridden(convergeTable, asked, OVERRIDES);
+  const options = withoutOverridden(convergeOptionTable, asked, OVERRIDES);
   const { origins } = options;
   const values = { ...options.values, crdt: options.values.crdt.flatMap(splitCrdts) };
   refuseImpossible(values, origins);
@@ -61,10 +61,10 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
     zoo: values.zoo || undefined,
     journal: pathOf(values.journal, origins.journal, context),
   };
-  const request = await resolveRequest("converge", convergeTable, options, context, { seed, generator });
+  const request = await resolveRequest("converge", convergeOptionTable, options, context, { seed, generator });
   const { agents: address, shards = DEFAULT_SHARDS, agentQueue: queue } = values;
   const emitTest = pathOf(values.emitTest, origins.emitTest, context);
-  checkTestFile(emitTest);
+  checkTestFileCreatable(emitTest);
   const isDefaultRun =
     origins.crdt?.kind === "default" && !values.zoo && !values.exhaustive && !shard && index === undefined;
   return {
@@ -74,7 +74,7 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
       // Adjust the CRDT's path for the rerun command: a configured path is relative to the configuration file, but a flag's path is
       // relative to the working directory.
       const needsRebasing =
-        crdtFolder !== context.cwd && !isAbsolute(argument) && ownModule({ name, path }) !== undefined;
+        crdtFolder !== context.cwd && !isAbsolute(argument) && userModulePath({ name, path }) !== undefined;
       const crdt = needsRebasing ? `./${relative(context.cwd, crdtFolder)}/${argument.replace(/^\.\//, "")}` : argument;
       const schedule = failedIndex === undefined ? {} : { ...WITHOUT_CAMPAIGN_OPTIONS, index: failedIndex };
       const ofCrdt = {
@@ -82,7 +82,7 @@ export async function makeConvergeRequest(asked: ConvergeFlags, context: Request
         texts: { ...options.texts, crdt: [crdt] },
         origins: { ...origins, crdt: CRDT_FLAG },
       };
-      return replayCommand("converge", convergeTable, ofCrdt, { seed, ...schedule, generator });
+      return replayCommand("converge", convergeOptionTable, ofCrdt, { seed, ...schedule, generator });
     },
     config: { ...request.config, threads: String(plan.threads) },
     agents: address && { address, shards, queue },
@@ -99,7 +99,7 @@ const WITHOUT_CAMPAIGN_OPTIONS = { schedules: undefined, time: undefined, shard:
  * The options that each option resets in lower-precedence sources. For example, `--schedules` resets the configuration file's
  * `time`.
  */
-const OVERRIDES: Overrides<typeof convergeTable> = {
+const OVERRIDES: Overrides<typeof convergeOptionTable> = {
   index: ["schedules", "time", "shard", "agents"],
   schedules: ["time"],
   time: ["schedules"],

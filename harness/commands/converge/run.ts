@@ -22,7 +22,7 @@ import { moduleHashes, openAgentsQueue } from "../other-machines.ts";
 import type { ResolvedRequest } from "../request.ts";
 import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import type { ProgressState } from "../terminal.ts";
-import { emitTests, ownModule } from "./emit-test.ts";
+import { userModulePath, writeRegressionTests } from "./emit-test.ts";
 
 /** The checked options of `harness converge`. */
 export interface ConvergeRequest extends ResolvedRequest {
@@ -48,13 +48,13 @@ export async function recordConvergeRun(
 ): Promise<RecordedRun<ConvergeResult>> {
   if (request.agents) return await recordOnAgents(request, request.agents, io);
   return await recordRun({ kind: "converge", request, io }, async (run) => {
-    const stopMarking = ownsProcess ? await superviseAdapters(run, request.plan.crdts) : undefined;
+    const stopMarking = ownsProcess ? await superviseAdapterProcesses(run, request.plan.crdts) : undefined;
     const startedMs = performance.now();
     const { plan } = request;
     const done: CrdtRun[] = [];
     // Create the run folder lazily, so that a data type rejected before its first schedule leaves no folder behind.
     const begin = () => {
-      if (!run.hasBegun) beginConverge(request, run, io, done);
+      if (!run.hasBegun) beginConvergeRun(request, run, io, done);
     };
     const found = await runConverge({
       ...plan,
@@ -82,8 +82,8 @@ export async function recordConvergeRun(
  * Tags the processes that a user's adapter starts, until the returned function is called, so that the supervisor kills them when the
  * run ends. Built-in adapters start no processes.
  */
-export async function superviseAdapters(run: Run<"converge">, refs: readonly CrdtRef[]): Promise<() => void> {
-  if (refs.every((ref) => ownModule(ref) === undefined)) return () => {};
+export async function superviseAdapterProcesses(run: Run<"converge">, refs: readonly CrdtRef[]): Promise<() => void> {
+  if (refs.every((ref) => userModulePath(ref) === undefined)) return () => {};
   return startMarking((await run.supervisor()).runId);
 }
 
@@ -91,7 +91,7 @@ export async function superviseAdapters(run: Run<"converge">, refs: readonly Crd
  * Stores the plan and an initial result.
  * @param done the finished data types. The caller appends to this array, and each later save reads it
  */
-export function beginConverge(
+export function beginConvergeRun(
   request: ConvergeRequest,
   run: Run<"converge">,
   io: CommandIo,
@@ -118,7 +118,7 @@ export function convergeResult(
   const { plan, emitTest } = request;
   run.storing(() => {
     writeCounterexamples(run.folder, found, plan.crdts);
-    if (emitTest !== undefined) io.stderr(emitTests(emitTest, found, plan.crdts, io.cwd));
+    if (emitTest !== undefined) io.stderr(writeRegressionTests(emitTest, found, plan.crdts, io.cwd));
   });
   return resultOf(request, found, run, io);
 }
@@ -178,7 +178,7 @@ function writeCounterexamples(
     const path = join(folder.path, name);
     writing(name, () => makeFolders(dirname(path)));
     const crdt = crdts.find(({ failures }) => failures.some(({ file }) => file === name));
-    const module = ownModule(refs.find((ref) => ref.name === crdt?.name));
+    const module = userModulePath(refs.find((ref) => ref.name === crdt?.name));
     folder.writeFile(
       name,
       module === undefined
@@ -193,7 +193,10 @@ function progressOf(progress: ConvergeProgress, elapsedMs: number): ProgressStat
   const place = of > 1 ? `${number + 1} of ${of}, ` : "";
   return {
     phase: `${place}${crdt}${phase === "fuzz" ? "" : `: ${phase}`}`,
-    done: phase === "exhaustive" && schedulesInAll !== undefined ? shareText(schedules, schedulesInAll) : undefined,
+    done:
+      phase === "exhaustive" && schedulesInAll !== undefined
+        ? formatExhaustiveProgress(schedules, schedulesInAll)
+        : undefined,
     elapsedMs,
     totalMs: timeMs === undefined || phase === "zoo" ? undefined : timeMs * of,
     rate: { perSecond: schedulesPerSecond, unit: "schedules" },
@@ -203,7 +206,7 @@ function progressOf(progress: ConvergeProgress, elapsedMs: number): ProgressStat
 }
 
 /** The progress of an exhaustive search: `12 % of about 1,234,000 schedules`. */
-function shareText(schedules: number, about: number): string {
+function formatExhaustiveProgress(schedules: number, about: number): string {
   const percent = about > 0 ? Math.floor((schedules / about) * 100) : 0;
   const count = about < 1e9 ? Number(about.toPrecision(2)).toLocaleString("en") : about.toExponential(0);
   return `${Math.min(99, percent)}% of about ${count} schedules`;
@@ -220,7 +223,7 @@ async function recordOnAgents(
   const { threads: _, ...campaign } = request.plan;
   const { schedules } = campaign;
   return await recordRun({ kind: "converge", request, io }, async (run) => {
-    beginConverge(request, run, io);
+    beginConvergeRun(request, run, io);
     const plan = { ...campaign, crdts: campaign.crdts.map((crdt) => ({ ...crdt, options: { ...crdt.options } })) };
     const answered = await askAgents(run, io, {
       ...queue,

@@ -14,7 +14,7 @@ import type { MatrixResult } from "../../results/matrix-schema.ts";
 import type { SimulationResult } from "../../results/simulation-schema.ts";
 import { PLAN_FILE, RESULT_FILE, readResult } from "../../results/store.ts";
 import { parsePlan } from "../../results/stored-document.ts";
-import { beginConverge, type ConvergeRequest, convergeResult } from "../converge/run.ts";
+import { beginConvergeRun, type ConvergeRequest, convergeResult } from "../converge/run.ts";
 import type { CommandIo } from "../io.ts";
 import {
   cellsOfPlan,
@@ -127,7 +127,7 @@ async function mergeConverge(
   const { startedAt, durationMs } = spanOf(parts);
   const request = requestOf(first, run, options);
   return await recordRun({ kind: "converge", request, io, startedAt }, async (merged) => {
-    beginConverge(request, merged, io);
+    beginConvergeRun(request, merged, io);
     return {
       ...convergeResult(request, run, merged, io),
       shards: parts.map(mergedShard),

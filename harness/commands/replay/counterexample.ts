@@ -7,7 +7,7 @@ import type { Counterexample } from "../../converge/search/counterexample.ts";
 import { listRegionIds } from "../../converge/world/region.ts";
 import { formatReplayCommand } from "../../core/config/rerun-command.ts";
 import { readTextFile } from "../../core/text-file.ts";
-import { beginConverge, type ConvergeRequest, convergeResult, superviseAdapters } from "../converge/run.ts";
+import { beginConvergeRun, type ConvergeRequest, convergeResult, superviseAdapterProcesses } from "../converge/run.ts";
 import type { CommandIo } from "../io.ts";
 import { type PreparedRun, recordRun } from "../run.ts";
 import { resolveStablePath } from "../stored-run.ts";
@@ -43,11 +43,11 @@ export function counterexampleReplay(
   const request = { ...output, plan, replay, config: { replay: shown, seed: String(seed) } };
   const record = (io: CommandIo) =>
     recordRun({ kind: "converge", request, io }, async (run) => {
-      const stopMarking = await superviseAdapters(run, [crdt]);
+      const stopMarking = await superviseAdapterProcesses(run, [crdt]);
       const startedMs = performance.now();
       const outcome = await runReplay(crdt, stored).finally(stopMarking);
       const elapsedMs = performance.now() - startedMs;
-      beginConverge(request, run, io);
+      beginConvergeRun(request, run, io);
       return convergeResult(request, replayedRun({ stored, outcome, text, elapsedMs, replay, named }), run, io);
     });
   return { request, planText: () => text, record };

@@ -13,7 +13,7 @@ import { serializePlan } from "../../results/store.ts";
 import { isCounterexample, kindOfPlan } from "../../results/stored-document.ts";
 import { commonOptions } from "../config/common-options.ts";
 import { pathOf } from "../config/config-file.ts";
-import { checkTestFile } from "../converge/emit-test.ts";
+import { checkTestFileCreatable } from "../converge/emit-test.ts";
 import { recordConvergeRun } from "../converge/run.ts";
 import { readNetworkNeeds, recordInNetwork } from "../private-network/record.ts";
 import { outputRequest, type RequestContext } from "../request.ts";
@@ -73,7 +73,7 @@ export async function makeReplay(
   const { cwd } = context;
   const output = await outputRequest(options, context);
   const emitTest = pathOf(values.emitTest, origins.emitTest, context);
-  checkTestFile(emitTest);
+  checkTestFileCreatable(emitTest);
   if (values.real && values.virtual)
     throw impossible("--real and --virtual are mutually exclusive: use only one of them.");
   const { kind, path } = findStored(named, cwd);

@@ -1,7 +1,7 @@
 import type { Awaitable } from "../../contracts/crdt-adapter.ts";
 import { impossible } from "../../core/errors.ts";
 import { Random } from "../../core/random-stream.ts";
-import { causeOf } from "../../results/converge-schema.ts";
+import { failureCauseKey } from "../../results/converge-schema.ts";
 import { HEAD, HEADER, KIND, STRIDE } from "../schedule/schedule.ts";
 import { runTask, type Task, wait } from "../task.ts";
 import type { CoverageNumbers } from "../world/coverage.ts";
@@ -212,7 +212,8 @@ export class Search {
     if (failure === undefined) return;
     const { oracle, about } = failure;
     this.failed[oracle] = (this.failed[oracle] ?? 0) + 1;
-    if (this.failures.filter((kept) => causeOf(kept) === causeOf(failure)).length >= FAILURES_PER_CAUSE) return;
+    if (this.failures.filter((kept) => failureCauseKey(kept) === failureCauseKey(failure)).length >= FAILURES_PER_CAUSE)
+      return;
     this.failures.push({ oracle, about, index, eventsBefore: events, schedule: Array.from(this.views[events]!) });
   }
 

@@ -1,4 +1,4 @@
-import { type ConvergeFailure, causeOf } from "../../results/converge-schema.ts";
+import { type ConvergeFailure, failureCauseKey } from "../../results/converge-schema.ts";
 import { addCountsByName } from "../../statistics/sums.ts";
 import type { BrokenThread } from "../world/heartbeat.ts";
 
@@ -65,7 +65,7 @@ export function bestOfEachCause<Failure extends FoundFailure>(
   const counts = new Map<string, number>();
   const lacked = new Set<string>();
   return failures.toSorted(byLength).flatMap((failure) => {
-    const cause = causeOf(failure);
+    const cause = failureCauseKey(failure);
     const rank = counts.get(cause) ?? 0;
     counts.set(cause, rank + 1);
     const before = lacked.size;

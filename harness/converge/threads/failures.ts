@@ -1,5 +1,5 @@
 import { formatReplayCommand, formatRerunCommand } from "../../core/config/rerun-command.ts";
-import { type ConvergeCrdt, type ConvergeFailure, causeOf } from "../../results/converge-schema.ts";
+import { type ConvergeCrdt, type ConvergeFailure, failureCauseKey } from "../../results/converge-schema.ts";
 import { GENERATOR } from "../generator.ts";
 import { convergeDefaults } from "../options.ts";
 import { NOT_REPEATABLE } from "../oracles/registry.ts";
@@ -61,7 +61,7 @@ export async function reportFailures(
         : await asFound(pool, thread, failure);
       const isChecked = rank === 0 && !signal?.aborted;
       const counterexample = isChecked ? await onNewThread(pool, failure, described) : described;
-      reported.push({ index: failure.index, counterexample, cause: causeOf(failure) });
+      reported.push({ index: failure.index, counterexample, cause: failureCauseKey(failure) });
       onReported?.();
     }
   };

@@ -1,9 +1,9 @@
 import { OPERATION_KINDS, type OperationKind } from "../../contracts/crdt-fields.ts";
 import {
-  type Agreement,
-  addAgreements,
-  type ConvergeLimit,
-  keepShortestLimits,
+  type ConvergenceTimes,
+  keepShortestLossExamples,
+  mergeConvergenceTimes,
+  type ToleratedDataLoss,
 } from "../../results/converge-schema.ts";
 import { EVENT_KINDS } from "../schedule/schedule.ts";
 
@@ -83,16 +83,16 @@ export class Coverage {
   /** The most that one schedule had. */
   reached = { operations: 0, rows: 0 };
   /** What an application was seen to lose without a violation. */
-  limits: ConvergeLimit[] = [];
-  agreement: Agreement | undefined;
+  limits: ToleratedDataLoss[] = [];
+  agreement: ConvergenceTimes | undefined;
 
-  noteLimit(limit: ConvergeLimit): void {
-    this.limits = keepShortestLimits([...this.limits, limit]);
+  noteLimit(limit: ToleratedDataLoss): void {
+    this.limits = keepShortestLossExamples([...this.limits, limit]);
   }
 
   /** Replicas that differed when the network healed have agreed after so many rounds of syncs, and so much virtual time. */
   noteAgreement(rounds: number, ms: number): void {
-    this.agreement = addAgreements([this.agreement, { schedulesByRounds: { [rounds]: 1 }, longestMs: ms }]);
+    this.agreement = mergeConvergenceTimes([this.agreement, { schedulesByRounds: { [rounds]: 1 }, longestMs: ms }]);
   }
 
   count(unit: Unit, times = 1): void {
@@ -113,8 +113,8 @@ export class Coverage {
     this.skipped += other.skipped;
     for (const [unit, times] of other.evidence) this.count(unit, times);
     for (const name of other.actions) this.actions.add(name);
-    this.limits = keepShortestLimits([...this.limits, ...other.limits]);
-    this.agreement = addAgreements([this.agreement, other.agreement]);
+    this.limits = keepShortestLossExamples([...this.limits, ...other.limits]);
+    this.agreement = mergeConvergenceTimes([this.agreement, other.agreement]);
     this.reach("operations", other.reached.operations);
     this.reach("rows", other.reached.rows);
     this.accepted |= other.accepted;
@@ -186,8 +186,8 @@ export interface CoverageNumbers {
   evidence: readonly [Unit, number][];
   actions: readonly string[];
   reached: Coverage["reached"];
-  limits: readonly ConvergeLimit[];
-  agreement: Agreement | undefined;
+  limits: readonly ToleratedDataLoss[];
+  agreement: ConvergenceTimes | undefined;
   accepted: number;
   refused: readonly number[];
   schedules: number;

@@ -1,8 +1,12 @@
 import { expect, test } from "vitest";
 import { counterexampleText, parseReplayFile } from "../../../harness/converge/replay-file.ts";
 import { runReplay } from "../../../harness/converge/run-converge.ts";
-import { uniteEvidence } from "../../../harness/results/converge-schema.ts";
-import { agreementSentences, convergeHeadline, endText } from "../../../reports/summary/converge.ts";
+import { mergeCrdtCoverage } from "../../../harness/results/converge-schema.ts";
+import {
+  convergeHeadline,
+  describeConvergenceTimes,
+  describeFinalStateFailure,
+} from "../../../reports/summary/converge.ts";
 import { refOf, search } from "../../fixtures/converge/search-fixture.ts";
 
 const PLAN = { schedules: 150, regions: 3 };
@@ -47,7 +51,7 @@ test.each([
   expect(convergeHeadline(run)).toContain("but with a lost update");
   expect(convergeHeadline(run)).toMatch(example);
   expect(run.limits[0].message).toContain("a CRDT counter for amounts, or merge each field");
-  expect(uniteEvidence([run.crdt, run.crdt]).limits).toEqual(run.crdt.limits);
+  expect(mergeCrdtCoverage([run.crdt, run.crdt]).limits).toEqual(run.crdt.limits);
 });
 
 test("two erasures of one character are told that they need no fix", async () => {
@@ -70,7 +74,7 @@ test("losesNoUpdate makes a violation of the actions that it names", async () =>
 
 test("a lost update blames no single replica", async () => {
   const { crdt } = await search("apps/shop", { design: "stock", losesNoUpdate: true }, PLAN);
-  expect(endText(crdt.failures[0], crdt.regionIds)).toContain("all replicas agree on a wrong view");
+  expect(describeFinalStateFailure(crdt.failures[0], crdt.regionIds)).toContain("all replicas agree on a wrong view");
 });
 
 test.each([
@@ -107,7 +111,7 @@ test("the time to agree has the period of a client that polls", async () => {
   expect(run.assumptions[0].name).toBe("values from a sync");
   expect(run.crdt.agreement.longestMs).toBeGreaterThanOrEqual(30_000);
   expect(run.crdt.agreement.longestMs).toBeLessThan(91_000);
-  expect(agreementSentences(run)[0]).toMatch(
+  expect(describeConvergenceTimes(run)[0]).toMatch(
     /after the network healed, the regions agreed within .* for their own timers/,
   );
 });

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { limitOutput } from "../../../../harness/converge/threads/output.ts";
 import { show, showBeside } from "../../../../harness/converge/values.ts";
-import { changesOfStep, exampleSentence, valueText } from "../../../../reports/summary/converge.ts";
+import { changesOfStep, describeFailingStep, formatReplicaValue } from "../../../../reports/summary/converge.ts";
 
 const makeLists = (length: number) =>
   ["right", "wrong"].map((word) =>
@@ -17,13 +17,13 @@ test.each([2, 36, 300, 398, 4_000])("a finding shows the difference after %i equ
     expected: `fra still shows ${showBeside(right, wrong)}`,
     actual: showBeside(wrong, right),
   };
-  expect(exampleSentence(failure, [])).toMatch(/^Expected: fra still shows \[.*"right".* Shown: \[.*"wrong"/);
+  expect(describeFailingStep(failure, [])).toMatch(/^Expected: fra still shows \[.*"right".* Shown: \[.*"wrong"/);
 });
 
 test.each([2, 15, 300])("a step shows its change after %i equal items", (length) => {
   const [valueAtStart, value] = makeLists(length).map(show);
   const [{ before, after }] = changesOfStep({ valueAtStart, steps: [{ value }] }, 0);
-  expect(`${valueText(before)} → ${valueText(after)}`).toMatch(/"right".* → .*"wrong"/);
+  expect(`${formatReplicaValue(before)} → ${formatReplicaValue(after)}`).toMatch(/"right".* → .*"wrong"/);
 });
 
 test.each([

@@ -1,18 +1,18 @@
 import { describe, expect, it } from "vitest";
 import { convergeDocument } from "../../../../reports/documents/converge.ts";
 import {
-  changesBetween,
   changesOfStep,
+  collapseRepeatedSteps,
   convergeHeadline,
-  convergeSetting,
   counterexamplesOf,
+  describeConvergeSetup,
   describeCoverageGaps,
+  describeFailingStep,
+  describeShrinking,
   describeWriteWaits,
-  exampleSentence,
-  oraclesOf,
-  shownSteps,
-  shrunkText,
-  worstExample,
+  diffReplicaValues,
+  formatFailedOracleCounts,
+  pickFeaturedCounterexample,
 } from "../../../../reports/summary/converge.ts";
 import {
   convergeResult,
@@ -59,23 +59,23 @@ describe("a convergence report's sentences", () => {
   it("name the oracles by how often they found something", () => {
     const [, crdt] = failedConvergeResult().crdts;
     if (crdt === undefined) throw new Error("the fixture has two data types");
-    expect(oraclesOf(crdt)).toBe("LOST-UPDATE (7,204 schedules), CAUSALITY (311)");
+    expect(formatFailedOracleCounts(crdt)).toBe("LOST-UPDATE (7,204 schedules), CAUSALITY (311)");
   });
 });
 
 describe("counterexamples", () => {
   it("say in which step the value went wrong, and what was expected", () => {
-    expect(exampleSentence(lostUpdate())).toBe(
+    expect(describeFailingStep(lostUpdate())).toBe(
       "When cai receives the state of fra, mug.stock changes from 8 to 10. Expected: mug.stock is 8.",
     );
     const { steps } = lostUpdate();
-    expect(exampleSentence({ ...lostUpdate(), failedAt: 7 })).toContain("After the last step. Expected");
+    expect(describeFailingStep({ ...lostUpdate(), failedAt: 7 })).toContain("After the last step. Expected");
     const exchanged = [...steps, { kind: "exchange", region: 0, text: "fra takes what all others held" }];
-    expect(exampleSentence({ ...lostUpdate(), steps: exchanged, failedAt: 8 })).toContain(
+    expect(describeFailingStep({ ...lostUpdate(), steps: exchanged, failedAt: 8 })).toContain(
       "After all replicas had exchanged everything. Expected",
     );
-    expect(worstExample(failedConvergeResult())?.failure.oracle).toBe("LOST-UPDATE");
-    expect(worstExample(zooResult())).toBeUndefined();
+    expect(pickFeaturedCounterexample(failedConvergeResult())?.failure.oracle).toBe("LOST-UPDATE");
+    expect(pickFeaturedCounterexample(zooResult())).toBeUndefined();
   });
 
   it("show many operations in a row as one step", () => {
@@ -83,7 +83,7 @@ describe("counterexamples", () => {
     const inserts = Array.from({ length: 300 }, (_, at) => step("operation", `fra inserts ${at} at 0 of list`));
     const adds = Array.from({ length: 5 }, () => step("operation", 'fra adds "x" to tags'));
     const steps = [...inserts, step("send", "fra sends m0 (state) to cai"), ...adds, ...adds.slice(0, 3)];
-    const shown = shownSteps({ steps, failedAt: 305 });
+    const shown = collapseRepeatedSteps({ steps, failedAt: 305 });
     expect(shown.map(({ index, step: { text } }) => [index, text])).toEqual([
       [299, "fra inserts 299 at 0 of list, the last of 300 such operations"],
       [300, "fra sends m0 (state) to cai"],
@@ -118,26 +118,26 @@ describe("a campaign's resources", () => {
   const shard = { shard: "1/3", id: "one", durationMs: 1, cpu: "x", cores: 2 };
 
   it("are given as threads for a single process", () => {
-    expect(convergeSetting(convergeResult())).toContain("2 threads");
+    expect(describeConvergeSetup(convergeResult())).toContain("2 threads");
   });
 
   it("are given as shards and agents for a distributed run", () => {
     const merged = { ...convergeResult(), shards: [shard, { ...shard, id: "two" }, { ...shard, id: "three" }] };
-    expect(convergeSetting(merged)).toContain("merged from 3 shards");
-    expect(convergeSetting(merged)).not.toContain("thread");
+    expect(describeConvergeSetup(merged)).toContain("merged from 3 shards");
+    expect(describeConvergeSetup(merged)).not.toContain("thread");
     const byAgents = { ...merged, shards: ["a", "b", "a"].map((id) => ({ ...shard, id, attempts: 1 })) };
-    expect(convergeSetting(byAgents)).toContain("3 shards on 2 agents");
+    expect(describeConvergeSetup(byAgents)).toContain("3 shards on 2 agents");
   });
 });
 
 it("a counterexample says how far it was shrunk, and whether shrinking was cut short", () => {
   const failure = lostUpdate();
-  expect(shrunkText(failure)).toBe("58 events shrunk to 6");
-  expect(shrunkText({ ...failure, eventsBefore: 3, eventsAfter: 4 })).toBe("simplified to 4 events");
-  expect(shrunkText({ ...failure, shrinkingCutShort: true })).toBe(
+  expect(describeShrinking(failure)).toBe("58 events shrunk to 6");
+  expect(describeShrinking({ ...failure, eventsBefore: 3, eventsAfter: 4 })).toBe("simplified to 4 events");
+  expect(describeShrinking({ ...failure, shrinkingCutShort: true })).toBe(
     "58 events shrunk to 6 before shrinking was cut short",
   );
-  expect(shrunkText({ ...failure, eventsAfter: 58, shrinkingCutShort: true })).toBe(
+  expect(describeShrinking({ ...failure, eventsAfter: 58, shrinkingCutShort: true })).toBe(
     "58 events, not shrunk: there was no time left",
   );
 });
@@ -159,7 +159,7 @@ it.each([
   ["{a: 1, b", "{a: 1}", [": {a: 1, b → nothing", "a: nothing → 1"]],
   ["{a: 1}", "{a: 1}", []],
 ])("lists the fields that change from %s to %s", (before, after, expected) => {
-  const shown = changesBetween(before, after).map(
+  const shown = diffReplicaValues(before, after).map(
     (change) => `${change.place}: ${change.before ?? "nothing"} → ${change.after ?? "nothing"}`,
   );
   expect(shown).toEqual(expected);

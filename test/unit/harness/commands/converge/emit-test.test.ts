@@ -2,7 +2,11 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { checkTestFile, locateModule, makeReplicaTest } from "../../../../../harness/commands/converge/emit-test.ts";
+import {
+  checkTestFileCreatable,
+  generateModulePathCode,
+  makeReplicaTest,
+} from "../../../../../harness/commands/converge/emit-test.ts";
 import { formatTestFile } from "../../../../../harness/commands/regression-test.ts";
 import { parseReplayFile } from "../../../../../harness/converge/replay-file.ts";
 
@@ -59,7 +63,7 @@ describe("an emitted test", () => {
   ])("a %s test named %s locates the user's module relative to itself", ([runner, name, imported, place]) => {
     const testFile = { runner, name: `/project/test/${name}` };
     const text = formatTestFile(testFile, [
-      makeReplicaTest(counterexample, steps, locateModule("/project/my type.ts", testFile)),
+      makeReplicaTest(counterexample, steps, generateModulePathCode("/project/my type.ts", testFile)),
     ]);
     expect(text).toContain(`"argument": ${place}`);
     expect(text).toContain(imported);
@@ -70,18 +74,18 @@ test("emitted tests never replace a file: somebody may have added to it", () => 
   const folder = mkdtempSync(join(tmpdir(), "holdfast-emitted-"));
   const path = join(folder, "register.test.ts");
   try {
-    checkTestFile(path);
+    checkTestFileCreatable(path);
     expect(existsSync(path)).toBe(false);
     writeFileSync(path, "");
-    expect(() => checkTestFile(path)).toThrow(
+    expect(() => checkTestFileCreatable(path)).toThrow(
       /register\.test\.ts already exists and will not be overwritten\. Choose a new file/,
     );
-    expect(() => checkTestFile(folder)).toThrow(/already exists/);
+    expect(() => checkTestFileCreatable(folder)).toThrow(/already exists/);
   } finally {
     rmSync(folder, { recursive: true });
   }
 });
 
 test.runIf(existsSync("/proc/self"))("an unwritable --emit-test path is rejected before the run", () => {
-  expect(() => checkTestFile("/proc/x.test.ts")).toThrow(/\/proc\/x\.test\.ts could not be written/);
+  expect(() => checkTestFileCreatable("/proc/x.test.ts")).toThrow(/\/proc\/x\.test\.ts could not be written/);
 });
