@@ -32,7 +32,10 @@ function entriesOf(result: Result): BenchmarkEntry[] | undefined {
   }
 }
 
-/** Latencies and lost throughput of the lock arms. A percentile is left out if it has too few samples. */
+/**
+ * Builds a lock run's entries for benchmark.json: each lock's latencies and throughput cost. Percentiles with too few samples are
+ * omitted.
+ */
 export function lockEntries(result: LockResult): BenchmarkEntry[] {
   const { arms, sweep, environment, seed } = result;
   const extra = `seed ${seed}, ${environment.cpu}, ${environment.cores} cores, Node ${environment.node}, Redis ${environment.redis?.version ?? "none"}`;
@@ -86,7 +89,7 @@ const percentiles = [
   ["P99", "p99Ms", 1000],
 ] as const;
 
-/** The time per schedule, because smaller must be better. */
+/** Exports each CRDT's search speed as time per schedule, because the benchmark format treats smaller values as better. */
 function convergeEntries(result: ConvergeResult): BenchmarkEntry[] {
   const { crdts, seed, environment } = result;
   return crdts
@@ -138,7 +141,7 @@ interface BenchmarkEntry {
   extra?: string;
 }
 
-/** ± half of the spread of values. */
+/** Formats half the range of the values as an error margin, such as `± 0.250`. Undefined for fewer than two values. */
 function spread(values: readonly number[]): string | undefined {
   if (values.length < 2) return undefined;
   return `± ${((Math.max(...values) - Math.min(...values)) / 2).toPrecision(3)}`;

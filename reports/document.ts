@@ -11,7 +11,7 @@ export interface ReportDocument {
   kind: string;
   /** A subtitle beside the HTML verdict, such as the two sides of a comparison. */
   about?: string;
-  /** One line on what was run. */
+  /** A one-line description of the run, such as its lock, workers and job rate. */
   setting: string;
   /** The evidence that is shown beside the verdict. */
   evidence: readonly Block[];
@@ -29,11 +29,11 @@ export interface ReportDocument {
   figureNotes?: readonly string[];
   /** The causes shown when a violated property's row is expanded. By default, they come from the result's findings. */
   causes?: readonly ShownCause[];
-  /** The lines of code that annotations point to. */
+  /** The source lines on which the GitHub reporter places annotations. */
   sources?: readonly SourceExcerpt[] | undefined;
   /** Warnings besides those of the result. */
   warnings?: readonly string[];
-  /** A section without content is left out. */
+  /** The report's detail sections. Empty ones are not rendered. */
   sections: readonly Section[];
   /** What the terminal prints for a passing run, instead of the sections, the evidence and the table of properties. */
   terminalSummary?: TerminalSummary | undefined;
@@ -52,7 +52,7 @@ export interface TerminalSummary {
 }
 
 export interface Section {
-  /** The anchor on the page. */
+  /** The section's anchor id in the HTML report. */
   id: string;
   title: string;
   lead?: string | undefined;
@@ -61,7 +61,7 @@ export interface Section {
   blocks: readonly Block[];
 }
 
-/** A string is a paragraph. */
+/** One piece of a report's content, such as a list, table or chart. A plain string is a paragraph. */
 export type Block =
   | string
   | { list: readonly string[] }
@@ -76,7 +76,7 @@ export type Block =
 
 /** A failure's root cause, with the details that a report displays. */
 export interface ShownCause extends Cause {
-  /** The anchor on the page, if something refers to it. */
+  /** The finding's anchor id in the HTML report, if anything links to it. */
   id?: string;
   /** The faults active during the failure, drawn beside the workers in the HTML timeline. */
   faults?: readonly FaultSpan[];
@@ -86,7 +86,7 @@ export interface ShownCause extends Cause {
   sources?: readonly SourceExcerpt[] | undefined;
   /** The same defect's symptoms in other schedules of a search. */
   consequences?: readonly ShownFinding[];
-  /** A counterexample, which is shown instead of the events. */
+  /** Renders a CRDT counterexample as a diagram or as text. If set, it replaces the list of history events. */
   example?: { picture: () => Markup; lines: (paint: Paint, width: number) => readonly string[] };
   /** The command that reproduces the failure. */
   replay?: string;
@@ -96,7 +96,10 @@ export interface ShownCause extends Cause {
 
 export interface Table {
   head: readonly Cell[];
-  /** A letter for each column. l: a name or a word; r: a figure; t: a longer text, which may take several lines. */
+  /**
+   * The table's column layout, with one letter per column. l: a name or a word; r: a figure; t: a longer text, which may take
+   * several lines.
+   */
   align: string;
   /** A row with a single cell, in a table with more columns, is the heading of the rows below it. */
   rows: readonly (readonly Cell[])[];
@@ -111,7 +114,7 @@ export type Cell =
       tone?: Tone;
       /** Small text above a heading, or below a name. The terminal and Markdown show it only for headings. */
       small?: string | undefined;
-      /** An anchor on the page. */
+      /** The anchor to which this table cell links in the HTML report. */
       href?: string | undefined;
     };
 
@@ -128,7 +131,7 @@ export const says = (text: string, sentence: string): boolean => text.toLowerCas
 /** A built-in reporter, whose output is a pure function of the result. */
 export interface BuiltInReporter extends Reporter<Result> {
   name: string;
-  /** One sentence, without a full stop at the end. */
+  /** The reporter's description: one sentence, without a final period. */
   summary: string;
   /** The reporter's output: file names within the run folder, or `stdout`. */
   writes: string;

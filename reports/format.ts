@@ -7,7 +7,7 @@ export const nothing = "–";
 
 export const interruptedHeadline = "The run was interrupted. The report shows what was recorded until then.";
 
-/** 1234567 -> "1,234,567"; at most `digits` decimals. */
+/** Formats a number with thousands separators and at most `digits` decimals: 1234567 becomes "1,234,567". */
 export function formatNumber(value: number | null | undefined, digits = 0): string {
   if (value === null || value === undefined || !Number.isFinite(value)) return nothing;
   formats[digits] ??= new Intl.NumberFormat("en-US", { maximumFractionDigits: digits });
@@ -89,7 +89,7 @@ export function formatChange(ratioMinusOne: number): string {
   return `${ratioMinusOne < 0 ? "−" : "+"}${text}`;
 }
 
-/** "1 job", "2 jobs", "1,200 jobs". */
+/** Formats a count with a singular or plural noun: "1 job", "1,200 jobs". */
 export function plural(count: number, one: string, many = `${one}s`): string {
   return `${formatNumber(count)} ${count === 1 ? one : many}`;
 }
@@ -99,13 +99,13 @@ export function formatInstant(iso: string): string {
   return iso.replace("T", " ").replace(/(\.\d+)?Z$/, " UTC");
 }
 
-/** "a", "a and b", "a, b and c". */
+/** Joins items into an English list: "a", "a and b", "a, b and c". */
 export function enumerate(parts: readonly string[]): string {
   if (parts.length < 2) return parts.join("");
   return `${parts.slice(0, -1).join(", ")} and ${parts.at(-1)}`;
 }
 
-/** `client:1-node:1 client:2-node:1 client:3-node:1` -> "3 connections"; one or two targets as they are. */
+/** Formats a fault's targets. One or two are named, and more are counted, as in "3 connections". */
 export function targetText(target: string): string {
   const targets = target.split(" ").filter((one) => one !== "");
   if (targets.length <= 2) return targets.join(" and ");

@@ -29,7 +29,7 @@ function annotateSources(result: Result): Annotation[] {
     const { pathInRepository: file, notes } = source;
     if (file === undefined || notes.length === 0) return [];
     const message = [...notes, `Run it again: ${result.replay}`].join(" ");
-    // If the run did not fail, these lines belong to known findings, so they get notices.
+    // Annotate the source line with a notice instead of an error if the run did not fail, because the finding is then a known one.
     const level = result.known?.length && result.status !== "failed" ? "notice" : "error";
     return [{ level, title: spokenVerdict(result).headline, message, at: { file, line: readLineNumber(source) } }];
   });
@@ -68,7 +68,10 @@ function annotationsByKind(result: Result): Annotation[] {
   return result.kind === "compare" ? compareAnnotations(result) : [];
 }
 
-/** An error for each cell that fails the command, and a warning for the others that broke. */
+/**
+ * Creates a GitHub error for each lock/scenario pair that fails `harness matrix`, and a warning for the other pairs in which the
+ * lock failed.
+ */
 function matrixAnnotations(result: MatrixResult): Annotation[] {
   const onPurpose = deliberatelyBrokenLocks(result);
   const weightOf = cellWeights(result);
@@ -112,7 +115,7 @@ function compareAnnotations(result: CompareResult): Annotation[] {
   return [...broken, ...regressed, ...inconclusive];
 }
 
-/** The verdict of the run; nothing when it passed. */
+/** Creates the GitHub annotation for a run's verdict. A passing run gets none. */
 function verdictAnnotations(result: Result): Annotation[] {
   const { kind, status } = result;
   if (status === "passed") return [];

@@ -69,8 +69,8 @@ function suitesByKind(result: Result): TestSuite[] {
 }
 
 /**
- * One suite for each lock, one case for each scenario. A case fails if its cell fails the command. If the lock broke
- * in another cell, the case passes, and its output says what was seen.
+ * Builds a JUnit suite for each lock, with a test case for each scenario. A case fails only if it fails `harness matrix`. Any other
+ * lock failure is described in the output of a passing case.
  */
 function matrixSuites(result: MatrixResult): TestSuite[] {
   const weightOf = cellWeights(result);
@@ -101,7 +101,7 @@ function cellCase(
   return { ...base, outcome: { kind: "skipped", type: verdict, message: reason } };
 }
 
-/** One case for each implementation that is broken on purpose. */
+/** Builds a JUnit test case for each deliberately broken CRDT. A case passes if the defect was detected. */
 function zooSuites({ crdts }: ConvergeResult): TestSuite[] {
   const seconds = crdts.reduce((sum, { elapsedMs }) => sum + elapsedMs / 1000, 0);
   return crdts.length === 0 ? [] : [{ name: "converge zoo", seconds, cases: crdts.map(mutantCase) }];
@@ -113,7 +113,7 @@ function mutantCase(crdt: ConvergeCrdt): TestCase {
   return { name: crdt.name, seconds: crdt.elapsedMs / 1000, outcome: { kind: "failure", type: "survived", message } };
 }
 
-/** One case for each metric that was judged or looks worse, and for each violation. */
+/** Builds a comparison's JUnit test cases: one for each violation, and for each metric that was tested or looks worse. */
 function compareSuites(result: CompareResult): TestSuite[] {
   const metrics = metricsToShow(result.metrics).map((metric): TestCase => {
     if (metric.verdict === "regressed") {
@@ -141,7 +141,7 @@ function compareSuites(result: CompareResult): TestSuite[] {
   ];
 }
 
-/** One case a benchmark; a goal that was missed is a failure. */
+/** Builds a JUnit test case for each benchmark. A case fails if the benchmark missed its performance goal. */
 function benchSuites(result: BenchResult): TestSuite[] {
   return [...groupsOf(result.benchmarks)].map(([group, benchmarks]) => ({
     name: `bench ${group}`,
@@ -177,7 +177,7 @@ interface TestCase {
   seconds?: number;
   /** Informational output, written to `<system-out>`. */
   output?: string;
-  /** What went wrong; absent: it passed. */
+  /** Why the JUnit test case failed or was skipped. Absent if it passed. */
   outcome?: { kind: "failure" | "error" | "skipped"; type: string; message: string; text?: string };
 }
 

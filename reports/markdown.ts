@@ -87,7 +87,10 @@ function renderSection({ title, lead, blocks }: Section): string {
   return [`### ${inline(title)}`, ...(lead === undefined ? [] : [inline(lead, 600)]), ...shown].join("\n\n");
 }
 
-/** @param isInVerdict true if the verdict already gives the cause and the fix */
+/**
+ * Renders one block of a report as Markdown.
+ * @param isInVerdict true if the verdict already gives the cause and the fix
+ */
 function renderBlock(block: Block, isInVerdict = false): string {
   if (typeof block === "string") return inline(block, 1500);
   if ("list" in block) return renderList(block.list);
@@ -95,7 +98,7 @@ function renderBlock(block: Block, isInVerdict = false): string {
   if ("causes" in block) return renderCauses(block.causes, isInVerdict);
   if ("code" in block) return codeBlock(visible(block.code, 2000), "sh");
   if ("picture" in block) return block.instead ? renderBlock(block.instead, isInVerdict) : "";
-  // Folded causes have only their titles, because a comment on GitHub has a size limit.
+  // In a collapsed section, list only the findings' titles, because a GitHub comment has a size limit.
   const content = block.blocks.map((one) =>
     typeof one === "object" && "causes" in one ? renderList(one.causes.map(titleOf)) : renderBlock(one),
   );
@@ -123,7 +126,7 @@ function renderTable({ head, align, rows }: Table): string {
   ].join("\n");
 }
 
-/** Markdown has no colours. Signs and bold letters stand for them. */
+/** Renders a table cell. Markdown has no colours, so emoji and bold text replace them. */
 function renderCell(cell: Cell): string {
   const text = inline(cellText(cell), 1000).replace("✓", "✅").replace("✗", "❌");
   const isStrong = typeof cell === "object" && (cell.tone === "bad" || cell.tone === "strong");
@@ -132,7 +135,7 @@ function renderCell(cell: Cell): string {
 
 const maxCauses = 10;
 
-/** Each cause with its evidence folded away. */
+/** Renders each failure's cause as Markdown, with its evidence in a collapsed section. */
 function renderCauses(causes: readonly ShownCause[], isInVerdict: boolean): string {
   const left = causes.length - maxCauses;
   return [

@@ -4,7 +4,10 @@ import { mainBaseline } from "../summary/lock.ts";
 import { matchLocks } from "./losses.ts";
 import { findBenchmarks, hasSameThroughputMethod } from "./stored-speed.ts";
 
-/** The headline figures of each lock that both sides ran. Sweeps show plots instead. */
+/**
+ * Collects the duplicates, latency and throughput of each lock that both compared runs tested. Empty for sweeps, which are plotted
+ * instead.
+ */
 export function listLockCards(base: LockResult, head: LockResult): ComparedLock[] {
   return matchLocks(base, head).map(([{ arm }, { arm: other }]) => {
     const [before, after] = findBenchmarks([base, arm], [head, other]);

@@ -25,7 +25,7 @@ import { differsOnlyByDraw, listSeedDependent, ungateSeedDependent } from "./see
 import { hasSameThroughputMethod, judgeStoredSpeed } from "./stored-speed.ts";
 import { conclude, isAdjustedForMachine } from "./verdict.ts";
 
-/** The fields of the result that the command provides. */
+/** The run metadata that `harness compare` supplies for a comparison's result, such as its id and start time. */
 export type CompareMeta = Pick<
   CompareResult,
   "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment"
@@ -258,7 +258,7 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
   for (const key of new Set([...Object.keys(base.config), ...Object.keys(head.config)])) {
     const [ours, theirs] = [base.config[key], head.config[key]];
     if (notCompared.has(key) || sameOption(base.kind, key, ours, theirs)) continue;
-    // A sweep overrides the swept option, so that option's configured value is irrelevant.
+    // Ignore differences in the option that `--sweep` varies, because its configured value is not used.
     if ([base, head].some((result) => result.kind === "lock" && result.sweep?.of === key)) continue;
     // Different shards of a fuzzing campaign run different schedules, so they are not comparable.
     const isOfSchedules = key === "shard" && base.kind === "converge";
@@ -270,7 +270,7 @@ export function differencesOf(base: RunResult, head: RunResult, sameOption: Same
     note(key, ours, theirs, isOfSchedules || !(mayDiffer.has(key) || isOldDefault || isChoiceOfFaults));
   }
   if (base.kind === "lock" && head.kind === "lock") {
-    // A sweep chooses the length of each round.
+    // Runs must have equal round lengths to be comparable, except with `--sweep`, which chooses each round's length itself.
     if (!base.sweep) note("length of a round, ms", base.plan.roundMs, head.plan.roundMs, true);
     if (!differsOnlyByDraw(base, head))
       note("faults as planned", base.plan.faultsText, head.plan.faultsText, !isPlannedAnew(base, head));
@@ -321,7 +321,10 @@ function major(version: string | undefined): string | undefined {
   return /\d+/.exec(version ?? "")?.[0];
 }
 
-/** Separate runs are too noisy for a low threshold. Without this warning, a pass would suggest that the user's threshold was met. */
+/**
+ * Warns if the user's `--threshold` was raised because separate runs are too noisy for it. Otherwise a pass would suggest that it
+ * was met.
+ */
 function thresholdWarnings(metrics: CompareResult["metrics"], { thresholds }: CompareOptions): string[] {
   const raised = metrics.filter(
     ({ metric, judgedBy, threshold }) =>

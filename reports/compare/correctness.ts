@@ -123,7 +123,10 @@ function lockFailures(result: LockResult, names: LockResult): Map<string, Failur
   return found;
 }
 
-/** A long run in virtual time keeps the rounds of only one of its parts. */
+/**
+ * The total number of rounds that a lock ran. A long simulation stores the rounds of only one of its parts, so multiply by the
+ * number of parts.
+ */
 const roundsOf = ({ arms, parts }: LockResult, arm: string): number =>
   (arms.find(({ name }) => name === arm)?.rounds.length ?? 0) * (parts?.done ?? 1);
 
@@ -161,7 +164,8 @@ export function exploreFailures(result: ExploreResult): Map<string, Failure<Expl
         group: result.lock,
         what: textOfFinding(causeOfDefect(result, defect).root)?.title ?? defect.tag,
         shown: "found",
-        // A search may report this defect only as a symptom of another, so check its findings too.
+        // The defect counts as fixed only if the other search ran at least as far with the same seed and faults, and did not report
+        // it even as a symptom of another defect.
         isReachedBy: ({ tried, findings, config, seed }) =>
           seed === result.seed &&
           listSkipped(config).every((name) => listSkipped(result.config).includes(name)) &&
@@ -177,7 +181,8 @@ function convergeFailures({ crdts, seed }: ConvergeResult): Map<string, Failure<
   for (const crdt of crdts) {
     const { name, failed, failures, mutant } = crdt;
     const played = (schedules: number) => (other: ConvergeResult) =>
-      // A different seed generates different schedules.
+      // The other run can have retested the failing schedule only if it used the same seed, because the seed generates the
+      // schedules.
       (other.seed === seed || schedules === 0) &&
       other.crdts.some((one) => one.name === name && one.schedules >= schedules);
     if (mutant !== undefined) {
@@ -204,7 +209,7 @@ function convergeFailures({ crdts, seed }: ConvergeResult): Map<string, Failure<
   return found;
 }
 
-/** The cells that broke in the base and did not run in the head. */
+/** Lists the lock/scenario pairs that failed in the base matrix but were not run in the head matrix. */
 export function brokenAndNotRun(base: RunResult, head: RunResult): string[] {
   if (base.kind !== "matrix" || head.kind !== "matrix") return [];
   const run = new Set(head.cells.map(({ lock, scenario }) => `${lock}\n${scenario}`));

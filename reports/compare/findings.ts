@@ -19,7 +19,8 @@ export function compareFindings<Result extends AppResult | SimulationResult>(
   head: Result,
 ): Correctness[] {
   const [before, after] = [readFindingsAndCoverage(base)!, readFindingsAndCoverage(head)!];
-  // If each run has one subject, ignore its name: paths differ between checkouts.
+  // If each run tested only one program or simulation, match findings regardless of its name, because paths differ between
+  // checkouts.
   const sole = before.subjects.length === 1 && after.subjects.length === 1;
   const isSame = (one: KeyedFinding, other: KeyedFinding) =>
     (sole || one.subject === other.subject) && (coversFinding(one, other) || coversFinding(other, one));

@@ -23,11 +23,11 @@ export interface MetricPair {
 
 interface ComparedMetrics {
   metrics: ComparedMetric[];
-  /** How many rounds or pairs were compared. This is the minimum over the gated metrics. */
+  /** How many rounds or pairs were compared: the minimum over the metrics that can fail the comparison. */
   rounds: { base: number; head: number; needed: number };
 }
 
-/** The lower and the upper end of log(head / base). */
+/** An interval for a metric's change between two runs, as the bounds of log(head / base). */
 type LogRange = readonly [lowest: number, highest: number];
 
 interface MeasuredPair {
@@ -36,10 +36,10 @@ interface MeasuredPair {
   by: "test" | "count" | undefined;
   base: number[];
   head: number[];
-  /** The smallest relative change that counts. */
+  /** The smallest relative change that counts as a regression or an improvement. */
   threshold: number;
   shift: ShiftEstimate;
-  /** The lowest and the highest log-ratio of two rounds. */
+  /** The lowest and highest log(head / base) between individual rounds of the two runs. */
   range: LogRange;
   p: number;
   smallestP: number;
@@ -70,7 +70,10 @@ export function judgeMetrics(pairs: readonly MetricPair[], options: CompareOptio
 
 const tendsToHarm = (one: MeasuredPair): boolean => harmOf(one, [one.shift.estimate, one.shift.estimate])[0] > 0;
 
-/** Clears `looksWorse` on a lock's ungated metrics if a gated metric already reports a slowdown. */
+/**
+ * Avoids reporting one slowdown twice: clears `looksWorse` on a lock's informational metrics if a metric that affects the verdict
+ * already shows it.
+ */
 function withoutRepeatedSlowdowns(metrics: readonly ComparedMetric[]): ComparedMetric[] {
   const shown = metrics.filter(({ gated, verdict, looksWorse }) => gated && (verdict === "regressed" || looksWorse));
   const groups = new Set(shown.map(({ group }) => group));
@@ -79,7 +82,7 @@ function withoutRepeatedSlowdowns(metrics: readonly ComparedMetric[]): ComparedM
   );
 }
 
-/** The smallest number of rounds per side with which a gated metric can be significant. */
+/** The fewest rounds that base and head each need for a regression to be statistically significant, when `gated` metrics are tested. */
 function roundsNeeded(gated: number, { paired, simulated }: CompareOptions): number {
   if (gated === 0) return 0;
   if (simulated) return 2;
@@ -121,7 +124,10 @@ function measure(pair: MetricPair, options: CompareOptions): MeasuredPair | unde
   };
 }
 
-/** Chooses how to judge a metric from the base alone. Otherwise the head could evade the test with fewer requests or a varying count. */
+/**
+ * Chooses between a rank test and an exact count for a metric, using only the base run. Otherwise the head run could evade the test
+ * with fewer requests or a varying count.
+ */
 function chooseMethod(base: MetricSeries, rounds: readonly number[], threshold: number): MeasuredPair["by"] {
   if (!base.gated) return undefined;
   if (!base.isCount) return "test";
@@ -177,7 +183,8 @@ function judge(
   const shown = (series: MetricSeries, rounds: number[]) =>
     series.hasTooFewSamples ? null : ((options.paired ? undefined : series.overall) ?? medianOf(rounds));
   const [before, after] = [shown(pair.base, base), shown(pair.head, head)];
-  // Only paired timings use the estimated shift. Other changes are computed from the two displayed values.
+  // Report the statistically estimated shift only for timings from paired rounds. Otherwise, compute the change from the displayed
+  // base and head values.
   const isOfPairs = by !== "count" && (options.paired || options.simulated);
   const effect = !isOfPairs && before && after ? after / before - 1 : Math.expm1(shift.estimate);
   return {
@@ -297,11 +304,11 @@ export interface CompareOptions {
   warmupRounds?: number;
   /** The smallest relative changes that count, 0.05 for 5 %. They override the defaults. */
   thresholds?: Thresholds;
-  /** Lets unpaired results fail on performance. */
+  /** True for `--gate-unpaired`: a slowdown can fail the comparison even though base and head were not run interleaved. */
   gateUnpaired?: boolean;
   /** True: an inconclusive comparison does not pass. */
   strict?: boolean;
-  /** Compares although the results are not comparable. */
+  /** True for `--force`: compare the results even though their configurations make them incomparable. */
   force?: boolean;
   /** Whether two stored values of an option mean the same. Absent: the texts must be equal. */
   sameOption?: SameOption;
@@ -331,7 +338,7 @@ export const thresholdNames: readonly string[] = [
   ...["p50", "p90", "p99"].map((percentile) => `response.${percentile}`),
 ];
 
-/** The significance level, over all gated metrics together. */
+/** The significance level, applied jointly to all metrics that can fail a comparison. */
 const level = 0.05;
 
 /** The threshold of a metric. The user's thresholds come first, and `acquire.p99` comes before `p99`. */

@@ -1,4 +1,4 @@
-// Applies the comparison rule of each metric in harness/results/lock-metrics.ts.
+// Compares the metrics of two lock runs, each by the rule that harness/results/lock-metrics.ts defines for it.
 
 import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import {
@@ -50,7 +50,8 @@ export function judgeTimings(sides: Sides, thresholds: Thresholds = {}): LockRow
     if (metric.kind === "latency") return compareLatency(metric, sides).map(judge);
     if (metric.kind !== "rate") return [];
     const rows = compareRate(metric, sides).map(judge);
-    // A lock that overloads its workers also slows the no-lock slices, so compare its absolute throughput instead of the ratio.
+    // A lock that overloads its workers also slows the no-lock measurement, which runs on the same workers, so compare its absolute
+    // throughput instead of the ratio.
     return burdensWorkers && rows[0]?.verdict !== "regressed" ? comparePlainRate(metric, sides).map(judge) : rows;
   });
   return [...others, ...cpu];
@@ -66,7 +67,7 @@ interface Change extends Pick<LockRow, "metric" | "name" | "unit" | "divisors"> 
   threshold?: number | undefined;
   base: number;
   head: number;
-  /** The lowest and the highest ratio that the measurements allow. */
+  /** The lowest and highest head/base ratio that is consistent with the measurements. */
   interval: readonly [number, number];
   /** Machine noise that the timing's confidence interval does not cover. `unknown`: neither a reference nor stalls were measured. */
   noise?: "stalls" | "other speed" | "unknown" | undefined;
@@ -136,8 +137,8 @@ function judgeExact(metric: ExactMetric, sides: Sides, thresholds: Thresholds): 
 }
 
 /**
- * Whether a cost metric can fail the comparison. Raising the related timing's threshold exempts the cost, unless the
- * cost has its own threshold.
+ * Whether a cost metric, such as round trips per acquire, can fail the comparison. Raising the related timing's threshold exempts
+ * the cost, unless the cost has its own threshold.
  */
 const isCauseGated = (name: string, explains: string, thresholds: Thresholds): boolean =>
   ownThresholdOf(name, thresholds) !== undefined || (ownThresholdOf(explains, thresholds) ?? 0) <= DEFAULT_THRESHOLD;
@@ -161,7 +162,8 @@ function judgeCount(
   };
   const row: LockRow = { ...judgeChange(change, threshold), rule: "count" };
   if (row.verdict === "unchanged") return [row];
-  // Small counts always have wide intervals. A head without any failure cannot be worse.
+  // Small failure counts always have wide confidence intervals, so only flag them as imprecise. If the head run had no failures, it
+  // cannot be worse.
   if (row.verdict === "inconclusive" && !row.looksWorse)
     return [head.seen === 0 ? { ...row, verdict: "unchanged", note: null } : { ...row, isImprecise: true }];
   if (!hasSameNetwork(sides[0].result, sides[1].result)) return [inconclusive(row, "the runs had different faults")];
@@ -177,7 +179,8 @@ function judgeTiming(change: Change, sides: Sides, thresholds: Thresholds): Lock
   const [before, after] = sides.map(({ result: { environment } }) => `${environment.cpu} ${environment.cores}`);
   const quietMargin = before !== after || noise === "other speed" ? MARGINS.otherMachine : 1;
   const margin = noise === "stalls" || noise === "unknown" ? MARGINS.disturbed : quietMargin;
-  // A slowdown that the user allows for the median also moves the tail.
+  // If the user raised the median's regression threshold, apply it to the tail percentiles too, because the same slowdown moves
+  // them.
   const inherited = Math.max(threshold, ownThresholdOf(metric.replace(/p9\d$/, "p50"), thresholds) ?? 0);
   const row: LockRow = {
     ...judgeChange(change, ownThresholdOf(metric, thresholds) ?? inherited, margin),
@@ -278,7 +281,7 @@ function compareRate(metric: RateMetric, sides: Sides): Change[] {
   });
 }
 
-/** The floor for a throughput ratio, because zero has no relative error. */
+/** The lower bound for the ratio of throughput with and without the lock, because the relative error of zero is undefined. */
 const SMALLEST_SHARE = 0.001;
 
 function estimateShare({ fullLoad }: Measurements): (Estimate & { withoutLock: number }) | undefined {

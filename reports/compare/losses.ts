@@ -33,7 +33,7 @@ export function findGroup(group: string, base: RunResult, head: RunResult): stri
     : after.find((name) => name === group);
 }
 
-/** Each lock of the base that the head ran too. */
+/** Pairs each lock's measurements in the base run with those in the head run. Locks that the head did not run are skipped. */
 export function matchLocks(base: RunResult, head: RunResult): [base: Measurements, head: Measurements][] {
   if (base.kind !== "lock" || head.kind !== "lock" || base.sweep || head.sweep) return [];
   return comparedArms(base).flatMap((arm) => {
@@ -84,7 +84,8 @@ export function listLostFigures(matches: readonly Match[], base: RunResult, head
   if (head.status === "interrupted") return [];
   const hasSameRounds =
     base.kind === "lock" && head.kind === "lock" && base.arms[0]?.rounds.length === head.arms[0]?.rounds.length;
-  // Two rate sweeps may test different rates while they search for the knee.
+  // Check only the sweep steps that both runs measured. Two rate sweeps may try different rates while they search for the highest
+  // sustainable one.
   const steps = new Set(matches.filter(isPair).map(({ base: { group, step } }) => `${group}\n${step}`));
   return matches.flatMap(({ base: { group, step, metric, name, rounds }, head: other }) => {
     const kept = other?.rounds.size ?? 0;
@@ -99,7 +100,7 @@ export function listLostFigures(matches: readonly Match[], base: RunResult, head
   });
 }
 
-/** Between two real runs, the machine alone may move the highest rate by this factor. */
+/** The factor by which machine noise alone may change the highest sustained job rate between two real runs. */
 const DRIFT_FACTOR = 2;
 
 /** The loads that the base run sustained and the head run did not. */
@@ -123,7 +124,7 @@ export function listLostSteps(base: LockResult, head: LockResult, options: Compa
   });
 }
 
-/** Whether the workers sustained a load. A success above the sweep's knee counts as luck. */
+/** Whether the workers kept up with a load. In a rate sweep, a success above a rate that already failed counts as luck. */
 function wasHeld(load: ArmResult | SweepPoint, { sweep }: LockResult): boolean {
   const knee = sweep?.knees?.find(({ arm }) => arm === load.name);
   if (knee && "value" in load) return load.value <= (knee.heldPerSecond ?? 0);

@@ -2,18 +2,24 @@ import type { Correctness } from "../../harness/results/compare-schema.ts";
 import type { ExploreResult } from "../../harness/results/explore-schema.ts";
 import { enumerate, formatNumber, plural } from "../format.ts";
 
-/** A lock's safety margin for one fault, normalized for comparison. */
+/** How long a fault may last before the lock fails (its safety margin), normalized for comparing two searches. */
 interface Margin {
   what: string;
   shown: string;
-  /** Greater is better, ms. */
+  /** The safety margin in ms, negated where necessary so that a greater value is always better. */
   rankMs: number;
 }
 
-/** The search measures margins in steps of this size. The random times of packets can move a margin by one step. */
+/**
+ * The tolerance for comparing how long a fault may last before a lock fails. The search measures that in steps of this size, and
+ * random packet delays can shift it by one step.
+ */
 const NOISE_MS = 50;
 
-/** The margins that both searches have, and that differ. They do not depend on the machine, so they need no statistics. */
+/**
+ * Lists the changes in how long each fault may last before the lock fails. These times come from virtual time, so they need no
+ * statistics.
+ */
 export function compareMargins(base: ExploreResult, head: ExploreResult): Correctness[] {
   const ofBase = marginsOf(base);
   return [...marginsOf(head)].flatMap(([fault, { what, shown, rankMs }]) => {
@@ -24,7 +30,7 @@ export function compareMargins(base: ExploreResult, head: ExploreResult): Correc
   });
 }
 
-/** The `worker-kill` margin is how long a dead worker's key remains, so lower is better. */
+/** The one fault for which a lower measurement is better: it is how long a killed worker's key stays locked. */
 const KILL = "worker-kill";
 
 const seconds = (ms: number): string => `${formatNumber(ms / 1e3, 2)} s`;
@@ -36,13 +42,13 @@ function marginsOf({ margins, ttlMs }: ExploreResult): Map<string, Margin> {
     const shown = `${seconds(standsMs)}${breaksMs === null ? " or more" : ""}`;
     all.set(fault, { what: `margin for ${fault}`, shown, rankMs: standsMs });
   }
-  // A missing `worker-kill` margin means that a dead worker's key lasts about as long as the requested TTL.
+  // If the search recorded no time for `worker-kill`, a killed worker's key stays locked for about the requested TTL.
   const leaseMs = all.get(KILL)?.rankMs;
   const shown = leaseMs === undefined ? `about ${seconds(ttlMs)}` : seconds(leaseMs);
   return all.set(KILL, { what: `wait after ${KILL}`, shown, rankMs: -(leaseMs ?? ttlMs) });
 }
 
-/** Warns about margins and defects that only one of the two searches covered. */
+/** Warns about fault tolerances and defects that only one of two compared lock searches covered. */
 export function searchWarnings(base: ExploreResult, head: ExploreResult): string[] {
   return [...lacks("base", base, head), ...lacks("head", head, base)];
 }

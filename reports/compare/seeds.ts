@@ -3,7 +3,7 @@ import type { ComparedMetric } from "../../harness/results/compare-schema.ts";
 import type { LockResult } from "../../harness/results/lock-schema.ts";
 import type { RunResult } from "../../harness/results/result-schema.ts";
 
-/** The seed picks the worker or the node that a fault hits. */
+/** A run's fault plan as text without the targets, which the seed picks, so that runs with different seeds can be compared. */
 const withoutTargets = ({ plan }: LockResult): string => plan.faultsText.replaceAll(/target=[^,)]*/g, "");
 
 /**

@@ -20,7 +20,7 @@ import { sum } from "../../harness/statistics/sums.ts";
 import { chooseFigures, labelFigure } from "../summary/load-figures.ts";
 import { formatSweptValue } from "../summary/sweep.ts";
 
-/** A smaller change of a latency is ignored, ms. */
+/** The smallest latency change, in ms, that a comparison can report as a regression or an improvement. */
 export const latencyFloorMs = 0.05;
 
 /** One metric of one result, with a value for each round. The statistical sample is a round, and never a request. */
@@ -28,7 +28,7 @@ export interface MetricSeries {
   group: string;
   metric: string;
   name: string;
-  /** The step of a sweep, such as `8 keys`. */
+  /** The `--sweep` value at which the metric was measured, such as `8 keys`. */
   step?: string | undefined;
   unit: string;
   better: "lower" | "higher";
@@ -48,13 +48,13 @@ export interface MetricSeries {
   isCount?: boolean;
   /** The metric's value in the run's own report, if that value is not the median of the rounds. */
   overall?: number | undefined;
-  /** Round -> value. */
+  /** The metric's value in each round, keyed by round number. */
   rounds: Map<number, number>;
 }
 
 type Side = "base" | "head";
 
-/** All metrics of a result, as one side of a comparison. */
+/** Extracts the per-round values of every metric from the base or head result of a comparison. */
 export function seriesOf(result: RunResult, side: Side = "base"): MetricSeries[] {
   switch (result.kind) {
     case "lock":
@@ -71,7 +71,7 @@ export function seriesOf(result: RunResult, side: Side = "base"): MetricSeries[]
   }
 }
 
-/** The arms that a comparison is about: those with a lock, or the controls where there is nothing else. */
+/** The results to compare from a lock run: its locks, or its no-lock baselines if it tested no lock. */
 export function comparedArms({ arms }: LockResult): ArmResult[] {
   const locks = arms.filter(({ role }) => role === "lock");
   return locks.length > 0 ? locks : arms;
@@ -112,8 +112,8 @@ const waitSeries = (arm: ArmResult | SweepPoint, step?: string): MetricSeries[] 
 const WAIT = "grant.p99";
 
 /**
- * Each lock's knee, and its metrics at each sweep step. Above the knee, latency only reflects the round's length, so only steps that
- * the base sustained are compared, even if the head did not sustain them.
+ * Extracts each lock's highest sustained rate, and its metrics at each sweep step. Under overload, latency only reflects the round's
+ * length, so only steps that the base run sustained are compared, even if the head run did not sustain them.
  */
 function sweepSeries({ of, points, knees = [] }: Sweep, side: Side): MetricSeries[] {
   const locks = points.filter(({ role }) => role === "lock");
@@ -131,8 +131,8 @@ function sweepSeries({ of, points, knees = [] }: Sweep, side: Side): MetricSerie
 }
 
 /**
- * The highest sustained rate in each round. The overall knee is omitted, because it moves in steps and can hide changes in the
- * rounds.
+ * The highest sustained job rate in each round of a sweep. The overall value is omitted, because it moves in steps and can hide
+ * changes in the rounds.
  */
 function kneeSeries({ arm }: Knee, points: readonly SweepPoint[]): MetricSeries[] {
   if (points.length === 0) return [];
@@ -176,7 +176,8 @@ function figureSeries(arm: ArmResult | SweepPoint, step?: string): MetricSeries[
       better,
       gated: GATED_FIGURES.has(metric),
       isExtreme: metric === "starvation",
-      // Under contention, the number of commands depends on how long workers wait.
+      // Compare Redis commands as an exact count only without contention. With contention, their number depends on how long workers
+      // wait.
       isCount: metric === "commands" && !arm.hotKeys,
       floor: unit === "ms" ? latencyFloorMs : 0,
       overall: read(arm) ?? undefined,

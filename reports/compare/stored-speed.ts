@@ -22,7 +22,10 @@ interface LockRun {
   benchmark: LatencyBenchmark | undefined;
 }
 
-/** The timings of each benchmark slice, or of each round. Real timings without a reference are dropped. */
+/**
+ * The latencies of a lock call in each round, or each time slice of the benchmark. Real timings are dropped if no plain Redis round
+ * trips were timed with them.
+ */
 function listTimedCalls({ arm, result, benchmark }: LockRun, call: LockCall): TimedCalls[] {
   const slices = benchmark?.slices.map((slice) => ({ ...slice, acquireOutsideFaults: slice.acquire })) ?? arm.rounds;
   return slices.flatMap((slice): TimedCalls[] => {
@@ -33,10 +36,13 @@ function listTimedCalls({ arm, result, benchmark }: LockRun, call: LockCall): Ti
   });
 }
 
-/** One timing and its reference, from a round or a benchmark slice. Throughput is expressed as time per job. */
+/**
+ * A lock's timing in one round or benchmark time slice, with the lock-free timing that normalizes it for machine speed. Throughput
+ * is expressed as time per job.
+ */
 interface Reading {
   ms: number;
-  /** The reference time: a plain round trip, or a job in the no-lock slice. */
+  /** The lock-free timing that indicates the machine's speed: a plain Redis round trip, or a job without the lock. */
   referenceMs: number;
   /** The sample count of the timing or of its reference, whichever is smaller. */
   count: number;
@@ -49,7 +55,7 @@ interface ReferencedFigure {
   isThroughput: boolean;
   /** The relative slowdown that fails. As a factor, it is about the square of the worst ratio seen between runs of unchanged code. */
   threshold: number;
-  /** Whether this many samples, over all of the base's readings, are enough. */
+  /** Whether the base run has enough samples in total for this metric to be compared. */
   isEnough(count: number): boolean;
   read(run: LockRun): Reading[];
   /** The metric's value for the whole run, as shown in that run's report. */
@@ -81,7 +87,8 @@ const latencyFigure = (call: LockCall, percentile: Percentile, threshold: number
   read: (run) =>
     listTimedCalls(run, call).flatMap(({ calls, reference }) => {
       const ms = readMs(calls, percentile);
-      // Virtual time does not depend on the machine, so its reference is a constant too small to excuse any slowdown.
+      // Timings are normalized by a plain Redis round trip. Virtual time is machine-independent, so use a constant that is too small
+      // to explain any slowdown.
       const referenceMs = run.result.simulated ? VIRTUAL_REFERENCE_MS : readMs(reference, percentile);
       if (!ms || !referenceMs) return [];
       return { ms, referenceMs, count: Math.min(calls.count, reference?.count ?? calls.count) };
@@ -138,7 +145,7 @@ export function judgeStoredSpeed(
   });
   const isSame = (one: ComparedMetric, other: ComparedMetric) =>
     one.group === other.group && one.metric.replace("OutsideFaults", "") === other.metric;
-  // With --gate-unpaired, the user vouches for the machine, so regressions in the raw values still count.
+  // Keep regressions found in the raw timings: with --gate-unpaired, the user asserts that the machines are comparable.
   const proven = metrics.filter(({ verdict }) => verdict === "regressed");
   const standing = referenced.filter(
     (one) => one.verdict === "regressed" || !proven.some((other) => isSame(other, one)),
@@ -184,7 +191,7 @@ function judgeLock(base: LockRun, head: LockRun, options: CompareOptions): LockR
   return [...judged, ...judgeTails(base, head, "acquire", options), ...judgeTails(base, head, "release", options)];
 }
 
-/** The latency benchmarks of a lock on both sides, or none if one side has no timings from it. */
+/** Finds a lock's latency benchmark in both compared runs. Empty if either run has too few samples. */
 export function findBenchmarks(...sides: readonly [LockResult, ArmResult][]): LatencyBenchmark[] {
   const found = sides.flatMap(
     ([{ latency }, { name }]) =>
@@ -193,7 +200,10 @@ export function findBenchmarks(...sides: readonly [LockResult, ArmResult][]): La
   return found.length === sides.length ? found : [];
 }
 
-/** Before 0.6, throughput was measured on cold workers, where the same lock appears to cost less. */
+/**
+ * Whether two runs measured peak throughput in the same way. Before 0.6, it was measured without warming up the workers, so the same
+ * lock appeared to cost less.
+ */
 export function hasSameThroughputMethod(base: LockResult, head: LockResult): boolean {
   const isWarm = ({ fullLoad = [] }: LockResult) => fullLoad.some(({ sliceMs }) => sliceMs !== undefined);
   return !base.fullLoad || !head.fullLoad || isWarm(base) === isWarm(head);
@@ -215,13 +225,17 @@ export const hasSteadyLoad = ({ sweep, arms }: LockResult): boolean =>
 const TAIL_PERCENTILES = [95, 99];
 const TAIL_THRESHOLD = 1.5;
 
-/** Tails are tested for regressions only, because a shorter tail usually means a quieter machine. */
+/**
+ * Compares the p95 and p99 latencies of two runs. It reports only regressions, because a shorter tail usually means a quieter
+ * machine.
+ */
 function judgeTails(base: LockRun, head: LockRun, call: LockCall, { thresholds }: CompareOptions): LockRow[] {
   return TAIL_PERCENTILES.flatMap((percentile): LockRow[] => {
     const tail = compareTail(listTimedCalls(base, call), listTimedCalls(head, call), percentile / 100);
     if (!tail) return [];
     const { baseMs, headMs, expectedAtMostMs, headAtLeastMs } = tail;
-    // A slowdown that the user allows for a lower percentile also moves the tail.
+    // If the user raised the regression threshold of another percentile, apply it here too, because the same slowdown moves the
+    // tail.
     const allowed = ["p50", "p90", "p99"].map((name) => ownThresholdOf(`${call}.${name}`, thresholds) ?? 0);
     const threshold = Math.max(TAIL_THRESHOLD, ...allowed);
     const limitMs = expectedAtMostMs * (1 + threshold);
@@ -333,11 +347,12 @@ function expectation(base: readonly Reading[], isThroughput: boolean): (referenc
 const harmOf = (ms: number, { leastMs, mostMs }: Expected): number =>
   Math.log(ms / Math.min(Math.max(ms, leastMs), mostMs));
 
-/** Judges a metric that has no reference timing, when the lock's other metrics have one. */
+/** Judges a metric that cannot be normalized for machine speed, in a comparison where the lock's other metrics can. */
 function besideReferences(metric: ComparedMetric): ComparedMetric {
   const { verdict, gated, effect, threshold, better } = metric;
   if (verdict === "regressed") return metric;
-  // Counts need no reference timing. Faults make them vary slightly between rounds, so the median decides whether they changed.
+  // Command and job counts do not depend on machine speed. Faults make them vary slightly between rounds, so the median decides
+  // whether they changed.
   if (metric.metric === "commands" || metric.metric === "achieved") {
     const harm = (better === "lower" ? 1 : -1) * Math.log1p(effect ?? 0);
     const hasStayed = gated && verdict === "inconclusive" && harm < Math.log1p(threshold);
@@ -348,8 +363,8 @@ function besideReferences(metric: ComparedMetric): ComparedMetric {
 }
 
 /**
- * The regression limit without reference timings: every head round must be `factor` times as slow as every base round,
- * and latency must rise by `ms`.
+ * The regression limit for runs that cannot be normalized for machine speed: every head round must be `factor` times as slow as
+ * every base round, and latency must rise by `ms`.
  */
 export const BEYOND_ANY_MACHINE = { factor: 20, ms: 10 } as const;
 

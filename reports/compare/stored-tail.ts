@@ -19,11 +19,11 @@ export interface TailComparison {
   headMs: number;
   /** The highest value that the base's code could plausibly have had on the head's machine. */
   expectedAtMostMs: number;
-  /** The lowest plausible value for the head, given its sampling error and the differences between its slices. */
+  /** The lowest plausible tail latency of the head run, given its sampling error and its variation over time. */
   headAtLeastMs: number;
 }
 
-/** Returns undefined if either side has too few samples for the quantile, or a histogram is missing. */
+/** Compares a tail latency quantile between base and head. Undefined if either run has too few samples, or lacks a histogram. */
 export function compareTail(
   baseSlices: readonly TimedCalls[],
   headSlices: readonly TimedCalls[],
@@ -53,7 +53,7 @@ export function compareQuantile(
   if (!base || !head || ![base, head].every(({ calls }) => hasEnoughSamples(calls.count, share))) return undefined;
   const [baseLow, baseHigh] = boundsMs(base, baseSlices, share);
   const [headLow, headHigh] = boundsMs(head, headSlices, share);
-  // There are too few PINGs for a p99.
+  // Estimate the machine's speed from the PING latency at p90 or below, because there are too few PINGs for a p99.
   const pingMs = ({ reference }: TimedCalls): number => (reference ? quantileMs(reference, Math.min(share, 0.9)) : 0);
   const machine = pingMs(base) && pingMs(head) ? pingMs(head) / pingMs(base) : 1;
   const expectedAtMostMs = Math.max(
@@ -65,7 +65,10 @@ export function compareQuantile(
   return { base: quantileMs(base.calls, share), head: quantileMs(head.calls, share), interval };
 }
 
-/** One stall can delay many calls, but only within one slice. Slower code shows in every slice. */
+/**
+ * The confidence bounds of a latency quantile, widened to be consistent with every time slice of the run. A machine stall delays
+ * calls in only one slice, while slower code shows in all.
+ */
 const boundsMs = (all: TimedCalls, slices: readonly TimedCalls[], share: number): [low: number, high: number] => [
   Math.min(lowerBoundMs(all.calls, share), ...slices.map(({ calls }) => upperBoundMs(calls, share))),
   Math.max(upperBoundMs(all.calls, share), ...slices.map(({ calls }) => lowerBoundMs(calls, share))),
@@ -79,7 +82,10 @@ export const listBenchmarkSlices = (benchmark: LatencyBenchmark | undefined, cal
     }))
     .filter(({ calls }) => calls.count > 0);
 
-/** A call that lasts as long as n round trips is n times as likely to be hit by a stall, and can be hit n times. */
+/**
+ * The highest tail latency that stalls of the head's machine can explain. A call that lasts n round trips is n times as likely as a
+ * PING to be hit by a stall, and can be hit n times.
+ */
 function explainedByMachineMs(base: TimedCalls, head: TimedCalls, share: number): number {
   if (!base.reference || !head.reference) return 0;
   const roundTrips = Math.max(1, quantileMs(base.calls, 0.5) / quantileMs(base.reference, 0.5));

@@ -18,8 +18,8 @@ interface Compared {
 type Conclusion = Pick<CompareResult, "verdict" | "status" | "statusReason">;
 
 /**
- * Judges correctness first, then the gated metrics. An inconclusive comparison passes, unless `strict` is set. It never passes if
- * the head was interrupted, or did not test what it must.
+ * Decides a comparison's verdict from correctness first, and then from performance. An inconclusive comparison passes, unless
+ * `strict` is set. It never passes if the head was interrupted, or did not test what it must.
  */
 export function conclude({ metrics, correctness, rounds, of, head }: Compared, options: CompareOptions): Conclusion {
   const having = (wanted: Correctness["change"]) => correctness.filter(({ change }) => change === wanted);
@@ -124,7 +124,7 @@ const labelsOf = (metrics: readonly ComparedMetric[]): string[] => [
 
 /** Names the metrics, with the percentiles of one call together: "acquire p50/p99 and throughput". */
 function listMetrics(metrics: readonly ComparedMetric[]): string {
-  // A sweep repeats its metrics at every step.
+  // Remove the sweep step from each metric's name, so that a metric measured at several steps is listed once.
   const labels = labelsOf(metrics.map((one) => ({ ...one, name: one.name.replace(` at ${one.step}`, "") })));
   const percentile = /\bP[\d.]+/i;
   const calls = [...groupBy(labels, (label) => label.replace(percentile, "")).values()];
@@ -180,13 +180,16 @@ function whyInconclusive(
   return sentences([...reasons, ...more]);
 }
 
-/** Only a regression that the machine may have caused needs a second batch before it fails the comparison. */
+/** Whether `compare --run` must repeat its rounds to confirm a regression. That is needed only if machine noise may have caused it. */
 export function needsConfirmation({ verdict, simulated, metrics }: CompareResult): boolean {
   const hasMoreCommands = metrics.some((one) => isCounted(one) && one.verdict === "regressed");
   return verdict === "regressed" && !simulated && !hasMoreCommands;
 }
 
-/** A regression counts only if the second batch repeats it. A correctness failure counts in either batch. */
+/**
+ * Combines a comparison with its confirmation run. A slowdown counts only if both show it, while a correctness failure counts in
+ * either.
+ */
 export function confirmComparison(first: CompareResult, second: CompareResult, options: CompareOptions): CompareResult {
   const metrics = first.metrics.map((metric) => {
     const again = second.metrics.find(({ name, metric: kind }) => name === metric.name && kind === metric.metric);

@@ -75,7 +75,10 @@ function showRedelivery({ redelivery }: AppResult): Block[] {
 const nameOfTrial = ({ fault, role }: TrialRow): string =>
   `${visible(fault ?? "no fault", 40)}${role === undefined ? "" : `, ${visible(role, 40)}`}`;
 
-/** One card for each kind of violation. It shows the first trial that had it, and names the others. */
+/**
+ * Groups the findings of `harness app` by kind of violation. Each group shows its first occurrence, and names the other faults that
+ * caused it.
+ */
 function causesWithTrials({ findings, trials = [] }: AppResult): ShownCause[] {
   return [...groupBy(findings, tagOf).values()].map((same) => {
     const [cause] = causesOf(same.slice(0, 1)) as [ShownCause];
@@ -182,7 +185,7 @@ function overTime({ series, seriesStepMs, jobs, faults }: AppResult): Markup {
   return runOverTime([{ arm, series: "s1", label: "all workers" }], ofRound, 0);
 }
 
-/** The result in one line. */
+/** The one-line verdict of a `harness app` report. */
 export function appHeadline(result: AppResult): string {
   const { status, jobs, faults, properties, findings } = result;
   const { expected, done, twice, lost } = jobs;
@@ -202,7 +205,7 @@ export function appHeadline(result: AppResult): string {
     return `All checks passed ${under}${except}.`;
   }
   const has = (check: string) => findings.some((finding) => finding.check === check);
-  // Count only the jobs in findings: other trials may have tolerated losses or duplicates.
+  // Count only the lost or duplicated jobs that are violations. The run's totals may also include tolerated ones.
   const share = (check: string, total: number) => {
     const own = findings.filter((finding) => finding.check === check);
     const jobs = result.trials ? own.reduce((sum, { count }) => sum + count, 0) : total;
@@ -237,7 +240,7 @@ export function appHeadline(result: AppResult): string {
   return `${capital(enumerate(wrong))}.`;
 }
 
-/** The locks that were seen, a sentence for each. */
+/** Describes each lock that the tested program used, with its TTL and its acquire and release counts. */
 function lockSentences({ locks }: AppResult): string[] {
   return locks.slice(0, 8).map(({ name, of, leaseMs, granted, refused, extended, released }) => {
     const lease = leaseMs === null ? "never expires" : `expires after ${formatDuration(leaseMs)}`;

@@ -43,7 +43,7 @@ function benchmarkTable(benchmarks: readonly Benchmark[]): Table {
   };
 }
 
-/** The result in one line. */
+/** The one-line verdict of a `harness bench` report. */
 export function benchHeadline({ benchmarks, status }: BenchResult): string {
   if (status === "interrupted") return interruptedHeadline;
   const judged = benchmarks.filter(({ goal }) => goal !== null);
@@ -55,7 +55,7 @@ export function benchHeadline({ benchmarks, status }: BenchResult): string {
   return `${missed.length} of ${plural(judged.length, "goal")} were missed: ${enumerate([...names, ...more])}.`;
 }
 
-/** The ratio with its interval, if there are enough rounds. */
+/** Formats a benchmark's ratio to its baseline benchmark, with the confidence interval if there are enough rounds. */
 export function ratioText({ ratioTo }: Benchmark): string {
   if (ratioTo === null) return "";
   const peer = visible(ratioTo.name, 60);

@@ -20,7 +20,7 @@ import { nameColumn } from "../summary/lock-figures.ts";
 export const isClosedLoop = ({ arms }: LockResult): boolean =>
   arms.some(({ cyclesPerSecond }) => cyclesPerSecond !== null);
 
-/** A row for each figure, and a column for each lock. */
+/** Builds the results table of `--rate max`, with a row for each metric and a column for each lock. */
 export function closedLoopTable({ arms }: LockResult): Table {
   return {
     head: ["", ...arms.map(nameColumn)],
@@ -44,7 +44,8 @@ export function explainClosedLoop(result: LockResult): string[] {
 
 /** Describes the benchmark conditions: command batching, and which locks ran through a wrapper. */
 export function describeBenchmarkConditions({ arms }: LockResult): string[] {
-  // Results without machine usage come from older versions, which batched only the built-in locks.
+  // Omit the note on command batching for results without machine usage. They come from older versions, which batched only the
+  // built-in locks.
   if (arms.some(({ machine }) => machine === undefined)) return [];
   const wrapped = arms.filter(({ isWrapped }) => isWrapped).map(nameColumn);
   const wrapper = ` Holdfast calls ${enumerate(wrapped)} through a wrapper (--call or using), whose overhead is included in "Worker CPU".`;
@@ -110,7 +111,7 @@ function nameBottlenecks({ arms, plan }: LockResult): string[] {
   });
 }
 
-/** Each figure as a chart of all locks. */
+/** Builds the chart section of a `--rate max` report, with one chart per metric that compares all locks. */
 export function closedLoopSection({ arms }: LockResult): Section {
   const chart = (figure: LoadFigure) => ({
     title: labelFigure(figure),

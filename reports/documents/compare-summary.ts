@@ -16,7 +16,7 @@ import {
 } from "../summary/compare.ts";
 import { stateLabel } from "../summary/properties.ts";
 
-/** Unchanged metrics fill the table up to this length. */
+/** The row limit up to which a comparison's terminal table also lists unchanged metrics. */
 const MAX_ROWS = 9;
 
 /** Among unchanged metrics, these are shown first. */
@@ -77,7 +77,7 @@ export function changeTable(result: CompareResult, maxRows?: number): Block[] {
 function failureRow({ change, group, what, base, head, fails, blocks }: Correctness): Cell[] {
   const isGood = change === "vanished" || change === "improved";
   const tone: Tone = fails ? "bad" : blocks ? "strong" : isGood ? "good" : "plain";
-  // The stored value "not held" always refers to a load that was not sustained.
+  // Reword the stored value "not held", which means that a job rate was not sustained and has nothing to do with holding a lock.
   const values =
     head === "not held" ? ["sustained", "not sustained"] : [base, head].map((one) => visible(stateLabel(one), 40));
   return [`${visible(group, 60)}: ${visible(what, 120)}`, ...values, "", { text: failureWords[change], tone }];

@@ -27,7 +27,7 @@ import { lockCards, SIDES } from "./compare-cards.ts";
 import { changeTable, summariseComparison } from "./compare-summary.ts";
 import { plotSection } from "./sweep.ts";
 
-/** The report of `harness compare`: both sides' headline figures, the changes (worst first), and then the details. */
+/** The report of `harness compare`: the headline figures of base and head, the changes (worst first), and then the details. */
 export function compareDocument(result: CompareResult): ReportDocument {
   const { findings, base, head, calibration = [] } = result;
   return {
@@ -224,8 +224,8 @@ function sides(result: CompareResult): Block[] {
 const maxEffects = 40;
 
 /**
- * Draws each effect with its interval, one metric in each row. Right is always worse. The band around zero is the
- * threshold.
+ * Draws each metric's change from base to head with its interval, one metric in each row. Right is always worse. The band around
+ * zero is the threshold.
  */
 export function forestPlot(id: string, title: string, metrics: readonly ComparedMetric[], spread = "95% CI"): Markup {
   const shown = metrics.filter(({ effect }) => effect !== null).slice(0, maxEffects);
@@ -276,7 +276,7 @@ function drawForest(size: ChartSize, title: string, metrics: readonly ComparedMe
   return drawing(size, bottom + 26, title, html`${axis}${zero}${rows}`);
 }
 
-/** A label near the edge stays within the drawing. */
+/** Chooses a label's SVG text anchor, so that a label near the edge stays inside the chart. */
 function anchorAt(x: number, width: number): string {
   if (x < 24) return "start";
   return x > width - 24 ? "end" : "middle";
@@ -307,7 +307,10 @@ function percentTicks(reach: number, scale: (harm: number) => number): { harm: n
 const maxMetrics = 12;
 const maxRounds = 60;
 
-/** Every round of both sides: pairs joined by a line, unpaired rounds as two columns of dots. */
+/**
+ * Plots each metric's value in every base and head round. Paired rounds are joined by a line, and unpaired ones form two columns of
+ * dots.
+ */
 function roundPairs(metrics: readonly ComparedMetric[], paired: boolean): Markup {
   const shown = metrics
     .filter(({ baseRounds, headRounds }) => baseRounds.length > 1 && headRounds.length > 1)
@@ -342,7 +345,7 @@ function drawRounds(size: ChartSize, metric: ComparedMetric, paired: boolean): M
   const [base, head] = [metric.baseRounds.slice(0, maxRounds), metric.headRounds.slice(0, maxRounds)];
   const all = [...base, ...head];
   const [low, high] = [Math.min(...all), Math.max(...all)];
-  // On a narrower axis, neighbouring ticks would be rounded to the same label.
+  // Pad the axis to span at least 20% of the highest value. Otherwise neighbouring ticks would round to the same label.
   const margin = Math.max(0, 0.2 * high - (high - low)) / 2;
   const y = scaleLinear()
     .domain([Math.max(0, low - margin), high + margin || 1])

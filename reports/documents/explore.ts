@@ -79,7 +79,7 @@ function causesOfDefects(result: ExploreResult): ShownCause[] {
   const { defects, findings } = result;
   return defects.flatMap((defect) => {
     const cause = causeOfDefect(result, defect);
-    // Each secondary symptom keeps the evidence from the schedule in which it occurred.
+    // List the defect's secondary symptoms separately, so that each keeps the evidence from the schedule in which it occurred.
     const consequences = (defect.consequences ?? []).flatMap((place) => causesOf([findings[place]!]));
     const why = `It follows from another violation. ${titleOfFinding(cause.root)}.`;
     return [cause, ...consequences.map((one) => ({ ...one, why, explanation: why, fix: cause.fix }))];
@@ -104,7 +104,7 @@ export const failuresOfSearch = (result: ExploreResult): ShownCause[] =>
     ({ inherent }) => !inherent,
   );
 
-/** The first defect that counts against the lock. */
+/** The lock's most severe defect, ignoring failures that no lock can prevent. */
 export const worstDefect = ({ defects }: ExploreResult): ExploredDefect | undefined =>
   defects.find(({ inherent }) => !inherent);
 

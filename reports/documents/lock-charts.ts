@@ -23,7 +23,7 @@ export function headlineCharts(result: LockResult, timed: DrawnArms): ReportDocu
   const arms = timed.filter(({ arm }) => headlineArms(result).includes(arm));
   const locks = arms.filter(({ arm }) => arm.role === "lock");
   if (!arms.some(({ arm }) => arm.jobs.offered > 0)) return undefined;
-  // The locks come first, as in the chart of throughput.
+  // Order the locks before the no-lock baseline, to match the throughput chart.
   const compared = [...locks, ...arms.filter((one) => !locks.includes(one))];
   const acquire = chooseAcquire(result);
   const card = {

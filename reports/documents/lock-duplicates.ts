@@ -16,7 +16,7 @@ import { toneOfDuplicates } from "./lock-tables.ts";
 const PLAIN_HEADING = html`<th scope="row">Plain<small>only does the job</small></th>`;
 const CAREFUL_HEADING = html`<th scope="row">Careful<small>checks "already done?"</small></th>`;
 
-/** A row for each handler, and a column for the baseline and each lock. */
+/** Draws the table of duplicate jobs: rows with and without the "already done?" check, and a column for no lock and for each lock. */
 export function drawHandlerGrid(result: LockResult): Markup {
   const { plainHandler } = result;
   const { label } = lockMetrics.duplicates;

@@ -21,7 +21,10 @@ import { describeDuplicates, headlineArms, listCauses, nameCause, nameColumn } f
 import { describeThroughputChange, formatJobsPerSecond, summariseThroughput } from "../summary/throughput.ts";
 import { count, plain, quiet, toneOfDuplicates } from "./lock-tables.ts";
 
-/** No-break spaces, because HTML and Markdown would drop ordinary ones. The terminal prints ordinary spaces. */
+/**
+ * The indent of a table's sub-rows. It uses no-break spaces, because HTML and Markdown would drop ordinary ones. The terminal prints
+ * ordinary spaces.
+ */
 const INDENT = "\u00a0\u00a0";
 
 /** The table of headline metrics. Undefined if nothing was measured. */
@@ -31,12 +34,12 @@ export const headlineTable = (result: LockResult): Table | undefined =>
     allLockMetrics.filter((metric) => isOnScreen(metric, result)),
   );
 
-/** Every metric, and the causes of the duplicates. */
+/** Builds a lock report's detailed table: every metric, and the duplicate jobs by cause. */
 export const metricTable = (result: LockResult): Table | undefined => tableOf(result, allLockMetrics, true);
 
 export const nameSide = (arm: ArmResult): string => (arm.role === "lock" ? nameColumn(arm) : "no lock");
 
-/** The acquire latency that gets the histogram: the benchmark's, or else the rounds'. */
+/** Chooses the acquire latency for the report's histogram: from the latency benchmark if there was one, or else from the job rounds. */
 export function chooseAcquire(result: LockResult): LatencyMetric {
   const { acquire, acquireOutsideFaults, acquireInRounds } = lockMetrics;
   return [acquire, acquireOutsideFaults].find((metric) => isOnScreen(metric, result)) ?? acquireInRounds;

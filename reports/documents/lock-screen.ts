@@ -16,7 +16,7 @@ import { headlineTable } from "./lock-metric-table.ts";
 
 const MAX_NAMED_LOCKS = 3;
 
-/** "Lock set-nx, 4 workers, 1,200 jobs/min, TTL 15 s (ran for 54 s)" */
+/** Describes a lock run in one line: "Lock set-nx, 4 workers, 1,200 jobs/min, TTL 15 s (ran for 54 s)". */
 export function describeSetting(result: LockResult): string {
   const { config, status, durationMs, parts } = result;
   if (isClosedLoop(result) || status === "interrupted" || parts) return describeRounds(result);
@@ -100,10 +100,10 @@ function listNotGuaranteed(result: LockResult): string[] {
 
 function listNotTested({ power, config, plan, leftOut = [] }: LockResult): string[] {
   if (power === null) return [];
-  // Checks of a feature that the lock does not have are listed only in the report.
+  // Omit the terminal's "Not tested" lines for renewal and fencing if the lock lacks those features. The full report lists them.
   const skipped = leftOut.filter((line) => !/^(renewal|fencing): the lock/.test(line));
   const lines = skipped.map((line) => `Not tested: ${line}.`);
-  // With a "done" marker, the handler advice already gives the user a next step.
+  // Suggest no next step if the job handler uses a "done" marker, because the report's advice on that handler already gives one.
   if (plan.handler === "done marker") return lines;
   return [
     ...lines,

@@ -9,18 +9,18 @@ import { formatMultiple, inRoundTrips, type LockCall } from "../summary/referenc
 
 interface Measure {
   label: string;
-  /** An explanation of the label. */
+  /** A short explanation that is shown with the table row's label. */
   hint?: string;
   /** True for a sub-row, which is indented below the row that it breaks down. */
   part?: boolean;
   /** True: the central figure of the run, shown in bold. */
   key?: boolean;
   cell(arm: ArmResult): Cell;
-  /** Whether the row applies to an arm. Rows that apply to no arm are omitted. */
+  /** Whether the table row applies to a lock or baseline. A row that applies to none is omitted. */
   shown?(arm: ArmResult): boolean;
 }
 
-/** What happened to the jobs of every arm, including the second baseline. */
+/** Builds the table of job outcomes for every lock and baseline, including the baseline without the "already done?" check. */
 export const comparisonTable = (result: LockResult): Table => tableOf(result.arms, measures());
 
 const hasMultiples = (arm: ArmResult): boolean => arm.role === "lock" && inRoundTrips(arm, "acquire") !== undefined;
@@ -135,7 +135,7 @@ function measures(): Measure[] {
   ];
 }
 
-/** How long workers wait for a held key, and how many commands a hold costs. */
+/** The table rows on lock contention: how long workers wait for a locked key, and how many Redis commands each lock hold costs. */
 const contention: Measure[] = [
   {
     label: "Waited for the lock, p50 / max",

@@ -44,7 +44,7 @@ export function lockDocument(result: LockResult): ReportDocument {
           charts: headlineCharts(result, timedArms(result)),
           figures: headlineTable(result),
           figureNotes: [...adviseOnHandler(result), ...describeQueueSettings(result), ...explainBacklog(result)],
-          // A sweep prints all of its steps, and the summary would show only one.
+          // With `--sweep`, print the full report instead of the one-screen summary, which would show only one step.
           terminalSummary: result.sweep ? undefined : summariseForTerminal(result, causes),
         }),
     causes,
@@ -125,7 +125,10 @@ export function causeBlocks(status: Status, causes: readonly ShownCause[]): { wo
   };
 }
 
-/** The advice is only on the page and in Markdown, because the terminal has no room for it. */
+/**
+ * Builds the report's recommendations, such as a suitable TTL. They appear only in HTML and Markdown, because the terminal has no
+ * room.
+ */
 function advice(result: LockResult): Block[] {
   const list = adviceSentences(result).map(({ topic, text }) => `${topic}: ${text}`);
   return [

@@ -23,7 +23,7 @@ const signs = Object.values(verdictWords)
   .map(({ sign, word }) => `${sign} ${word}`)
   .join(", ");
 
-/** The report of `harness matrix`: the grid, then what broke. */
+/** Builds the report of `harness matrix`: a grid of verdicts by lock and scenario, followed by the failures. */
 export function matrixDocument(result: MatrixResult): ReportDocument {
   const { locks, scenarios, selfTest = [] } = result;
   const honest = locks.filter(({ brokenOnPurpose }) => !brokenOnPurpose);
@@ -78,7 +78,7 @@ const gridTable = (result: MatrixResult, locks: readonly Lock[]): Table => ({
   ]),
 });
 
-/** The failure causes, most frequent first, each illustrated by one cell. Deliberately broken locks are excluded. */
+/** The failure causes, most frequent first, each illustrated by one lock/scenario pair. Deliberately broken locks are excluded. */
 function causesOfCells(result: MatrixResult): ShownCause[] {
   const onPurpose = deliberatelyBrokenLocks(result);
   const groups = new Map<string, { cell: MatrixCell; cause: Cause }[]>();
@@ -166,7 +166,7 @@ function scenariosByCause(result: MatrixResult, locks: readonly Lock[]): Map<str
 
 const nothingBroke = "No finding";
 
-/** The sign of a cell's verdict. It links to the evidence, if there is any. */
+/** Renders the verdict symbol for one lock and scenario in the matrix grid. It links to the evidence, if there is any. */
 function mark(result: MatrixResult, cell: MatrixCell): Markup {
   const { sign, word } = verdictWords[cell.verdict];
   const content = html`<span aria-hidden="true">${sign}</span><span class="sr">${name(cell.lock)} in ${name(cell.scenario)}: ${word} ${cellDetail(cell)}</span>`;
@@ -191,7 +191,7 @@ function opens(cell: MatrixCell): boolean {
   return cell.evidence.length > 0 || isFailedCell(cell) || cell.verdict === "unknown";
 }
 
-/** The evidence of the cells. A link in the grid opens it in a side panel. */
+/** Renders the evidence behind the matrix's verdicts. Clicking a verdict in the grid opens its evidence in a side panel. */
 function cellEvidence(result: MatrixResult): Markup {
   const shown = result.cells.flatMap((cell, index) => (opens(cell) && index < maxCells ? [{ cell, index }] : []));
   if (shown.length === 0) return html``;

@@ -143,13 +143,13 @@ function describeSteps(
   { faults, trial }: SimulationCounterexample["schedule"],
   property: string | undefined,
 ): string[] {
-  // An injected error from an external service has no step of its own. The finding's message describes it.
+  // List no steps if the only fault was an error from an external service. The finding's message already describes it.
   if (property === ATOMIC && steps.length === 0) return [];
   if (property === IDEMPOTENT)
     return ["Fault: the queue delivered the job a second time.", ...steps.map((step) => `Order: ${step}`)];
   if (trial?.[1] === "overtaken")
     return ["This failure needs no fault, only a fast worker.", ...steps.map((step) => `Order: ${step}`)];
-  // The steps of a race only pause commands, so that two requests come in a certain order.
+  // Describe a race condition's delays as an ordering, not as faults: they only make two requests interleave in a certain way.
   if (property === SERIALIZABLE && faults.every(({ name }) => name === "delay-request"))
     return ["This failure needs no fault, only two concurrent requests.", ...steps.map((step) => `Order: ${step}`)];
   return steps.length === 0
@@ -220,7 +220,7 @@ function lanesOf(timeline: readonly TimelineEntry[], place: string | undefined):
       line: showPlace(isViolation ? place : entry.place),
     };
   });
-  // A service that is not written in JavaScript may have no source locations.
+  // Leave the "line" column's heading empty if there are no source locations, as with a service that is not written in JavaScript.
   const lineHead = timeline.some((entry) => entry.place) || place ? "line" : "";
   return {
     head: ["", ...lanes.map((name) => visible(name, 40)), lineHead],

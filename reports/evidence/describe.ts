@@ -54,7 +54,7 @@ export function meaningOf(finding: { check: string; class: string }): string | u
   return said.length === 0 ? undefined : said.join(" ");
 }
 
-/** An oracle's failure title, worded to follow a data type's name. Undefined for a user-defined oracle. */
+/** Describes the failure of a built-in CRDT check, worded to follow the data type's name. Undefined for a user-defined check. */
 export const titleOfOracle = (oracle: string): string | undefined => ORACLES.find(({ name }) => name === oracle)?.title;
 
 interface DescribedEvent {
@@ -130,7 +130,7 @@ function actorOf(event: Evidence): string {
 const nameOfWorker = ({ worker, role = "worker" }: { worker: number; role?: unknown }): string =>
   `${visible(String(role), 40)} ${worker}`;
 
-/** What happened, as a phrase whose subject is the actor. */
+/** Describes a history event as a phrase, such as "adds the job". The caller prints who did it. */
 export function describeEvent(event: Evidence): string {
   const outcome = event.outcome === undefined ? "" : visible(event.outcome, 60);
   switch (event.op) {

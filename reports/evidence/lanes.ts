@@ -12,7 +12,10 @@ export interface LaneHold extends Span {
   key: string | undefined;
   /** The lock's expiry time according to its library, in ms. Undefined if the library reported none. */
   claimEndsMs: number | undefined;
-  /** True: the end of the hold is not known. `toMs` is then its latest possible end, or the end of the excerpt. */
+  /**
+   * True if it is unknown when the worker stopped holding the lock. `toMs` is then the latest possible time, or the end of the
+   * excerpt.
+   */
   open: boolean;
 }
 
@@ -43,11 +46,14 @@ interface LaneDiagram {
   endMs: number;
   lanes: Lane[];
   faults: FaultSpan[];
-  /** The spans in which two holds of one key overlap. Holds with an unknown end are excluded. */
+  /** The time spans in which the same lock had two holders. Holds with an unknown end are excluded. */
   overlaps: Span[];
 }
 
-/** Lays out a history excerpt as one lane per job execution, with its lock holds and events. Times are ms since the first event. */
+/**
+ * Lays out a history excerpt as a swimlane diagram, with one lane per job execution, with its lock holds and events. Times are ms
+ * since the first event.
+ */
 export function laneDiagram(evidence: readonly Evidence[]): LaneDiagram {
   const first = Math.min(...evidence.map(({ atNs }) => atNs));
   const ms = (event: Evidence) => (event.atNs - first) / 1e6;
@@ -65,7 +71,7 @@ export function laneDiagram(evidence: readonly Evidence[]): LaneDiagram {
   return { endMs, lanes: all, faults: faultSpans(evidence, ms, endMs), overlaps: overlapsOf(all) };
 }
 
-/** Moves events that belong to no job execution into their worker's first execution lane, if there is one. */
+/** Moves events that belong to no job execution into the timeline row of their worker's first execution, if there is one. */
 function withoutStrays(lanes: readonly Lane[]): Lane[] {
   return lanes.filter((lane) => {
     const home = lanes.find((other) => other !== lane && other.worker === lane.worker && other.execution !== undefined);
@@ -104,7 +110,7 @@ function addToLane(lane: Lane, event: Evidence, atMs: number, number: number): v
   lane.marks.push({ atMs, number, kind: markKind(event, granted), command });
 }
 
-/** Whether a hold has ended by the time of this event. */
+/** Whether an event shows that a worker no longer holds its lock: a release, a lost lock, or the worker's death. */
 function isOver({ op, outcome }: Evidence): boolean {
   if (op === "worker") return outcome !== undefined && /crash|exit|kill/.test(outcome);
   return op === "release" || op === "lost";
@@ -150,7 +156,7 @@ function faultSpans(evidence: readonly Evidence[], ms: (event: Evidence) => numb
   return spans.map(({ id: _, healed: __, ...span }) => span);
 }
 
-/** The worker that a target names: `worker:2` or `client:2`. */
+/** Extracts the worker's number from a fault target such as `worker:2` or `client:2`. */
 export function workerOf(target: unknown): number | undefined {
   const { targets, workers } = parseTargets(String(target));
   return targets.flat().length === 1 ? workers[0] : undefined;

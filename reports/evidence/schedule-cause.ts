@@ -38,7 +38,8 @@ export function causeInSchedule(findings: readonly Finding[]): Cause {
   if (mistake === undefined || root.check === "exclusion") return cause;
   if (told === root) return { ...cause, title: mistake };
   if (told.check !== "exclusion") return cause;
-  // A mutual exclusion finding has a custom title only for a semaphore, which allows several holders.
+  // Say "Too many workers" for a semaphore, which allows several holders. Only a semaphore's mutual exclusion finding has a custom
+  // title.
   const holders =
     told.title !== undefined ? "Too many workers" : isOneWorker ? "Two jobs of one worker" : "Two workers";
   return { ...cause, title: `${holders} held the same lock, because ${asClause(mistake)}`, why: explanation };
@@ -46,7 +47,7 @@ export function causeInSchedule(findings: readonly Finding[]): Cause {
 
 const isGrant = ({ op, phase }: Evidence): boolean => op === "acquire" && phase === "ok";
 
-/** True: the worker whose key was changed also sent every command. */
+/** Whether a finding involves only one worker: the lock's holder also sent every Redis command in the evidence. */
 function hasOneWorker(evidence: readonly Evidence[]): boolean {
   const victim = evidence.findLast(isGrant)?.worker;
   const commands = evidence.filter(({ detail }) => detail?.kind === "command");

@@ -12,11 +12,11 @@ import { drawSources } from "./source.ts";
 
 interface Verdict extends SpokenVerdict {
   status: Status;
-  /** One line on what was run. */
+  /** A one-line description of the run, such as its lock, workers and job rate. */
   setting: string;
-  /** Shown beside the status: the two sides of a comparison. */
+  /** A subtitle beside the status badge, such as the names of two compared runs. */
   about?: string | undefined;
-  /** The figures and the properties. */
+  /** The verdict banner's tables of headline metrics and checked properties. */
   tables?: Fragment;
   /** A drawing of the worst finding. */
   picture?: Fragment;
@@ -39,7 +39,10 @@ export function verdictBanner(verdict: Verdict): Markup {
 export const withCode = (text: string): Fragment =>
   text.split(/`([^`]+)`/).map((part, index) => (index % 2 === 1 ? html`<code>${part}</code>` : part));
 
-/** Names such as `set-nx` do not break at their hyphens, nor before the punctuation that follows them. Nor do short quotations. */
+/**
+ * Prevents line breaks inside hyphenated names such as `set-nx`, before the punctuation that follows them, and inside short
+ * quotations.
+ */
 const wholeWords = (text: string): Fragment =>
   text
     .split(/(\(?[\w./]+(?:-[\w./]+)+[,:;)]*|"[\w ?]{1,16}")/)
@@ -76,7 +79,7 @@ function card(cause: ShownCause, place: string, open: boolean): Markup {
   return html`<article class="finding${inherent && " inherent"}" id="${id}" aria-labelledby="${id}-title"><h3 id="${id}-title">${title}${timesText(cause)}</h3><p class="why"><strong>${name(arm)}</strong> ${why}${limit}</p>${causePicture(cause, open, why)}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${withCode(fix)}</p>`}</article>`;
 }
 
-/** A cause in the row of a property: the evidence first, then its explanation. */
+/** Renders a violation inside its expanded row of the property table: the evidence, then the explanation and the fix. */
 function causeInRow(cause: ShownCause, alreadySaid: string): Markup {
   const { why, fix } = cause;
   return html`${causePicture(cause, true, alreadySaid)}${!says(alreadySaid, why) && html`<p class="why">${why}</p>`}${fix !== undefined && html`<p class="fix"><strong>Fix</strong> ${withCode(fix)}</p>`}`;
@@ -106,7 +109,7 @@ function proof({ title, findings, faults, example }: ShownCause, open: boolean):
   return html`<div>${timeline}${eventList(evidence, open || timeline.text === "")}</div>`;
 }
 
-/** The name of a check, which opens to say what it means. */
+/** Renders a check's name as an element that expands to explain the check. */
 function tag(finding: { check: string; class: string }, label: Fragment): Markup {
   const meaning = meaningOf(finding);
   return meaning === undefined
@@ -131,7 +134,7 @@ export function scrolling(label: string, content: Fragment): Markup {
   return html`<div class="scroll" tabindex="0" role="region" aria-label="${label}">${content}</div>`;
 }
 
-/** A command to copy. */
+/** Renders a shell command with a Copy button. */
 export function command(text: string): Markup {
   return html`<div class="command"><code>${text}</code><button type="button" class="js-only" data-copy>Copy</button></div>`;
 }
@@ -195,7 +198,7 @@ function configuration(config: Readonly<Record<string, unknown>>): Markup {
   return html`<pre class="scroll pad" tabindex="0">${lines.slice(0, 400).map((line) => html`${name(line, 300)}\n`)}${left > 0 && `... ${left} more lines in result.json`}</pre>`;
 }
 
-/** A row for each property, which opens to its evidence. */
+/** Renders the checked properties as HTML rows, each of which expands to show its evidence. */
 export function propertyRows({ groups, leftOut }: PropertyTable): Markup {
   const lists = groups.map(
     ({ arm, rows, tested }) =>

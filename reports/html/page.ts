@@ -43,7 +43,7 @@ function renderDocument(result: Result, document: ReportDocument): string {
   const verdict = spokenVerdict(result);
   const verdictText = [verdict.headline, verdict.reason].join(" ");
   const shown = html`${evidence.map((block, index) => renderBlock(block, `evidence-${index}`, "The evidence", verdictText))}`;
-  // The legend is shown with the first drawing.
+  // Show the timeline's legend once, with the evidence in the verdict banner.
   const legend = timelineLegend(shown);
   const banner = verdictBanner({
     ...verdict,
@@ -69,7 +69,7 @@ function renderDocument(result: Result, document: ReportDocument): string {
   });
 }
 
-/** The charts or the table of figures, then the properties and the limits. */
+/** Renders the top of the HTML report: the headline charts or metrics, the checked properties, and what is not guaranteed. */
 function firstTables(result: Result, document: ReportDocument): Markup {
   const properties = propertyTableOf(result, document);
   const { charts, figures, figureNotes = [] } = document;
@@ -92,6 +92,7 @@ function renderSection({ id, title, lead, blocks }: Section, withLegend: boolean
 }
 
 /**
+ * Renders one block of a report as HTML.
  * @param id the prefix of the anchors in the block
  * @param title the label for screen readers
  * @param verdictText the text of the verdict, if the block is shown beside it
@@ -214,7 +215,7 @@ ${trusted(page.results.map(embedResult).join("\n"))}
 `);
 }
 
-/** A section's heading; the section takes its name from it. */
+/** Renders a section's heading, which also serves as the section's accessible name. */
 function heading(id: string, title: string, lead?: Fragment): Markup {
   return html`<h2 id="${id}-title">${title}</h2>${lead === undefined ? "" : html`<p class="lead">${lead}</p>`}`;
 }
@@ -284,7 +285,7 @@ function headlineOf(results: readonly Result[]): string {
     : `${plural(results.length, "report")}: ${enumerate(said)}.`;
 }
 
-/** What was run, in a few words. */
+/** A short label for one report in a bundle: the kind of run and its options. */
 function subjectOf(result: Result): string {
   if (result.kind !== "compare")
     return `${result.kind}: ${name(result.replay.replace(/^(npx )?harness \w+ ?/, "") || "defaults", 120)}`;

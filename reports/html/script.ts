@@ -8,7 +8,7 @@ const MARKERS = { copy: "data-copy", readout: "data-rows", timeline: "timeline",
  * and its content security policy holds the hash of their text.
  */
 export function scriptFor(page: string): string {
-  // Written by build/browser-scripts.mjs.
+  // Load the bundled browser scripts, which build/browser-scripts.mjs generates.
   const scripts: Record<string, string> = createRequire(import.meta.url)("#browser-scripts");
   const used = Object.entries(MARKERS).flatMap(([name, marker]) => (page.includes(marker) ? name : []));
   return [...used, "page"].map((name) => scripts[name]).join("");

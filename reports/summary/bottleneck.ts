@@ -4,13 +4,13 @@ import { formatMs, formatNumber } from "../format.ts";
 /** What limited a measurement, other than the lock. */
 export interface Bottleneck {
   what: "machine" | "harness";
-  /** The evidence, as part of a sentence. */
+  /** The evidence for the bottleneck, as a clause such as "its processors were 95% busy". */
   why: string;
 }
 
 /** The utilization at which a processor or event loop counts as saturated, because work then mostly waits. */
 const SATURATED = 0.9;
-/** If half of the jobs reach the queue later than this, the load is not the planned one. */
+/** If the median job is enqueued more than this long after its planned time, the load generator is reported as the bottleneck. */
 const LATE_JOBS_MS = 20;
 /** The tolerance for late timers. Node's timers fire up to 1 ms late on any machine. */
 const LATE_TIMER_MS = 2;

@@ -49,7 +49,7 @@ export function compareHeadline(result: CompareResult, withWord = true): string 
   }
 }
 
-/** The worst change, and the costs that explain it. */
+/** Describes a comparison's worst regression, and the costs that explain it, such as extra round trips or CPU time. */
 function describeRegression(regressed: readonly ComparedMetric[]): string {
   const isCause = ({ rule, metric }: ComparedMetric): boolean => rule === "exact" || metric === "cpu";
   const causes = enumerate(shorten(regressed.flatMap((one) => (isCause(one) && one.note) || [])));
@@ -83,7 +83,7 @@ function begin(word: string, sentence: string, withWord: boolean): string {
   return withWord ? `${word}: ${sentence}` : capital(sentence);
 }
 
-/** Whether the run was interrupted before both sides had played a round. */
+/** Whether a comparison was interrupted before base and head had each completed a round. */
 function nothingCompared({ status, rounds, metrics, correctness }: CompareResult): boolean {
   return status === "interrupted" && rounds.base + rounds.head + metrics.length + correctness.length === 0;
 }
@@ -119,7 +119,10 @@ function calibrationHeadline({ calibration = [] }: CompareResult): string {
   return `noise reaches ±${formatShare(worst.noise)} (${visible(worst.name, 80)}); ${consequence}.`;
 }
 
-/** The `--threshold` options with the widest threshold of each metric. Metrics whose default is enough are left out. */
+/**
+ * Suggests `--threshold` flags from a calibration of the machine's noise. Metrics whose default threshold is wide enough are
+ * omitted.
+ */
 export function thresholdFlags({ calibration = [] }: CompareResult): string[] {
   const widest = new Map<string, number>();
   for (const { metric, threshold } of calibration) widest.set(metric, Math.max(threshold, widest.get(metric) ?? 0));
@@ -128,7 +131,7 @@ export function thresholdFlags({ calibration = [] }: CompareResult): string[] {
     .map(([metric, threshold]) => `--threshold ${metric}=${Math.round(threshold * 100)}`);
 }
 
-/** Describes the two sides and the method: `old.html → new.html, 8 pairs of rounds interleaved on one machine.` */
+/** Describes the two compared runs and the method: `old.html → new.html, 8 pairs of rounds interleaved on one machine.` */
 export function compareSetting(result: CompareResult): string {
   const { paired, simulated, rounds, confirmed } = result;
   const [base, head] = sideNames(result);
@@ -142,7 +145,7 @@ export function compareSetting(result: CompareResult): string {
   return `${base} → ${head}, ${how}${again}.`;
 }
 
-/** The names that the user gave the two sides. If their commits differ, each has its branch and commit, too. */
+/** The names that the user gave the base and head runs. If their commits differ, each has its branch and commit, too. */
 export function sideNames({ base, head }: Pick<CompareResult, "base" | "head">): [string, string] {
   const differ = commitOf(base) !== commitOf(head);
   const nameOf = (side: ComparedSide) => {
@@ -172,7 +175,10 @@ export const failureWords = {
   improved: "Better",
 } as const;
 
-/** The metrics whose detection limits the summary names. The table of metrics has the thresholds of the others. */
+/**
+ * The metrics for which a comparison's summary states the smallest detectable slowdown. The table of metrics has the other
+ * thresholds.
+ */
 const LIMITS_SHOWN = ["acquire.p10", "acquire.p95", "acquire.p99", "fullLoad"];
 
 const RATIOS: Readonly<Record<string, string>> = {
@@ -215,7 +221,7 @@ export function describeSensitivity({ metrics, differences }: CompareResult): st
   ];
 }
 
-/** More failed jobs are worse than any slowdown. */
+/** The size of a metric's change, for sorting. A change in the number of failed jobs or calls outranks any slowdown. */
 const sizeOf = ({ effect, rule }: ComparedMetric): number =>
   rule === "count" ? Number.MAX_VALUE : Math.abs(Math.log1p(effect ?? 0));
 export const largestFirst = (a: ComparedMetric, b: ComparedMetric): number => sizeOf(b) - sizeOf(a);
@@ -234,7 +240,10 @@ export const mediansContradictEffect = ({ base, head, effect, judgedBy, rule }: 
 /** The longest comparison that a report will suggest running. */
 const LONGEST_MS = 6 * 3_600_000;
 
-/** Estimates how many pairs would give a clear result. The interval shrinks with the square root of their number. */
+/**
+ * Estimates how many pairs of base and head rounds would give a clear result. The interval shrinks with the square root of their
+ * number.
+ */
 export function suggestMorePairs({ metrics, rounds, paired, durationMs }: CompareResult): string | undefined {
   const open = metrics.filter(
     ({ gated, verdict, lo, hi }) => gated && verdict === "inconclusive" && lo !== null && hi !== null,
@@ -257,7 +266,7 @@ function looksWorse({ metrics }: CompareResult): ComparedMetric[] {
   return metrics.filter((metric) => metric.looksWorse);
 }
 
-/** The metrics to display: the gated ones, and any others that look worse. */
+/** The metrics to display: those that can fail the comparison, and any others that look worse. */
 export function metricsToShow(metrics: readonly ComparedMetric[]): ComparedMetric[] {
   return metrics.filter(({ gated, looksWorse: worse }) => gated || worse);
 }
@@ -291,12 +300,12 @@ export function shortNames(metrics: readonly ComparedMetric[]): string[] {
 
 const ownerOf = (name: string): string => name.slice(0, Math.max(0, name.lastIndexOf(": ")));
 
-/** "set-nx: acquire P50 +21.0 % (+15.2 to +28.1 %)". */
+/** Formats a metric's name with its change and interval, such as "set-nx: acquire p50 +21.0% (+15.2% to +28.1%)". */
 export function metricWithEffect(metric: ComparedMetric): string {
   return `${visible(metric.name, 80)} ${effectText(metric)}`;
 }
 
-/** The effect with its interval, or with the range of its rounds. */
+/** Formats a metric's relative change from base to head, with its confidence interval or its range over the rounds. */
 export function effectText({ metric, effect, lo, hi, isRange, rule }: ComparedMetric): string {
   if (effect === null) return nothing;
   if (rule === "exact") return `${formatChange(effect)} (exact)`;
@@ -318,7 +327,7 @@ export function metricValue({ unit }: Pick<ComparedMetric, "unit">, value: numbe
   return `${formatNumber(value, size >= 100 ? 0 : size >= 1 ? 2 : 4)} ${visible(unit, 20)}`.trim();
 }
 
-/** The value of one side, with the ratio from which the change is computed: "2,800 (70.0%)". */
+/** Formats a metric's base or head value, with the ratio from which the change is computed: "2,800 (70.0%)". */
 export function sideValue(metric: ComparedMetric, side: "base" | "head"): string {
   const [value, divisor] = [metric[side], metric.divisors?.[side]];
   if (value === null || divisor === undefined) return metricValue(metric, value);

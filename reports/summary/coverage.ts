@@ -4,7 +4,7 @@ import type { SimulationResult } from "../../harness/results/simulation-schema.t
 import type { Section } from "../document.ts";
 import { enumerate, formatNumber, plural, visible } from "../format.ts";
 
-/** The terminal leaves these counts out, so that a verdict stays short. */
+/** Builds the report section on the search's coverage. The terminal omits it, to keep the output short. */
 export const coverageSection = (sentences: readonly string[]): Section => ({
   id: "covered",
   title: "What the search tried",
@@ -16,7 +16,10 @@ export function describeCoverage(result: SimulationResult): string[] {
   return [describeDepth(result), describeCommands(result)].filter((sentence) => sentence !== undefined);
 }
 
-/** A caveat for a passing search that did not finish its single-fault pass, or never combined faults. The terminal shows it too. */
+/**
+ * A caveat for a passing search that did not try every fault at every kind of command, or never combined faults. The terminal shows
+ * it too.
+ */
 export function describeShallowSearch({
   schedulesByFaults = [],
   covered,
@@ -66,9 +69,10 @@ function describeCommands({ covered, isApp, shards }: SimulationResult): string 
   ].join(" ");
 }
 
-/** A stored result may have a name that this version does not know. */
+/** Returns a fault's display name. A name that this version does not know, as a stored result may have, is shown as it is. */
 function nameKind(stored: string, isApp = false): string {
-  // Use the raw fault name for `harness app`, because the display name assumes a simulation's shorter grace period.
+  // For `harness app`, show `worker-terminate` as it is. Its display name assumes a simulation's shutdown grace period, which is
+  // shorter.
   if (isApp && stored === "worker-terminate") return stored;
   const name = COMMAND_FAULTS.find((known) => known === stored);
   return name ? nameFault({ name }) : visible(stored, 40);

@@ -6,7 +6,7 @@ import { lockArms } from "./lock.ts";
 
 const MOST_KINDS = 6;
 
-/** "With 1.5 ms jitter (p99), 2 s Redis pause" */
+/** Describes the faults that a lock run injected, such as "With 1.5 ms jitter (p99), 2 s Redis pause". */
 export function describeConditions(result: LockResult): string {
   const described = listInjected(result).toSorted(byDisplayRank).map(describeFault);
   const kinds = groupBy(described, ({ kind, unit }) => `${kind}\n${unit}`);
@@ -36,7 +36,10 @@ const displayRankOf = ({ name }: FaultRecord): number =>
   LEADING.includes(name) ? LEADING.indexOf(name) : LEADING.length;
 const byDisplayRank = (a: FaultRecord, b: FaultRecord): number => displayRankOf(a) - displayRankOf(b);
 
-/** A failover that the sentinels began by themselves is recorded as a fault, but nobody injected it. */
+/**
+ * Lists the faults that Holdfast injected. It excludes failovers that Redis Sentinel started by itself, although they are recorded
+ * as faults.
+ */
 const listInjected = ({ faults }: LockResult): FaultRecord[] =>
   faults.filter(({ name, injectedAtMs }) => injectedAtMs !== null && name !== "failover");
 

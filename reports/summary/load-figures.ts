@@ -3,7 +3,7 @@ import type { ArmFigures, ArmResult, Latency } from "../../harness/results/lock-
 import { hasEnoughSamples } from "../../harness/statistics/quantiles.ts";
 import { formatMs, formatNumber, formatShare, nothing } from "../format.ts";
 
-/** One figure of a benchmark. Tables, plots and comparisons all read it from here. */
+/** The definition of one load-test metric, shared by tables, plots and comparisons. */
 export interface LoadFigure {
   /** The metric's name in `--threshold`. */
   metric: string;
@@ -120,7 +120,7 @@ export const hotKeyFigures = {
 
 const acquire = percentiles("acquire", "Acquire", ({ acquire }) => acquire);
 
-/** The metrics for `--rate max` with a separate key for each cycle. */
+/** The metrics for `--rate max` with a separate key for each acquire/release cycle. */
 export const cycleFigures = {
   cycles: cycles("Cycles/s"),
   acquireP50: acquire.p50,

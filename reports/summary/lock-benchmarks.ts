@@ -6,7 +6,7 @@ import { formatDuration, formatNumber, formatShare, plural, visible } from "../f
 import { findSaturation } from "./bottleneck.ts";
 import { describeConditions } from "./injected.ts";
 
-/** The heading of the metrics that a phase measured. */
+/** Describes the conditions of one measurement phase, such as the latency benchmark, as the heading above its metrics. */
 export function describePhase(phase: Phase, result: LockResult): string {
   const { latency = [], faults, plan } = result;
   switch (phase) {

@@ -28,7 +28,7 @@ const causeNames = new Map([
 /** A cause of duplicates in words. Rare faults keep their names. */
 export const nameCause = (cause: string): string => causeNames.get(cause) ?? visible(cause, 40);
 
-/** The causes that any of these arms has duplicates of, in a fixed order. */
+/** Lists the causes of duplicate jobs seen with any of these locks or baselines, in a fixed order. */
 export function listCauses(arms: readonly ArmResult[]): string[] {
   const seen = new Set(arms.flatMap(({ jobs }) => Object.keys(jobs.duplicatesByCause ?? {})));
   const faults = [...seen].filter((cause) => cause !== LONG_JOB && cause !== UNKNOWN_CAUSE).sort();
@@ -39,7 +39,7 @@ export function listCauses(arms: readonly ArmResult[]): string[] {
 export const headlineArms = (result: LockResult): ArmResult[] =>
   result.arms.filter((arm) => arm.role === "lock" || arm === mainBaseline(result));
 
-/** The short name of an arm. */
+/** The column heading for a lock or baseline, such as `set-nx` or `no lock`. */
 export const nameColumn = (arm: Pick<ArmResult, "name" | "role" | "lock">): string =>
   arm.role === "lock" ? armTitle(arm).name : armTitle(arm).role;
 
@@ -48,13 +48,13 @@ export type Duplicates = Pick<JobCounts, "executed" | "duplicated">;
 export const shareOfDuplicates = ({ executed, duplicated }: Duplicates): number =>
   executed === 0 ? 0 : duplicated / executed;
 
-/** "58 of 300 (19.3 %)". */
+/** Formats the number and share of duplicated jobs: "58 of 300 (19.3%)". */
 export const describeDuplicates = (jobs: Duplicates): string =>
   `${formatNumber(jobs.duplicated)} of ${formatNumber(jobs.executed)}${jobs.duplicated > 0 ? ` (${formatShare(shareOfDuplicates(jobs))})` : ""}`;
 
 /**
- * Whether acquires hit the burst after a pause, but never the pause itself. A queue that pauses with Redis delivers no jobs, so only
- * an in-flight acquire can be caught, and it would wait for the whole pause.
+ * Whether acquires overlapped the burst of jobs after a Redis pause, but never the pause itself. A queue that pauses with Redis
+ * delivers no jobs, so only an in-flight acquire can be caught, and it would wait for the whole pause.
  */
 function hasOnlyBursts(result: LockResult): boolean {
   const slowestMs = lockArms(result).flatMap(({ acquireInBursts }) => acquireInBursts?.maxMs ?? []);
@@ -63,7 +63,7 @@ function hasOnlyBursts(result: LockResult): boolean {
   return Math.max(...slowestMs) < Math.min(...pausesMs) / 2;
 }
 
-/** How the figures were measured. */
+/** Builds the notes that explain how a lock report's metrics were measured. */
 export function explainFigures(result: LockResult): string[] {
   return [
     ...explainBenchmarks(result),
@@ -93,7 +93,7 @@ function explainRedeliveryCheck(result: LockResult): string[] {
 
 function nameHarmlessFaults(result: LockResult): string[] {
   const { arms, faults } = result;
-  // Without a baseline, a fault may look harmless only because the lock prevented its duplicates.
+  // Call no fault harmless unless a no-lock baseline ran: the lock may simply have prevented that fault's duplicates.
   if (mainBaseline(result)?.jobs.duplicatesByCause === undefined) return [];
   const causes = listCauses(arms);
   const injected = new Set(faults.filter(({ injectedAtMs }) => injectedAtMs !== null).map(({ name }) => name));

@@ -15,7 +15,7 @@ import { DONE_CHECK, judgedHandler } from "./handler.ts";
 import { namePropertiesIn } from "./properties.ts";
 import { sweepHeadline } from "./sweep.ts";
 
-/** The result in one line. */
+/** The one-line verdict of a `harness lock` report. */
 export function headline(result: LockResult): string {
   const control = mainBaseline(result);
   const locks = lockArms(result);
@@ -111,7 +111,7 @@ const trialNames: Readonly<Record<string, (lease: string) => string>> = {
   "slow-network": (lease) => `Renewal of a lease of ${lease}`,
 };
 
-/** One line for each trial, and for each lock that was searched in virtual time. */
+/** Summarizes each extra failure scenario, and each lock's virtual-time search, in one line. */
 export function trialSentences(result: LockResult): string[] {
   return [...realTrialSentences(result), ...(result.explored ?? []).map(exploredSentence)];
 }
@@ -204,7 +204,10 @@ function changed(jobs: number): string {
   return jobs > 0 ? `removed ${plural(jobs, "duplicate")}` : `added ${plural(-jobs, "duplicate")}`;
 }
 
-/** The upper bounds of the duplicate rate. Fault windows count as independent samples, and jobs do not. */
+/**
+ * Describes each lock's upper confidence bound on the duplicate rate. Each period with a fault counts as an independent sample, but
+ * jobs do not.
+ */
 export function boundsSentences(result: LockResult): string[] {
   const locks = new Set(lockArms(result).map(({ name }) => name));
   return result.bounds.filter(({ arm }) => locks.has(arm)).map(boundsSentence);
@@ -336,7 +339,7 @@ function recoverySentences({ arms, faults }: Pick<LockResult, "arms" | "faults">
   });
 }
 
-/** The control whose only difference from a lock arm is that it does not acquire and release. Undefined with `--rate max`. */
+/** Finds the no-lock baseline that differs from a lock's run only by skipping acquire and release. Undefined with `--rate max`. */
 export function mainBaseline(result: LockResult): ArmResult | undefined {
   const controls = result.arms.filter((arm) => arm.role === "control");
   return controls.find((arm) => !isUncheckedBaseline(arm)) ?? controls[0];
@@ -346,7 +349,7 @@ export function lockArms(result: LockResult): ArmResult[] {
   return result.arms.filter((arm) => arm.role === "lock");
 }
 
-/** Whether an arm is the second baseline, which has neither a lock nor a redelivery check. */
+/** Whether a result belongs to the baseline that has neither a lock nor the "already done?" check. */
 export function isUncheckedBaseline(arm: NamedArm): boolean {
   return arm.role === "control" && (arm.lock === "none-literal" || arm.name === "none-literal");
 }

@@ -14,7 +14,7 @@ export const verdictWords: Record<
   "not-applicable": { sign: "–", word: "not applicable", tone: "quiet" },
 };
 
-/** The cell of a lock in a scenario; absent where it was not asked for. */
+/** Finds the matrix's result for one lock in one scenario. Undefined if that pair was not requested. */
 export function cellOf({ cells }: MatrixResult, lock: string, scenario: string): MatrixCell | undefined {
   return cells.find((cell) => cell.lock === lock && cell.scenario === scenario);
 }
@@ -25,7 +25,10 @@ export function matrixWord(result: MatrixResult): string | undefined {
   return result.status === "passed" && (open || unjudgedLocks(result).length > 0) ? "finished" : undefined;
 }
 
-/** The result, the most important sentence first. It also names the locks that have no verdict in any scenario. */
+/**
+ * Summarizes a `harness matrix` run, the most important sentence first. It also names the locks that have no verdict in any
+ * scenario.
+ */
 export function matrixSentences(result: MatrixResult): string[] {
   const { locks } = result;
   if (result.status === "interrupted") return [interruptedHeadline];
@@ -64,7 +67,10 @@ function rankOf({ root }: Cause): number {
   return tagOf(root) === "exclusion: broken promise" ? 1 : 0;
 }
 
-/** The cause to look at first: the most frequent one of the lowest rank. Locks that are broken on purpose do not count. */
+/**
+ * Picks the failure cause that a matrix report highlights: the most frequent one, preferring diagnosed defects. Deliberately broken
+ * locks are excluded.
+ */
 export function mainCause(result: MatrixResult): Cause | undefined {
   const onPurpose = deliberatelyBrokenLocks(result);
   const causes = result.cells
@@ -74,11 +80,11 @@ export function mainCause(result: MatrixResult): Cause | undefined {
   return causes.toSorted((a, b) => rankOf(a) - rankOf(b) || times(b) - times(a))[0];
 }
 
-/** The locks that are broken on purpose. They are expected to break, so their cells are counted separately. */
+/** The names of the matrix's deliberately broken locks. They are expected to fail, so their results are counted separately. */
 export const deliberatelyBrokenLocks = ({ locks }: Pick<MatrixResult, "locks">): ReadonlySet<string> =>
   new Set(locks.filter(({ brokenOnPurpose }) => brokenOnPurpose).map(({ name }) => name));
 
-/** The number of cells with each verdict, without the locks that are broken on purpose. */
+/** Counts the matrix's lock/scenario pairs by verdict, excluding deliberately broken locks. */
 function cellCounts(result: MatrixResult): Record<CellVerdict, number> {
   const onPurpose = deliberatelyBrokenLocks(result);
   const counts = { held: 0, broke: 0, hung: 0, unknown: 0, "not-applicable": 0 };
@@ -135,7 +141,7 @@ function describeLockOutcomes(result: MatrixResult): string[] {
 export const isFailedCell = ({ verdict }: MatrixCell) => verdict === "broke" || verdict === "hung";
 export const isJudged = (cell: MatrixCell) => cell.verdict === "held" || isFailedCell(cell);
 
-/** The locks that have no verdict in any cell. */
+/** The locks that neither passed nor failed in any scenario of the matrix. */
 function unjudgedLocks({ cells, locks }: MatrixResult): { name: string }[] {
   return locks.filter(({ name }) => !cells.some((cell) => cell.lock === name && isJudged(cell)));
 }
@@ -144,7 +150,7 @@ export function matrixSetting({ locks, scenarios, cells, seed, durationMs }: Mat
   return `${plural(locks.length, "lock")} × ${plural(scenarios.length, "case")}, ${plural(cells.length, "cell")}, seed ${seed}, ${formatDuration(durationMs)} in all.`;
 }
 
-/** "exclusion, fencing (in 3 of 5 runs)". */
+/** Lists the checks that a lock failed in one scenario, such as "exclusion, fencing (in 3 of 5 runs)". */
 export function cellDetail({ verdict, checks, n, broke }: MatrixCell): string {
   const times = n > 1 && verdict !== "not-applicable" ? ` (in ${broke} of ${n} runs)` : "";
   return `${checks.map((check) => visible(check, 40)).join(", ")}${times}`.trim();
@@ -156,8 +162,8 @@ function names(locks: readonly { name: string }[]): string {
 }
 
 /**
- * The effect of a cell on the status of the run. A broken cell `fails` the run only with `--fail-on`. In a self-test, a
- * cell fails if its verdict is not the expected one. `open`: the cell leaves the run without a verdict.
+ * How one lock/scenario result affects the matrix's status. It `fails` the run if `--fail-on` selects it, or if a self-test expected
+ * another verdict. `open` leaves the run without a verdict.
  */
 export type CellWeight = "fails" | "open" | "counts not";
 

@@ -56,10 +56,10 @@ export const stateMarks: Readonly<Record<PropertyRow["state"], { sign: string; t
   "not tested": { sign: "?", tone: "strong" },
 };
 
-/** Results store a check that passed as "held", which a reader would confuse with holding a lock. */
+/** Displays the stored state "held" as "passed", because a reader would confuse it with holding a lock. */
 export const stateLabel = (state: string): string => (state === "held" ? "passed" : state);
 
-/** Results store the sequential baseline of replicas as "calm run", a name that must stay the same for scripts. */
+/** Displays the property name "calm run" as "sequential baseline". The stored name cannot change, because users' scripts read it. */
 export const nameLabel = (name: string): string => name.replace(/^calm run(?=s?$)/, "sequential baseline");
 
 /** An extra "not tested" row, so that an interrupted run's table does not look like a pass. */
@@ -177,7 +177,7 @@ function causesFor(property: Property, causes: readonly ShownCause[]): ShownCaus
   });
 }
 
-/** `mutual exclusion and jobs`: the names of the properties in this state. */
+/** Lists the names of the properties in a given state, such as `mutual exclusion and jobs`. */
 export const namePropertiesIn = (state: Property["state"], properties: readonly Property[] = []): string =>
   enumerate([
     ...new Set(properties.filter((one) => one.state === state).map(({ name }) => visible(nameLabel(name), 80))),

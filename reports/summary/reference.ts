@@ -5,7 +5,7 @@ export type LockCall = "acquire" | "release";
 
 type Timed = Pick<ArmFigures, "acquireOutsideFaults" | "release" | "reference">;
 
-/** The calls of the lock, and the plain round trips that were sent beside them. */
+/** Returns the latency of a lock's acquires or releases, and that of the plain Redis round trips timed alongside them. */
 export function callsWithReference(
   { acquireOutsideFaults, release, reference }: Timed,
   call: LockCall,
@@ -21,6 +21,6 @@ export function inRoundTrips(figures: Timed, call: LockCall): number | undefined
   return calls?.p50Ms && reference?.p50Ms ? calls.p50Ms / reference.p50Ms : undefined;
 }
 
-/** "1.2 ×", "260 ×". */
+/** Formats a factor, such as "1.2 ×" or "260 ×". */
 export const formatMultiple = (multiple: number): string =>
   `${multiple < 10 ? multiple.toFixed(1) : formatNumber(multiple)} ×`;

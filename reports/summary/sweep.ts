@@ -19,10 +19,7 @@ export function nameKnee({ heldPerSecond, failedPerSecond }: Knee): string {
 export const listArms = ({ points }: Sweep): SweepPoint[][] =>
   [...groupByArm(points).values()].sort((a, b) => Number(a[0]!.role === "lock") - Number(b[0]!.role === "lock"));
 
-/**
- * A sweep's one-line result.
- * @param nameArm returns an arm's display name
- */
+/** The one-line verdict of a `harness lock --sweep` report. @param nameArm returns the display name of a lock or baseline */
 export function sweepHeadline(sweep: Sweep, nameArm: (point: SweepPoint) => string): string {
   const arms = listArms(sweep).map(([first]) => first!);
   const locks = arms.filter(({ role }) => role === "lock");
@@ -59,7 +56,7 @@ export function findKneeBottleneck(
   return { what: "harness", why: `without a lock, the backlog grew at ${formatSweptValue("rate", withoutLock)}` };
 }
 
-/** One line on what was run. */
+/** Describes a `--sweep` run in one line, including its steps, rounds and workers. */
 export function describeSweep({ config, plan }: LockResult, { of, points }: Sweep): string {
   const rounds = plural(Math.max(0, ...points.map(({ rounds }) => rounds.length)), "round");
   const steps = plural(new Set(points.map(({ value }) => value)).size, "step");

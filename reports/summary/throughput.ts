@@ -7,13 +7,13 @@ import { formatNumber } from "../format.ts";
 export interface Throughput {
   withLock: number;
   withoutLock: number;
-  /** withLock / withoutLock - 1. */
+  /** The relative throughput change that the lock causes: withLock / withoutLock - 1. */
   change: number;
-  /** The 95 % interval of the change. Undefined: there is only one pair of slices. */
+  /** The 95% confidence interval of the throughput change. Undefined if there is only one sample with the lock and one without. */
   interval: readonly [low: number, high: number] | undefined;
 }
 
-/** Averages the throughput slices. Undefined if no job completed without the lock. */
+/** Averages the throughput samples taken with and without the lock. Undefined if no job completed without the lock. */
 export function summariseThroughput(slices: FullLoadSlices): Throughput | undefined {
   const [withLock, withoutLock] = [mean(slices.withLock), mean(slices.withoutLock)];
   if (withLock === null || !withoutLock) return undefined;
@@ -26,12 +26,12 @@ export function summariseThroughput(slices: FullLoadSlices): Throughput | undefi
   };
 }
 
-/** "−24% (95% CI −31 to −18)". */
+/** Formats the lock's effect on throughput, such as "−24% (95% CI −31 to −18)". */
 export function describeThroughputChange({ change, interval }: Throughput): string {
   const signed = (share: number) => `${share < 0 ? "−" : "+"}${formatNumber(Math.abs(100 * share))}`;
   return `${signed(change)}%${interval ? ` (95% CI ${interval.map(signed).join(" to ")})` : ""}`;
 }
 
-/** A measurement of a few seconds supports only two significant digits. */
+/** Rounds a throughput to two significant digits, because a measurement of a few seconds supports no more. */
 export const formatJobsPerSecond = (rate: number | undefined): string =>
   formatNumber(rate && Number(rate.toPrecision(2)));

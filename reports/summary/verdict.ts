@@ -38,7 +38,7 @@ function offerAccept(spoken: SpokenVerdict, result: Result): SpokenVerdict {
 
 function speakOfFindings(result: Result): SpokenVerdict {
   const hasKnown = result.known?.some(({ outcome }) => outcome === "occurred");
-  // A simulation's verdict already describes only its new finding.
+  // A simulation's verdict needs no rewording for known findings, because it already describes only the new one.
   if (!hasKnown || result.kind === "simulation" || result.status === "interrupted") return speakByKind(result);
   if (result.status !== "failed")
     return { word: undefined, headline: visible(result.statusReason, 1000), reason: undefined };
@@ -129,7 +129,7 @@ const checkOutcomes = {
 const NEXT_AFTER_BASELINE =
   "Next: `npx harness init` writes my-replicas.ts, a template for testing your own sync code.";
 
-/** Readers might take exit code 0 to mean that all locks passed. */
+/** Added to a matrix's verdict, because readers might otherwise take exit code 0 to mean that all locks passed. */
 const exitCodeSentence = "This does not fail the command. Use `--fail-on` to change that.";
 
 /** Whether a convergence run's status reason adds to its headline. False if replicas failed, or if a `--zoo` run has a verdict. */

@@ -71,7 +71,10 @@ function renderSummary(
   ].map((lines) => lines.filter((line) => line !== "").join("\n"));
 }
 
-/** The verdict and its evidence come last, so that they are still on the screen when the run is over. */
+/**
+ * Renders the full report for the terminal. The verdict and its evidence come last, so that they are still on the screen when the
+ * run ends.
+ */
 function renderDocument(result: Result, document: ReportDocument, { paint, width, folder }: Screen): string[] {
   const { setting, sections, evidence, overview, figures, figureNotes = [], warnings = [] } = document;
   const verdict = spokenVerdict(result);
@@ -104,12 +107,15 @@ function renderSection({ title, lead, blocks }: Section, paint: Paint, width: nu
   return `${heading.join("\n")}\n${shown.join("\n\n")}`;
 }
 
-/** @param verdictText the text of the verdict, if the block is shown beside it */
+/**
+ * Renders one block of a report for the terminal.
+ * @param verdictText the text of the verdict, if the block is shown beside it
+ */
 export function renderBlock(block: Block, paint: Paint, width: number, verdictText?: string): string {
   if (typeof block === "string") return paragraph(visible(block, 1500), width);
   if ("list" in block) return block.list.map((text) => paragraph(visible(text, 1500), width, "  ", "")).join("\n");
   if ("table" in block) return renderTable(block.table, paint, width);
-  // Only the worst cause is shown with its events. The page has the events of all causes.
+  // The terminal prints history events only for the failure beside the verdict. The HTML report has them for every failure.
   if ("causes" in block)
     return renderCauses(block.causes, paint, width, { verdictText, brief: verdictText === undefined });
   if ("code" in block) return `  ${paint.link(visible(block.code, 2000))}`;
@@ -201,7 +207,8 @@ function renderCause(
   return [
     title,
     ...said.map((sentence) => paragraph(visible(sentence, 1500), width, "  ")),
-    // If several defects have steps, only the first defect also shows its events.
+    // To keep the terminal output short, a defect with reproduction steps also prints its history events only if it is the first
+    // defect.
     ...(brief ? [] : proofLines(cause, paint, width, verdictText !== undefined)),
     ...listConsequences(cause, consequences).map((line) => paragraph(visible(line, 300), width, "    ", "  ")),
     paint.quiet(paragraph(`Finding type: ${findings.map((found) => visible(tagOf(found))).join(", ")}`, width, "  ")),
@@ -213,7 +220,10 @@ function renderCause(
 const RESTATES_EVENT =
   /^worker \d+( (asks for|is granted) \S+| ends its hold \(release\)| holds the lock from here|'s key is expired)$|^(a fault begins|and it is granted)$/;
 
-/** The steps of an example, or the events of the first finding in order. They are indented by four spaces. */
+/**
+ * Formats a failure's evidence for the terminal: a counterexample's steps, or the first finding's events. Lines are indented by four
+ * spaces.
+ */
 export function proofLines(
   { findings, steps, example }: ShownCause,
   paint: Paint,

@@ -72,7 +72,7 @@ const narrowestText = 16;
  * first column repeated.
  */
 export function renderTable({ head, align, rows, narrow }: Table, paint: Paint, width: number): string {
-  // Some headings have a second line above them.
+  // Build an extra header line for the small text that some column headings have above them.
   const above = head.map((cell) => (typeof cell === "object" && cell.small ? cell.small : ""));
   const lines = [above, head, ...rows.filter((row) => !isHeadingRow(row, head))];
   const widths = head.map((_, index) => Math.max(...lines.map((row) => columns(cellText(row[index])))));

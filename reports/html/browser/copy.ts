@@ -9,7 +9,7 @@ enhance("[data-copy]", (button) => {
       button.textContent = "Copied";
       setTimeout(() => button.replaceChildren("Copy"), 1500);
     } catch {
-      // Without access to the clipboard, the user copies the selection.
+      // If the clipboard is unavailable, select the text so that the user can copy it by hand.
       getSelection()?.selectAllChildren(code);
     }
   });

@@ -5,7 +5,7 @@ export const all = <Found extends Element = HTMLElement>(selector: string, withi
   ...within.querySelectorAll<Found>(selector),
 ];
 
-/** Calls `setUp` for each matching element, including those that are unfolded later. */
+/** Calls `setUp` for each matching element, including those added later when a collapsed section is expanded. */
 export function enhance(selector: string, setUp: (element: HTMLElement) => void): void {
   all(selector).forEach(setUp);
   document.addEventListener(UNFOLDED, ({ target }) => all(selector, target as Element).forEach(setUp));

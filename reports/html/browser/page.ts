@@ -1,4 +1,4 @@
-// What every page has: the theme button, folded evidence, and printing.
+// The script that every HTML report includes. It handles the theme button, collapsed sections and printing.
 import { all, UNFOLDED } from "./dom.ts";
 
 const root = document.documentElement;
@@ -9,7 +9,7 @@ document.getElementById("theme")?.addEventListener("click", () => {
   root.dataset.theme = isDark ? "light" : "dark";
 });
 
-/** Opens a section. With JavaScript enabled, its noscript element holds unparsed text until then. */
+/** Expands a collapsed section and renders its content, which was stored unparsed in a noscript element until now. */
 function unfold(details: HTMLDetailsElement): void {
   details.open = true;
   const stored = details.querySelector(":scope>noscript");

@@ -12,7 +12,7 @@ export function listTicks(firstMs: number, lastMs: number, count: number, roundM
     for (let n = 0; n * stepMs < lastMs + stepMs / 1e6; n++) ticks.push([n * stepMs, label(n * stepMs)]);
     return ticks;
   }
-  // Where rounds are narrow, only some of them have a label.
+  // Label only every nth round on the time axis if the rounds are too narrow for all labels to fit.
   const labelEvery = Math.ceil(roughMs / roundMs);
   for (let round = Math.floor(firstMs / roundMs); round * roundMs < lastMs; round++) {
     for (let n = round % labelEvery ? 1 : 0; n * stepMs < roundMs - stepMs / 2; n++)

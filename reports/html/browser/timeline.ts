@@ -134,7 +134,7 @@ enhance(".timeline", (box) => {
   svg.addEventListener(
     "wheel",
     (event) => {
-      // The wheel scrolls the page until the timeline has been clicked.
+      // Let the mouse wheel scroll the page instead of zooming, unless the timeline has the focus or Ctrl is pressed.
       if (!event.ctrlKey && !box.contains(document.activeElement)) return;
       event.preventDefault();
       zoom(event.deltaY > 0 ? 1.25 : 0.8, placeAt(event));

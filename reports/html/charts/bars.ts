@@ -25,7 +25,7 @@ export function duplicateBars(all: readonly DuplicateBar[]): Markup {
 
 export interface Bar {
   label: string;
-  /** The value in words, beside the label. */
+  /** The bar's formatted value, shown beside its label. */
   text: string;
   value: number;
   range?: readonly [low: number, high: number] | undefined;
@@ -38,7 +38,7 @@ interface Bars {
   title: string;
   note?: string | undefined;
   bars: readonly Bar[];
-  /** The axis reaches at least this far. */
+  /** The minimum upper end of the chart's value axis. */
   leastEnd: number;
   formatTick(value: number): string;
 }
@@ -62,7 +62,7 @@ export function valueBars({ title, note, bars, leastEnd, formatTick }: Bars): Ma
 interface LockThroughput {
   label: string;
   series: SeriesName;
-  /** A result from before 0.5 has only the two rates. */
+  /** Peak jobs per second with and without the lock. Results from before 0.5 have no confidence interval. */
   throughput: Throughput | { withLock: number; withoutLock: number | undefined };
 }
 
@@ -124,7 +124,7 @@ export function benchmarkDots(benchmarks: readonly Benchmark[]): Markup {
 
 interface Dots {
   title: string;
-  /** For screen readers. Default: the title. */
+  /** The chart's label for screen readers. Default: its title. */
   label?: string;
   note: string;
   format(value: number): string;
@@ -132,7 +132,7 @@ interface Dots {
   rows: readonly { name: string; value: number; range: readonly [number, number] | undefined }[];
 }
 
-/** A row for each value, with a line for its range. */
+/** Draws a dot plot with one row per value, and a line for each value's range. */
 export function dotsWithRanges({ title, label = title, note, format, formatTick = format, rows }: Dots): Markup {
   // Cap the axis, so that one outlier round cannot squeeze all the dots together. Longer range lines are clipped.
   const widest = Math.max(...rows.map(({ value, range }) => Math.max(value, range?.[1] ?? 0)));
@@ -146,7 +146,7 @@ export function dotsWithRanges({ title, label = title, note, format, formatTick 
   return html`<figure class="bars"><figcaption>${title}<small>${note}</small></figcaption><svg height="${bottom + 20}" role="img" aria-label="${label}">${ticks}<g class="s1">${drawn}</g></svg></figure>`;
 }
 
-/** Counts by name as bars. A zero is shown, too. */
+/** Draws named counts as a bar chart, including counts of zero. */
 export function countBars(
   id: string,
   title: string,

@@ -6,7 +6,7 @@ import { eventShapes } from "./timeline.ts";
 
 export interface ChartSize {
   width: number;
-  /** Phone width: fewer ticks, labels above instead of beside. */
+  /** True to draw the chart for a phone: with fewer ticks, and labels above the rows instead of beside them. */
   compact: boolean;
 }
 
@@ -30,7 +30,7 @@ export interface Figure {
   /** The width of the drawing on a desktop, in SVG units. */
   width?: number;
   draw(size: ChartSize): Markup;
-  /** The chart's numbers. */
+  /** The chart's data, shown as a collapsible table. */
   table?: ChartTable;
 }
 
@@ -115,7 +115,7 @@ export function countScale(highest: number, { top, bottom }: Plot, ticks = 4): V
   return { at: scale, ticks: values.map((value) => ({ value, label: String(value) })) };
 }
 
-/** Horizontal lines with their values at the left. */
+/** Draws a chart's horizontal grid lines, with their value labels on the left. */
 export function valueAxis(scale: ValueScale, { left, right }: Plot): Markup[] {
   return scale.ticks.map(({ value, label }) => {
     const y = scale.at(value);
@@ -150,7 +150,7 @@ interface FaultStyle {
   pattern: string;
 }
 
-/** Class and fill of a fault's window; an unknown style is drawn as a network fault, hatched. */
+/** The CSS class and SVG fill that shade a fault's time span in a chart. An unknown style is drawn as a hatched network fault. */
 export function fillOf(style: FaultStyle): { className: string; fill: string } {
   const colour = colours.find((known) => known === style.colour) ?? "network";
   const shape = shapes.find((known) => known === style.pattern) ?? "hatch";

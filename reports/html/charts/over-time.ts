@@ -17,7 +17,7 @@ import {
 } from "./figure.ts";
 import { type TimeScale, timeScale } from "./timeline.ts";
 
-/** The time-series data that the chart needs from an arm or a user's program. */
+/** The time-series data that the chart needs from a lock, a no-lock baseline or a user's program. */
 type Timed = Pick<ArmResult, "name" | "series" | "seriesStepMs" | "role" | "acquires"> & {
   jobs: Pick<JobCounts, "offered" | "duplicated">;
 };
@@ -33,13 +33,13 @@ const lockHeight = 120;
 const controlHeight = 44;
 const rateHeight = 70;
 const bandHeight = 7;
-/** The maximum number of fault kinds that get a lane and a legend entry. */
+/** The maximum number of fault kinds that get their own row and legend entry in the run's time chart. */
 const maxKinds = 8;
 
 /**
- * A whole run on one time axis. Every acquire is a dot. A red mark shows where a second run of a job began. Below are
- * the jobs done in each second, and each kind of fault has a lane below its arm, so that faults never cover each other.
- * It zooms like the timeline of a finding.
+ * A whole run on one time axis. Every acquire is a dot. A red mark shows where a second run of a job began. Below are the jobs done
+ * in each second, and each kind of fault has its own row below its lock or baseline, so that faults never cover each other. It zooms
+ * like the timeline of a finding.
  */
 export function runOverTime(arms: readonly TimedArm[], faults: readonly FaultRecord[], loadMs: number): Markup {
   if (arms.every(({ arm }) => arm.series.length === 0)) return html``;
@@ -83,7 +83,7 @@ interface RunTime {
   /** The length of the longest round, from the start of its load until its last job was done. */
   roundMs: number;
   place: TimeScale;
-  /** The time on the common axis, on which the rounds follow each other. */
+  /** Converts a time within a round to the chart's time axis, on which the rounds are placed end to end. */
   at(round: number, ms: number): number;
 }
 
@@ -139,7 +139,7 @@ function drawArm(
   };
 }
 
-/** Plots completed jobs per second, with one line for each arm. */
+/** Plots completed jobs per second, with one line for each lock or baseline. */
 function drawRates(arms: readonly TimedArm[], binned: readonly Binned[], time: RunTime, panel: Panel): Drawn {
   const perSecond = (value: number, index: number) => (value * 1000) / (binned[index]?.stepMs ?? 1000);
   const highest = Math.max(
@@ -243,9 +243,9 @@ interface Binned {
 }
 
 /**
- * A series with at most `most` steps over all rounds. When several steps become one, their counts are added.
- * Quantiles cannot be added: the step then has the median of the P50 values, and the highest of the other quantiles,
- * so that nothing looks better than it was.
+ * Downsamples a time series to at most `most` steps over all rounds. When several steps become one, their counts are added.
+ * Quantiles cannot be added: the step then has the median of the P50 values, and the highest of the other quantiles, so that nothing
+ * looks better than it was.
  */
 export function rebin(arm: Pick<ArmResult, "series" | "seriesStepMs">, most: number): Binned {
   const rounds = new Set(arm.series.map(({ round }) => round)).size;

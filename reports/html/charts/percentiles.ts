@@ -25,7 +25,7 @@ interface SpectrumSeries {
 const shares = [0, 0.5, 0.9, 0.99, 0.999, 0.9999, 0.99999, 0.999999];
 const shareNames = ["0", "50%", "90%", "99%", "99.9%", "99.99%", "99.999%", "99.9999%"];
 
-/** Latency by percentile on the axis of HdrHistogram, where each step to the right is ten times rarer; arms overlaid. */
+/** Plots latency by percentile, with one line per series. As in HdrHistogram plots, each step to the right is ten times rarer. */
 export function percentileSpectrum(
   { id, title, width = 1040 }: Pick<Figure, "id" | "title" | "width">,
   all: readonly SpectrumSeries[],
@@ -130,7 +130,7 @@ function fromHistogram(hdr: string, shares: readonly number[]): CurvePoint[] | u
     if (values.length === 0) return undefined;
     return withoutRepeats(values.map(({ valueMs }, index) => ({ share: shares[index] ?? 0, ms: valueMs })));
   } catch {
-    // The histogram may be damaged or in another format. The stored percentiles are still valid.
+    // If the stored histogram is damaged or in another format, the chart falls back to the stored percentiles.
     return undefined;
   }
 }

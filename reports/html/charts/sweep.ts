@@ -40,7 +40,7 @@ const AXIS_NAMES: Readonly<Record<SweptOption, string>> = {
   keys: "keys",
 };
 
-/** One figure against the swept value, with a line for each arm. */
+/** Plots one metric against the option that `--sweep` varies, with a line for each lock or baseline. */
 export function sweepChart(id: string, of: SweptOption, shown: LoadFigure, lines: readonly SweepLine[]): Markup {
   const curves = lines
     .map(({ points, ...curve }) => ({ ...curve, marks: points.flatMap((point) => markPoint(point, shown)) }))
@@ -114,7 +114,7 @@ function linearScale({ unit }: LoadFigure, highest: number, { top, bottom }: Plo
   return { at: scale, ticks: scale.ticks(4).map((value) => ({ value, label: label(value) })) };
 }
 
-/** The width of the longest label of a tick. */
+/** The minimum distance between axis ticks, which is the width of the longest tick label. */
 const TICK_ROOM = 48;
 
 /** Leaves out the values whose labels would touch the one before. */

@@ -20,8 +20,8 @@ const laneHeight = 56;
 const faultRowHeight = 16;
 
 /**
- * The workers of an excerpt, one below the other: who held the lock, who was paused and who wrote, and when. Positions
- * are percentages of the width, so that one drawing fits every window. The page's script zooms by changing them.
+ * Draws a finding's timeline with a row for each worker: who held the lock, who was paused and who wrote, and when. Positions are
+ * percentages of the width, so that one drawing fits every window. The page's script zooms by changing them.
  * @param near the faults that the run recorded for the same time
  */
 export function eventTimeline(evidence: readonly Evidence[], label: string, near: readonly FaultSpan[] = []): Markup {
@@ -94,7 +94,7 @@ export function timeScale(endMs: number): TimeScale {
   };
 }
 
-/** `j2/1@2.1` -> `job j2`, and `j2/3@2.1` -> `job j2, delivery 3`. */
+/** Turns a job execution's id into a label: `j2/1@2.1` becomes `job j2`, and `j2/3@2.1` becomes `job j2, delivery 3`. */
 const executionText = (execution: string): string =>
   execution.replace(/^(.*)\/(\d+)@[\d.]+$/, (_, job, nth) => `job ${job}${nth === "1" ? "" : `, delivery ${nth}`}`);
 
@@ -104,11 +104,11 @@ const laneTitle = ({ worker, execution }: Pick<Lane, "worker" | "execution">, y:
 function drawLane(lane: Lane, index: number, place: TimeScale, y: number): Markup {
   const colour = laneColours[index % laneColours.length] ?? "s1";
   let lastNumber = Number.NEGATIVE_INFINITY;
-  // A lane's last command often caused the violation, so its label takes priority.
+  // A worker's last Redis command often caused the violation, so its label takes priority over nearby labels in the timeline.
   const last = lane.marks.at(-1);
   const marks = lane.marks.map(({ kind, atMs, number, command }) => {
     const hidesLast = last?.command && number !== last.number && place.share(last.atMs) - place.share(atMs) <= 6;
-    // Where marks are close together, only some have a number, so that the numbers also fit on a phone.
+    // Where events are close together in the timeline, number only some of them, so that the numbers fit even on a phone.
     const numbered = !hidesLast && place.share(atMs) - lastNumber > 6;
     if (numbered) lastNumber = place.share(atMs);
     return html`<use href="#shape-${shapes[kind]}" x="${place.at(atMs)}" y="${y}" data-n="${number}"/>${numbered && html`<text class="number halo" x="${place.at(atMs)}" y="${y - 10}" text-anchor="${place.share(atMs) > 96 ? "end" : "middle"}">${number}${command !== undefined && ` ${clip(command, 12)}`}</text>`}`;
@@ -141,12 +141,12 @@ function within(
   return html`<text class="${className}" x="${place.at((fromMs + until) / 2)}" y="${y + 4}" text-anchor="middle">${text}</text>`;
 }
 
-/** A fault that hits everyone: shaded over all lanes, its name in a row above them. */
+/** Draws a fault that affects all workers as a shaded band across the timeline, with its name above. */
 function drawFault(fault: FaultSpan, place: TimeScale, labelTop: number, { top, bottom }: Band): Markup {
   return html`<rect class="f-redis window" x="${place.at(fault.fromMs)}" y="${top}" width="${place.length(fault.fromMs, fault.toMs)}" height="${bottom - top}" fill="url(#p-redis-hatch)"/>${nameOf(fault, place, labelTop + 12, "f-redis window-label")}`;
 }
 
-/** Draws a single worker's fault in that worker's lanes. */
+/** Draws a fault that hit a single worker, such as a pause, in that worker's rows of the timeline. */
 function drawStop(
   fault: FaultSpan,
   lanes: readonly Pick<Lane, "worker">[],
@@ -162,10 +162,10 @@ const workerFaults: Readonly<Record<string, string>> = {
   "worker-terminate": "ended",
 };
 
-/** The label of a fault in a worker's lane. It says "by this test", so that nobody takes the fault for an accident. */
+/** The label of a fault in a worker's timeline row. It says "by this test", so that nobody takes the fault for an accident. */
 const inLane = ({ name }: FaultSpan) => ({ name: `${workerFaults[name] ?? name} by this test`, target: "" });
 
-/** The label of a fault, on the side that has room. */
+/** Draws a fault's label at the start or the end of its time span, whichever has more room. */
 function nameOf({ name, target, fromMs, toMs }: FaultSpan, place: TimeScale, y: number, className: string): Markup {
   const atStart = place.share(fromMs) < 50;
   return html`<text class="${className}" x="${place.at(atStart ? fromMs : toMs)}" y="${y}" text-anchor="${atStart ? "start" : "end"}">${clip(`${name} ${target}`.trim(), 26)}</text>`;
