@@ -12,7 +12,7 @@ import type { LockProbeResult } from "./module-probe/make-lock.ts";
 const LIMITS = { processorS: 15, waitMs: 60_000 };
 /** The wall-clock limit for a module that blocks without using the CPU, for example in a synchronous child process. */
 const BLOCKED_MS = 600_000;
-/** How many modules are probed at the same time. */
+/** The maximum number of child processes that test-load users' modules concurrently. */
 const LANES = 2;
 /** A message from the process that test-loads a module: loading has started, ended or timed out, or the details of the loaded lock. */
 export type ProbeMessage = "begins" | "came back" | "still waits" | LockFacts;
@@ -50,7 +50,7 @@ interface ProbeOptions {
   limits?: typeof LIMITS;
   /** If set, the probe also calls the module's createLock with these options. */
   lockOptions?: Readonly<Record<string, unknown>>;
-  /** True: the module writes its files into memory. */
+  /** True if the module will only be simulated, so its file writes are redirected to memory during the test load. */
   isVirtual?: boolean;
   /**
    * If set with `lockOptions`, the probe searches for a working `--call` against a Redis stub, and suggests this

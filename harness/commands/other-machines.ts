@@ -56,7 +56,7 @@ export function moduleHashes(crdts: readonly CrdtRef[]): Record<string, string> 
 }
 
 /**
- * Finds the data type of a campaign on this agent. It is built in, or a file at the same relative path.
+ * Resolves the CRDT module that a remote agent is asked to test. The module is built in, or a file at the same relative path.
  * @throws UsageError if the file is missing
  * @throws UnavailableError if the file has other content
  */
@@ -77,7 +77,7 @@ const isBuiltIn = (argument: string): boolean =>
 
 interface AgentsQueue {
   bullmq: Bullmq;
-  /** Options of ioredis. */
+  /** The ioredis options for connecting to the Redis that hosts the agents' queue. */
   connection: object;
 }
 

@@ -8,7 +8,7 @@ export interface RegressionTest {
   title: string;
   comment: readonly string[];
   timeoutMs: number;
-  /** Module -> the names that the body takes from it. */
+  /** The generated test's imports: the imported names, keyed by module. */
   imports: Readonly<Record<string, readonly string[]>>;
   /** The statements of an async function, without indentation. */
   body: string;
@@ -39,7 +39,7 @@ export function runsAsCommonJs({ name, runner }: TestFile): boolean {
 /** The text of a test file. The same tests give the same bytes. */
 export function formatTestFile(file: TestFile, tests: readonly RegressionTest[]): string {
   const imports: RegressionTest["imports"] = Object.assign(
-    // In jest, `test` is a global.
+    // Import `test` from the test runner, except under jest, where it is a global.
     file.runner === "jest" ? {} : { [file.runner]: ["test"] },
     ...tests.map((test) => test.imports),
   );
@@ -57,7 +57,7 @@ function formatTest({ title, comment, timeoutMs, body }: RegressionTest, runner:
   const timeout = timeoutMs.toLocaleString("en").replaceAll(",", "_");
   const run = `async () => {\n  ${body.replaceAll("\n", "\n  ")}\n}`;
   return [
-    // A value may contain a line break, which would end the comment.
+    // Replace line breaks with spaces, because they would end the generated `//` comment.
     ...comment.map((line) => `// ${line.replaceAll(/[\r\n\u2028\u2029]/g, " ")}`),
     `test(${JSON.stringify(title)}, ${runner === "jest" ? `${run}, ${timeout}` : `{ timeout: ${timeout} }, ${run}`});`,
   ].join("\n");

@@ -193,7 +193,7 @@ function writeOutput(
   print: (text: string) => void,
 ): void {
   for (const [name, contents] of Object.entries(files)) {
-    // A reporter writes into the run folder and nowhere else.
+    // Reject file names that contain a path, so that a reporter's files stay inside the run folder.
     if (basename(name) !== name) throw new Error(`"${name}" is not a plain file name`);
     // Write atomically: a truncated report could pass for a complete one, and would use disk space that the result may need.
     writeAtomically(join(folder, name), contents);

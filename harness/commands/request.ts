@@ -18,9 +18,9 @@ export interface RequestContext {
   file: ConfigFile | undefined;
 }
 
-/** The part of a checked request that all commands share. */
+/** The validated options that all commands share. */
 export interface ResolvedRequest extends RunRequest {
-  /** Every option as it was resolved, for the result. */
+  /** The final value of every option, which is stored in the result. */
   config: Readonly<Record<string, string | readonly string[]>>;
   /** The command line that reproduces the run. */
   replay: string;

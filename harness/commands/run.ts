@@ -25,9 +25,9 @@ export interface RunRequest {
   /** The absolute path of the folder in which the run folder is created. */
   outFolder: string;
   reporters: readonly NamedReporter[];
-  /** True: the result is the one document on stdout. */
+  /** True for `--json`: stdout contains only the result, as one JSON document. */
   json: boolean;
-  /** The entries of the file of known findings. */
+  /** The known findings that the user has accepted. They are reported, but do not fail the run. */
   accepted?: readonly AcceptedFinding[] | undefined;
 }
 
@@ -37,7 +37,7 @@ interface RunOptions<Kind extends Result["kind"]> {
   io: CommandIo;
   /** The run's start time. Default: now. A merged result uses the start of its earliest shard. */
   startedAt?: Date;
-  /** Default: a new folder in `request.outFolder`. */
+  /** The folder in which to store the run. Default: a new one in `request.outFolder`. */
   folder?: RunFolder | undefined;
 }
 
@@ -53,7 +53,7 @@ export interface PreparedRun {
   request: RunRequest;
   /** The plan as `--dry-run` prints it. */
   planText(): string;
-  /** `remarks` are sentences to print after the reports. */
+  /** Executes the run and stores its result. The returned `remarks` are printed after the reports. */
   record(io: CommandIo): Promise<RecordedRun<Result> & { remarks?: readonly string[] }>;
 }
 
@@ -165,7 +165,7 @@ export class Run<Kind extends Result["kind"]> {
     return makeOwnedFolder(await this.supervisor());
   }
 
-  /** The fields that every result has, and that do not depend on the findings. */
+  /** Returns the metadata that every result has, such as the run's id, duration, tool version and machine. */
   envelope() {
     const { request, io } = this.#options;
     // Git is asked only once, because it is slow, and the user may change the code during the run.
@@ -234,10 +234,10 @@ export class Run<Kind extends Result["kind"]> {
     }
   }
 
-  /** The result of a run whose work threw an error. @throws the error, if the run has nothing to report */
+  /** Builds the partial result of a run that an error ended early. @throws the error, if the run has nothing to report */
   resultAfter(error: unknown): ResultOf<Kind> {
     const folder = this.#folder;
-    // A command may have removed the folder already.
+    // Rethrow if there is no run folder to store a result in. The command may already have removed it.
     if (folder === undefined || !existsSync(folder.path)) throw error;
     const isRefusal = error instanceof HarnessError && !this.#options.io.signal.aborted;
     if ((isRefusal || !this.hasBegun) && !this.#hasRecorded()) {
@@ -277,7 +277,7 @@ export class Run<Kind extends Result["kind"]> {
     return reason === undefined ? undefined : withFullStop(messageOf(reason));
   }
 
-  /** The error with which the run ends. After a signal, only a storage error counts. */
+  /** The error to throw after the reports are written. If a signal interrupted the run, only a failure to store its files counts. */
   get error(): unknown {
     return (this.#options.io.signal.aborted ? undefined : this.#brokeOff) ?? this.#unstored;
   }

@@ -59,7 +59,7 @@ export function resolveStablePath(named: string, cwd: string): string {
   return way === "" || way.startsWith("..") || isAbsolute(way) ? real : way;
 }
 
-/** Whether this is a file in a run folder, and not the folder itself. */
+/** Whether a command-line argument names a JSON file rather than a run folder. */
 export const namesFile = (path: string): boolean => basename(path).includes(".json");
 
 export interface FoundResult {

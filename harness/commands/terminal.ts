@@ -2,7 +2,7 @@ import wrapAnsi from "wrap-ansi";
 
 /** The progress of a command. */
 export interface ProgressState {
-  /** What happens now: `round 2 of 3, set-nx`. */
+  /** The current activity for the progress line, such as `round 2 of 3, set-nx`. */
   phase: string;
   /** Progress that is not measured in time, such as `12 % of about 40,000 schedules`. */
   done?: string | undefined;
@@ -77,10 +77,10 @@ export function createProgress({ write, inPlace, quiet, width, now }: ProgressOp
   };
 }
 
-/** One line with at most `width` columns. The most important parts come first, and parts that do not fit are left out. */
+/** Formats the progress line to fit in `width` columns. The most important parts come first, and parts that do not fit are left out. */
 export function formatProgress(state: ProgressState, width = Number.POSITIVE_INFINITY): string {
   const { phase, done, elapsedMs, totalMs, rate, violations, faults } = state;
-  // A run that outlasts its estimate must not look finished.
+  // Hide the estimated total time once it has passed, or the run would look finished.
   const hasTotal = totalMs !== undefined && totalMs > elapsedMs;
   const time = hasTotal ? `${clock(elapsedMs)} of ${clock(totalMs)}` : clock(elapsedMs);
   const pieces = [
@@ -114,7 +114,7 @@ function clock(ms: number): string {
 interface ColourFacts {
   environment: Readonly<Record<string, string | undefined>>;
   isTty: boolean;
-  /** False: `--no-color`. */
+  /** False if the user passed `--no-color`. */
   wanted: boolean;
 }
 
@@ -142,7 +142,7 @@ const widestColumn = 30;
 export const columnOf = (rows: readonly Row[]): number =>
   Math.min(widestColumn, Math.max(0, ...rows.map(([name]) => name.length)) + 4);
 
-/** Name and explanation side by side; a name that is too long gets a line of its own. */
+/** Formats a two-column help table of names and descriptions. A name that is too long gets its own line. */
 export function table(rows: readonly Row[], width: number, column: number = columnOf(rows)): string[] {
   const indent = " ".repeat(column);
   return rows.flatMap(([name, text]) => {

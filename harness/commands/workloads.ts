@@ -37,7 +37,7 @@ const registries = { lock: lockRegistry, job: jobRegistry, queue: queueRegistry,
 
 export type WorkloadKind = keyof typeof registries;
 
-/** A workload: its module, its options, and its entry in the registry. A user's file has no entry. */
+/** A resolved lock, queue, job or CRDT: its module, its options and, if it is built in, its registry entry. */
 export interface FoundWorkload {
   ref: ModuleRef & Pick<CrdtRef, "packages">;
   options: WorkloadOptions;
@@ -45,7 +45,7 @@ export interface FoundWorkload {
 }
 
 /**
- * Finds a workload by its name in the registry, or as a file of the user.
+ * Resolves a lock, queue, job or CRDT from a built-in name or the path of a user's file.
  * @param folder the folder for relative paths
  * @throws UsageError for an unknown name, and for a file that does not exist
  */
@@ -167,7 +167,7 @@ export function addCall(
 const isBridgedText = ({ place, options }: Omit<WorkloadText, "isFile">): boolean =>
   isBridged({ path: place, options });
 
-/** True: the lock runs in a process of another language. */
+/** Whether a lock is written in a language other than JavaScript, and so runs in a separate process. */
 export const isBridgedWorkload = ({ ref, options }: FoundWorkload): boolean => isBridged({ ...ref, options });
 
 /**
@@ -254,10 +254,13 @@ async function refuseWithAdvice(
   throw new UsageError(`${problem} ${advice}`, { code: "BAD_MODULE" });
 }
 
-/** Sources of languages that have no shipped bridge. */
+/** Matches source files in languages for which Holdfast ships no lock adapter (bridge). */
 const OTHER_SOURCE = /\.(go|rs|java|kt|scala|cs|exs?|erl|c|cc|cpp|swift|lua|pl|sh|jar)$/;
 
-/** Refuses a lock in another language that has no bridge, or would have to run in virtual time. @throws UsageError */
+/**
+ * Rejects a non-JavaScript lock if there is no adapter (bridge) for its language, or if it would have to run in virtual time.
+ * @throws UsageError
+ */
 function refuseOtherLanguage(found: FoundWorkload, isVirtual: boolean): void {
   const { path } = found.ref;
   if (isBridgedWorkload(found) && isVirtual)
@@ -394,15 +397,18 @@ const builtIn = ({ name, module }: RegistryEntry): ModuleRef => ({
 
 type WorkloadOptions = Readonly<Record<string, string | number | boolean>>;
 
-/** A workload as written: `set-nx`, `./my-lock.ts`, `my-lock.ts(retries=3, fast=true)`. */
+/** The parsed value of an option such as `--lock`. Examples: `set-nx`, `./my-lock.ts`, `my-lock.ts(retries=3, fast=true)`. */
 interface WorkloadText {
-  /** A name from the registry, or a path. */
+  /** The name of a built-in lock, queue, job or CRDT, or the path of a user's module. */
   place: string;
   isFile: boolean;
   options: WorkloadOptions;
 }
 
-/** Throws `UnitError` for options that are not name=value. */
+/**
+ * Parses a value such as `my-lock.ts(retries=3)` into a name or path and its options. Throws `UnitError` for options that are not
+ * name=value.
+ */
 export function parseWorkloadText(text: string): WorkloadText {
   const [, place = text, inner] = /^([^=]+?\.[cm]?[jt]s|[^()]+)\((.*)\)$/s.exec(text.trim()) ?? [];
   return {
@@ -433,7 +439,7 @@ function readValue(key: string, text: string): string | number | boolean {
   return text.replace(/^(["'])(.*)\1$/s, "$2");
 }
 
-/** The queues and jobs for a matrix. The module of a job says whether it needs fencing tokens. */
+/** Loads the built-in queues and jobs that matrix scenarios use, and notes which jobs need fencing tokens. */
 export async function matrixWorkloads(): Promise<MatrixWorkloads> {
   const jobs = new Map(
     await Promise.all(

@@ -12,7 +12,11 @@ import { readPlan } from "./read-plan.ts";
 import { planRedelivery } from "./redelivery-plan.ts";
 import type { AppOptions, CheckedApp } from "./request.ts";
 
-/** Chooses the mode of `harness app`, checks the options against it, and makes the plan. Starts nothing. @throws UsageError */
+/**
+ * Selects how `harness app` will run (real or virtual time; jobs or scenarios), validates the options for that mode, and builds the
+ * plan. It starts no processes.
+ * @throws UsageError
+ */
 export async function checkApp(
   resolved: AppOptions,
   command: readonly string[],
@@ -44,7 +48,10 @@ export async function checkApp(
 
 const isSet = ({ origins }: AppOptions, key: string): boolean => (origins[key]?.kind ?? "default") !== "default";
 
-/** Applies the mode's defaults to the option values. `texts` and `origins` keep the user's input, which is stored for replays. */
+/**
+ * Applies the defaults of the selected `harness app` mode, such as virtual time. `texts` and `origins` keep the user's raw input,
+ * which is stored for replays.
+ */
 function applyDefaults(options: AppOptions, { defaults }: Mode): AppOptions {
   const unset = (Object.keys(defaults) as (keyof typeof defaults)[]).filter((key) => !isSet(options, key));
   const values = Object.fromEntries(unset.map((key) => [key, appOptions[key].read([defaults[key]!])]));

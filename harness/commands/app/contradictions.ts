@@ -10,14 +10,17 @@ type Key = keyof AppValues;
 
 const EFFECT_OPTIONS = ["effect", "effectFile", "effectSql", "effectCommand", "effectHttp"] as const;
 
-/** A run takes at most one option of each group. */
+/** Groups of mutually exclusive `harness app` options. */
 const EXCLUSIVE_OPTIONS: readonly (readonly Key[])[] = [
   ["start", "bullmq", "request", "due"],
   ["effectFile", "effectSql", "effectCommand", "effectHttp"],
   ["effect", "effectHttp"],
 ];
 
-/** The flags among `keys` that the mode supports and that do not conflict with an option that is already set. */
+/**
+ * Lists the flags among `keys` that an error message may suggest: those that the run's mode supports, and that conflict with no
+ * option already set.
+ */
 export function listAddable(keys: readonly Key[], values: AppValues, mode: Mode): string[] {
   const hasCompetitor = (key: Key) =>
     EXCLUSIVE_OPTIONS.some(
@@ -29,7 +32,7 @@ export function listAddable(keys: readonly Key[], values: AppValues, mode: Mode)
 const joinWithOr = (words: readonly string[]): string =>
   words.length > 1 ? `${words.slice(0, -1).join(", ")} or ${words.at(-1)}` : words.join();
 
-/** @throws UsageError */
+/** Rejects `harness app` options that conflict, or that lack an option on which they depend. @throws UsageError */
 export function refuseContradictions(values: AppValues, plan: AppPlan, mode: Mode): void {
   const { effects, http } = plan;
   /** Suggests adding one of the `wanted` options, or removing the option that depends on them. */
@@ -120,7 +123,7 @@ export const EFFECTS_PLACEHOLDER = "{effects}";
 export function refuseMissingReceiver(plan: AppPlan, mode: Mode): void {
   const { effects, env, work } = plan;
   if (effects?.in === "requests") return;
-  // Placeholders in the --start and --check commands are expanded only in virtual time.
+  // Search the --start and --check commands for `{effects}` only in virtual time, because real runs do not expand it there.
   const commands = mode.isVirtual ? listCommands(plan) : listRoles(plan).flatMap(({ command }) => command);
   const places = [
     ...Object.entries(env).map(([name, value]) => [`--env ${name}`, value] as const),

@@ -14,13 +14,13 @@ import type { Run } from "../run.ts";
 import { openSurroundings, type SurroundingsOptions } from "./surroundings.ts";
 import { STUBS_IN_TRIALS_MESSAGE } from "./warm.ts";
 
-/** After its effect, a job counts as finished when its worker has been idle for this long. */
+/** A job counts as finished once it has produced its side effect and its worker has then been idle for this long. */
 const JOB_END_IDLE_MS = 2_000;
 const REDRAW_INTERVAL_MS = 1_000;
 
 /**
- * Kills the worker at each step of one job. If that is impossible, `leftOut` gives the reason, and the timed trials test kills
- * instead.
+ * Tests crash recovery by killing the worker at each step of one job. If that is impossible, `leftOut` gives the reason, and the run
+ * later kills workers at planned times instead.
  */
 export async function runCrashSteps(
   request: SurroundingsOptions & { showOutput: boolean },
@@ -30,7 +30,7 @@ export async function runCrashSteps(
   save: SaveSteps,
 ): Promise<{ crashSteps?: CrashSteps; leftOut: string[] }> {
   const { cwd, signal, progress } = io;
-  // One process per role makes the order of the job's database commands deterministic.
+  // Run only one process of each `--role`, so that the order of the job's database commands is deterministic.
   const roles = request.plan.roles?.map((role) => ({ ...role, processes: 1 }));
   const plan = { ...request.plan, roles, workers: roles?.length ?? 1 };
   const source = await JobSource.open(plan, cwd);

@@ -49,6 +49,6 @@ export function describeByMode<Table extends OptionTable>(table: Table): Table {
   return Object.fromEntries(described);
 }
 
-/** The flags of the command line that have no effect in this mode. */
+/** Lists the user's flags that have no effect in the selected mode of `harness app`. */
 export const listIgnoredFlags = (mode: Mode, origins: Resolved<OptionTable>["origins"]): string[] =>
   mode.ignores.filter((key) => origins[key]?.kind === "flag").map((key) => `--${flagName(key)}`);

@@ -11,12 +11,12 @@ export type AppOptionKey = keyof typeof appOptions | keyof typeof virtualOptions
 /** The unparsed option values from the user's input or from a stored plan. */
 export type GivenOptions = Readonly<Record<string, readonly string[] | undefined>>;
 
-/** Options that a mode refuses for one reason. */
+/** A group of options that a mode of `harness app` does not support, with the reason for the error message. */
 export interface RefusedOptions {
   options: readonly AppOptionKey[];
   /** The error text that follows the option's name. It suggests no fix, because the right fix depends on the other options. */
   reason: string;
-  /** The `code` of the error. Absent: `IMPOSSIBLE`. */
+  /** The error code with which these options are rejected. Default: `IMPOSSIBLE`. */
   code?: "NOT_VIRTUAL";
   /**
    * True: the options are rejected only as flags or API arguments. A configuration file or environment variable may set them for
@@ -25,7 +25,7 @@ export interface RefusedOptions {
   mayBeConfigured?: true;
 }
 
-/** The requirements that a mode can place on the tested program, worded for the docs. `obstacles.ts` checks them. */
+/** The requirements that a mode of `harness app` can place on the tested program, worded for the docs. `obstacles.ts` checks them. */
 export const NEEDS = {
   reachableTicks:
     "if a cron job (`--due`) runs less often than every 10 s: Linux, no `--redis`, and a dynamically linked program that is not written in Go",
@@ -36,12 +36,12 @@ export const NEEDS = {
 
 export interface Mode {
   name: string;
-  /** Actions come from `--scenario` or `--tests`. All other work is jobs. */
+  /** The workload that the mode tests: `actions` from `--scenario` or `--tests`, or otherwise `jobs`. */
   work: "jobs" | "actions";
   isVirtual: boolean;
-  /** What the run does, for the help. */
+  /** The mode's one-line description in `harness app --help`. */
   summary: string;
-  /** The mode supports every option that is in neither `refuses` nor `ignores`. */
+  /** The options that this mode of `harness app` rejects. Options in neither `refuses` nor `ignores` are supported. */
   refuses: readonly RefusedOptions[];
   ignores: readonly AppOptionKey[];
   needs: readonly (keyof typeof NEEDS)[];
@@ -51,11 +51,14 @@ export interface Mode {
   faults: readonly DefaultFaultName[];
   /** Fault names that `--only-faults` accepts but that have no effect in this mode. */
   ignoredFaults: readonly DefaultFaultName[];
-  /** The key of the runner in `prepare.ts`. */
+  /**
+   * Selects how `prepare.ts` runs the mode: fault trials on real processes, a search in virtual time, or a search on reused real
+   * processes.
+   */
   runner: "trials" | "virtualSearch" | "warmSearch";
 }
 
-/** Option values that every mode accepts, even a mode that otherwise rejects the option. */
+/** Values that turn an option off, such as `--faults none`. They are accepted even where the option is otherwise unsupported. */
 export const HARMLESS_VALUES: Partial<Record<AppOptionKey, string>> = { topology: "single", faults: "none" };
 
 export const ONLY_FOR_JOBS: RefusedOptions = {
@@ -154,13 +157,17 @@ const findMode = (work: Mode["work"], isVirtual: boolean): Mode =>
 
 export function chooseMode({ scenario, tests, virtual, start, bullmq }: GivenOptions): Mode {
   const isVirtual = virtualOptions.virtual.read(virtual);
-  // When jobs run on real processes, a scenario file supplies only stubs and ignore rules.
+  // With --start or --bullmq on real processes, the run still tests jobs: a --scenario file then supplies only stubs and ignore
+  // rules.
   const addsToJobs = !isVirtual && (start ?? bullmq) !== undefined;
   const hasActions = tests !== undefined || (scenario !== undefined && !addsToJobs);
   return findMode(hasActions ? "actions" : "jobs", isVirtual);
 }
 
-/** The mode that searches on reused processes. A run whose only fault is `redeliver` uses this mode's search and defaults. */
+/**
+ * The `harness app` mode that runs many schedules on the same real processes. `--only-faults redeliver` also uses its search and
+ * defaults.
+ */
 export const WARM_MODE: Mode = findMode("actions", false);
 
 /** The mode that a user gets by adding `--virtual`, or by leaving it out. */
@@ -169,7 +176,7 @@ export const findCounterpartMode = ({ work, isVirtual }: Mode): Mode => findMode
 export const refusesOption = (mode: Mode, key: AppOptionKey): boolean =>
   mode.refuses.some(({ options }) => options.includes(key));
 
-/** The flags that choose the mode, in words. */
+/** Describes the flags that select a mode of `harness app`, such as `--virtual with --scenario`. */
 export function describeChoice(mode: Mode): string {
   if (mode.work === "jobs") return mode.isVirtual ? "--virtual" : "the default";
   const sources = (["scenario", "tests"] as const).filter((key) => !refusesOption(mode, key)).map((key) => `--${key}`);

@@ -19,19 +19,19 @@ import {
 } from "./modes.ts";
 
 export interface Obstacle {
-  /** Why the mode cannot run the program, as a complete sentence. */
+  /** Why the selected mode of `harness app` cannot run the program, as a complete sentence. */
   problem: string;
-  /** The suggested fix that keeps the mode, as a lowercase clause: `leave out --redis`. */
+  /** The fix to suggest in the error message, other than toggling `--virtual`. A lowercase clause, such as `leave out --redis`. */
   remedy: string;
   code: string;
   /** The unsupported flag, if the suggested fix is to remove that flag. */
   flag?: string;
 }
 
-/** The options and plan that are checked against a mode's restrictions. */
+/** The user's `harness app` options and plan, as input to the check that the selected mode supports them. */
 export interface RequestedRun {
   given: GivenOptions;
-  /** The keys in `given` that come from a configuration file or a variable. */
+  /** The options that were set by a configuration file or environment variable, rather than by a flag. */
   configured?: readonly string[];
   plan: AppPlan;
   cwd: string;
@@ -80,8 +80,8 @@ function findFixedClock({ plan, given, cwd }: RequestedRun): Obstacle | undefine
   for (const { command } of listRoles(plan)) {
     const [name = ""] = command.length === 1 ? command[0]!.split(" ") : command;
     const file = name.includes("/") ? resolve(cwd, name) : onPath(system, name);
-    // Inspect only `go` and explicit paths. Other commands may be launchers, such as uv or direnv, whose children the
-    // baseline run inspects.
+    // Check whether the executable's clock can be faked only for `go` and explicit paths. Other commands may be launchers, such as
+    // uv or direnv, whose children are checked during the fault-free run.
     const why = file && (name.includes("/") || name === "go") && explainFixedClock(file);
     if (why) return refuse(why);
   }
@@ -128,7 +128,10 @@ export async function listUnmetNeeds(mode: Mode, requested: RequestedRun): Promi
   return found.filter((obstacle) => obstacle !== undefined);
 }
 
-/** Lists every reason why the mode cannot carry out the requested run. */
+/**
+ * Lists every reason why a mode of `harness app` cannot run this request: unsupported options, and requirements that the program
+ * does not meet.
+ */
 export const listObstacles = async (mode: Mode, requested: RequestedRun): Promise<Obstacle[]> => [
   ...listRefusedOptions(mode, requested),
   ...(await listUnmetNeeds(mode, requested)),
@@ -137,12 +140,13 @@ export const listObstacles = async (mode: Mode, requested: RequestedRun): Promis
 const describeObstacle = ({ problem, remedy }: Obstacle): string =>
   `${problem} ${remedy[0]!.toUpperCase()}${remedy.slice(1)}.`;
 
-/** Converts an obstacle to a usage error that suggests no other mode. */
+/** Builds the usage error for an unsupported option or program, without suggesting that the user add or remove `--virtual`. */
 export const toRefusal = (obstacle: Obstacle): UsageError =>
   new UsageError(describeObstacle(obstacle), { code: obstacle.code });
 
 /**
- * Throws for the first obstacle, if any. The message suggests adding or removing `--virtual` only if the run would then work.
+ * Rejects the run with the first reason, if any, why its mode cannot run the program. The message suggests adding or removing
+ * `--virtual` only if the run would then work.
  * @throws UsageError
  */
 export async function refuseObstacles(

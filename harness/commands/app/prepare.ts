@@ -17,7 +17,7 @@ export interface PreparedApp extends PreparedRun {
   record(io: CommandIo): Promise<RecordedRun<AppResult | SimulationResult>>;
 }
 
-/** The runner of each mode. Search code is imported only when a run needs it. */
+/** The functions that prepare each kind of `harness app` run. Search code is imported only when a run needs it. */
 const RUNNERS: Record<Mode["runner"], (app: CheckedApp) => Promise<PreparedApp>> = {
   async trials(app) {
     if (app.plan.redelivery === "alone") return await RUNNERS.warmSearch(app);
@@ -43,7 +43,7 @@ const RUNNERS: Record<Mode["runner"], (app: CheckedApp) => Promise<PreparedApp>>
   },
 };
 
-/** Checks the options of `harness app`, and gives them to the runner of their mode. Starts nothing. @throws UsageError */
+/** Validates the options of `harness app`, and returns a run that is ready to start. @throws UsageError */
 export async function prepareApp(
   options: AppOptions,
   command: readonly string[],

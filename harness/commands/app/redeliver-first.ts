@@ -1,4 +1,4 @@
-// Tests the `redeliver` fault before the timed trials, as a search on reused processes with its own results subfolder.
+// Tests what happens when a job is delivered twice. This test runs before the other faults, and has its own results subfolder.
 import { IDEMPOTENT } from "../../contracts/app-scenario.ts";
 import { HarnessError } from "../../core/errors.ts";
 import type { AppResult } from "../../results/app-schema.ts";

@@ -1,4 +1,5 @@
-// Decides which faults a real run tests on a single job, before its timed trials.
+// Decides whether `harness app` tests redelivery and worker crashes step by step on a single job, before it injects the other
+// faults.
 import type { DefaultFaultName } from "../../app/default-faults.ts";
 import { impossible } from "../../core/errors.ts";
 import type { AppPlan } from "../../program/plan.ts";

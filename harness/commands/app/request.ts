@@ -34,7 +34,10 @@ export interface CheckedApp {
 export const formatProgram = (command: readonly string[]): string =>
   command.length > 0 ? ` -- ${shellCommand(command)}` : "";
 
-/** Makes the request for trials of jobs on real processes. Starts nothing. @throws UsageError */
+/**
+ * Builds the request for a `harness app` run that injects faults into jobs on real processes, without starting it.
+ * @throws UsageError
+ */
 export async function makeAppRequest({ options, command, context, plan }: CheckedApp): Promise<AppRequest> {
   const { values, origins } = options;
   const { seed } = plan;

@@ -29,7 +29,7 @@ export interface AppRequest
       "plan" | "given" | "skipped" | "only" | "bail" | "topology" | "primaryName" | "externalServer" | "listen"
     > {
   replayAll: AppResult["replayAll"];
-  /** The redelivery search, which runs before the timed trials. */
+  /** The request for the test that delivers a job twice, which runs before the other faults. */
   redelivery?: SimulationRequest | undefined;
   /** The faults that the options rule out, each with its reason. */
   leftOut: string[];
@@ -94,7 +94,8 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
         ...request,
         known,
         usedIds: plan.killsAtEachStep ? Math.max(...CRASH_IDS.batch) : request.redelivery ? REDELIVERED_ID : 0,
-        // Only timed trials evaluate --check and --never.
+        // The earlier kill-at-each-step test does not evaluate --check or --never, so with those options worker kills still need
+        // testing.
         hasTestedKills: first.crashSteps !== undefined && plan.check === undefined && !plan.never?.length,
         redis,
         startedAtMonotonicNs,
@@ -139,7 +140,10 @@ export async function recordAppRun(request: AppRequest, io: CommandIo): Promise<
   });
 }
 
-/** @param given the faults from `--faults`, which are injected in round 2, after the baseline */
+/**
+ * Lists the run's faults for its result.
+ * @param given the faults from `--faults`, which are injected in round 2, after the fault-free round
+ */
 const faultRecords = (armRounds: readonly ArmRound[], given: readonly PlannedFault[]): FaultRecord[] =>
   faultRecordsOf(armRounds, { rounds: [{ round: 2, faults: given }], arms: [{ name: "app", role: "lock" }] });
 

@@ -20,7 +20,7 @@ export async function avoidSharedPort<Result>(
 ): Promise<Result> {
   const { values, origins } = app.options;
   if (values.network === "private" || values.listen !== undefined) return await record(values.network === "private");
-  // The port is closed between the phases of a run, so other runs need the reservation to see that it is in use.
+  // Reserve port 6379 for the whole run. Its listener closes between phases, so a concurrent run could otherwise take it.
   const reserved = await tryReservePort(DEFAULT_REDIS_PORT);
   if (reserved) return await record(false).finally(reserved.release);
   const mayMove = !isGiven(origins.network) && !hasOutsideServer(app, io);

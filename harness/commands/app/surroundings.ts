@@ -50,7 +50,7 @@ export interface Surroundings {
   /** An in-memory copy of the plan, with added environment variables that point to the test servers. */
   plan: AppPlan;
   environment: Variables;
-  /** The private PostgreSQL, for the queries of the run itself. */
+  /** The test PostgreSQL's direct address, which Holdfast's own queries use to bypass the proxy. */
   database: Database | undefined;
   /** The proxy through which the tested programs reach the private PostgreSQL. */
   gateway: Gateway | undefined;
@@ -72,10 +72,13 @@ const REDIS_PLACES = { url: "{url}", host: "{host}", port: "{port}", nodes: "{no
 /** The placeholder for the PostgreSQL port, which differs per worker. */
 const POSTGRES_PORT_PLACE = "{pgport}";
 const USUAL_REDIS_PORT = 6_379;
-/** The runs that have already warned about unguarded commands. A run may call `openSurroundings` several times. */
+/** The runs that have already warned that a command can reach the user's real servers, so that each run warns only once. */
 const warned = new WeakSet<CommandIo["progress"]>();
 
-/** @throws UsageError before any command of the user has run, if one of them would reach a server of the user */
+/**
+ * Sets up the tested program's environment: its test PostgreSQL, redirected variables and connection guard.
+ * @throws UsageError before any user command runs, if one would reach the user's real Redis or PostgreSQL
+ */
 export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, io: CommandIo): Promise<Surroundings> {
   const { plan, postgres, externalServer, refusesOutside } = wanted;
   const { cwd, environment, progress } = io;
@@ -94,7 +97,8 @@ export async function openSurroundings(wanted: SurroundingsOptions, run: Owner, 
   const supervisor = await run.supervisor();
   const guard = openGuard({ project, kinds, addresses, refusesOutside, supervisor, onRefusal: fail });
   const hooks = { fail, onListen: guard.allow, scheme: findDatabaseScheme(addresses) };
-  // A cluster has only database 0, and on an external server the run may touch only the given one.
+  // Keep the database numbers of the user's Redis URLs, except on a cluster, which has only database 0, or an external server, where
+  // only the given database may be used.
   const keepsDatabase = wanted.topology !== "cluster" && !externalServer;
   const databases = listRedisDatabases(
     Object.fromEntries(

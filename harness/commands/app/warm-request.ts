@@ -27,7 +27,7 @@ export async function makeRedeliveryRequest(app: CheckedApp): Promise<Simulation
   const isNamed = app.options.values.onlyFaults.includes(REDELIVER);
   return {
     ...request,
-    // The enclosing run handles the reports, the plan and the known findings.
+    // The redelivery test is nested in a `harness app` run, which handles the reports, the plan and the known findings.
     reporters: [],
     plan: undefined,
     accepted: [],

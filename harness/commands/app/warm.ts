@@ -1,4 +1,5 @@
-// Searches and replays a scenario, the user's tests, or a job that is delivered twice, on reused processes.
+// Runs and replays fault searches on real processes that are reused between schedules, for `--scenario`, `--tests` and the
+// redelivery test.
 
 import { join } from "node:path";
 import { chooseExtraPort } from "../../app/real/servers.ts";
@@ -32,7 +33,7 @@ export const STUBS_IN_TRIALS_MESSAGE =
 export interface WarmRequest extends JobRedeliveryOptions {
   redisBin?: string | undefined;
   showOutput?: boolean | undefined;
-  /** True: timed trials run after this search. They do not support stubs. */
+  /** True if other faults are tested after this redelivery search. Those tests do not support stubs of third-party services. */
   isBeforeTrials?: boolean | undefined;
 }
 
@@ -44,7 +45,10 @@ export interface WarmContext extends WarmRequest {
   io: CommandIo;
 }
 
-/** Runs the search on reused processes. @param live receives `listRoutes`, for reporting route coverage during the search */
+/**
+ * Searches for failing schedules on real processes, which are reused between schedules.
+ * @param live receives `listRoutes`, for reporting route coverage during the search
+ */
 export async function searchWarm(
   context: WarmContext,
   options: SimulationSearchOptions,
@@ -100,7 +104,7 @@ async function withRunner<Result>(
   const { plan } = readService(service, cwd, { isVirtual: false });
   // A worker with a hard-coded port 6379 must reach the test's Redis, not the user's.
   const listen = port === undefined ? plan.redelivery && (await chooseExtraPort()) : Number(port);
-  // Skip network isolation if timed trials follow, because they run the same jobs without it.
+  // Do not block outside connections if tests of other faults follow, because those run the same jobs without that protection.
   const refusesOutside = !isBeforeTrials && (await checkNetwork(network ?? stored, plan, io));
   const wanted = {
     plan,

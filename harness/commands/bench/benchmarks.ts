@@ -86,7 +86,7 @@ export class BenchServers {
     );
   }
 
-  /** The address of `node:1` behind the fault proxy, without a fault. */
+  /** Returns an address that reaches the first Redis server through the fault proxy, with no faults active. */
   async behindProxy(): Promise<{ host: string; port: number }> {
     const [server] = await this.nodes(1);
     this.#proxy ??= this.#started.supervisor().then((supervisor) => startFaultProxy({ supervisor, seed: 1 }));
@@ -219,7 +219,7 @@ const RELEASE = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call
 /** Benchmarks each lock's sequential acquire/release cycle against the same two commands in plain ioredis. */
 function lockBenchmarks(servers: BenchServers): readonly MicroBenchmark[] {
   const locks = lockRegistry.filter(
-    // `mutex-server` needs its own server, which only `harness lock` starts.
+    // Skip the `mutex-server` lock: it needs its own server, which only `harness lock` starts.
     ({ name, family, queue }) => (family === "own" || family === "npm") && queue === undefined && name !== MUTEX_SERVER,
   );
   return [bare(servers), ...locks.map(({ name, family }) => cycle(name, family === "npm", servers))];

@@ -17,7 +17,7 @@ interface BenchRunOptions extends BenchPlan {
 
 interface Measured {
   benchmark: MicroBenchmark;
-  /** The median of each round. */
+  /** The benchmark's median timing in each round. */
   medians: number[];
   p99s: number[];
   samples: number;

@@ -22,7 +22,7 @@ export const compareTable = { ...compareOptions, ...commonOptions } as const;
 
 type CompareFlags = Resolved<typeof compareTable>;
 
-/** Checks the options. Starts nothing. @throws UsageError */
+/** Validates the options of `harness compare`, without running anything. @throws UsageError */
 export async function makeCompareRequest(
   options: CompareFlags,
   sides: readonly string[],
@@ -51,7 +51,7 @@ export async function makeCompareRequest(
   };
 }
 
-/** Checks the options of --run and --calibrate. */
+/** Validates the options of `harness compare --run` and `--calibrate`, which run base and head alternately. */
 export async function makeInterleavedRequest(
   options: CompareFlags,
   sides: readonly string[],
@@ -73,13 +73,13 @@ export async function makeInterleavedRequest(
   if (base.kind !== head.kind) {
     throw new UsageError(`A ${base.kind} run cannot be compared with a ${head.kind} run.`, { code: "NOT_COMPARABLE" });
   }
-  // A matrix has no rounds, so it runs once on each side.
+  // `harness matrix` has no timed rounds to repeat, so run it only once for the base and once for the head.
   const pairs = base.kind === "matrix" ? 1 : values.pairs;
   const roundMs = round ?? defaultRoundMs[base.kind];
   return { ...request, base, head, pairs, roundMs, calibrate, seed };
 }
 
-/** The default length of a round, in ms. A matrix has no rounds. */
+/** The default length of one base or head round in `harness compare --run`, in ms, by command. `harness matrix` has no rounds. */
 const defaultRoundMs = { lock: 5_000, converge: 2_000, matrix: 0, bench: 100 } as const;
 
 function thresholdsOf(list: CompareFlags["values"]["threshold"]): Record<string, number> {
@@ -115,7 +115,10 @@ const optionsOf: Readonly<Record<RunResult["kind"], OptionTable>> = {
   simulation: exploreOptions,
 };
 
-/** Whether an option has the same value on both sides. 1200 and 1200/min are the same rate, and a missing option has its default. */
+/**
+ * Whether an option has the same value in the two compared runs. 1200 and 1200/min are the same rate, and a missing option has its
+ * default.
+ */
 export const sameOption: SameOption = (kind, key, base, head) => {
   const option = optionsOf[kind][key];
   if (option === undefined) return false;
@@ -142,8 +145,9 @@ const decided: Readonly<Record<ComparedKind, readonly string[]>> = {
 const always = ["seed", "json", "out", "reporter", "dryRun", "printConfig", "quiet"];
 
 /**
- * Reads a side: `[BUILD|PROJECT] [lock|converge|matrix|bench] [CONFIG FILE] [OPTIONS]`. The common options come first. A build is the folder of a built
- * checkout, or a `bin.js`. The path of any other folder names a project, in which the side runs.
+ * Parses the base or head argument of `harness compare --run`: `[BUILD|PROJECT] [lock|converge|matrix|bench] [CONFIG FILE]
+ * [OPTIONS]`. The `--common` options come first. A build is the folder of a built checkout, or a `bin.js`. The path of any other
+ * folder names a project, in which the command runs.
  */
 export function readSide(text: string, common: string | undefined, cwd: string): ComparisonSide {
   const [shared, own] = [readWords(splitWords(common ?? ""), cwd), readWords(splitWords(text), cwd)];

@@ -20,7 +20,7 @@ import { type RecordedRun, type Run, recordRun } from "../run.ts";
 import { type FoundResult, findResult } from "../stored-run.ts";
 import type { Progress } from "../terminal.ts";
 
-/** The checked options that both forms of `harness compare` have. */
+/** The validated options of `harness compare`, whether it compares stored results or runs both versions with `--run`. */
 export interface CompareRequest extends ResolvedRequest {
   statistics: CompareOptions;
   sides: readonly string[];
@@ -38,18 +38,18 @@ export interface InterleavedRequest extends CompareRequest {
   calibrate: boolean;
 }
 
-/** One side of `harness compare --run`: a build of Holdfast, and what it runs. */
+/** The base or head of `harness compare --run`: a build of Holdfast, and what it runs. */
 export interface ComparisonSide {
-  /** The side's name in reports: the argument as the user wrote it. */
+  /** The name of the base or head in reports: the argument as the user wrote it. */
   label: string;
   kind: ComparedKind;
-  /** The absolute path of the build's command. */
+  /** The absolute path of the `harness` executable to run. */
   bin: string;
-  /** True: the user named a build for this side. */
+  /** True if the user named another Holdfast build to run, which may lack some of this version's options. */
   foreign: boolean;
-  /** The side's working directory. Default: that of `harness compare`. */
+  /** The working directory of the base or head run. Default: that of `harness compare`. */
   cwd?: string | undefined;
-  /** The side's command-line options, excluding those that `harness compare` sets itself. */
+  /** The command-line options of the base or head run, excluding those that `harness compare` sets itself. */
   args: readonly string[];
 }
 
@@ -119,7 +119,7 @@ export async function compareRun(request: InterleavedRequest, io: CommandIo): Pr
   });
 }
 
-/** For --dry-run: checks that both sides can make a plan. */
+/** Implements `harness compare --run --dry-run`: checks that the options of both base and head are valid. */
 export async function validateBothPlans(
   request: InterleavedRequest,
   { cwd, environment, signal }: CommandIo,
@@ -148,7 +148,7 @@ async function refuseUnplannable(
   for (const each of planned) if (each.status === "rejected") throw each.reason;
 }
 
-/** The plan, for --dry-run and for plan.json. */
+/** Builds the plan of `harness compare --run`, which --dry-run prints and plan.json stores. */
 export function planOf({ base, head, roundMs, calibrate, seed, pairs }: InterleavedRequest) {
   const side = ({ label, kind, bin, cwd, args }: ComparisonSide) => ({ label, kind, bin, cwd, args: [...args] });
   return {
@@ -164,7 +164,7 @@ export function planOf({ base, head, roundMs, calibrate, seed, pairs }: Interlea
   };
 }
 
-/** The first pair is a warm-up, unless it is the only one. */
+/** How many pairs of base and head rounds to discard as warm-up: the first, unless it is the only one. */
 const warmupOf = (pairs: number): number => (pairs > 1 ? 1 : 0);
 
 function judged(request: InterleavedRequest, played: readonly PlayedPair[], meta: CompareMeta): CompareResult {
@@ -288,7 +288,7 @@ interface PairPlan {
   head: ComparisonSide;
   pairs: number;
   roundMs: number;
-  /** The seed of the first pair. Each further pair has the next number. Both sides of a pair have the same seed. */
+  /** The seed that the first pair of base and head rounds shares. Each later pair adds 1. */
   firstSeed: number;
   /** The 1-based number of the first pair of rounds, used in names and in the progress line. */
   firstNumber: number;
@@ -296,7 +296,7 @@ interface PairPlan {
   totalRounds: number;
 }
 
-/** Two rounds with the same seed, which ran right after each other. */
+/** The results of one base round and one head round, which ran back to back with the same seed. */
 interface PlayedPair {
   base: RunResult;
   head: RunResult;
@@ -351,7 +351,7 @@ async function* playPairs(
   }
 }
 
-/** Like `playPairs`, but returns all pairs at the end. */
+/** Runs all pairs of base and head rounds, and returns their results as an array. */
 async function playAll(plan: PairPlan, context: PairContext): Promise<PlayedPair[]> {
   const played: PlayedPair[] = [];
   for await (const pair of playPairs(plan, context)) played.push(pair);
@@ -364,8 +364,8 @@ export function orderOf(number: number): readonly ("base" | "head")[] {
 }
 
 /**
- * Adds `--no-control` if the side's build supports it. No-lock baselines take two thirds of the time, and are the same for base and
- * head.
+ * Skips the no-lock baselines of a compared lock run, if its Holdfast build supports `--no-control`. They take two thirds of the
+ * time, and are the same for base and head.
  */
 async function withoutControls(side: ComparisonSide, context: ProcessContext): Promise<ComparisonSide> {
   if (side.kind !== "lock") return side;
@@ -388,7 +388,7 @@ interface ProcessContext {
   signal: AbortSignal;
 }
 
-/** Runs one round of one side as a separate process, with the side's build of Holdfast. Returns its result. */
+/** Runs one base or head round in a child process, using that version's Holdfast build, and returns its result. */
 async function runSide(order: RoundOrder, context: ProcessContext): Promise<Result> {
   const { side, folder } = order;
   writing(folder, () => makeFolders(folder));
@@ -403,12 +403,12 @@ async function runSide(order: RoundOrder, context: ProcessContext): Promise<Resu
 
 /** Whether a Holdfast build lists this flag in its help. The compared builds may be different versions. */
 async function hasOption(side: ComparisonSide, flag: string, context: ProcessContext): Promise<boolean> {
-  // A release without --help-all shows all options for --help.
+  // Pass both flags, because older releases lack --help-all and list every option under --help.
   const { stdout } = await run(side, ["--help", "--help-all"], context);
   return stdout.includes(flag);
 }
 
-/** Lets a side make its plan with --dry-run. If its build does not have this option, nothing is checked. */
+/** Validates the base's or head's options by running them with --dry-run. Skipped if that Holdfast build lacks the flag. */
 async function planRound(order: RoundOrder, context: ProcessContext): Promise<void> {
   const { side } = order;
   if (side.foreign && !(await hasOption(side, "--dry-run", context))) return;

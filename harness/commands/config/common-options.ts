@@ -31,7 +31,7 @@ export const commonOptions = {
 
 export const KNOWN_FILE = "harness.known.yaml";
 
-/** The option of the commands whose findings can be accepted. In a configuration file, it is at the top level. */
+/** The `--known` option, shared by the commands that can tolerate known findings. In a configuration file, it is at the top level. */
 export const knownOptions = {
   known: option({
     group,

@@ -39,7 +39,7 @@ const topOptions: OptionTable = { ...commonOptions, ...knownOptions, seed: lockO
 export interface ConfigFile {
   /** The absolute path of the file. Paths in the file are relative to its folder. */
   path: string;
-  /** The values that the file has for one command. */
+  /** Returns the option values that the configuration file sets for one command. */
   given(section: string): OptionSource;
 }
 
@@ -237,7 +237,7 @@ type Written<Value> = Value extends boolean
 /** A fault is a string, or an object as in a YAML or JSON plan. */
 type WrittenFault = string | Readonly<Record<string, unknown>>;
 
-/** The configuration for one table of options. */
+/** The type of one command's section in the configuration file, derived from the command's option definitions. */
 export type Section<Table extends OptionTable> = {
   readonly [Key in Exclude<keyof Table, "config" | "printConfig">]?: Key extends "faults"
     ? WrittenFault | readonly WrittenFault[]
@@ -258,7 +258,7 @@ export interface Config extends Section<typeof commonOptions & typeof knownOptio
   readonly converge?: Section<typeof convergeOptions>;
   readonly bench?: Section<typeof benchOptions>;
   readonly compare?: Omit<Section<typeof compareOptions>, "threshold"> & {
-    /** Metric -> per cent: `{ p99: 15, "acquire.p50": 8 }`. */
+    /** The slowdown, in percent, at which each metric fails a comparison: `{ p99: 15, "acquire.p50": 8 }`. */
     readonly thresholds?: Readonly<Record<string, number | string>>;
   };
 }

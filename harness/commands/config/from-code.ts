@@ -6,10 +6,10 @@ import { UsageError } from "../../core/errors.ts";
 
 /** The `RunOptions` keys that configure the API call itself, and are not parsed as command options. */
 const aboutTheCall: ReadonlySet<string> = new Set(["config", "cwd", "signal", "onProgress"]);
-/** Options of the command line that make no sense in code. */
+/** The CLI-only options, which the JavaScript API does not accept. */
 const commandLineOnly: ReadonlySet<string> = new Set(["json", "dryRun", "quiet", "color", "printConfig"]);
 
-/** Converts options from code to their command-line texts. */
+/** Converts the options of a JavaScript API call to command-line strings, so that the CLI's parsers can validate them. */
 export function fromCode(table: OptionTable, given: object, caller: string): OptionSource {
   const texts: Record<string, readonly string[]> = {};
   const options = Object.entries(table).filter(([key]) => !commandLineOnly.has(key));
@@ -28,7 +28,7 @@ export function fromCode(table: OptionTable, given: object, caller: string): Opt
   return { kind: "code", nameOf: (key) => `${caller}: ${key}`, texts };
 }
 
-/** `{ p99: 15 }` -> `p99=15` */
+/** Converts an object-valued option to `key=value` strings: `{ p99: 15 }` becomes `p99=15`. */
 const pairsOf = (value: unknown): unknown[] =>
   typeof value === "object" && value !== null ? Object.entries(value).map(([key, one]) => `${key}=${one}`) : [value];
 

@@ -20,7 +20,7 @@ export function explainDefect(
     return call?.place ? `${step} That ${call.command} is sent at ${nameCall(call, cwd)}.` : step;
   });
   const evidence = findings[0]?.evidence ?? [];
-  // The last annotated command is the one that causes the violation. Earlier ones are context.
+  // Highlight the last annotated Redis command in the evidence, which causes the violation. Earlier ones are context.
   const harm = evidence.findLast((event) => event.note !== undefined && readPlace(event) !== undefined);
   const sources = quoteSource(
     [

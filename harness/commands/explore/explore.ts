@@ -147,7 +147,7 @@ export function lockTextIn({ family, text, module: { path } }: MatrixLock, cwd: 
   return family === "own" && text.startsWith(path) ? text.replace(path, way.startsWith(".") ? way : `./${way}`) : text;
 }
 
-/** Runs `harness explore` without its reports. */
+/** Searches a lock for defects (`harness explore`) and stores the result. The caller generates the reports. */
 export async function recordExploreRun(request: ExploreRequest, io: CommandIo): Promise<RecordedRun<ExploreResult>> {
   return await recordRun({ kind: "explore", request, io }, (run) => exploreAndStore(request, run, io));
 }
@@ -189,7 +189,7 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
     onDefects(all) {
       const defect = all[defects.length];
       defects = all;
-      // An interrupted search keeps what it has found.
+      // Store the defects as they are found, so that they survive an interrupted search.
       stored = storeDefects(defects, request, run, io.cwd);
       if (!defect || defect.inherent) return;
       io.progress.announce(
@@ -232,7 +232,10 @@ async function exploreAndStore(request: ExploreRequest, run: Run<"explore">, io:
   };
 }
 
-/** For each kind of tolerated failure, the fault whose longest safe duration is measured. */
+/**
+ * Maps a failure that no TTL lock can prevent to the fault that causes it, so that the report can say how long that fault may safely
+ * last.
+ */
 const MARGIN_OF: Readonly<Record<string, string>> = { "outlived lease": "worker-stop", "late grant": "delay-reply" };
 
 function withMargin(finding: Finding, margins: LockExploration["margins"]): Limit[] {
@@ -278,7 +281,7 @@ function storeDefects(
   };
 }
 
-/** Writes the plan of the smallest schedule into the run's folder, and a test that plays it. */
+/** Writes a lock defect's files to the run folder: the plan of its smallest failing schedule, and a regression test that replays it. */
 function store(
   { findings, consequences, schedule, faultCalls, ...defect }: Defect,
   {
@@ -337,7 +340,7 @@ interface TestedDefect {
   defect: KnownDefect;
 }
 
-/** A test that fails while the lock has a defect. */
+/** Generates a regression test that replays a lock's failing schedule, and fails until the defect is fixed. */
 export const makeDefectTest = ({ title, schedule, defect, ...options }: TestedDefect): RegressionTest => ({
   title,
   comment: [

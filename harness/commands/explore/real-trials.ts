@@ -12,7 +12,7 @@ import { lacksRedis, planPlainUse, planTrialsWithoutSearch, playOnRealProcesses 
 import type { Run } from "../run.ts";
 import { statusOfSearch, storedFinding } from "./status.ts";
 
-/** The verdict of real trials, for a lock that cannot be simulated. Undefined: no Redis is available. */
+/** Tests a lock on real processes because it cannot be simulated, and returns the verdict. Undefined if no Redis is available. */
 export async function judgeByRealTrials(
   { subject, seed }: { subject: LockUnderSearch; seed: number },
   reason: string,

@@ -17,7 +17,7 @@ import { searchVirtually } from "../simulation/search.ts";
 import { addToKnownFile, readKnownFile } from "./file.ts";
 
 export interface AcceptRequest {
-  /** The folder of the run. */
+  /** The folder of the stored run whose findings are to be accepted as known. */
   folder: string;
   /** The known-findings file to write. Default: the one that the run used. */
   path: string | undefined;

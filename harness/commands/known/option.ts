@@ -6,7 +6,10 @@ import type { AcceptedFinding } from "../../results/known.ts";
 import { KNOWN_FILE } from "../config/common-options.ts";
 import { type ConfigFile, pathOf } from "../config/config-file.ts";
 
-/** The entries of the file that `--known` names, or of the one in the working folder. @throws UsageError */
+/**
+ * Loads the known findings, which do not fail a run, from the `--known` file or from the default file in the working directory.
+ * @throws UsageError
+ */
 export async function loadAccepted(
   { values, origins }: Pick<Resolved<OptionTable>, "values" | "origins">,
   context: { cwd: string; file: ConfigFile | undefined },

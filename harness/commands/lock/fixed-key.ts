@@ -1,4 +1,4 @@
-// A lock with a fixed key runs one job at a time, so it cannot sustain the default load.
+// Adjusts the options for a lock whose Redis key is hard-coded. It runs one job at a time, so it cannot sustain the default load.
 import { impossible } from "../../core/errors.ts";
 import { hasFixedKey } from "../../lock/call/call.ts";
 import type { LockValues } from "../../lock/options.ts";

@@ -1,4 +1,4 @@
-// The phases of a lock run on real servers.
+// Runs the phases of `harness lock` on real servers: the jobs with faults, and then the benchmarks.
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -34,11 +34,11 @@ export interface RealRunRequest {
   plan: LockPlan;
   /** Set with `--sweep`. `plan` is then the plan of the sweep's first step. */
   sweep?: PlannedSweep | undefined;
-  /** The benchmarks to run after the rounds and trials. */
+  /** The latency and throughput benchmarks to run after the fault tests. */
   benchmarks?: readonly BenchmarkName[];
   /** The locks whose commands, round trips and sleeps are counted in virtual time. */
   countedLocks?: readonly MatrixLock[];
-  /** True: retry a trial that failed to produce its intended failure case. A replay runs only the attempts in its plan. */
+  /** True to rerun a failure scenario whose intended situation did not occur. A replay runs only the attempts in its plan. */
   repeatsTrials?: boolean;
   /** The servers of --redis. Empty: the run starts its own. */
   externalServers: readonly NodeAddress[];
@@ -88,7 +88,7 @@ export async function runPhases(request: RealRunRequest, options: PhaseOptions):
   let resources: RunResources | undefined;
   const over = new AbortController();
   const owner = { supervisor: setup.supervisor, signal: AbortSignal.any([io.signal, over.signal]) };
-  // One simulation runs at a time, because the workers need the other cores.
+  // Count the locks' commands only after the search has ended. Both are simulations, and the real workers need the other cores.
   const simulating = Promise.resolve(search?.ended).then(async () => {
     played.costs = await countAllCosts(request.countedLocks ?? [], owner);
   });

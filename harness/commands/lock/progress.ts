@@ -65,7 +65,7 @@ export function nameOfRound(
 ): string {
   if (rounds.some((one) => one.round === round)) {
     const title = armTitle({ name: arm, role, lock: lock.name });
-    // A sweep runs each round under a separate plan, so the total is unknown here.
+    // Omit "of N" for a single-round plan: `--sweep` gives each round its own plan, so the total is unknown here.
     const of = rounds.length === 1 ? "" : ` of ${rounds.length}`;
     const isBaseline = role === "control" && arms.some(({ name }) => name === arm);
     return `round ${round}${of}, ${isBaseline ? title.role : title.name}`;

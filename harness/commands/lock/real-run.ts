@@ -1,4 +1,4 @@
-// `harness lock` on real servers and processes.
+// Runs `harness lock` on real Redis servers and worker processes, and returns its result.
 import type { LockPlan, PlannedTrial } from "../../contracts/lock-plan.ts";
 import { HarnessError, UsageError } from "../../core/errors.ts";
 import { readStoredHistory } from "../../history/read.ts";

@@ -71,9 +71,9 @@ export interface LockRequest extends ResolvedRequest, RealRunRequest {
   virtual: boolean;
   /** True: the run is in virtual time only because no Redis was found. */
   lacksRedis?: true | undefined;
-  /** The separately judged parts of a long simulation. Undefined for other runs. */
+  /** The plans of the shorter runs into which a long simulation is split to bound its memory. Undefined for other runs. */
   parts?: PlannedParts | undefined;
-  /** These locks are also searched in virtual time. */
+  /** The locks to search for defects in virtual time, in addition to running the planned jobs. */
   searchedLocks: readonly MatrixLock[];
   /** The user's locks, if the planned load has no contention. Each gets one mutual exclusion check in virtual time after the rounds. */
   uncontestedLocks?: readonly MatrixLock[] | undefined;
@@ -91,7 +91,7 @@ export const lockTable = { ...lockOptions, ...knownOptions, ...commonOptions } a
 
 type LockOptions = Resolved<typeof lockTable>;
 
-/** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
+/** Validates the options of `harness lock` and builds its plan, without starting the run. @throws UsageError or UnavailableError */
 export async function makeLockRequest(given: LockOptions, context: RequestContext): Promise<LockRequest> {
   const { options, adjustments } = completeOptions(given);
   const { values, origins } = options;
@@ -136,7 +136,7 @@ export async function makeLockRequest(given: LockOptions, context: RequestContex
   };
 }
 
-/** Adds the defaults that depend on other options. A sweep begins with its first value. @throws UsageError */
+/** Adds the defaults that depend on other options. With `--sweep`, the swept option is set to its first value. @throws UsageError */
 function completeOptions(given: LockOptions): { options: LockOptions; adjustments: string[] } {
   const swept = withDefaults(lockTable, given, {
     ...choosePauseDefaults(given.values),
@@ -153,7 +153,10 @@ function completeOptions(given: LockOptions): { options: LockOptions; adjustment
   };
 }
 
-/** A BullMQ worker fetches one job per round trip, so it holds few jobs right after a Redis pause. */
+/**
+ * The time that BullMQ workers get to catch up after a Redis pause. They fetch one job per round trip, so at first they hold few
+ * jobs.
+ */
 const BULLMQ_CATCH_UP_MS = 500;
 
 /** Plans the rounds that compare the locks with their baselines, and the failure trials. */
@@ -179,7 +182,7 @@ async function planRun(
   };
   const readFaultsFor = (catchUpMs: number): Promise<FaultPlan> =>
     readFaults(faultTexts(values), folderOf("faults"), { ...faultContext, catchUpMs }, context.cwd);
-  // Loading a user's module is slow, so a mistake in the faults is reported first.
+  // Parse the faults before loading the user's modules, which is slow, so that an invalid --faults value is reported quickly.
   const faults = await readFaultsFor(0);
   const time = readJobTime(values.jobTime, folderOf("jobTime"));
   const { locks, job, queue, ack } = await loadWorkloads(options, shape, folderOf);
@@ -290,7 +293,10 @@ async function loadWorkloads(
   return { locks, job: { ...job, idempotent }, queue, ack };
 }
 
-/** Whether the options define a custom experiment, such as explicit faults or a sweep. Such a run has no trials and no search. */
+/**
+ * Whether the options define a custom experiment, such as explicit faults or a sweep. Such a run skips the extra failure scenarios
+ * and the virtual-time search.
+ */
 const isSpecial = ({ values, origins }: LockOptions): boolean =>
   isGiven(origins.faults) ||
   values.sweep !== undefined ||
@@ -298,7 +304,10 @@ const isSpecial = ({ values, origins }: LockOptions): boolean =>
   values.rate === "max" ||
   !values.control;
 
-/** Trials need servers that the run starts, the built-in fault proxy, and workers on this machine. */
+/**
+ * Whether the run uses only its own standalone Redis servers, the built-in fault proxy and local workers. The extra failure
+ * scenarios require that.
+ */
 function isSelfContained({ redis, toxiproxy, remoteWorkers, topology }: LockValues): boolean {
   const elsewhere = redis.length > 0 || toxiproxy !== undefined || remoteWorkers > 0;
   return !elsewhere && (topology === "single" || topology === "redlock");
@@ -306,7 +315,10 @@ function isSelfContained({ redis, toxiproxy, remoteWorkers, topology }: LockValu
 
 const hasTrials = (options: LockOptions): boolean => !isSpecial(options) && isSelfContained(options.values);
 
-/** Sweeps and `--rate max` are benchmarks themselves. Other special experiments skip the benchmarks if the user shortened them. */
+/**
+ * Selects the benchmarks that follow a lock run. There are none for `--sweep` and `--rate max`, which are benchmarks themselves, or
+ * for a custom experiment that the user shortened.
+ */
 function chooseBenchmarks(options: LockOptions, plan: LockPlan): BenchmarkName[] {
   const { values } = options;
   if (values.sweep !== undefined || values.rate === "max" || !isSelfContained({ ...values, redis: [] })) return [];
@@ -331,7 +343,7 @@ function shapeOf({ topology, redis }: LockValues): Shape {
   return { topology, nodes, sentinels, clientNodes };
 }
 
-/** The queue that the user named, or the queue to which the lock belongs. */
+/** Resolves the job queue: the `--queue` value if given, or else the queue that a tested lock is built into, or the default. */
 function findQueue({ values, origins }: LockOptions, locks: readonly FoundWorkload[], folder: string): FoundWorkload {
   const ofLocks = isGiven(origins.queue) ? undefined : locks.map(queueOfLock).find((name) => name !== undefined);
   const queue = findWorkload("queue", ofLocks ?? values.queue, folder);

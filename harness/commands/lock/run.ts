@@ -6,7 +6,7 @@ import type { LockRequest } from "./request.ts";
 import { recordSweepRun } from "./sweep-run.ts";
 import { recordSimulation } from "./virtual-run.ts";
 
-/** Runs `harness lock` without its reports. */
+/** Runs `harness lock` and stores the result. The caller generates the reports. */
 export async function recordLockRun(request: LockRequest, io: CommandIo): Promise<RecordedRun<LockResult>> {
   const { virtual, sweep, uncontestedLocks = [], amend = (result) => result } = request;
   const record = virtual ? recordSimulation : recordOnServers;

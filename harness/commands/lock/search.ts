@@ -23,11 +23,11 @@ import { isUnusableLockError, planTrialsWithoutSearch } from "./unsearched.ts";
 export interface BackgroundLockSearch {
   ended: Promise<void>;
   /**
-   * Awaits the search, and returns trials for real processes: replays of the defects found, or fallbacks if simulation
-   * was impossible.
+   * Awaits the virtual-time search, and returns the extra rounds to run on real processes: replays of its defects, or fallback tests
+   * if the lock could not be simulated.
    */
   trials(): Promise<readonly PlannedTrial[]>;
-  /** Stops the search, and returns its findings and any trials planned by `trials()`. */
+  /** Stops the virtual-time search, and returns its findings and any extra rounds that were planned from them. */
   end(): Promise<LockSearchResults>;
 }
 
@@ -97,7 +97,8 @@ export function searchLocks(
     });
     found.warnings.push(...warnings.map((warning) => `${lock.name} in virtual time: ${warning}`));
     if (explored.doubt) found.doubts.push(explored.doubt);
-    // Replaying defects requires the same local servers and proxy as trials, so a run without trials skips it.
+    // Skip replaying the defects on real processes if the plan has no extra failure rounds (trials), because replays need the same
+    // local servers and proxy.
     if (!plan.trials) return;
     const replays = defects
       .map(({ tag, schedule }, index) => ({

@@ -1,4 +1,4 @@
-// `harness lock --sweep`: connects each part of a sweep to real servers or to the simulation.
+// Runs `harness lock --sweep`, which repeats the run for each value of an option, on real servers or in virtual time.
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import type { LockRunMeta } from "../../lock/judge-run.ts";
 import { prepareServerEnvironment } from "../../lock/run/run-servers.ts";

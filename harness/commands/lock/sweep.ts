@@ -22,13 +22,13 @@ export interface SweepTools {
   run: Run<"lock">;
   io: CommandIo;
   virtual: boolean;
-  /** Carries out a plan in this folder, and judges it. */
+  /** Runs the plan of one sweep step, checks its history, and returns its result. */
   recordPart(plan: LockPlan, folder: RunFolder, io: CommandIo): Promise<LockResult>;
-  /** The result before any part is complete. */
+  /** Builds the placeholder result that is stored until the sweep's first run has finished. */
   unfinished(interrupted: string | undefined): LockResult;
 }
 
-/** Runs the steps of a sweep, one after the other. */
+/** Runs `harness lock` for each value of the swept option in sequence, and merges the results. */
 export async function recordSweep(sweep: PlannedSweep, tools: SweepTools): Promise<LockResult> {
   const { run } = tools;
   const recorder = new SweepRecorder(sweep, tools);

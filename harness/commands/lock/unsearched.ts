@@ -25,7 +25,10 @@ import { nameOfRound } from "./progress.ts";
 
 type AnyLockRun = Run<"lock"> | Run<"explore">;
 
-/** Plans the extra trials that replace the virtual-time search. Their rounds are numbered after `lastRound`. */
+/**
+ * Plans extra failure scenarios on real processes, for a lock that cannot be searched in virtual time. Their rounds are numbered
+ * after `lastRound`.
+ */
 export async function planTrialsWithoutSearch(
   lock: MatrixLock,
   { seed, trials = [] }: Pick<LockPlan, "seed" | "trials">,
@@ -66,7 +69,10 @@ export async function failsOnRealProcesses(subject: LockUnderSearch, run: AnyLoc
   }
 }
 
-/** Plays a plan on servers of its own, outside the run's history. The returned plan includes the trials that were repeated. */
+/**
+ * Runs a lock plan on separate Redis servers, without adding to the main run's history. The returned plan includes any failure
+ * scenarios that were retried.
+ */
 export async function playOnRealProcesses(
   plan: LockPlan,
   run: AnyLockRun,

@@ -60,7 +60,10 @@ async function simulateAndSearch({ request, run, io, metaNow }: Simulation): Pro
   return await judgeHistory(request.plan, run.folder, all, { explored });
 }
 
-/** Runs a long simulation in parts. The first part is an ordinary run; the others use all cores, and stop at the first new finding. */
+/**
+ * Runs a long simulation as a series of shorter runs, called parts. The first part is an ordinary run; the others use all cores, and
+ * stop at the first new finding.
+ */
 async function recordLongSimulation(parts: PlannedParts, simulation: Simulation): Promise<LockResult> {
   const { request, run, io, metaNow } = simulation;
   const { plan } = request;
@@ -71,7 +74,7 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
   const results: LockResult[] = [];
   const over = new AbortController();
   const hasNewFinding = (part: LockResult) => applyAccepted(part, request.accepted ?? []).status === "failed";
-  // The later parts run concurrently with the first, but their results are added only after the first has finished.
+  // A long simulation's later parts run concurrently with the first, but their results are merged only after the first has finished.
   const hasFailedFirst = simulateAndSearch(simulation).then((first) => {
     results.push(first);
     resultSoFar = (interrupted) => ({
@@ -89,7 +92,8 @@ async function recordLongSimulation(parts: PlannedParts, simulation: Simulation)
     const done = results.length;
     showSimulated(io.progress, `simulating: ${done} of ${parts.count} parts`, startedMs, done / parts.count);
     if (lines !== undefined) {
-      // Store the failed part's history and plan, so that `harness check` and `harness replay` show the failure.
+      // Store the history and plan of the simulation part that failed, so that `harness check` and `harness replay` show the
+      // failure.
       const failed = parts.planOf(done);
       run.folder.writeFile(HISTORY_FILE, `${JSON.stringify(simulatedHeader(run))}\n${lines}`);
       Object.assign(result.plan, metaOf({ ...request, plan: failed }, run.folder.writePlan(failed)).plan);
@@ -124,7 +128,8 @@ export async function storeSimulatedHistory(
   const { onAllCores } = await import("../../lock/virtual/process.ts");
   const plannedRounds = listArmRounds(plan);
   const startedMs = performance.now();
-  // Show no time estimate during the first part: it includes the trials, so it takes longer than the others.
+  // Show no time estimate during a long simulation's first part, which includes extra failure scenarios and so takes longer than the
+  // others.
   const show = (done: number) =>
     parts
       ? showSimulated(io.progress, `simulating part 1 of ${parts.count}`, startedMs)

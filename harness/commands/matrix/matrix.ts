@@ -52,13 +52,13 @@ const planSchema = z.object({
   /** The values of --lock. Files have their absolute path. */
   locks: z.array(z.string()),
   scenarios: z.array(z.string()),
-  /** True with --self-test, which runs only the cells that have an expected verdict. */
+  /** True with --self-test, which runs only the lock/scenario pairs that have an expected verdict. */
   selfTest: z.boolean().optional(),
-  /** True: every cell is simulated in virtual time. */
+  /** True if every lock/scenario pair of the matrix runs in virtual time. */
   virtual: z.boolean().optional(),
 });
 
-/** The plan of a matrix, which is stored as plan.json. */
+/** The plan of `harness matrix`, which tests each lock in each failure scenario. It is stored as plan.json. */
 export type MatrixPlan = z.infer<typeof planSchema>;
 
 /** The checked options of `harness matrix`. */
@@ -68,18 +68,18 @@ interface MatrixRequest extends ResolvedRequest {
   scenarios: readonly Scenario[];
   cells: readonly Cell[];
   workloads: MatrixWorkloads;
-  /** For --self-test: the verdict that each cell must have. */
+  /** For --self-test: the verdict that each lock/scenario pair must have. */
   expectations?: readonly SelfTestExpectation[] | undefined;
   sideBySide: number;
   failOn: readonly MatrixCell["verdict"][];
-  /** The folder of an earlier run whose missing cells this run adds. */
+  /** For --resume: the folder of the earlier matrix run, whose missing lock/scenario pairs this run completes. */
   resumed?: string | undefined;
-  /** The command that runs one cell again. */
+  /** Returns the command that reruns one lock in one scenario. */
   replayOf(lock: MatrixLock, scenario: Scenario): string;
   redisBin?: string | undefined;
 }
 
-/** Checks the options, and makes the plan. Starts nothing. @throws UsageError or UnavailableError */
+/** Validates the options of `harness matrix` and builds its plan, without starting the run. @throws UsageError or UnavailableError */
 export async function makeMatrixRequest(options: MatrixFlags, context: RequestContext): Promise<MatrixRequest> {
   const { values, origins } = options;
   const { resume } = values;
@@ -168,14 +168,14 @@ function refuseBesideSelfTest({ origins }: MatrixFlags): void {
   throw impossible(`--self-test has its own locks and cases: remove --${beside}.`);
 }
 
-/** The expected verdicts of a self-test. Undefined for a normal matrix. */
+/** The verdict that `--self-test` expects for each built-in lock and scenario. Undefined without that flag. */
 export function expectationsOfPlan({
   selfTest = false,
 }: Pick<MatrixPlan, "selfTest">): SelfTestExpectation[] | undefined {
   return selfTest ? expectationsOf(lockRegistry, scenarioRegistry) : undefined;
 }
 
-/** The cells of a plan: all scenarios that fit a lock, or the cells of a self-test. */
+/** Lists the lock/scenario pairs (matrix cells) to run: all applicable ones or, with `--self-test`, those with an expected verdict. */
 export function cellsOfPlan(
   plan: MatrixPlan,
   { locks, scenarios }: { locks: readonly MatrixLock[]; scenarios: readonly Scenario[] },
@@ -188,7 +188,10 @@ export function cellsOfPlan(
   );
 }
 
-/** The least number of runs of a broken lock's cell in a self-test. The lock must break in at least one run. */
+/**
+ * The minimum number of times that `--self-test` runs a deliberately broken lock in a scenario. At least one run must expose the
+ * defect.
+ */
 const BROKEN_REPEATS = 2;
 
 function isExpected(expectations: readonly SelfTestExpectation[], { lock, scenario }: Cell): boolean {
@@ -199,7 +202,7 @@ export function readMatrixPlan(folder: string): MatrixPlan {
   return readStoredPlan(join(folder, PLAN_FILE), "matrix", (value) => planSchema.parse(fillSecretsIn(value)));
 }
 
-/** The command that runs one cell of a matrix again. */
+/** Returns a function that formats the command for rerunning one lock in one matrix scenario. */
 export function replayOfCell({ repeat, seed, virtual }: MatrixPlan): MatrixRequest["replayOf"] {
   const shared = { repeat: repeat > 1 ? repeat : undefined, seed, virtual };
   return (lock, { name }) => formatRerunCommand("matrix", { lock: lock.text, scenario: name, ...shared });
@@ -225,7 +228,7 @@ function refuseTwice(kind: string, names: readonly string[]): void {
   }
 }
 
-/** The text of --dry-run. */
+/** Formats the output of `harness matrix --dry-run`. */
 export function describeMatrix(
   { plan, locks, scenarios, cells, sideBySide, workloads }: MatrixRequest,
   width: number,
@@ -260,7 +263,7 @@ export function describeMatrix(
   return `${lines.join("\n").trimEnd()}\n`;
 }
 
-/** Runs the cells of a matrix, stores each result, and makes the reports. */
+/** Runs each lock in each scenario (`harness matrix`), and stores the results. The caller generates the reports. */
 export async function recordMatrixRun(request: MatrixRequest, io: CommandIo): Promise<RecordedRun<MatrixResult>> {
   const { plan, resumed } = request;
   const opened = resumed === undefined ? undefined : openRunFolder(resumed, basename(resumed));

@@ -93,7 +93,7 @@ function runFoldersBelow(folder: string, depth: number): string[] {
 const INSTEAD_OF_LOCK =
   " To spread one run over several machines, use harness lock --remote-workers N with harness worker --join; to compare two runs, use harness compare BASE HEAD.";
 
-/** Joins results of one kind into one. */
+/** Merges the shards of a run into one result, for `harness merge`. */
 export async function mergeResults(
   inputs: readonly MergeInput[],
   output: RunRequest,
@@ -185,7 +185,7 @@ function runOf(folder: string, result: ConvergeResult, source: string): Converge
   };
 }
 
-/** The options of the whole run, as if one machine had run it. */
+/** Rebuilds the options of an unsharded `harness converge` run from one shard, for the merged result. */
 function requestOf({ plan, result }: ConvergePart, run: ConvergeRun, options: RunRequest): ConvergeRequest {
   const { shard: _, ...whole } = plan;
   const { shard: _shard, threads: _threads, ...config } = result.config as Record<string, string>;
@@ -197,7 +197,7 @@ function requestOf({ plan, result }: ConvergePart, run: ConvergeRun, options: Ru
   };
 }
 
-/** Merges the shards of a matrix, as if one machine had run all cells. The new run folder gets every shard's cells. */
+/** Merges the shards of a `harness matrix` run, and copies the results of all their lock/scenario pairs into the new run folder. */
 async function mergeMatrix(
   inputs: readonly MergeInput<"matrix">[],
   options: RunRequest,
@@ -247,7 +247,7 @@ function readMatrixPart({ source, folder, result }: MergeInput<"matrix">): Matri
   return { source, folder, result, plan, shard: plan.shard };
 }
 
-/** Collects the outcomes of all matrix cells. @throws UsageError if a cell ran in two shards */
+/** Collects the outcome of each lock/scenario pair from the matrix's shards. @throws UsageError if a pair ran in two shards */
 function unite(parts: readonly MatrixPart[], cells: readonly Cell[]): Map<string, CellOutcome> {
   const outcomes = new Map<string, CellOutcome>();
   const ranIn = new Map<string, MatrixPart>();

@@ -23,13 +23,13 @@ export interface SearchedShard {
   read(name: string): string;
 }
 
-/** The fields of a merged result that do not come from the searches. */
+/** The run metadata of a merged result, such as its id and start time, which the caller supplies instead of the shards. */
 export type MergedRunFields = Pick<
   SimulationResult,
   "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "simulation" | "shards"
 >;
 
-/** Joins the shards of a simulation, of several, or of `harness app --virtual`. */
+/** Merges the shards of a run of one or more simulations, including `harness app --virtual`. */
 export async function mergeSimulations(
   inputs: readonly MergeInput<"simulation">[],
   options: RunRequest,
@@ -40,12 +40,12 @@ export async function mergeSimulations(
     return { ...input, shard: input.result.shard, read: (name: string) => readText(join(input.folder, name)) };
   });
   const parts = validateShards(read, ({ result }) => describeSearch(result));
-  // A shard that ran outside a Git checkout has no commit to compare.
+  // Check that all shards tested the same commit. Skip shards that ran outside a Git checkout, which have none.
   assertSameRun(
     parts.filter(({ result }) => result.environment.code),
     ({ result }) => ({ "the commit of the code": result.environment.code?.commit }),
   );
-  // An interrupted shard has not recorded its known findings.
+  // Check that all shards used the same known findings. Skip interrupted shards, which have not recorded them.
   assertSameRun(
     parts.filter(({ result }) => result.status !== "interrupted"),
     ({ result }) => ({

@@ -7,7 +7,7 @@ import { capabilitiesOfLock, PROBE_KEY, verifyLock } from "../../lock/worker/ver
 
 /** The timeout for createLock and `close`. The probe's server never replies, so waiting for Redis would hang forever. */
 const MAKE_LIMIT_MS = 300;
-/** The code of the error with which createLock refuses its options. */
+/** The error code with which a lock module's createLock rejects its options. */
 const BAD_OPTIONS = "BAD_OPTIONS";
 const KEY_PREFIX = "holdfast-probe:";
 
@@ -19,8 +19,8 @@ export interface LockProbeResult {
 }
 
 /**
- * Lets a module make its lock, with a server that accepts connections but never answers.
- * @param onListening gets the address of this server
+ * Calls a module's createLock to validate the lock, using a dummy server that accepts connections but never replies.
+ * @param onListening receives the dummy server's address
  */
 export async function tryMakingLock(
   module: Partial<LockModule>,

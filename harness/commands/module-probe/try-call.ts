@@ -8,9 +8,9 @@ import type { CallTrial, TryCall } from "../../lock/call/suggest/suggest-call.ts
 
 /** An unusual TTL. Finding it on a key proves that the call passes the TTL, and in the right unit. */
 const TTL_MS = 47_000;
-/** A lock may add a margin to its TTL, and a busy machine reads the TTL late. */
+/** The allowed difference between a key's TTL and the requested one. A lock may add a margin, and a busy machine reads the TTL late. */
 const TTL_TOLERANCE_MS = 11_000;
-/** How long each of a call's setup, acquire and release may wait. */
+/** The timeout for each step of trying a candidate `--call` expression: setup, acquire and release. */
 const WAIT_MS = 2_000;
 /** The limits on candidate `--call` expressions: how many may hang, and how many are tried in total. */
 const LIMITS = { hanging: 10, calls: 400 };

@@ -1,4 +1,4 @@
-// The process that records a run within a private network.
+// The entry point of the child process that executes a run inside a private network (a Linux network namespace).
 import { Channel, parentProcessPort } from "../../core/channel.ts";
 import { notePrivateNetwork } from "../../core/own-servers/private-network.ts";
 import { adoptSecrets, blankSecrets, shareSecrets } from "../../core/secrets.ts";
@@ -14,7 +14,7 @@ const channel = new Channel<HostProcessApi, IsolatedProcessApi>(port, {
   record,
   abort: (reason) => stop.abort(new Error(reason)),
 });
-// The supervisor of the run cleans up after this process.
+// Exit as soon as the parent process is gone. The run's supervisor process kills any children that remain.
 port.onClose(() => process.exit());
 
 // Send the output of users' modules to stderr with secrets redacted, as the main process does.

@@ -17,7 +17,10 @@ import { type Recorders, recorders } from "./recorders.ts";
 /** A run's network mode and the servers that it needs. Missing binaries must be downloaded before the run enters a private network. */
 export interface NetworkNeeds {
   isPrivate: boolean;
-  /** True: if private networks are unavailable, start anyway. The run then falls back to the connection guard, or stops. */
+  /**
+   * True to start the run even if network namespaces are unavailable. It then blocks outside connections within each Node process,
+   * or stops if it cannot.
+   */
   hasSubstitute?: boolean | undefined;
   redis?: Pick<FindRedisOptions, "redisBin"> | undefined;
   hasPostgres: boolean;
@@ -39,8 +42,8 @@ export function recordInNetwork<Name extends keyof Recorders>(
 }
 
 /**
- * Reads the network needs from a stored service. A replay keeps the private network, without which its setup could reach the user's
- * servers.
+ * Reads from a service's stored options whether it needs a private network, and which servers. A replay keeps the private network,
+ * without which its setup could reach the user's servers.
  */
 export const readNetworkNeeds = (app: Readonly<Record<string, unknown>> = {}, named?: string): NetworkNeeds => ({
   isPrivate: (named ?? app.network) === "private",
@@ -69,7 +72,7 @@ async function recordPrivately(
   const { child, port } = startNodeChild("harness/commands/private-network/entry.js", {
     name: "The run in the private network",
     launcher,
-    // Ctrl-C must reach only this process, which passes it on.
+    // Detach the child, so that Ctrl-C reaches only this process, which forwards it as an abort request.
     detached: true,
     outputs: ["inherit"],
   });

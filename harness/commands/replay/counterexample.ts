@@ -53,7 +53,7 @@ export function counterexampleReplay(
   return { request, planText: () => text, record };
 }
 
-/** Makes the result of a convergence run that had only this schedule. */
+/** Wraps the outcome of one replayed counterexample as a `harness converge` run, so that the usual reports can show it. */
 function replayedRun({
   stored,
   outcome,

@@ -17,7 +17,7 @@ interface FoundDefect {
   inherent: boolean;
 }
 
-/** The defect that this plan shows. Undefined: `harness explore` did not write the plan. */
+/** Looks up the lock defect that a stored plan file reproduces. Undefined if `harness explore` did not write the file. */
 export function defectOf(path: string): FoundDefect | undefined {
   if (!/^defect-\d+\.json$/.test(basename(path)) || !existsSync(join(dirname(path), RESULT_FILE))) return undefined;
   const result = readResult(dirname(path));

@@ -13,7 +13,7 @@ export interface NamedSimulation extends SimulationRef {
   name: string;
 }
 
-/** How a counterexample and a test name a simulation. */
+/** Identifies a simulation in a counterexample file or generated test: by name or path, or by the options of `harness app`. */
 export type StoredSimulation = string | { app: AppInVirtualTime };
 
 export const storeSimulation = ({ name, app }: NamedSimulation): StoredSimulation => (app ? { app } : name);
@@ -25,7 +25,10 @@ const listShipped = (): string[] => simulationRegistry.flatMap(({ name }) => [na
 
 export const isShipped = (name: string): boolean => listShipped().includes(name);
 
-/** @param text `rate-limiter`, `broken/rate-limiter`, `./mail.sim.ts`, or `./mail.sim.ts#name` for a named export */
+/**
+ * Resolves a simulation's name or path to its file and export.
+ * @param text `rate-limiter`, `broken/rate-limiter`, `./mail.sim.ts`, or `./mail.sim.ts#name` for a named export
+ */
 export function findSimulation(text: StoredSimulation, cwd: string): NamedSimulation {
   if (typeof text !== "string") {
     const { command = [], role = [] } = text.app;

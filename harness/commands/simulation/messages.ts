@@ -15,7 +15,7 @@ export const simulationOrderSchema = z.object({
   shard: shardSchema,
   /** Each simulation's relative path and file hash. Built-in simulations have only a name. */
   simulations: z.array(z.object({ name: z.string(), sha256: z.string().optional() })).min(1),
-  /** True: return a suite result, even for a single simulation. */
+  /** True if the agent must use the result format for multiple simulations, even if it runs only one. */
   isSuite: z.boolean(),
   search: z.object({
     seed: z.int(),

@@ -34,7 +34,10 @@ import { replayVirtually, searchVirtually } from "./search.ts";
 /** Once a schedule has run for this long, the progress line shows its current activity. */
 const LONG_SCHEDULE_MS = 5_000;
 
-/** Runs `harness explore FILE` without its reports. @param folder default: a new one */
+/**
+ * Searches a simulation for violations (`harness explore FILE`) and stores the result, without generating reports.
+ * @param folder the run folder. Default: a new one
+ */
 export function recordSimulationRun(
   request: SimulationRequest,
   io: CommandIo,

@@ -24,9 +24,9 @@ import { beginResult, recordSimulationRun } from "./run.ts";
 export const SUITE_FOLDER = "simulations";
 const CAN_RUN = "the simulation can be run";
 
-/** Several simulations with one report. */
+/** A request to search several simulations in one run, with a combined report. */
 export interface SuiteRequest extends ResolvedRequest {
-  /** The files, folders and patterns as they were given. */
+  /** The suite's display name: the files, folders and globs as the user wrote them. */
   name: string;
   seed: number;
   shard: Shard | undefined;

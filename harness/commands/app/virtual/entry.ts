@@ -42,7 +42,10 @@ export const simulateApp: AppDriver["simulateApp"] = (sim, given, place) => {
   return runTrialOf(sim, given, place);
 };
 
-/** Skips the `{effects}` check: new runs have already passed it, and old counterexamples with an empty `{effects}` must still replay. */
+/**
+ * Defines the simulation of a service from its stored options. It does not validate the `{effects}` placeholder: new runs have
+ * already done so, and old counterexamples with an empty one must still replay.
+ */
 export const defineApp: AppDriver["defineApp"] = ({ postgres, network: _, ...options }, place) => ({
   simulate: (sim) => runTrialOf(sim, options, place),
   ...(options.due !== undefined && findStart(readGiven(options, place).plan)),

@@ -42,7 +42,7 @@ export function readService(
   const mode = chooseMode({ ...code.texts, virtual: [String(isVirtual)] });
   const [ofJobs] = mode.work === "actions" ? listRefused(ONLY_FOR_JOBS, { given: code.texts }) : [];
   if (ofJobs) throw toRefusal(ofJobs);
-  // For jobs on real processes, the only search is the redelivery test.
+  // Stored options for jobs on real processes can only come from the redelivery test, so apply that test's defaults.
   const defaults = mode.runner === "trials" ? { ...WARM_MODE.defaults, onlyFaults: REDELIVER } : mode.defaults;
   const texts = Object.fromEntries(Object.entries(defaults).map(([key, text]) => [key, [text]]));
   const { values } = resolveOptions(appOptions, [code, { kind: "derived", nameOf: () => mode.name, texts }]);

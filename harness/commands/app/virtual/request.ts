@@ -30,7 +30,7 @@ function listIgnored({ mode, options }: CheckedApp): string[] {
 export async function makeVirtualAppRequest(app: CheckedApp): Promise<SimulationRequest> {
   const { mode, options, command, plan } = app;
   const request = await makeSearchRequest(app);
-  // With `--faults none`, no schedule crosses a month boundary.
+  // Choose the calendar boundary to report as untested: with `--faults none`, no schedule crosses even the end of a month.
   const unplayed = options.values.faults.join() === "none" ? "month" : "year";
   if (mode.work === "jobs")
     return { ...request, leftOut: [...listUnseenWork(plan, unplayed), ...REAL_RUN_ONLY_FAULTS, ...listIgnored(app)] };
