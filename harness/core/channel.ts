@@ -4,7 +4,7 @@ import { HarnessError, messageOf, UnavailableError, UsageError } from "./errors.
 
 /** Carries messages to another process or thread and back, in order. */
 export interface Port {
-  /** Throws if the message cannot be copied. A message to a closed port is lost. */
+  /** Sends a message to the other process or thread. Throws if it cannot be serialized. A message to a closed port is dropped. */
   send(message: unknown): void;
   onMessage(listener: (message: unknown) => void): void;
   /** Calls the listener with the reason when the other side cannot be reached any more. */
@@ -54,9 +54,7 @@ export class Channel<Theirs extends Functions<Theirs>, Ours extends Functions<Ou
     port.onClose((reason) => this.close(reason));
   }
 
-  /**
-   * Calls a function of the other side. Rejects with the error that it threw, which keeps its message, stack and code.
-   */
+  /** Calls a function in the other process or thread. Rejects with the error that it threw, which keeps its message, stack and code. */
   call<Name extends keyof Theirs & string>(
     name: Name,
     ...args: Parameters<Theirs[Name]>
@@ -69,7 +67,7 @@ export class Channel<Theirs extends Functions<Theirs>, Ours extends Functions<Ou
     });
   }
 
-  /** Calls a function of the other side and does not wait for it. */
+  /** Calls a function in the other process or thread, without waiting for a reply. */
   notify<Name extends keyof Theirs & string>(name: Name, ...args: Parameters<Theirs[Name]>): void {
     if (!this.closedBy) this.port.send({ type: "call", name, args } satisfies Message);
   }

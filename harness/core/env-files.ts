@@ -71,7 +71,10 @@ export function learnProjectSecrets(cwd: string, commands: readonly string[] = [
   }
 }
 
-/** The groups are the name in `${NAME}` or `${NAME:-default}`, the default, and the name in `$NAME`. */
+/**
+ * Matches a variable reference in a `.env` value. The capture groups are the name in `${NAME}` or `${NAME:-default}`, the default,
+ * and the name in `$NAME`.
+ */
 const REFERENCE = /\\\$|\$\{(\w+)(?::?-([^{}]*))?\}|\$([a-z_]\w*)/gi;
 
 /**
@@ -134,7 +137,7 @@ const ASSIGNMENT = /^[ \t]*(?:export[ \t]+)?([\w.-]+)(?:[ \t]*=|: )[ \t]*(?:"([^
 function readVariables(path: string): Record<string, string> {
   let text: string;
   try {
-    // `.env` may be the folder of a Python environment, or the pipe of a password manager.
+    // Read only regular files: `.env` may be a Python virtual environment's folder, or a password manager's pipe.
     text = statSync(path).isFile() ? readTextFile(path) : "";
   } catch {
     // Ignore an unreadable `.env` file, which the user's programs cannot load either.

@@ -12,7 +12,7 @@ const NOT_LOADED = " could not be loaded: ";
 
 /** The reason in an error of `loadModule`, without the path. For messages that already name the file. */
 export function reasonNotLoaded(error: unknown, path: string): string {
-  // The simulation's loader follows symbolic links, and names the file's real path.
+  // Strip the real path from the message too, because the simulation's module loader resolves symbolic links.
   const realPath = tryOr(() => realpathSync(path), path);
   return messageOf(error).replace(`${realPath}${NOT_LOADED}`, "").replace(`${path}${NOT_LOADED}`, "");
 }
@@ -87,7 +87,7 @@ export async function importTypeScript(path: string): Promise<unknown> {
   try {
     return await (await typeScriptLoader()).import(path);
   } catch (error) {
-    // jiti throws this error if the default export is null or undefined.
+    // Replace the cryptic error that the jiti loader throws if a module's default export is null or undefined.
     if (!/^Cannot read properties of (null|undefined) \(reading 'then'\)$/.test(messageOf(error))) throw error;
     throw new Error(`its default export is ${/null/.test(messageOf(error)) ? "null" : "undefined"}`, { cause: error });
   }

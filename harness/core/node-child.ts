@@ -12,13 +12,13 @@ export interface NodeChildOptions extends Pick<SpawnOptions, "cwd" | "env" | "de
    * IPC port closes.
    */
   supervisor?: Supervisor | undefined;
-  /** The words of a command that replaces itself with Node, such as `unshare --net`. */
+  /** A command prefix that launches Node, such as `unshare --net`. It must exec Node in the same process. */
   launcher?: readonly string[];
   nodeFlags?: readonly string[];
   args?: readonly string[];
   /** The stdio settings for the child's stderr and any extra file descriptors. */
   outputs: readonly [stderr: IOType, ...further: IOType[]];
-  /** Closes the port with the signal's reason. It does not end the child. */
+  /** Aborting this signal closes the IPC port with the signal's reason, but does not kill the child process. */
   signal?: AbortSignal;
 }
 
@@ -28,7 +28,7 @@ export interface NodeChild {
   port: Port;
 }
 
-/** Starts a built file of Holdfast in a Node process, with a port to it. */
+/** Runs one of Holdfast's compiled files in a Node child process, and returns the child with its IPC port. */
 export function startNodeChild(entry: string, options: NodeChildOptions): NodeChild {
   const { name, supervisor, launcher = [], nodeFlags = [], args = [], outputs, signal, ...rest } = options;
   const [file, ...words] = [...launcher, process.execPath, ...nodeFlags, builtFile(entry), ...args];

@@ -16,7 +16,7 @@ export function listTcpSockets(protocol: "tcp" | "tcp6"): TcpSocket[] {
   const [, ...lines] = readProcFile(`net/${protocol}`).trim().split("\n");
   const rows = lines.map((line) => line.trim().split(/\s+/));
   return rows.flatMap(([, local, remote, , , , , , , inode]) =>
-    // A socket that is closed has no inode.
+    // Skip closed sockets, which /proc lists with inode 0.
     inode === "0" ? [] : { name: `socket:[${inode}]`, localPort: portOf(local), remotePort: portOf(remote) },
   );
 }

@@ -28,7 +28,7 @@ export async function isTreeRunnable(roots: readonly number[]): Promise<boolean>
   const table = [...(await runPs("-A", "-o", "pid=,ppid=,state=")).matchAll(/^ *(\d+) +(\d+) +(\S)/gm)];
   const tree = new Set(roots);
   for (const parent of tree) for (const [, pid, ppid] of table) if (Number(ppid) === parent) tree.add(Number(pid));
-  // A wait for the disk is D on Linux, and U on macOS.
+  // `ps` shows a runnable process as R, and one waiting for the disk as D on Linux or U on macOS.
   return table.some(([, pid, , state = ""]) => tree.has(Number(pid)) && "RDU".includes(state));
 }
 
@@ -40,7 +40,7 @@ export async function processorTimeMs(pid: number): Promise<number | undefined> 
     return user === undefined ? undefined : (Number(user) + Number(system)) * 10;
   }
   const time = await askPs("time", pid);
-  // [hours:]minutes:seconds
+  // Convert the CPU time that `ps` prints, [hours:]minutes:seconds, to ms.
   return time?.split(":").reduce((total, part) => total * 60 + Number(part) * 1_000, 0);
 }
 
@@ -114,7 +114,7 @@ function timesOfThread(folder: string): { ranMs: number; waitedMs: number } {
     const [ranNs, waitedNs] = readFileSync(`${folder}/schedstat`, "utf8").split(" ");
     return { ranMs: Number(ranNs) / 1e6, waitedMs: Number(waitedNs) / 1e6 };
   } catch {
-    // The thread has ended, or the system is not Linux.
+    // Report zero times if /proc cannot be read: the thread has exited, or the system is not Linux.
     return { ranMs: 0, waitedMs: 0 };
   }
 }

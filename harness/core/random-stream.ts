@@ -4,9 +4,9 @@ import { xoroshiro128plus } from "pure-rand/generator/xoroshiro128plus";
 
 /** Pseudo-random numbers that depend only on a seed and a purpose. */
 export interface RandomStream {
-  /** From 0 (included) to 1 (excluded). */
+  /** Returns a random number x with 0 <= x < 1. */
   float(): number;
-  /** A whole number from `least` to `most`, both included. */
+  /** Returns a random integer from `least` to `most`, inclusive. */
   whole(least: number, most: number): number;
   /** Picks an item uniformly. Throws if the list is empty. */
   pick<Item>(items: readonly Item[]): Item;
@@ -68,12 +68,12 @@ export class Random {
     return t;
   }
 
-  /** An integer, 0 <= n < limit, for small limits. */
+  /** Returns a random integer n with 0 <= n < limit. Use it only for small limits. */
   below(limit: number): number {
     return (this.next() >>> 0) % limit;
   }
 
-  /** 0 <= x < 1 with 32 bits. */
+  /** Returns a random number x with 0 <= x < 1, with 32 bits of precision. */
   fraction(): number {
     return (this.next() >>> 0) / 2 ** 32;
   }

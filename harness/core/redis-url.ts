@@ -103,7 +103,7 @@ function login(username: string, password: string, refuse: Refuse): Pick<NodeAdd
   return username === "" ? decoded : { username: decode(username, refuse), ...decoded };
 }
 
-/** The parameters that change the connection, with the values that they can have. */
+/** The Redis URL query parameters that affect the connection, each with a pattern for its valid values. */
 const PARAMETERS = new Map([
   ["db", /^/],
   ["ssl", /^(true|false)$/],

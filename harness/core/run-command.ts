@@ -17,7 +17,7 @@ export interface CommandOptions {
   user?: { uid: number; gid: number } | undefined;
   /** After this time the program is killed, and its exit code is 124. Default: no limit. */
   timeoutMs?: number;
-  /** Ends the program if this process is killed. */
+  /** The cleanup process that kills the program if Holdfast itself is killed. */
   supervisor?: Supervisor | undefined;
 }
 

@@ -25,7 +25,10 @@ let secrets: Map<string, Secret> | undefined;
 /** The real environment, captured before a simulation replaces `process.env`. */
 const inherited = process.env;
 
-/** A user's program inherits the environment and may print it, so its secrets are known from the start. */
+/**
+ * Returns the secrets to redact. They include those in Holdfast's own environment, because a user's program inherits it and may
+ * print it.
+ */
 function knownSecrets(): Map<string, Secret> {
   if (secrets) return secrets;
   secrets = new Map();
@@ -56,7 +59,7 @@ export function learnVariables(variables: Readonly<Record<string, string | undef
     }
     const [, scheme, password] = /^([a-z+]+):\/\/[^\s/:@]*:(?!\d+\/)([^\s,]+)@/i.exec(value) ?? [];
     if (password === undefined) continue;
-    // A program may print the URL, or the password as its client has decoded it.
+    // Redact both forms of the password: a program may print the URL, or the percent-decoded password.
     keepSecret(password, `${scheme} password`);
     keepSecret(decodePercents(password), `${scheme} password`);
   }
@@ -164,7 +167,7 @@ export function cut(whole: string, most: number): string {
   return text.length > most ? `${text.slice(0, most - 1)}…` : text;
 }
 
-/** Like `blankSecrets`, for every text in a JSON value. */
+/** Redacts secrets from every string in a JSON value. */
 export const blankSecretsIn = <Value>(value: Value): Value => mapTexts(value, blankAll);
 
 /** Redacts credentials observed in HTTP traffic from a JSON value, whose strings may predate their discovery. */
@@ -210,7 +213,7 @@ function spellings(character: string): string {
   const anyCase = (hex: string) => hex.replace(/[a-f]/g, (digit) => `[${digit}${digit.toUpperCase()}]`);
   const patterns = [`\\\\{0,3}${plain}`, bytes.map((hex) => `%(?:25)?${anyCase(hex)}`).join("")];
   if (character === " ") patterns.push("\\+");
-  // JSON writes a control character with other letters, such as \n.
+  // Also match a control character's JSON escape sequence.
   if (character < " ") patterns.push(`\\\\{1,2}${JSON.stringify(character).slice(2, -1)}`);
   return `(?:${patterns.join("|")})`;
 }

@@ -2,7 +2,10 @@
 // instead of having a regular expression each. They need no environment variables, because a replay recreates them.
 import { decodePercents, isSecretValue } from "./secret-shapes.ts";
 
-/** The length of the indexed prefix. Shorter values are not redacted, because they could match unrelated text. */
+/**
+ * Secrets seen in HTTP traffic are indexed by a prefix of this length. Shorter values are not redacted, because they could match
+ * unrelated text.
+ */
 const START_LENGTH = 8;
 const WORD = /^[A-Za-z][a-z]{0,14}$/;
 

@@ -32,7 +32,7 @@ export class StorageError extends UnavailableError {
   }
 }
 
-/** The names of temporary folders, from `makeOwnedFolder`. All other files are results. */
+/** Matches Holdfast's temporary folders, so that a write error there suggests changing TMPDIR instead of --out. */
 const TEMPORARY = /^holdfast-[0-9a-f]{12}([/\\]|$)/;
 
 function otherFolder(path: string): string {

@@ -32,7 +32,7 @@ export function readTextFile(path: string): string {
   return text.replace(/\r+\n|\r/g, "\n");
 }
 
-/** YAML that was copied from a web page has no-break spaces where it needs spaces: in indents, and after `:` and `-`. */
+/** Replaces no-break spaces with plain ones in YAML indents and after `:` and `-`. YAML copied from a web page often has them. */
 export const withPlainSpaces = (yaml: string): string => yaml.replace(/\u00a0(?<=(?:^|[:-])[ \u00a0]+)/gm, " ");
 
 /**

@@ -7,7 +7,7 @@ export function duration(ns: number): string {
   return ms >= 1 ? `${trimmed(ms)} ms` : `${Math.round(ms * 1000)} µs`;
 }
 
-/** `1 job`, `3 jobs`. */
+/** Formats a count with a singular or plural noun: `1 job`, `3 jobs`. */
 export function count(n: number, one: string, many = `${one}s`): string {
   return `${n} ${n === 1 ? one : many}`;
 }
@@ -16,7 +16,7 @@ function trimmed(value: number): string {
   return value >= 100 ? value.toFixed(0) : String(Number(value.toPrecision(3)));
 }
 
-/** `a flush`, `an eviction`. */
+/** Prefixes a noun with its indefinite article: `a flush`, `an eviction`. */
 export function withArticle(noun: string): string {
   return `${/^[aeiou]/i.test(noun) ? "an" : "a"} ${noun}`;
 }

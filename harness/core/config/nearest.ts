@@ -12,7 +12,7 @@ export function nearestName(written: string, names: Iterable<string>): string | 
   return best !== undefined && isNear(wanted, best.toLowerCase(), bestDistance) ? best : undefined;
 }
 
-/** ` Did you mean "x"?`, or the list of valid names. Starts with a space. */
+/** Builds the suffix of an "unknown name" error: ` Did you mean "x"?`, or else the list of valid names. It starts with a space. */
 export function didYouMean(written: string, names: Iterable<string>): string {
   const all = [...new Set(names)];
   const nearest = nearestName(written, all);

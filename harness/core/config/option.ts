@@ -18,18 +18,18 @@ export interface ValueType<Value> {
 export interface OptionData {
   /** The option's help text: one sentence, without a final period. */
   summary: string;
-  /** Heading in the help. */
+  /** The heading under which `--help` lists the option. */
   group: string;
   /** The default, as a user would write it. Absent: there is no default, or it depends on other options. */
   default?: string | readonly string[];
-  /** What happens without the option, if there is no plain default: `random`, `one for each core`. */
+  /** The help's description of the default, if that is not a fixed value: `random`, `one for each core`. */
   whenAbsent?: string;
   examples?: readonly string[];
   argument?: string;
   choices?: readonly string[] | undefined;
-  /** May be given several times, as a list in a file, and as a comma list. */
+  /** True if the option takes several values: as a repeated flag, a comma-separated list, or an array in a configuration file. */
   repeatable: boolean;
-  /** Given without a value: `--quiet`, `--no-color`. */
+  /** True if the option is a flag without a value, such as `--quiet` or `--no-color`. */
   boolean: boolean;
   /** Overrides the option's key in the configuration file, where its `name=value` pairs are written as an object. */
   inFile?: { key: string; map: true };
@@ -37,7 +37,7 @@ export interface OptionData {
   variable?: string;
   /** A second flag for the same option, without its dashes. */
   alias?: string;
-  /** Set if the value of the option is the name of a preset. */
+  /** The named sets of option values from which this option selects one. Absent for ordinary options. */
   presets?: readonly Preset[];
 }
 
@@ -68,7 +68,7 @@ type Definition<Value> = Omit<OptionData, "repeatable" | "boolean" | "argument" 
   type: ValueType<Value>;
 };
 
-/** An option with one value. */
+/** Defines a command-line option that takes one value. */
 export function option<Value>(definition: Definition<Value> & { default: string }): Option<Value>;
 export function option<Value>(definition: Definition<Value>): Option<Value | undefined>;
 export function option<Value>({ type, ...data }: Definition<Value> & { default?: string }): Option<Value | undefined> {
@@ -105,7 +105,7 @@ export function listOption<Value>({
   };
 }
 
-/** An option without a value. */
+/** Defines a boolean command-line option, such as `--quiet`. */
 export function flag(data: { summary: string; group: string; default?: string; whenAbsent?: string }): Option<boolean> {
   return {
     ...data,
@@ -115,10 +115,10 @@ export function flag(data: { summary: string; group: string; default?: string; w
   };
 }
 
-/** `jobTime` -> `job-time` */
+/** Converts an option's key to its flag name: `jobTime` becomes `job-time`. */
 export const flagName = (key: string): string => key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 
-/** `jobTime` -> `HARNESS_JOB_TIME` */
+/** Converts an option's key to its environment variable: `jobTime` becomes `HARNESS_JOB_TIME`. */
 export const variableName = (key: string): string => `HARNESS_${flagName(key).replaceAll("-", "_").toUpperCase()}`;
 
 /** The environment variables that can set an option, in order of precedence. */
@@ -161,19 +161,19 @@ export const shellLiteral = (text: string): string =>
 /** Shell-quotes an argument for printing or storage, and replaces each secret with an environment variable. */
 export const shellQuote = (text: string): string => shellCommand([text]);
 
-/** Like `shellQuote`, for all words of a command. */
+/** Joins arguments into a shell-quoted command line, and replaces each secret with an environment variable. */
 export const shellCommand = (words: readonly string[]): string => markSecretsIn(words).map(withVariables).join(" ");
 
 function withVariables(word: string): string {
   const parts = word.split(SECRET_MARK);
   if (parts.length === 1) return shellLiteral(word);
-  // An interactive shell expands ! even inside double quotes.
+  // Escape the text for double quotes, but put `!` in single quotes, because an interactive shell would expand it.
   const literal = (text: string) => text.replace(/["$`\\]/g, "\\$&").replaceAll("!", `"'!'"`);
   const variable = (name: string, next = "") => (/^\w/.test(next) ? `\${${name}}` : `$${name}`);
   return `"${parts.map((part, index) => (index % 2 === 0 ? literal(part) : variable(part, parts[index + 1]))).join("")}"`;
 }
 
-/** A duration in ms, greater than 0. */
+/** The parser for an option that takes a positive duration, such as `15s`. It returns ms. */
 export function duration(): ValueType<number> {
   return {
     argument: "DURATION",
@@ -185,7 +185,7 @@ export function duration(): ValueType<number> {
   };
 }
 
-/** A whole number from `min` to `max`. */
+/** The parser for an option that takes an integer from `min` to `max`. */
 export function whole({ min = 1, max = 1_000_000_000_000 }: { min?: number; max?: number } = {}): ValueType<number> {
   return {
     argument: "N",
@@ -242,7 +242,7 @@ export const secretWord: ValueType<string> = {
   },
 };
 
-/** `10.0.0.1:7070`, `[fd00::1]:7070`. */
+/** The parser for an option that takes a host and port, such as `10.0.0.1:7070` or `[fd00::1]:7070`. */
 export const address: ValueType<{ host: string; port: number }> = {
   argument: "HOST:PORT",
   parse(written) {
@@ -339,7 +339,7 @@ export function resolveOptions<Table extends OptionTable>(
   const texts = { ...known?.texts };
   const origins = { ...known?.origins };
   const withPreset = [...sources];
-  // A preset is a source for the other options, so it is read first.
+  // Resolve `--preset` first, because it supplies values for the other options.
   const inOrder = Object.entries(table).sort(([, a], [, b]) => Number(!a.presets) - Number(!b.presets));
   for (const [key, option] of inOrder) {
     if (key in origins) continue;
@@ -375,14 +375,14 @@ function refuseTooLong(name: string, given: readonly string[]): void {
 const defaultTexts = ({ default: texts }: OptionData) => (typeof texts === "string" ? [texts] : texts);
 const defaultOrigin = ({ whenAbsent = "" }: OptionData): Origin => ({ kind: "default", detail: whenAbsent });
 
-/** The flags of a command line. */
+/** Wraps the command line's flags as a source of option values. */
 export const fromFlags = (texts: OptionSource["texts"]): OptionSource => ({
   kind: "flag",
   nameOf: (key) => `--${flagName(key)}`,
   texts,
 });
 
-/** The `HARNESS_*` variables. An empty one counts as absent. */
+/** Reads option values from the `HARNESS_*` environment variables. An empty variable counts as unset. */
 export function fromEnvironment(
   table: OptionTable,
   environment: Readonly<Record<string, string | undefined>>,

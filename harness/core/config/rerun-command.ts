@@ -1,7 +1,7 @@
 // Builds every command line that Holdfast prints for repeating a run or a finding.
 import { flagName, type OptionTable, type Resolved, shellQuote } from "./option.ts";
 
-/** Values by the key of their option. A list repeats its flag, and `undefined` omits it. */
+/** The flag values of a generated command line, by option key. An array repeats its flag, and `undefined` omits it. */
 export type Flags = Readonly<Record<string, string | number | boolean | readonly string[] | undefined>>;
 
 /** Options that rerun commands omit, because they affect only the output or the machines used. */
@@ -23,7 +23,10 @@ export const OUTPUT_OPTION_KEYS = new Set([
   "joinToken",
 ]);
 
-/** @param command the command with its quoted arguments */
+/**
+ * Formats an `npx harness` command line with these flags.
+ * @param command the subcommand, with its arguments already quoted
+ */
 export function formatRerunCommand(command: string, flags: Flags): string {
   const words = Object.entries(flags).flatMap(([key, value = []]) =>
     typeof value === "boolean"

@@ -38,7 +38,10 @@ const FURTHEST_MS = 3_650 * 86_400e3;
 
 const quantity = /^([+-]?)(\d+(?:\.\d+)?(?:e[+-]?\d+)?|\.\d+)\s*([a-zµ]*)$/iu;
 
-/** `250us`, `0.2ms`, `15s`, `72h` -> ms. Every number except 0 needs a unit. A sign is allowed only with `signed`. */
+/**
+ * Parses a duration such as `250us`, `0.2ms`, `15s` or `72h` into ms. Every number except 0 needs a unit. A sign is allowed only
+ * with `signed`.
+ */
 export function parseDurationMs(text: string, options: { signed?: boolean } = {}): number {
   const ms = readDurationMs(text, options);
   if (!options.signed && ms > MAX_DURATION_MS) {
@@ -69,7 +72,7 @@ function readDurationMs(text: string, { signed = false }: { signed?: boolean } =
   return sign === "-" && value !== 0 ? -value : value;
 }
 
-/** ms -> the shortest way to write it that parses back to the same number. */
+/** Formats a duration in ms as a short string, such as `90s`, that parses back to the same number. */
 export function formatDurationMs(ms: number, { signed = false }: { signed?: boolean } = {}): string {
   const absolute = Math.abs(ms);
   const sign = ms < 0 ? "-" : signed ? "+" : "";
@@ -85,13 +88,13 @@ export function formatDurationMs(ms: number, { signed = false }: { signed?: bool
   return `${sign}${String(absolute)}ms`;
 }
 
-/** Jobs per minute: 100,000 a second, more than one machine can send. */
+/** The highest accepted `--rate`, in jobs per minute. That is 100,000 a second, more than one machine can send. */
 const HIGHEST_RATE = 6_000_000;
 
 /** Jobs per minute, or `max`: as fast as possible. */
 export type Rate = { perMinute: number } | "max";
 
-/** `1200` (a minute), `20/s`, `1200/min`, `72000/h`, `max`. */
+/** Parses a job rate: `1200` (per minute), `20/s`, `1200/min`, `72000/h` or `max`. */
 export function parseRate(text: string): Rate {
   const written = text.trim().toLowerCase();
   if (written === "max") return "max";
@@ -119,7 +122,7 @@ export function formatRate(rate: Rate): string {
   return Number.isInteger(rate.perMinute) ? `${rate.perMinute}/min` : `${String(rate.perMinute / 60)}/s`;
 }
 
-/** `512`, `64KB` (1,000 bytes each), `1MiB` (1,024 x 1,024) -> bytes. */
+/** Parses a size such as `512`, `64KB` (decimal units) or `1MiB` (binary units) into bytes. */
 export function parseSizeBytes(text: string): number {
   const [, sign = "", number = "", unit = ""] = quantity.exec(text.trim()) ?? [];
   const factor = unit === "" ? 1 : bytes[unit.toLowerCase()];
@@ -129,7 +132,7 @@ export function parseSizeBytes(text: string): number {
   return Number(number) * factor;
 }
 
-/** `64KB/s` -> bytes per second. */
+/** Parses a data rate such as `64KB/s` into bytes per second. */
 export function parseBytesPerSecond(text: string): number {
   const [, size] = /^(.*)\/\s*s$/i.exec(text.trim()) ?? [];
   if (size === undefined) throw new UnitError(`"${text}" is not a valid data rate; use a value such as 64KB/s.`);
@@ -150,7 +153,7 @@ export function formatSizeBytes(size: number): string {
 
 export const formatBytesPerSecond = (rate: number): string => `${formatSizeBytes(rate)}/s`;
 
-/** `0.3` or `30%` -> 0 to 1. */
+/** Parses a probability such as `0.3` or `30%` into a number from 0 to 1. */
 export function parseProbability(text: string): number {
   const [, number = "", percent = ""] = /^(\d+(?:\.\d+)?(?:e[+-]?\d+)?|\.\d+)\s*(%?)$/i.exec(text.trim()) ?? [];
   const value = Number(number) / (percent === "%" ? 100 : 1);

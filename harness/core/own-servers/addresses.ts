@@ -32,7 +32,7 @@ export interface Address {
 
 const DEFAULT_PORTS = { postgres: "5432", redis: "6379" } as const;
 
-/** @param written `host` or `host:port` */
+/** Normalizes `host` or `host:port` to `host:port`. An empty host means localhost. */
 function readEndpoint(written: string, defaultPort: string): string {
   const [, host = written, port = defaultPort] = /^(\[.*\]|[^:]*):(\d+)$/.exec(written) ?? [];
   return nameAddress(host || "localhost", Number(port));
@@ -84,7 +84,7 @@ function readServerList(variable: string, value: string): Address | undefined {
   };
 }
 
-/** After the scheme, the groups are the login, the host with its port, the path, and the query. */
+/** Matches the part of a URL after its scheme. The capture groups are the login, the host with its port, the path, and the query. */
 const AFTER_SCHEME = String.raw`:\/\/(?:([^\s"/]*)@)?([^\s"',;/?]*)(\/[^\s"',;?]*)?(\?[^\s"',;]*)?`;
 const URLS = {
   postgres: new RegExp(String.raw`\b((?:jdbc:)?(?:postgres(?:ql)?(?:\+\w+)?|postgis|pgsql))${AFTER_SCHEME}`, "gi"),

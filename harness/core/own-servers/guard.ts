@@ -13,7 +13,7 @@ import { describeRefusal, PRELOAD_FILE, refusalSchema } from "./refusal.ts";
 
 /** Restricts the Redis and PostgreSQL connections of the user's Node processes to test servers and servers named in options. */
 export interface Guard {
-  /** The environment variables that enable the guard in a process and its children. */
+  /** The environment variables that make a Node process and its children block connections to the user's real servers. */
   variables: Record<string, string>;
   /** Allows connections to a test server's IP address and port. Call it only after the run has bound that port. */
   allow(address: { host: string; port: number | string }): void;
@@ -37,7 +37,8 @@ const CHECK_EVERY_MS = 100;
 
 export function openGuard(options: GuardOptions): Guard {
   const { project, kinds, addresses, refusesOutside = false, supervisor, onRefusal } = options;
-  // Guarded processes communicate through files, which they can use synchronously even just before a crash.
+  // The user's processes read the allowlist and report blocked connections through files, which work synchronously even just before
+  // a crash.
   const folder = makeOwnedFolder(supervisor);
   // A program may switch users, so anyone may enter the folder. Others cannot list it, and the file names are random.
   chmodSync(folder, 0o711);

@@ -40,7 +40,7 @@ export function interceptConnect(prototype: Socket, interceptor: Interceptor): (
     let args = given;
     const callbacks: (() => void)[] = [];
     for (const intercept of interceptors) {
-      // `net.connect` passes on its arguments as one list.
+      // Flatten the arguments, because `net.connect` passes them to `Socket.connect` as one array.
       const destination = readDestination(args.flat());
       const diversion = intercept(this, destination);
       if (!diversion) continue;

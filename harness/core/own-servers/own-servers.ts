@@ -14,9 +14,9 @@ import { isInPrivateNetwork } from "./private-network.ts";
 export interface OwnAddress extends Address {
   /** The `.env` file that contains the address. Undefined if it comes from the process environment. */
   file: EnvFile | undefined;
-  /** For messages: `DIRECT_URL in .env`. */
+  /** Where the address was found, for messages: `DIRECT_URL in .env`. */
   label: string;
-  /** False if the variable is overridden or never loaded. Its endpoints are protected in either case. */
+  /** False if the variable is overridden or its file is never loaded. Connections to its servers are blocked in either case. */
   isInUse: boolean;
 }
 

@@ -3,9 +3,9 @@ import type { ServerKind } from "./addresses.ts";
 import type { Destination, interceptConnect } from "./intercept-connect.ts";
 
 export interface GuardSettings {
-  /** The protocols that are guarded. */
+  /** The protocols (Redis, PostgreSQL) for which connections to anything but an allowed server are blocked. */
   kinds: readonly ServerKind[];
-  /** The endpoints and socket files that the user has named in an option. */
+  /** The endpoints and Unix sockets to which connections are allowed, because the user named them in an option. */
   named: readonly string[];
   /** Known endpoints of the user's own servers. Connections to them are blocked before they open. */
   own: Readonly<Record<string, ServerKind>>;
@@ -81,7 +81,7 @@ export function installGuard(settings: GuardSettings, load: NodeJS.Require, inte
     try {
       return fs.readFileSync(settings.allowedFile, "utf8").split("\n").includes(address);
     } catch {
-      // The allowlist file is deleted when the run ends, along with the test servers.
+      // Treat a missing allowlist file as empty: it is deleted when the run ends, along with the test servers.
       return false;
     }
   }

@@ -39,7 +39,7 @@ export function describeRefusal(refusal: Refusal, addresses: readonly OwnAddress
     .join(" ");
 }
 
-/** The innermost line of the user's own code, or else that of a library. */
+/** Finds the innermost `file:line` of the user's own code in a stack trace, or else that of a library. */
 function findCaller(stack: string): string | undefined {
   const places = [...stack.matchAll(/(?:\(|at (?:async )?)((?:file:\/\/)?\/.+:\d+):\d+\)?$/gm)]
     .map(([, place = ""]) => (place.startsWith("file:") ? fileURLToPath(place) : place))

@@ -15,7 +15,10 @@ const NATIVE = /^(prisma|dbmate|supabase|atlas|bun|deno)$/;
 
 type Commands = Pick<Project, "commands" | "cwd">;
 
-/** Lists the programs that bypass the Node connection guard, judging by their command lines. */
+/**
+ * Lists the programs whose connections to real servers Holdfast cannot block, because it can intercept only Node's sockets. It
+ * judges by their command lines.
+ */
 export function listUnguarded({ commands, cwd }: Commands): string[] {
   const names = withScripts(commands, cwd)
     .flatMap(splitCommands)
@@ -23,7 +26,7 @@ export function listUnguarded({ commands, cwd }: Commands): string[] {
   return [...new Set(names)];
 }
 
-/** The warning about programs that bypass the connection guard. Undefined if there are none. */
+/** Builds the warning about programs that can still reach the user's real Redis and PostgreSQL. Undefined if there are none. */
 export function describeUnguarded(project: Commands): string | undefined {
   const names = isInPrivateNetwork() ? [] : listUnguarded(project);
   if (names.length === 0) return undefined;
@@ -39,7 +42,7 @@ function findUnguarded(words: readonly string[], cwd: string): string | undefine
   return runsInNode ? words.find((word) => NATIVE.test(word)) : name;
 }
 
-/** The words of each simple command in a line. */
+/** Splits a shell line at operators such as `&&` and `|`, and returns each command's words. */
 function splitCommands(line: string): string[][] {
   const commands: string[][] = [[]];
   // Replace `${` with `$`, because the shell parser throws on some braced substitutions.

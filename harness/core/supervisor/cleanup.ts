@@ -10,12 +10,12 @@ import { isAlive, markedProcesses, type ProcessIdentity, signalProcess } from ".
 /** The operating system calls that cleanup needs. */
 export interface CleanupSystem {
   isAlive(identity: ProcessIdentity): boolean;
-  /** Processes of the run that may never have been registered. */
+  /** Scans the system for processes tagged with the run's id, which finds even those never registered for cleanup. */
   markedProcesses(): ProcessIdentity[];
   /** Sends a signal to the process, and to its group if it leads one. */
   signal(identity: ProcessIdentity, signal: "SIGCONT" | "SIGKILL"): void;
   run(command: readonly string[]): Promise<void>;
-  /** Returns false if there was no such folder. */
+  /** Removes a folder. Returns false if it did not exist. */
   removeFolder(path: string): Promise<boolean>;
   sleep(ms: number): Promise<void>;
 }
@@ -101,7 +101,7 @@ export function createCleanupSystem(runId: string, parentPid?: number): CleanupS
 /** What the supervisor cleans up at the end: processes, commands that undo something, and folders. */
 interface Register {
   processes: Map<number, ProcessIdentity>;
-  /** The key is the command as JSON. */
+  /** The cleanup commands to run at the end, keyed by their JSON text. */
   commands: Map<string, readonly string[]>;
   folders: Set<string>;
 }

@@ -24,10 +24,13 @@ export interface Supervisor {
   readonly childEnv: Readonly<Record<string, string>>;
   /** execa, for `spawnOwned`. It is loaded with the supervisor, so that workers and simulations never pay for the import. */
   readonly execa: ExecaMethod;
-  /** Registers a running process. If the process has ended, a later process with the same id is never killed. */
+  /**
+   * Registers a running process to be killed when the run ends. If the process has ended, a later process with the same id is never
+   * killed.
+   */
   own(pid: number): void;
   disown(pid: number): void;
-  /** Registers a folder by its absolute path. The folder need not exist yet. */
+  /** Registers a folder, by absolute path, for removal when the run ends. The folder need not exist yet. */
   ownFolder(path: string): void;
   disownFolder(path: string): void;
   /** Registers a command that undoes something, such as `docker rm --force NAME`. */
@@ -46,7 +49,10 @@ export const SUPERVISOR_LOST = "SUPERVISOR_LOST";
 const START_TIMEOUT_MS = 180_000;
 const CLOSE_TIMEOUT_MS = 60_000;
 
-/** @param options.runId names the run among all others of this machine */
+/**
+ * Starts the process that cleans up after a run, even if Holdfast is killed.
+ * @param options.runId must be unique among the runs on this machine
+ */
 export async function startSupervisor(options: { runId: string; entry?: string }): Promise<Supervisor> {
   // Import the message schemas lazily, because `testRedis` loads this file but starts no supervisor.
   const { cleanUp, emptyRegister, supervisorReplySchema, createCleanupSystem, toLine, updateRegister } = await import(
@@ -164,7 +170,7 @@ export function spawnOwned(
     extendEnv: false,
     detached: true,
     reject: false,
-    // Each caller has its own grace period after SIGTERM.
+    // Disable execa's automatic SIGKILL after SIGTERM, because each caller applies its own grace period.
     forceKillAfterDelay: false,
   } as Options);
   // If the system rejects the call itself, execa returns a stub that emits no events, for which a caller would wait forever.
@@ -180,7 +186,7 @@ export function spawnOwned(
   return child;
 }
 
-/** Like `spawnOwned`, for a user's program. All its descendants, even daemons, are killed when the run ends. */
+/** Spawns a user's program so that it and all its descendants, even daemons, are killed when the run ends. */
 export const spawnUserProgram: typeof spawnOwned = (supervisor, ...program) =>
   withProcessMarker(supervisor.runId, () => spawnOwned(supervisor, ...program), supervisor.group);
 

@@ -35,7 +35,7 @@ export function parseProcStat(stat: string): ProcessState | undefined {
   return { startTime, zombie: state === "Z" || state === "X" };
 }
 
-/** The output of `ps -o stat=,lstart=`: `Ss+  Mon Jan  5 10:11:12 2026`. */
+/** Parses the output of `ps -o stat=,lstart=`: `Ss+ Mon Jan 5 10:11:12 2026`. */
 export function parsePs(output: string): ProcessState | undefined {
   const [, state, startTime] = /^\s*(\S+)\s+(\S.*?)\s*$/.exec(output) ?? [];
   if (!state || !startTime) return undefined;
@@ -90,7 +90,7 @@ export const RUN_ID_VARIABLE = "HOLDFAST_RUN_ID";
 export const markedProcesses = (runId: string): ProcessIdentity[] =>
   processesThat((pid) => hasVariable(pid, `${RUN_ID_VARIABLE}=${runId}`) || groupOf(pid, runId) !== undefined);
 
-/** The processes that `withProcessMarker` started in this group, and their descendants. */
+/** Lists the user's programs that the run started with this group tag, and their descendants. */
 export const listUserProcesses = (runId: string, group = 0): ProcessIdentity[] =>
   processesThat((pid) => groupOf(pid, runId) === group);
 
@@ -98,7 +98,7 @@ function processesThat(belong: (pid: string) => boolean): ProcessIdentity[] {
   if (process.platform !== "linux") return [];
   return readdirSync("/proc").flatMap((name) => {
     if (!/^\d+$/.test(name) || Number(name) === process.pid) return [];
-    // The process has ended, or belongs to another user.
+    // Skip a process whose /proc entry is unreadable: it has exited, or belongs to another user.
     return tryOr(() => (belong(name) ? (identify(Number(name)) ?? []) : []), []);
   });
 }
@@ -114,7 +114,10 @@ const lockLimitOf = (runId: string): number =>
 
 const MAX_GROUPS = 64;
 
-/** Decodes a process's group tag from its file-lock limit. Undefined if this run has not tagged the process. */
+/**
+ * Reads a process's group tag, which Holdfast encodes in the inherited file-lock rlimit. Undefined if this run has not tagged the
+ * process.
+ */
 export function groupOf(pid: number | string, runId: string): number | undefined {
   const group = Number(fileLocksOf(pid)) - lockLimitOf(runId);
   return group >= 0 && group < MAX_GROUPS ? group : undefined;
@@ -134,7 +137,10 @@ export function withProcessMarker<Result>(runId: string, start: () => Result, gr
   }
 }
 
-/** Like `withProcessMarker`, for the processes that any thread of this process starts, until the returned function is called. */
+/**
+ * Tags every process that any thread spawns as belonging to the run, so that cleanup can find it. The returned function stops the
+ * tagging.
+ */
 export function startMarking(runId: string, group = 0): () => void {
   if (process.platform !== "linux") return () => {};
   const limit = (value: string) =>
@@ -169,6 +175,6 @@ export function trySignal(target: number, signal: NodeJS.Signals): void {
   try {
     process.kill(target, signal);
   } catch {
-    // The process or group is gone, or belongs to another user.
+    // Ignore a failed signal: the process or group has exited, or belongs to another user.
   }
 }

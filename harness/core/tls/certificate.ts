@@ -1,8 +1,8 @@
 import { generateKeyPairSync, randomBytes, sign, X509Certificate } from "node:crypto";
 
-// Node reads certificates but makes none, and a machine may have no openssl. The structure is that of RFC 5280, section 4.1.
+// Generates self-signed X.509 certificates (RFC 5280, section 4.1), because Node cannot, and a machine may lack openssl.
 
-/** A DER value of less than 64 KB. */
+/** Encodes an ASN.1 DER value. Its content must be shorter than 64 KB. */
 function der(tag: number, ...parts: Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   const { length } = content;

@@ -12,7 +12,10 @@ export interface TlsTermination {
   decrypt(socket: Socket): Socket;
 }
 
-/** @param hosts the host names that the certificate covers, in addition to the loopback address */
+/**
+ * Creates a self-signed certificate, and a function that decrypts clients' TLS connections.
+ * @param hosts the host names that the certificate covers, in addition to the loopback address
+ */
 export function terminateTls(hosts: readonly string[] = []): TlsTermination {
   const { key, cert } = makeCertificate(hosts);
   const secureContext = createSecureContext({ key, cert });
@@ -21,12 +24,12 @@ export function terminateTls(hosts: readonly string[] = []): TlsTermination {
     certificate: { key, cert },
     decrypt(socket) {
       const secure = new TLSSocket(socket, { isServer: true, secureContext });
-      // Only the TCP socket can send a reset.
+      // Delegate connection resets to the underlying TCP socket, because a TLS socket cannot send one.
       secure.resetAndDestroy = () => {
         if (!socket.destroyed) socket.resetAndDestroy();
         return secure;
       };
-      // Outside of a tls.Server, a failed handshake leaves the connection open.
+      // Destroy the socket if the TLS handshake fails. Outside a tls.Server, Node would leave it open.
       secure.on("_tlsError", () => secure.destroy(new Error("TLS has failed")));
       return secure;
     },
