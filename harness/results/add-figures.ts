@@ -64,7 +64,10 @@ function addUsages(rounds: readonly RedisUsage[]): RedisUsage {
   return { ...sumsOf(rounds, "commands"), cpuMs: cpuMs && sum(cpuMs, (ms) => ms) };
 }
 
-/** Merges hot-key figures. Fairness is averaged over the rounds, because each round has new workers. */
+/**
+ * Merges the per-round metrics of workers that compete for a few keys. Fairness is averaged over the rounds, because each round has
+ * new workers.
+ */
 function addHotKeys(rounds: readonly HotKeyFigures[]): HotKeyFigures {
   return {
     meanHoldMs: mean(rounds.flatMap(({ meanHoldMs }) => meanHoldMs ?? [])),

@@ -11,7 +11,7 @@ const faultOutcomeSchema = z.object({
   name: z.string(),
   target: z.string(),
   did: z.enum(["went on", "returned errors", "hung", "crashed"]),
-  /** The recovery time of this fault's trial. */
+  /** The time, in ms, that the program needed to recover after this fault. */
   recoveredAfterMs: z.number().nullable().optional(),
   /** The requests sent during the fault: counts by HTTP status ("0": no response), and the latency of the successful ones. */
   requests: z.object({ statuses: z.record(z.string(), z.int()), p50Ms: z.number(), p99Ms: z.number() }).optional(),
@@ -25,20 +25,20 @@ const trialRowSchema = z.object({
   round: z.int(),
   /** The fault's name in `--only-faults` or `--faults`. null for the fault-free trial. */
   fault: z.string().nullable(),
-  /** The process role that the fault targeted. */
+  /** The `--role` of the process that the fault targeted. */
   role: z.string().optional(),
   /** False if the fault missed its target, so that the trial tested nothing. `missed` gives the reason. */
   struck: z.boolean(),
   missed: z.string().optional(),
-  /** The id of an overlapping trial that shares this trial's `offered`, `refused` and `recoveredAfterMs` values. */
+  /** If two faults overlapped, the id of the other fault's trial. The two share their job counts and recovery time. */
   sharesWith: z.int().optional(),
   offered: z.int(),
   refused: z.int(),
   lost: z.int(),
   twice: z.int(),
   /**
-   * Time from the fault's end until a probe was served, excluding time spent on older work. null: never served. Absent: no probe was
-   * sent.
+   * Time from the fault's end until a probe job or request was served, excluding time spent on older work. null: never served.
+   * Absent: no probe was sent.
    */
   recoveredAfterMs: z.number().nullable().optional(),
   harm: z.enum(["violation", "limit"]).optional(),
@@ -48,7 +48,7 @@ export type TrialRow = z.infer<typeof trialRowSchema>;
 
 /** What happens to a job if its worker is killed at one step. */
 const crashStepSchema = z.object({
-  /** The last command or effect before the kill. */
+  /** The job's last database command or side effect before its worker was killed. */
   after: z.string(),
   /** The SQL statements or Redis commands of this step, with their values. */
   statement: z.string().optional(),
@@ -61,7 +61,7 @@ const crashStepSchema = z.object({
   outcome: z.enum(["safe", "lost", "half-done", "repeated", "late", "blocks the queue", "unknown"]),
   /** An upper bound on the time until a new worker ran the job, measured by the fast-forwarded clock. */
   backAfterMs: z.number().optional(),
-  /** The effects and writes that are missing or repeated. */
+  /** The job's side effects and writes that are missing or repeated after the worker's crash. */
   affected: z.array(z.string()).optional(),
   /**
    * The data that differs from the expected state. `field` can be passed to `ignore`. Example `text`: `orders.refunded:
@@ -70,7 +70,7 @@ const crashStepSchema = z.object({
   differences: z.array(z.object({ field: z.string(), text: z.string() })).optional(),
   /** How long the job remained stored while replacement workers ran uninterrupted, measured by the workers' clock. */
   waitedMs: z.number().optional(),
-  /** For a repeated job: the new worker's last commands when its effect was observed. */
+  /** For a job that ran again after a crash: the replacement worker's last commands before the repeated side effect was observed. */
   redeliveryCommands: z.array(z.string()).optional(),
   /** The keys and tables that still hold data of the job. */
   storedIn: z.array(z.string()).optional(),
@@ -93,7 +93,7 @@ const crashStepsSchema = z.object({
   library: z.string().optional(),
   /** Why the program's clocks could not be fast-forwarded, if they could not. */
   fixedClockReason: z.string().optional(),
-  /** The commands of a loop, of which only the first iterations were tested. */
+  /** The commands that the job sends in a loop. The worker was killed only in the loop's first iterations. */
   sampledCommands: z.array(z.string()),
 });
 export type CrashSteps = z.infer<typeof crashStepsSchema>;
@@ -139,9 +139,9 @@ export const appResultSchema = z.object({
     done: z.int(),
     /** The number of jobs whose effect was repeated in a way that the receiver could not deduplicate. */
     twice: z.int(),
-    /** The greatest number of effects of one job. */
+    /** The highest number of times that a single job's side effect occurred. */
     most: z.int(),
-    /** Repeated effects that their receiver deduplicated. */
+    /** The number of repeated side effects that did no harm, because their receiver deduplicated them. */
     harmless: z.int(),
     /** Jobs that were never done, and are no longer in the queue. */
     lost: z.int(),
@@ -149,8 +149,8 @@ export const appResultSchema = z.object({
     unfinished: z.int(),
   }),
   /**
-   * The redelivery search, which runs before the trials and writes to the folder `redeliver`. Its property and limits are copied
-   * into this result.
+   * The result of the test that delivers a job twice, which is stored in the subfolder `redeliver`. Its verdict and tolerated
+   * failures are also copied into this result.
    */
   redelivery: oneSimulationSchema.optional(),
   /** The results of killing a worker at each step of one job. They are also included in `findings` and `trials`. */
@@ -164,7 +164,7 @@ export const appResultSchema = z.object({
       name: z.string(),
       /** The library or queue that uses this lock key pattern. null if unknown. */
       of: z.string().nullable(),
-      /** null: the lock has no TTL. */
+      /** The lock's TTL in ms, or null if it has none. */
       leaseMs: z.number().nullable(),
       granted: z.int(),
       refused: z.int(),
@@ -183,7 +183,7 @@ export const appResultSchema = z.object({
   output: z.array(z.string()).optional(),
   /** Explains how the fault durations were chosen. null if the run had no faults. */
   faultsReason: z.string().nullable(),
-  /** The length of one step of `series`. */
+  /** The bucket width, in ms, of the time series of completed jobs. */
   seriesStepMs: z.number(),
   /** The jobs that were done over time, in the round of the first finding, or else in the last round. */
   series: z.array(seriesPointSchema),

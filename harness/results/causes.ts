@@ -15,7 +15,7 @@ export interface Cause {
   /** The finding that supplies this cause's title and occurrence count. */
   told: ShownFinding;
   why: string;
-  /** The text of `why` without the root finding's title, for sentences that already include that title. */
+  /** The cause's explanation without its leading title, for sentences that already include the title. */
   explanation: string;
   /** The suggested fix. Undefined if the cause is unknown or the failure is tolerated. */
   fix: string | undefined;
@@ -30,7 +30,7 @@ export interface Cause {
 /** The name of a kind of finding in reports and documentation: `exclusion: expired hold`. */
 export const tagOf = ({ check, class: kind }: Pick<Finding, "check" | "class">): string => `${check}: ${kind}`;
 
-/** The consequences if two workers hold one lock. */
+/** The tags of findings that are symptoms of two workers holding the same lock. */
 export const OVERLAP_SYMPTOM_TAGS: readonly string[] = ["duplicates: concurrent", "lost work: lost update"];
 
 /** The finding tag for a lock that fails open: acquire succeeds without writing a Redis key. */
@@ -66,7 +66,7 @@ export function groupByCause(findings: readonly ShownFinding[], classOf: ClassOf
 function rootOf(finding: ShownFinding, all: readonly ShownFinding[], classOf: ClassOf): ShownFinding {
   // Findings record their cause in `causedBy`. Older results lack it, so the finding's class supplies the possible causes.
   const reasons = finding.kind ? [finding.causedBy ?? ""] : (classOf(finding)?.followsFrom ?? []);
-  // A failure inherent to all locks never shares a cause with a defect of this lock.
+  // Group only findings of the same lock, and never mix a failure that no lock can prevent with a real defect.
   const isAlike = (other: ShownFinding) => other.arm === finding.arm && !other.inherent === !finding.inherent;
   // Findings from different schedules can name each other as causes. Dropping visited ones prevents a cycle.
   const others = all.filter((other) => other !== finding);
@@ -117,7 +117,10 @@ interface CountedFinding {
   inherent?: boolean | undefined;
 }
 
-/** Joins the findings of several runs: one for each arm, check and class, with the sum of the counts and the first evidence. */
+/**
+ * Joins the findings of several runs: one for each lock or program, check and class, with the sum of the counts and the first
+ * evidence.
+ */
 export function uniteFindings<Found extends CountedFinding>(lists: readonly (readonly Found[])[]): Found[] {
   const united = new Map<string, Found>();
   for (const finding of lists.flat()) {

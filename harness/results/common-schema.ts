@@ -39,7 +39,7 @@ export const stackFrameSchema = z.object({ name: z.string().optional(), place: z
 export const sourceExcerptSchema = z.object({
   /** `file:line`, relative to the run's working directory. */
   place: z.string(),
-  /** Absent: the file is outside the repository, or in a package. */
+  /** The source file's path relative to the Git repository. Absent if it is outside the repository, or in a dependency. */
   pathInRepository: z.string().optional(),
   /** The faults and the violation at this line, one sentence each. */
   notes: z.array(z.string()),

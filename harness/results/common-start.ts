@@ -17,5 +17,5 @@ export function skipCommonStart(one: string, other: string, limit: number): [str
   return [skip(one, start), skip(other, otherStart)];
 }
 
-/** The index after the first bracket or quote, or 0. */
+/** Finds where the content of a printed value starts: after the first bracket or quote, or else at 0. */
 const findValue = (text: string): number => text.search(/[[{"]/) + 1;

@@ -5,7 +5,7 @@ import { fullLoadSchema, latencySchema, referenceSchema, sweepSchema } from "./l
 /** One of the two compared results. */
 const comparedSideSchema = z.object({
   id: z.string(),
-  /** The side's name in reports, such as a folder, branch or build. */
+  /** The compared run's name in reports, such as a folder, branch or build. */
   label: z.string(),
   startedAt: z.string(),
   status: statusSchema,
@@ -31,11 +31,11 @@ const metricVerdictSchema = z.enum(["improved", "unchanged", "regressed", "incon
 
 const comparedMetricSchema = z.object({
   name: z.string(),
-  /** The lock, data type or benchmark. */
+  /** The name of the lock, CRDT or benchmark that the metric measures. */
   group: z.string(),
-  /** The step of a sweep, such as `8 keys`. */
+  /** The `--sweep` value at which the metric was measured, such as `8 keys`. */
   step: z.string().optional(),
-  /** `acquire.p50`, `response.p99`, `achieved`, `schedules`, ... */
+  /** The compared metric's id, such as `acquire.p50`, `response.p99`, `achieved` or `schedules`. */
   metric: z.string(),
   unit: z.string(),
   better: z.enum(["lower", "higher"]),
@@ -47,7 +47,7 @@ const comparedMetricSchema = z.object({
   /** The metric's value in each round or pair of rounds. */
   baseRounds: z.array(z.number()),
   headRounds: z.array(z.number()),
-  /** head / base - 1, with its 95 % interval. null: there are too few rounds for an interval. */
+  /** The metric's relative change, head / base - 1, with its 95 % interval. null: there are too few rounds for an interval. */
   effect: z.number().nullable(),
   lo: z.number().nullable(),
   hi: z.number().nullable(),
@@ -65,17 +65,23 @@ const comparedMetricSchema = z.object({
   /** True: the metric looks worse, but it was not judged, or the difference is not significant. */
   looksWorse: z.boolean().optional(),
   /**
-   * How a timing of two stored lock runs was judged. `reference`: `effect` is the change left after adjusting for each run's
-   * reference timing. `factor`: there is no reference, so only a slowdown too large for any machine difference fails.
+   * How a timing from two stored lock runs allows for different machines. `reference`: the change is adjusted by each run's plain
+   * Redis round-trip time. `factor`: that time is missing, so only a slowdown too large for any machine difference fails.
    */
   judgedBy: z.enum(["reference", "factor"]).optional(),
   /** The comparison rule for a lock metric that is judged over the whole run instead of per round. Absent before 0.7. */
   rule: z.enum(["exact", "count", "timing"]).optional(),
   /** Each run's reference measurement, in the metric's unit: a plain Redis round trip, or the throughput without the lock. */
   reference: z.object({ base: z.number(), head: z.number() }).optional(),
-  /** Set if `effect` compares ratios: each value is divided by its number of calls or jobs, or by its run's reference. */
+  /**
+   * The numbers by which the base and head values were normalized before comparing: their call or job counts, or each run's
+   * reference measurement.
+   */
   divisors: z.object({ base: z.number(), head: z.number() }).optional(),
-  /** True if the metric's interval includes the threshold without suggesting a regression. The comparison can still be conclusive. */
+  /**
+   * True if the metric's confidence interval is too wide to exclude the regression threshold, but suggests no regression. The
+   * comparison can still be conclusive.
+   */
   isImprecise: z.boolean().optional(),
   /**
    * The smallest detectable slowdown. `from` is the best value expected of unchanged code, and `to` is the value that
@@ -86,7 +92,7 @@ const comparedMetricSchema = z.object({
 
 const duplicatesSchema = z.object({ executed: z.int(), duplicated: z.int() });
 
-/** A lock's headline figures on one side of a comparison. The fields have the same meaning as in a lock result. */
+/** A lock's headline figures in the base or head run of a comparison. The fields have the same meaning as in a lock result. */
 const lockCardSchema = z.object({
   name: z.string(),
   withLock: duplicatesSchema,
@@ -122,7 +128,7 @@ const correctnessSchema = z.object({
 export const compareResultSchema = z.object({
   ...envelopeShape,
   kind: z.literal("compare"),
-  /** The kind of the two results. */
+  /** The kind of run that produced the two compared results. */
   of: z.enum(["app", "lock", "converge", "matrix", "bench", "explore", "simulation"]),
   base: comparedSideSchema,
   head: comparedSideSchema,
@@ -130,18 +136,18 @@ export const compareResultSchema = z.object({
   differences: z.array(differenceSchema),
   /** True if base and head ran interleaved, so that their rounds form pairs. */
   paired: z.boolean(),
-  /** True: both sides ran in virtual time with one seed, so the machine plays no part. */
+  /** True if base and head both ran in virtual time with the same seed, so that machine speed cannot affect the comparison. */
   simulated: z.boolean().optional(),
-  /** How many rounds of each side, or how many pairs, were compared. */
+  /** The numbers of base and head rounds that were compared, and the number needed to detect a regression. */
   rounds: z.object({ base: z.int(), head: z.int(), needed: z.int() }),
-  /** Whether a second batch of pairs confirmed the regression. null: there was no second batch. */
+  /** Whether a second batch of interleaved base and head rounds confirmed the regression. Null if there was no second batch. */
   confirmed: z.boolean().nullable(),
   metrics: z.array(comparedMetricSchema),
   correctness: z.array(correctnessSchema),
   spectra: z.array(z.object({ name: z.string(), base: latencySchema, head: latencySchema })),
   /** Each lock's headline figures in base and head. Present only when comparing lock runs, since 0.5. */
   locks: z.array(comparedLockSchema).optional(),
-  /** Both sweeps, for the plots. */
+  /** The `--sweep` measurements of base and head, for the comparison's charts. */
   sweeps: z.object({ base: sweepSchema, head: sweepSchema }).optional(),
   /** The result of `--calibrate`: how much each metric varies although nothing changed, and which threshold fits this machine. */
   calibration: z

@@ -63,17 +63,20 @@ export const exploreResultSchema = z.object({
   ownTtlMs: z.number().optional(),
   tried: z.object({
     schedules: z.int(),
-    /** In how many different orders the workers got the key. */
+    /** The number of distinct orders in which workers acquired the lock, as a measure of search coverage. */
     takeOverOrders: z.int(),
     /** The number of the last schedule that produced a new order of lock holders. */
     lastNewOrder: z.int(),
   }),
   defects: z.array(defectSchema),
   suspicions: z.array(suspicionSchema).optional(),
-  /** Empty if the lock breaks without any fault. If the time ran out, some margins are missing. */
+  /**
+   * How long each kind of fault may last before the lock fails. Empty if the lock fails even without faults, and incomplete if the
+   * search ran out of time.
+   */
   margins: z.array(marginSchema),
   warnings: z.array(z.string()),
-  /** The names of the trials that ran on real processes, if the lock could not be simulated. */
+  /** The names of the failure scenarios that ran on real processes, if the lock could not be simulated. */
   realTrials: z.array(z.string()).optional(),
 });
 

@@ -10,7 +10,7 @@ export const histogramLog = {
   write: writeHistogramLog,
 } as const;
 
-/** One round or benchmark of one arm. */
+/** An interval in the HdrHistogram log: one round or benchmark of one lock or baseline. */
 interface Interval {
   /** The prefix of this interval's tags in the log. */
   name: string;
@@ -19,7 +19,10 @@ interface Interval {
   latencies: Record<string, Latency | undefined>;
 }
 
-/** A line for each round and latency. Values are in ns, and the maximum is in ms, as the format's tools expect by default. */
+/**
+ * Formats an HdrHistogram log, with a line for each round and latency metric. Values are in ns, and the maximum is in ms, as the
+ * format's tools expect by default.
+ */
 function writeHistogramLog(result: LockResult): string {
   const startedAt = new Date(result.startedAt);
   const startSeconds = inSeconds(startedAt.getTime());
@@ -33,7 +36,7 @@ function writeHistogramLog(result: LockResult): string {
   const lines = [...rounds, ...listBenchmarks(result, rounds)].flatMap(({ name, startMs, lengthMs, latencies }) =>
     Object.entries(latencies).flatMap(([kind, latency]) => {
       if (!latency?.count || latency.hdr === "") return [];
-      // A comma ends a field, and readers refuse a tag with white space.
+      // Replace commas and white space in the tag, because HdrHistogram log readers accept neither.
       const tag = `${name}/${kind}`.replace(/[\s,]+/g, "_");
       const fields = [inSeconds(startMs), inSeconds(lengthMs), (latency.maxMs ?? 0).toFixed(3)];
       return `Tag=${tag},${fields.join(",")},${withUnitRatio(latency.hdr)}`;

@@ -21,8 +21,8 @@ export interface AcceptedFinding extends SubjectKey {
 }
 
 /**
- * Selects the accepted findings for these subjects. A program's command may contain secrets, so subjects are redacted as in the
- * file.
+ * Selects the known findings of these programs, locks or CRDTs. A program's command may contain secrets, so names are redacted as in
+ * the known-findings file.
  */
 export const selectAccepted = (
   accepted: readonly AcceptedFinding[],
@@ -104,7 +104,10 @@ function warnOfWideEntries(entries: readonly AcceptedFinding[], found: readonly 
   ];
 }
 
-/** The fewest entries that cover these findings. The symptoms of a lock's cause share an entry, which is named after the cause. */
+/**
+ * Reduces findings to the fewest known-findings entries that cover them. All symptoms of one lock defect share an entry, named after
+ * their cause.
+ */
 export function toEntries(found: readonly KeyedFinding[]): KeyedFinding[] {
   const isCause = ({ kind, cause }: KeyedFinding): number => Number(kind === cause);
   const all = found

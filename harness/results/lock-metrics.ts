@@ -9,11 +9,11 @@ import type { ArmResult, FullLoad, Latency, LatencyBenchmark, LockCosts, LockRes
 export const PHASES = ["rounds", "latency", "pause", "saturation", "virtual time"] as const;
 export type Phase = (typeof PHASES)[number];
 
-/** What all phases recorded about one lock or baseline. */
+/** All measurements of one lock or no-lock baseline: its job rounds, benchmarks and command counts. */
 export interface Measurements {
   result: LockResult;
   arm: ArmResult;
-  /** The same as `arm`, but undefined for a baseline. */
+  /** The lock's results from the job rounds. Undefined for a no-lock baseline. */
   lock: ArmResult | undefined;
   latency: LatencyBenchmark | undefined;
   fullLoad: FullLoad | undefined;
@@ -47,7 +47,7 @@ interface Metric<Value> {
   isOnScreen?(from: Measurements): boolean;
 }
 
-/** Failed jobs or calls. A significant rise fails a comparison. */
+/** A metric that counts failed jobs or calls. A statistically significant rise fails a comparison. */
 export interface CountMetric extends Metric<Proportion> {
   kind: "count";
   /** The number of failures that a machine stall can explain. */
@@ -57,11 +57,11 @@ export interface CountMetric extends Metric<Proportion> {
 export interface LatencyMetric extends Metric<Latency> {
   kind: "latency";
   /**
-   * The reference for comparing this latency across stored runs: the PINGs sent after each `acquire` or `release`, or
-   * none for `median`. If absent, only `compare --run` tests the metric.
+   * How to compare this latency across stored runs: relative to the PINGs sent after each `acquire` or `release`, or by its raw
+   * `median`. If absent, only `compare --run` tests the metric.
    */
   rule?: "acquire" | "release" | "median";
-  /** True: every job should have a value. */
+  /** True if this latency should have one sample for every job. */
   isPerJob?: boolean;
   /** True to report the maximum latency instead of a percentile, because a single slow call can matter. */
   showsMaximum?: boolean;
@@ -75,13 +75,16 @@ export interface RateMetric extends Metric<number> {
   unit: string;
 }
 
-/** A cost that does not depend on the machine, so that a rise needs no statistics. */
+/** A machine-independent metric, such as Redis commands per acquire. A comparison needs no statistical test to detect a rise. */
 export interface ExactMetric extends Metric<number> {
   kind: "exact";
   unit: "ms" | "";
   /** The smallest increase that counts as a regression, in the metric's unit. */
   floor: number;
-  /** The timing metric that this cost affects. Raising that metric's threshold accepts this cost too. */
+  /**
+   * The timing metric that this machine-independent cost affects. Raising that metric's `--threshold` also tolerates a rise in this
+   * cost.
+   */
   explains?: string;
   describeChange(head: string, base: string): string;
 }
@@ -112,7 +115,8 @@ export const loadMinutesOf = ({ plan, parts }: LockResult): number =>
 function sustainedPerMin({ result, arm }: Measurements): number {
   const { backlog, jobs } = arm;
   if (!backlog || result.status === "interrupted") return arm.throughputPerMin;
-  // The backlog is measured over the middle half of each round.
+  // If the backlog grew, estimate the started jobs from it. Double the count, because the backlog covers only the middle half of
+  // each round.
   const begun = hasGrowingBacklog(arm) ? 2 * Math.max(0, backlog.arrived - backlog.grewBy) : jobs.executed;
   return Math.min(begun, jobs.executed) / loadMinutesOf(result);
 }
@@ -337,7 +341,8 @@ export const lockMetrics = {
     unit: "ms",
     phase: "virtual time",
     floor: 1,
-    // Many locks add random jitter to their retries, and an unrelated change can shift those random numbers.
+    // Use a wide regression threshold: many locks add random jitter to their retries, and an unrelated change can shift those random
+    // numbers.
     threshold: 0.75,
     isOptional: true,
     read: ({ costs }) => costs?.busyKeyWaitMs,

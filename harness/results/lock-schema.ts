@@ -22,7 +22,7 @@ const jobCountsSchema = z.object({
   /** The number of jobs, not of deliveries. It is the sum of executed, dropped and lost jobs, and of jobs that still waited at the end. */
   offered: z.int(),
   executed: z.int(),
-  /** Jobs with more than one effect. */
+  /** The number of jobs whose side effect happened more than once. */
   duplicated: z.int(),
   /** The number of jobs that were duplicated by overlapping executions. */
   concurrentDuplicates: z.int(),
@@ -39,9 +39,9 @@ const jobCountsSchema = z.object({
    * jobs. With no duplicates, it runs from 0 to the one-sided upper bound.
    */
   duplicateRate95: z.tuple([z.number(), z.number()]),
-  /** Greatest number of effects of one job. */
+  /** The highest number of times that a single job's side effect occurred. */
   maxExecutionsOfOneJob: z.int(),
-  /** Deliveries whose lock was refused. */
+  /** The number of job deliveries that a worker skipped because it did not get the lock. */
   skipped: z.int(),
   /** Jobs dropped by policy (`--on-skip drop`). */
   dropped: z.int(),
@@ -55,9 +55,9 @@ const jobCountsSchema = z.object({
 const startsSchema = z.object({
   /** Jobs added more than 1 ms after their planned arrival. */
   late: z.int(),
-  /** Jobs not added within 1 s. */
+  /** The number of jobs that the load generator failed to enqueue within 1 s of their planned time. */
   dropped: z.int(),
-  /** Dropped jobs that were planned for a time in which a fault had stopped Redis. */
+  /** How many of the jobs that were not enqueued in time were due while a fault had stopped Redis. */
   droppedInFaults: z.int(),
   lateP50Ms: z.number().nullable(),
   lateP99Ms: z.number().nullable(),
@@ -126,7 +126,10 @@ const machineUsageSchema = z.object({
 
 /** Reference latencies: plain Redis round trips, which workers send right after each acquire and release. */
 export const referenceSchema = z.object({
-  /** Round trips outside pauses and the bursts that follow them, filtered like `acquireOutsideFaults`. */
+  /**
+   * The latency of plain Redis round trips sent right after acquires, excluding those during a pause or the burst of jobs that
+   * follows it.
+   */
   besideAcquire: latencySchema,
   besideRelease: latencySchema,
 });
@@ -142,7 +145,10 @@ const armFiguresSchema = z.object({
   /** The lock's load on Redis. Absent if the lock's commands cannot be distinguished from other traffic. */
   redisUsage: redisUsageSchema.optional(),
   acquire: latencySchema,
-  /** Acquires outside pauses and the bursts that follow them. If `acquireInBursts` is absent, bursts are included here. */
+  /**
+   * The acquire latency, excluding calls during an injected pause or the burst of jobs that follows it. If `acquireInBursts` is
+   * absent, bursts are included here.
+   */
   acquireOutsideFaults: latencySchema,
   /** Acquires during a pause or the following burst, which lasts until every job that arrived in the pause has requested its lock. */
   acquireInBursts: latencySchema.optional(),
@@ -168,7 +174,7 @@ const armFiguresSchema = z.object({
 
 /** One interval of a round's time series. The series continues after the load ends, until the queue is empty. */
 export const seriesPointSchema = z.object({
-  /** Start of the step, ms since the start of the round's load. */
+  /** The start of this time series bucket, in ms since the round's load began. */
   atMs: z.number(),
   round: z.int(),
   offered: z.int(),
@@ -176,7 +182,7 @@ export const seriesPointSchema = z.object({
   /** Executions that began during or after another execution of the same job. */
   duplicates: z.int(),
   acquireP50Ms: z.number().nullable(),
-  /** null: there are too few values. The P90 needs 100, and the P99 needs 1,000. */
+  /** The acquire latency's p90 and p99 in this time bucket. Null with too few samples: p90 needs 100, and p99 needs 1,000. */
   acquireP90Ms: z.number().nullable(),
   acquireP99Ms: z.number().nullable(),
   acquireMaxMs: z.number().nullable(),
@@ -208,12 +214,12 @@ const armSchema = armFiguresSchema.extend({
   ttlMs: z.number().optional(),
   /** The longest TTL that the lock sent to Redis. null if the lock picks its own TTL and none was observed. Absent if not recorded. */
   givenTtlMs: z.number().nullable().optional(),
-  /** Whether a command of the lock carried a time of day. Absent: there is no trace. */
+  /** Whether the lock sent a wall-clock timestamp in any Redis command. Absent if commands were not traced. */
   sendsTimeOfDay: z.boolean().optional(),
   /** True if a callback-style lock was wrapped to provide acquire and release. Recorded only with `--rate max`. */
   isWrapped: z.boolean().optional(),
   rounds: z.array(roundFiguresSchema),
-  /** Step of the series, ms. */
+  /** The bucket width of the time series, in ms. */
   seriesStepMs: z.number(),
   series: z.array(seriesPointSchema),
   /** Individual acquire calls, for the chart. Absent for a no-lock baseline, in merged runs, and in older results. */
@@ -222,7 +228,7 @@ const armSchema = armFiguresSchema.extend({
 
 export const SWEPT_OPTIONS = ["rate", "workers", "keys"] as const;
 
-/** The figures of one arm at one value of a sweep. A rate is in jobs a second. */
+/** The metrics of one lock or baseline at one value of the swept option. A swept rate is in jobs per second. */
 const sweepPointSchema = armFiguresSchema.extend({
   ...armSchema.pick({ name: true, lock: true, role: true, rounds: true }).shape,
   value: z.number(),
@@ -243,7 +249,7 @@ export const sweepSchema = z.object({
   points: z.array(sweepPointSchema),
   /** The job rate at which each lock or baseline saturates. Present only for a rate sweep. */
   knees: z.array(kneeSchema).optional(),
-  /** The swept value whose plan, history and `arms` are stored. */
+  /** The value of the swept option whose plan, history and detailed results are stored. Other values keep only their metrics. */
   stored: z.number().optional(),
 });
 
@@ -273,7 +279,7 @@ export const faultRecordSchema = z.object({
  */
 const powerSchema = z.object({
   concurrentDuplicatesInControl: z.int(),
-  /** The number of faults during which the control had concurrent duplicates. */
+  /** The number of faults during which the no-lock baseline had concurrent duplicates. */
   faultWindows: z.int(),
   enough: z.boolean(),
 });
@@ -313,14 +319,14 @@ const adviceSchema = z.object({
 /** A trial: an extra round that tests a lock in a harder failure case. Its failures are listed in the result's findings. */
 const trialSchema = z.object({
   scenario: z.string(),
-  /** The simulated defect that this trial replays. The verdict `broke` means that the defect reproduced on real processes. */
+  /** The defect found in virtual time that this extra round replays. The verdict `broke` means that it reproduced on real processes. */
   defect: z.object({ tag: z.string(), title: z.string() }).optional(),
   arm: z.string(),
   round: z.int(),
   roundMs: z.number(),
   /** The start of the trial's load, in ns since the run started. */
   loadStartNs: z.int(),
-  /** The lease that the lock was asked for. */
+  /** The TTL that was passed to the lock, in ms. */
   ttlMs: z.number(),
   /** The TTL that the lock sent to Redis, if it differs from the requested one. */
   givenTtlMs: z.number().optional(),
@@ -333,9 +339,9 @@ const trialSchema = z.object({
   outlivedLeases: z.int(),
   /** Jobs that ran twice because a worker outlived its lease. */
   ranTwice: z.int(),
-  /** Writes carry a fencing token, and old ones are refused. */
+  /** True if the jobs' writes carry a fencing token, so that writes with a stale token are rejected. */
   fenced: z.boolean(),
-  /** The lock renews itself. */
+  /** True if the lock automatically extends its TTL while it is held. */
   renewed: z.boolean(),
   faults: z.array(faultRecordSchema),
 });
@@ -356,13 +362,16 @@ const exploredLockSchema = z.object({
   command: z.string(),
 });
 
-/** Jobs per second in short, interleaved slices on the same workers. Slices with the same index ran back to back. */
+/**
+ * Throughput samples, in jobs per second, from short time slices that alternate with and without the lock on the same workers.
+ * Slices with the same index ran back to back.
+ */
 const fullLoadSlicesSchema = z.object({ withLock: z.array(z.number()), withoutLock: z.array(z.number()) });
 
 /** The mismatch between the grants that a lock reported in a benchmark and the writes and keys that Redis counted. */
 const benchmarkAuditSchema = z.object({
   grants: z.int(),
-  /** The writes of one acquire and its release without load. */
+  /** The number of Redis writes that one acquire and release make, measured without load. */
   writesPerGrant: z.int(),
   missingWrites: z.int(),
   leftoverKeys: z.int(),
@@ -373,9 +382,9 @@ export const fullLoadSchema = z.object({
   jobsPerSecond: z.number(),
   /** The throughput in each time slice, with and without the lock. Absent for the baseline, and before 0.5. */
   slices: fullLoadSlicesSchema.optional(),
-  /** The mean length of a slice. Absent for the baseline, and before 0.6. */
+  /** The mean duration of one throughput sample, in ms. Absent for the no-lock baseline, and before 0.6. */
   sliceMs: z.number().optional(),
-  /** How busy the machine and the workers were during the slices. Absent for the baseline, and before 0.6. */
+  /** How busy the machine and the workers were during the throughput benchmark. Absent for the baseline, and before 0.6. */
   machine: machineUsageSchema.optional(),
   /** Missing writes and leftover keys. Present only if Redis did not confirm every grant and release. */
   audit: benchmarkAuditSchema.optional(),
@@ -419,11 +428,14 @@ export const latencyBenchmarkSchema = timedCallsSchema.extend({
       cycleMs: z.number(),
       /** Processor time for two PINGs, in a process without the lock. */
       referenceMs: z.number(),
-      /** The 95% interval of `cycleMs / referenceMs`. */
+      /** The 95% confidence interval for the ratio of the lock's CPU time to that of two plain PINGs. */
       interval: z.tuple([z.number(), z.number()]),
     })
     .optional(),
-  /** What one acquire and release leave behind, on average. Only for a user's JavaScript lock, and absent before 0.8. */
+  /**
+   * The mean numbers of timers, listeners and connections that one acquire and release leak. Only for a user's JavaScript lock, and
+   * absent before 0.8.
+   */
   leaks: z.object({ timers: z.number(), listeners: z.number(), connections: z.number() }).optional(),
   /** How much machine stalls affected the latency benchmark. Absent before 0.7. */
   stalls: z
@@ -448,7 +460,7 @@ const callCostSchema = z.object({
   sleepMs: z.number(),
 });
 
-/** What a lock costs on any machine, counted in virtual time. */
+/** A lock's machine-independent costs, counted in virtual time: Redis commands, round trips and sleeps. */
 const lockCostsSchema = z.object({
   arm: z.string(),
   acquire: callCostSchema,
@@ -466,7 +478,7 @@ const benchmarkCrashSchema = z.object({
 /** How a worker avoids repeating a finished job. The `plain` handler relies on the lock alone. */
 const handlerSchema = z.enum(["redelivery check", "done marker", "plain"]);
 
-/** One job that ran twice: without a lock, or under a lock with the plain handler. Times are ms since its first delivery. */
+/** One job that ran twice: without a lock, or under a lock without the "already done?" check. Times are ms since its first delivery. */
 const duplicateExampleSchema = z.object({
   arm: z.string(),
   job: z.string(),
@@ -500,7 +512,7 @@ export const lockResultSchema = z.object({
     rounds: z.int(),
     ttlMs: z.number().optional(),
     hotKeys: hotKeysSchema.optional(),
-    /** The job handler to which the verdict applies. Absent before 0.8. */
+    /** How the job handler under test avoids repeating a finished job. The verdict applies only to that handler. Absent before 0.8. */
     handler: handlerSchema.optional(),
     /** BullMQ's lock and stalled-job settings. Present only with `--queue bullmq`, since 0.8. */
     bullmq: z.object({ lockDurationMs: z.number(), stalledIntervalMs: z.number() }).optional(),
@@ -513,7 +525,10 @@ export const lockResultSchema = z.object({
   power: powerSchema.nullable(),
   bounds: z.array(boundsSchema),
   advice: adviceSchema,
-  /** How many duplicated jobs the re-check prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */
+  /**
+   * How many duplicate jobs the "already done?" check prevented without a lock (`byLook`), and how many more each lock prevented
+   * (`byLock`).
+   */
   removed: z.object({ byLook: z.int().nullable(), byLock: z.array(z.object({ arm: z.string(), jobs: z.int() })) }),
   /** Duplicate counts for the same jobs and faults without the "already done?" check. They do not affect the verdict. */
   plainHandler: z.array(z.object({ arm: z.string(), executed: z.int(), duplicated: z.int() })).optional(),
@@ -521,7 +536,7 @@ export const lockResultSchema = z.object({
   /** The extra rounds that test harder failure cases. Absent if there were none, as when the user specifies the faults. */
   trials: z.array(trialSchema).optional(),
   explored: z.array(exploredLockSchema).optional(),
-  /** Each arm's peak jobs per second, with a saturated queue, empty jobs and no faults. */
+  /** The peak jobs per second of each lock and baseline, with a saturated queue, empty jobs and no faults. */
   fullLoad: z.array(fullLoadSchema).optional(),
   /** Each lock's latency benchmark. Absent if the run had no benchmark phase, and before 0.6. */
   latency: z.array(latencyBenchmarkSchema).optional(),

@@ -2,26 +2,26 @@ import { z } from "zod";
 import { envelopeShape, findingSchema } from "./common-schema.ts";
 import { mergedShardSchema } from "./shards.ts";
 
-/** `unknown`: something that the scenario needs did not happen. */
+/** The verdict for one lock in one failure scenario. `unknown` means that a situation that the scenario requires did not occur. */
 export const cellVerdictSchema = z.enum(["held", "broke", "hung", "unknown", "not-applicable"]);
 
-/** A fault in the run that the cell shows. Times are ns since the start of this run. */
+/** An injected fault's time span, for a timeline chart. Times are in ns since the start of the run. */
 export const cellFaultSchema = z.object({ name: z.string(), target: z.string(), fromNs: z.int(), toNs: z.int() });
 
 const matrixCellSchema = z.object({
   lock: z.string(),
   scenario: z.string(),
   verdict: cellVerdictSchema,
-  /** One sentence: why the cell has this verdict. */
+  /** One sentence that explains the lock's verdict in this scenario. */
   reason: z.string(),
-  /** Names of the checks that found something. */
+  /** The names of the checks that reported a finding for this lock and scenario. */
   checks: z.array(z.string()),
-  /** How many times the cell ran, and in how many of them the lock broke. */
+  /** How many times the lock ran in this scenario (`n`), and in how many of those runs it failed (`broke`). */
   n: z.int(),
   broke: z.int(),
   durationMs: z.number(),
   evidence: z.array(findingSchema),
-  /** The injected faults, except those that lasted the whole round. Absent if the cell has no findings. */
+  /** The injected faults, except those that lasted the whole round. Absent if the lock had no findings in this scenario. */
   faults: z.array(cellFaultSchema).optional(),
   replay: z.string(),
 });
@@ -30,7 +30,7 @@ const matrixCellSchema = z.object({
 const selfTestCaseSchema = z.object({
   lock: z.string(),
   scenario: z.string(),
-  /** The checks that must find something. Empty: no check may find anything. */
+  /** The checks that the self-test expects to report a violation. If empty, the lock must pass all checks. */
   checks: z.array(z.string()),
   verdict: z.enum(["as expected", "missed", "false alarm", "not reached"]),
   reason: z.string(),
@@ -44,7 +44,7 @@ export const matrixResultSchema = z.object({
   cells: z.array(matrixCellSchema),
   selfTest: z.array(selfTestCaseSchema).optional(),
   warnings: z.array(z.string()),
-  /** The parts from which this result was merged. */
+  /** The shards from which this result was merged, if the run was distributed. */
   shards: z.array(mergedShardSchema).optional(),
 });
 

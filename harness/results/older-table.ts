@@ -73,7 +73,7 @@ function rowWithoutFinding({ status, statusReason }: Result, name: string, { arm
   return message === undefined ? { ...named, state: "held", tested } : { ...named, state: "not tested", message };
 }
 
-/** A baseline is in the table only if it lost work. */
+/** Builds the property table's rows for a lock result from 0.1. A no-lock baseline gets a row only if it lost work. */
 function lockRows(result: LockResult): Property[] {
   const doubt =
     result.power?.enough === false

@@ -28,7 +28,7 @@ export type Result = z.infer<typeof resultSchema>;
 
 export type ResultOf<Kind extends Result["kind"]> = Extract<Result, { kind: Kind }>;
 
-/** The results that can be compared. */
+/** Any result that `harness compare` accepts as input, which excludes the result of a comparison. */
 export type RunResult = Exclude<Result, { kind: "compare" }>;
 
 /**

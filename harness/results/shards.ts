@@ -9,7 +9,7 @@ export interface Shard {
 
 export const shardSchema = z.object({ index: z.int().nonnegative(), count: z.int().positive() });
 
-/** One part of a merged result. */
+/** Describes one of the shards from which a result was merged. */
 export const mergedShardSchema = z.object({
   /** The shard's position, such as `2/5`. */
   shard: z.string(),
@@ -26,7 +26,7 @@ export const mergedShardSchema = z.object({
 
 export type MergedShard = z.infer<typeof mergedShardSchema>;
 
-/** `2/5` for the second of five. */
+/** Formats a shard as `--shard` takes it: `2/5` for the second of five. */
 export const shardText = ({ index, count }: Shard): string => `${index + 1}/${count}`;
 
 /**
@@ -64,8 +64,8 @@ export function completeShards<Part extends { shard: Shard; source: string }>(pa
 }
 
 /**
- * Checks that all parts come from the same campaign or matrix.
- * @param whole returns the values that must be the same in all parts
+ * Checks that all shards come from the same run.
+ * @param whole returns the values that must be the same in all shards
  * @throws UsageError that names the first difference
  */
 export function assertSameRun<Part extends { source: string }>(

@@ -6,7 +6,7 @@ import { mergedShardSchema, shardSchema } from "./shards.ts";
 
 const timelineEntrySchema = z.object({
   atMs: z.number(),
-  /** The lane: the name of a process, or `test` for the simulation's own code. */
+  /** The process that this timeline entry belongs to, or `test` for the simulation's own code. */
   process: z.string(),
   /** `command`: the server executes a command. `reply`: the process reads the reply. `life`: a process starts or exits. */
   kind: z.enum(["command", "reply", "output", "fault", "life", "violation"]),
@@ -20,7 +20,7 @@ const timelineEntrySchema = z.object({
   stack: z.array(stackFrameSchema).optional(),
   /** True: the process repeats a command whose reply was lost. */
   isSentAgain: z.boolean().optional(),
-  /** How many entries before this one are left out. */
+  /** The number of timeline entries omitted just before this one. */
   skipped: z.int().optional(),
 });
 
@@ -37,7 +37,10 @@ export const faultScheduleSchema = z.strictObject({
   startMs: z.number().nonnegative().max(8e15).optional(),
   /** The event budget beyond which a process counts as stuck in a busy loop. If absent, a replay does not count events. */
   budget: z.strictObject({ events: z.number().positive(), eventsPerSecond: z.number().positive() }).optional(),
-  /** True if `group.fetch` waits when the next process in rotation is still starting. If absent, a replay skips that process. */
+  /**
+   * True if a request that is load-balanced over simulated processes (`group.fetch`) waits for a process that is still starting. If
+   * absent, a replay skips that process.
+   */
   waitsForStarts: z.boolean().optional(),
   /** True if HTTP clients use keep-alive, as in Node. If absent, a replay opens a new connection for each request. */
   keepsHttpAlive: z.boolean().optional(),
@@ -78,16 +81,19 @@ const counterexampleSchema = z.object({
 const shardProgressSchema = z.object({
   /** A hash of the fault-free run and the enabled faults. Equal hashes show that shards divided up the same single-fault schedules. */
   fingerprint: z.string(),
-  /** Indexes of the command kinds, and of the commands, at which this shard still has faults to inject. */
+  /**
+   * The shard's remaining work: the indexes of the command patterns, and of the individual commands, at which faults are still to be
+   * injected.
+   */
   kindsLeft: z.array(z.int()),
   commandsLeft: z.array(z.int()),
   /** The `sim.sometimes` conditions that never occurred in this shard, though they may have in another. */
   unreached: z.array(z.string()),
-  /** The entries of `leftOut` that are true only of this shard. */
+  /** The report's "not tested" notes that apply only to this shard, and not necessarily to the merged run. */
   leftOut: z.array(z.string()),
 });
 
-/** A route's possible outcomes, most severe first. */
+/** The possible test outcomes of an HTTP route, most severe first. */
 const ROUTE_GRADES = ["wrong data", "wrong answers", "only an error", "left out", "held"] as const;
 
 const routeRowSchema = z.object({
@@ -127,7 +133,7 @@ export const oneSimulationSchema = z.object({
       commands: z.int(),
       /** The number of commands at which every fault variant was injected. */
       commandsCovered: z.int(),
-      /** Commands are of one kind if they differ only in ids and values. */
+      /** The number of distinct command patterns. Commands that differ only in ids and values count as one. */
       kinds: z.int(),
       kindsCovered: z.int(),
       /** The number of distinct pairs of consecutive commands across all schedules, which approximates branch coverage. */

@@ -11,13 +11,13 @@ import { suggestRunFolder } from "./stored-document.ts";
 
 export const PLAN_FILE = "plan.json";
 export const RESULT_FILE = "result.json";
-/** The plan of a defect that a search found. The first one is number 1. */
+/** The name of the plan file that reproduces a lock defect. Defects are numbered from 1. */
 export const defectFile = (number: number) => `defect-${number}.json`;
 
 export interface RunFolder {
   /** The name of the folder, and the id of the run: `lock-20260102T030405Z-3f9a1c`. */
   id: string;
-  /** The absolute path. */
+  /** The run folder's absolute path. */
   path: string;
   /** Writes plan.json, and returns the SHA-256 of its text in hex. */
   writePlan(plan: object): { file: string; sha256: string };

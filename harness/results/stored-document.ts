@@ -23,7 +23,7 @@ export function readStoredPlan<Plan>(file: string, kind: PlanKind, parse: (value
   return parsePlan(readText(file), { file, kind, parse });
 }
 
-/** Like `readStoredPlan`, for a text that is already read. */
+/** Parses and validates the text of a stored plan file. */
 export function parsePlan<Plan>(
   text: string,
   { file, kind, parse }: { file: string; kind: PlanKind; parse: (value: unknown) => Plan },

@@ -18,7 +18,7 @@ export const KEYED_COMMANDS = ["app", "app --virtual", "explore", "lock", "conve
 export type KeyedCommand = (typeof KEYED_COMMANDS)[number];
 
 export interface SubjectKey extends FindingKey {
-  /** The command of a program, or the name of a simulation, a lock or a data type. */
+  /** What was tested: a program's command line, or the name of a simulation, lock or CRDT. */
   subject: string;
   /** For a lock finding: the proportion of jobs that were duplicated or lost in the rounds. */
   size?: Proportion | undefined;
@@ -68,8 +68,9 @@ function readSimulation(result: SimulationResult): FindingsAndCoverage {
   const found: KeyedFinding[] = passedOver.map((one) => ({ ...one, subject }));
   for (const one of counterexample ? [counterexample, ...(result.further ?? [])].reverse() : []) {
     const { property, alike = [], schedule, message, foundAfter } = one;
-    // On reused processes, a finding is identified by its actions or route, whichever fault exposes it first. A finding with
-    // neither, such as a crash, is identified by its faults, or accepting it would cover the whole service.
+    // For known-findings matching, a scenario's finding on real processes is identified by its actions or HTTP route, whichever
+    // fault exposes it first. A finding with neither, such as a crash, is identified by its faults, or accepting it would cover the
+    // whole service.
     const faults = result.isWarm && one.kind !== undefined ? undefined : uniqueFaultNames(schedule.faults);
     found.unshift(...[one.kind, ...alike].map((kind) => ({ subject, property, kind, faults, message, foundAfter })));
   }
@@ -88,13 +89,13 @@ function readSimulation(result: SimulationResult): FindingsAndCoverage {
           (kind?.split(" + ") ?? []).every(isTested)
         );
       }
-      // Only a passing search counts, because a failing one stops early. Property names are not matched, since editing
-      // an assertion renames it.
+      // Only a passing search shows that a finding is gone, because a failing one stops early. Property names are not matched, since
+      // editing an assertion renames it.
       if (status !== "passed" || result.mode !== "search") return false;
       const isEnough = (together: readonly string[] | undefined) => faults.every((name) => together?.includes(name));
       if (faults.length > 0 && !(struck ?? [covered?.faults]).some(isEnough)) return false;
-      // A fault causes failures only at some commands, so this search must get as far as the original one, or cover every command
-      // kind.
+      // To show that a finding is gone, this search must get as far as the one that found it, or cover every command pattern,
+      // because a fault causes failures only at some commands.
       const others = origin?.kind === "simulation" ? (origin.simulations ?? [origin]) : [];
       const other = others.find((one) => others.length === 1 || one.simulation === subject);
       // Schedule numbers are not comparable if either search was sharded.
@@ -118,11 +119,11 @@ function readSuite(members: readonly SimulationResult[]): FindingsAndCoverage {
   };
 }
 
-/** The subject of a run of `harness app`: its command and its roles. */
+/** Builds the name that identifies a tested program across runs, from its command and its `--role` options. */
 export const nameProgram = (command: readonly string[], roles: unknown = []): string =>
   [command.join(" "), roles].flat().filter(Boolean).join(", ");
 
-/** The checks that tell apart the two ways in which a delivery guarantee breaks. */
+/** Maps the two violations of a delivery guarantee, a lost job and a duplicate, to the names of their checks. */
 const GUARANTEE_KINDS: Readonly<Record<string, string>> = { lost: "lost work", twice: "duplicates" };
 
 /** Maps a violation kind of `harness app` (`lost`, `twice`) to the name of its check. */
@@ -151,7 +152,7 @@ function readApp(result: AppResult): FindingsAndCoverage {
       const mayBeExcused = limits.some((limit) => limit.property === property);
       const hasStruck = (name: string) => {
         const own = trials.filter(({ fault }) => fault === name);
-        // Each fault targets every role, and is retried if it misses.
+        // A fault counts as tested only if it hit every process role in at least one attempt. Attempts that miss are retried.
         const isHit = ({ role }: (typeof own)[number]) => own.some((one) => one.struck && one.role === role);
         return own.length > 0 && own.every((trial) => isHit(trial) && !(mayBeExcused && trial.harm === "limit"));
       };

@@ -13,8 +13,8 @@ import type { RunResult } from "./result-schema.ts";
 import { assembleSweep } from "./sweep.ts";
 
 /**
- * Makes one result from several runs of one configuration, with one round for each run. One side of `harness compare --run` is such a result.
- * The results of `matrix`, `explore` and `app` have no rounds. For them, this is the first run.
+ * Makes one result from several runs of one configuration, with one round for each run. The base or head of `harness compare --run`
+ * is such a result. The results of `matrix`, `explore` and `app` have no rounds. For them, this is the first run.
  */
 export function uniteRounds(runs: readonly [RunResult, ...RunResult[]]): RunResult {
   const [first] = runs;
@@ -52,7 +52,7 @@ function uniteConverge(runs: readonly [ConvergeResult, ...ConvergeResult[]]): Co
   };
 }
 
-/** Keeps the first failure of each cause. */
+/** Merges one CRDT's results from several runs: sums the counts, and keeps the first counterexample of each defect. */
 function uniteCrdt(parts: readonly ConvergeCrdt[]): ConvergeCrdt {
   const [first] = parts as [ConvergeCrdt];
   const { schedules, events, elapsedMs } = sumsOf(parts, "schedules", "events", "elapsedMs");
