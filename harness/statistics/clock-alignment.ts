@@ -8,7 +8,7 @@ export interface RoundTrip {
   /** The send time on the client's clock. */
   sentNs: number;
   receivedNs: number;
-  /** The server's answer, rounded down to its resolution. */
+  /** The time that the server reported, in ns, rounded down to its clock's resolution. */
   serverNs: number;
 }
 
@@ -38,7 +38,7 @@ function offsetOf({ sentNs, receivedNs, serverNs }: RoundTrip): Range {
 
 const roundTripNs = ({ sentNs, receivedNs }: RoundTrip): number => receivedNs - sentNs;
 
-/** The shortest round trip, which is the most exact. */
+/** Picks the fastest round trip to the time server, which bounds the clock offset most tightly. */
 export function fastestRoundTrip(trips: readonly RoundTrip[]): RoundTrip | undefined {
   let best: RoundTrip | undefined;
   for (const trip of trips) if (!best || roundTripNs(trip) < roundTripNs(best)) best = trip;
@@ -46,8 +46,8 @@ export function fastestRoundTrip(trips: readonly RoundTrip[]): RoundTrip | undef
 }
 
 /**
- * The local time minus the other side's time, from one round trip of each side. The bound grows with the time between
- * the two round trips.
+ * Bounds the offset between the local and a remote clock, from one round trip of each to the same server. The bounds widen with the
+ * time between the two round trips.
  */
 function difference(other: RoundTrip, own: RoundTrip): Range {
   const [there, here] = [offsetOf(other), offsetOf(own)];

@@ -80,7 +80,7 @@ function betaFraction(x: number, a: number, b: number): number {
   return fraction;
 }
 
-/** Lanczos's approximation, g = 7. */
+/** The logarithm of the gamma function, by Lanczos's approximation with g = 7. */
 function logGamma(value: number): number {
   const terms = [
     676.5203681218851, -1259.1392167224028, 771.3234287776531, -176.6150291621406, 12.507343278686905,
@@ -99,7 +99,7 @@ interface Rate {
   interval: Interval;
 }
 
-/** `seen` cases among `n`. */
+/** An observed proportion: `seen` occurrences, such as duplicate jobs, in a sample of size `n`. */
 export interface Proportion {
   seen: number;
   n: number;

@@ -81,7 +81,10 @@ export function rankSumTest(first: readonly number[], second: readonly number[])
   return twoSided(chances, observed - lowest, first.length * (ranks.length + 1) - lowest);
 }
 
-/** The median of all differences second - first, and the interval of the exact test. */
+/**
+ * Estimates the shift between two samples as the median of all differences second - first, with the exact rank-sum test's confidence
+ * interval.
+ */
 export function shiftBetween(first: readonly number[], second: readonly number[], level = 0.05): ShiftEstimate {
   const differences = first.flatMap((a) => second.map((b) => b - a));
   return invertTest(
@@ -95,7 +98,10 @@ export function shiftBetween(first: readonly number[], second: readonly number[]
   );
 }
 
-/** The smallest p that two samples of these sizes can reach. This is when all values of one are below those of the other. */
+/**
+ * The smallest p-value that the rank-sum test can reach with these sample sizes. This is when all values of one are below those of
+ * the other.
+ */
 export function smallestRankSumP(first: number, second: number): number {
   let divisions = 1;
   for (let taken = 1; taken <= first; taken++) divisions = (divisions * (second + taken)) / taken;
@@ -166,7 +172,7 @@ export function hodgesLehmann(differences: readonly number[], level = 0.05): Shi
   return invertTest(walsh, (shift) => signedRankTest(differences.map((difference) => difference - shift)), level);
 }
 
-/** The smallest p that this number of pairs can reach. This is when all differences have the same sign. */
+/** The smallest p-value that the signed-rank test can reach with this many pairs. This is when all differences have the same sign. */
 export function smallestSignedRankP(pairs: number): number {
   return pairs === 0 ? 1 : Math.min(1, 2 ** (1 - pairs));
 }
@@ -219,7 +225,7 @@ export function holm(ps: readonly number[]): number[] {
 export const SAMPLES_FOR = { p50: 10, p90: 50, p99: 500 } as const;
 
 interface GatedArm {
-  /** The sample counts of the median round. `--rate max` has no response times. */
+  /** The numbers of acquire and response latency samples in the median round. `--rate max` has no response times. */
   acquiresPerRound: number;
   responsesPerRound: number;
 }
