@@ -16,8 +16,9 @@ export const joinEntries = (entries: readonly RecordedEntry[]): RecordedEntry[] 
   withResends(withReplies(withFaults(entries)));
 
 /**
- * Drops fault entries that their command's entry already shows. A process can react to a signal before its command arrives, so the
- * command is moved ahead of that reaction, but never past another command or another process's entry.
+ * Drops a fault's own timeline entry if the entry of the command that it hit already shows it. A process can react to a signal
+ * before its command arrives, so the command is moved ahead of that reaction, but never past another command or another process's
+ * entry.
  */
 function withFaults(entries: readonly RecordedEntry[]): RecordedEntry[] {
   const joined: RecordedEntry[] = [];
@@ -35,7 +36,7 @@ function withFaults(entries: readonly RecordedEntry[]): RecordedEntry[] {
   return joined;
 }
 
-/** Puts each prompt reply into the entry of its command. */
+/** Merges each reply that arrived without delay into its command's timeline entry, so that both share one row. */
 function withReplies(entries: readonly RecordedEntry[]): RecordedEntry[] {
   const joined: RecordedEntry[] = [];
   for (const entry of entries) {

@@ -45,7 +45,7 @@ class Gate {
 /** A command to Redis, a batch for PostgreSQL, or an HTTP request. */
 export interface Request {
   bytes: Buffer;
-  /** Present only while source lines are being captured. */
+  /** The record that traces this request to the source line that sent it. Present only while source lines are being captured. */
   sent?: SentRequest | undefined;
   /** The normalized command, such as `GET user:*`. Undefined for requests that faults never target, such as handshakes. */
   kind: string | undefined;
@@ -72,13 +72,19 @@ export interface LinkEnds<From extends Sender = Sender> {
   isToReceiver?: boolean;
 }
 
-/** The callbacks by which a link reports its traffic and lets it be delayed. */
+/**
+ * The callbacks through which a proxied connection reports its requests and replies, so that they can be recorded, delayed or hit by
+ * faults.
+ */
 export interface LinkWatcher<From extends Sender = Sender> {
   /** Returns true while PostgreSQL statements need not be recorded. */
   skipsStatements?(): boolean;
-  /** Called as soon as the client's bytes arrive, even behind a paused request. Returns the `arrival` number of their requests. */
+  /**
+   * Returns a sequence number that records the order in which requests arrived. Called as soon as the client's bytes arrive, even
+   * behind a paused request.
+   */
   numberArrival?(): number;
-  /** Lets the watcher delay a request before fault injection. It calls `go` to let the request proceed. */
+  /** Called before fault injection, so that a request can be delayed. The request proceeds when `go` is called. */
   admit(link: Link<From>, kind: string, go: () => void, arrival?: number): void;
   /** Called when the client sends a request. Returns the fault injected at that request, if any. */
   sending(link: Link<From>, kind: string, name?: string): CommandFault | undefined;
@@ -110,7 +116,7 @@ export class Link<From extends Sender = Sender> implements Wire {
   readonly whenRead: Wire["whenRead"];
   readonly up = new Gate();
   readonly down = new Gate();
-  /** Called once, when the next reply has passed. */
+  /** A one-time callback for when the server's next reply has been forwarded to the client. */
   afterReply: (() => void) | undefined;
   /** True if the server closes the connection after a READONLY error, as a demoted ElastiCache primary does. */
   closesAtReadOnly = false;

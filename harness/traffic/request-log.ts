@@ -16,7 +16,7 @@ export interface StruckFault {
   stop: Breakpoint | undefined;
 }
 
-/** Joins the entries of a timeline with the requests that they show. */
+/** Annotates a run's timeline with the keys that each request accesses, and with the faults that hit it. */
 export class RequestLog {
   private readonly struck = new Map<Pick<Request, "sent">, { fault: CommandFault; entry: RecordedEntry }>();
 
@@ -27,7 +27,8 @@ export class RequestLog {
     const struck = this.struck.get(request);
     if (!struck) return;
     const effect = effectOf(struck.fault);
-    // A partition keeps its own timeline entry to show when it began, because its command arrives only after it ends.
+    // A network partition keeps its own timeline entry to show when it began, because the command that it delays arrives only after
+    // it ends.
     if (struck.fault.name === "partition") struck.entry.text = effect;
     else struck.entry.isWithCommand = true;
     entry.fault = struck.entry.isWithCommand ? effect : "was paused until now";
@@ -64,7 +65,8 @@ export class RequestLog {
 
 function describeRequest({ sent, words, kind = "" }: Request, entry: RecordedEntry): void {
   sent?.shownBy.push(entry);
-  // The second word of `kind` is the table of an SQL statement, or the host of an HTTP request.
+  // Record what the request accesses: a Redis command's keys, or else the SQL table or HTTP host, which is the second word of
+  // `kind`.
   entry.touches = words ? findSubjects(words) : (/^\S+ ([^/ #]+)/.exec(kind)?.slice(1) ?? []);
 }
 

@@ -12,7 +12,7 @@ const WITHOUT_KEY = new Set(["PING", "ECHO", "SCAN", "WAIT"]);
 const hashes = new Map<string, string>();
 const titles = new Map<string, string>();
 
-/** The start of the SHA-1 of a script. */
+/** Identifies a Lua script by the first six hex digits of its SHA-1, and remembers its title for display. */
 function hashOf(script: string): string {
   return remembered(hashes, script, () => {
     const hash = createHash("sha1").update(script, "latin1").digest("hex").slice(0, 6);
@@ -28,7 +28,7 @@ function titleOf(script: string): string {
   return cut(comment?.trim() ?? [...new Set(calls)].join(", "), 32);
 }
 
-/** What a command does, without ids and values: `GET user:*`. Undefined if it belongs to the handshake. */
+/** Normalizes a Redis command by removing ids and values: `GET user:*`. Undefined for a connection handshake command. */
 export function kindOfCommand([word = "", first = "", second = ""]: readonly string[]): string | undefined {
   const name = word.toUpperCase();
   if (HANDSHAKE.has(name)) return undefined;

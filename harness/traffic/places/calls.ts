@@ -41,7 +41,7 @@ export function noteRequest(packet: Buffer, bytes: Buffer, name = ""): SentReque
   return request;
 }
 
-/** Counts the turns of the event loop, and tells which process runs. */
+/** The simulation's scheduler state: the number of events run so far, and the process that is currently running. */
 interface Events {
   readonly eventsRun: number;
   readonly current: { readonly name: string };

@@ -34,7 +34,7 @@ export interface TrackedPromise {
   settledBy?: SocketRead | undefined;
 }
 
-/** A command, a statement or an HTTP request. */
+/** A Redis command, SQL statement or HTTP request that is to be traced to the source line that sent it. */
 export interface SentRequest {
   write: SocketWrite;
   /** The command name, SQL verb or HTTP method. */
@@ -89,7 +89,7 @@ function matchAnswered(requests: readonly SentRequest[], waiters: readonly Track
     const settled = bySocket.get(socket) ?? [];
     let next = 0;
     for (const [index, request] of own.entries()) {
-      // A reply that settles no promise belongs to a handshake or a callback-style call.
+      // Skip a request whose reply settled no promise: it is a handshake or a callback-style call, and has no promise to match.
       const reply = own[index + 1]?.write.after;
       if (reply && reply.tick > request.write.tick && !reply.hasSettled) continue;
       while (next < settled.length && settled[next]!.settledBy!.tick < request.write.tick) next += 1;

@@ -11,7 +11,10 @@ import type { StackFrame } from "../../results/common-schema.ts";
 
 const HOLDFAST_FILE = /[/\\]dist[/\\](chunks|harness)[/\\]/;
 const PACKAGE = /.*[/\\]node_modules[/\\](?!holdfast[/\\]dist[/\\]workloads)((?:@[^/\\]+[/\\])?[^/\\]+)/;
-/** Prisma copies its runtime beside the client that it generates, which may be in any folder of the project. */
+/**
+ * Matches Prisma's runtime files, so that they count as library code. Prisma copies them beside its generated client, which may be
+ * in any project folder.
+ */
 const PRISMA_RUNTIME = /[/\\](generated|prisma)[/\\](\w+[/\\])?runtime[/\\](client|library)\.m?js\b/;
 const FRAME = /^ +at (?:(.*?) \(|async )?((?:file:|\/).*?):(\d+):(\d+)\)?$/gm;
 /** Source lines longer than this are assumed to be minified. */
@@ -57,7 +60,7 @@ const readSource = (file: string): SourceFile =>
 export function findPlace(file: string, line: number, column: number): string {
   const { lines, map } = readSource(file);
   const text = lines[line - 1];
-  // Compiling an ES module shifts its columns, so the source map of a minified one would give the wrong line.
+  // Skip the source map of a minified ES module: Holdfast's compilation shifts its columns, so the map would give the wrong line.
   if (!map || text === undefined || (text.length > MAX_WRITTEN_LINE && isEsm(file))) return `${file}:${line}`;
   for (const at of [Math.max(column - 1, text.search(/\S/)), text.length]) {
     const entry = map.entries.findEntry(line - 1, at);
@@ -84,7 +87,7 @@ export const parseFrames = (stack = ""): { name: string | undefined; file: strin
       column: Number(column),
     }));
 
-/** Like `parseFrames`, with source maps applied. */
+/** Parses a stack trace into the frames of the code under test, and maps each to its original `file:line`. */
 export const listFrames = (stack?: string): StackFrame[] =>
   parseFrames(stack).map(({ name, file, line, column }) => ({ name, place: findPlace(file, line, column) }));
 

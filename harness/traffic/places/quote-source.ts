@@ -50,7 +50,7 @@ export function quoteSource(mentions: readonly SourceAnnotation[], cwd: string):
       pathInRepository: findPathInRepository(file, cwd),
       notes: [...new Set(own.flatMap(({ note }) => note ?? []))],
       firstLine,
-      // A source map may name a file that is not there.
+      // Quote no lines if the source file is missing or too short, which happens when a source map names a file that is not there.
       lines: line > all.length ? [] : all.slice(firstLine - 1, line + LINES_AROUND).map(showLine),
     };
   });
