@@ -24,7 +24,7 @@ import { chooseDuplicateExample, countPlainDuplicates } from "./result/plain-han
 import { roundFactsOf } from "./result/round-facts.ts";
 import { decideRunStatus, duplicateRateBounds, isPerformanceOnly, statisticalPowerOf } from "./result/status.ts";
 
-/** The parts of a result that are neither in the plan nor in the history. */
+/** A lock run's metadata, such as its id, command line and environment, which cannot be derived from its plan or recorded events. */
 export interface LockRunMeta
   extends Pick<LockResult, "id" | "startedAt" | "durationMs" | "argv" | "config" | "replay" | "tool" | "environment"> {
   /** The file name of the plan in the run folder, and the hash of its text. */
@@ -39,10 +39,10 @@ export interface LockRunMeta
   unknown?: readonly string[];
 }
 
-/** The combined check results of a run's rounds, trials and searches. */
+/** The combined check results of a lock run's main rounds, extra failure tests (trials) and simulated searches. */
 interface JudgedRun
   extends Pick<LockCheckResults, "properties" | "leftOut" | "warnings" | "limits" | "doubts" | "checkErrors"> {
-  /** The violations with their causes, and the tolerated failures in the main rounds. */
+  /** The violations with their causes, plus the failures in the main rounds that no lock could have prevented. */
   findings: Finding[];
   trials: TrialResult[];
   /** The names of the checks. */
@@ -74,7 +74,7 @@ export function resultOfRun(run: CheckedRun, meta: LockRunMeta, options: RunOpti
   };
 }
 
-/** Judges a run's main rounds and each trial against their own plans, and merges the results. */
+/** Checks a lock run's main rounds and each extra failure test (trial) under their own settings, and merges the results. */
 export function judgeRun(
   { plan, armRounds }: CheckedRun,
   { scenarios, explored = [], latency = [], fullLoad = [], benchmarkCrashes = [], checks = [] }: RunOptions,
@@ -83,7 +83,8 @@ export function judgeRun(
   const trials = judgeTrials(plan.trials ?? [], armRounds, { scenarios, checks });
   const all = [comparison, ...trials];
   const crashes = judgeBenchmarkCrashes(benchmarkCrashes);
-  // Put defect replays first: only a finding's first evidence is kept, and a replay has no unnecessary faults.
+  // Only the first example of each finding is kept, so put the replays of minimized counterexamples first. They have no unnecessary
+  // faults.
   const simplestFirst = [...new Set([...trials.filter(({ trial }) => trial.defect), ...all])];
   const real = uniteFindings([...simplestFirst, crashes].map(({ findings }) => findings));
   const searched = explored.flatMap(({ findings = [] }) => findings as Finding[]);
@@ -110,8 +111,8 @@ export function judgeRun(
 }
 
 /**
- * Makes the result of a lock run. A pure function. The trials do not count in the figures.
- * @param outcome empty for a run that is not judged yet
+ * Builds a lock run's stored result, without side effects. Its metrics cover only the main rounds, and not the extra failure tests.
+ * @param outcome the check results; empty if the checks have not run yet
  */
 export function assembleLockResult(
   { plan, armRounds: all }: CheckedRun,
@@ -193,7 +194,10 @@ function faultsGoneWrong(faults: readonly FaultRecord[]): string[] {
   ];
 }
 
-/** How many duplicates the re-check prevented (`none-literal` minus `none`), and how many each lock prevented (`none` minus the lock). */
+/**
+ * Counts the duplicate jobs that the "already done?" check prevented, and those that each lock prevented beyond it, by comparison
+ * with the no-lock baselines.
+ */
 function preventedDuplicates(arms: readonly ArmResult[], plan: LockPlan): LockResult["removed"] {
   const duplicated = (accept: (arm: PlannedArm) => boolean) => {
     const planned = plan.arms.find(accept);

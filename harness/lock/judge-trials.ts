@@ -17,10 +17,13 @@ interface JudgedTrial extends LockCheckResults {
   result: TrialResult;
 }
 
-/** A trial that replays a defect has no required situations beyond its faults. */
+/** The empty scenario for replaying a simulated defect on real processes. The replay needs nothing to occur except its faults. */
 const SCENARIO_OF_DEFECT = { reach: [], summary: "" };
 
-/** Judges each trial that ran. A repeated trial is inconclusive only if all attempts were, and then only the last reports it. */
+/**
+ * Checks each extra failure test (trial) that ran. A retried test is inconclusive only if all attempts were, and then only the last
+ * reports it.
+ */
 export function judgeTrials(
   trials: readonly PlannedTrial[],
   armRounds: readonly ArmRound[],
@@ -45,7 +48,7 @@ export function judgeTrials(
 export const isSameTrial = (one: PlannedTrial, other: PlannedTrial): boolean =>
   one.scenario === other.scenario && one.plan.arms[0]?.name === other.plan.arms[0]?.name;
 
-/** Judges one trial: a scenario, or a `defect` that the search in virtual time found and real processes are to show. */
+/** Checks one extra failure test: either a built-in scenario, or a replay on real processes of a defect found in simulation. */
 function judgeTrial(
   { scenario: name, plan: planned, defect }: PlannedTrial,
   armRound: ArmRound,
@@ -62,7 +65,8 @@ function judgeTrial(
     { ...options, scenario: { ...options.scenario, reach }, defect: defect?.tag },
   );
   const { findings, limits } = judgement;
-  // Ignore unfinished jobs: a trial's load only sets up its failure case, and a lock that polls or has a long TTL need not drain it.
+  // Ignore unfinished jobs. In this test they only set up the failure case, and a lock that polls or has a long TTL may not finish
+  // them in time.
   const unfinished = jobs.doubts!(lockRoundOf(armRound, plan));
   const doubts = judgement.doubts.filter(({ message }) => !unfinished.includes(message));
   const round = lockRoundOf(armRound, plan);
@@ -114,7 +118,10 @@ function missingFault(faults: readonly FaultRecord[]): string | undefined {
   return missing && `The fault ${missing.name} did not happen.`;
 }
 
-/** Selects the recorded rounds that belong to a plan, excluding other trials and the unjudged plain handler. */
+/**
+ * Selects the recorded rounds that a plan's verdict is based on. Excludes those of other plans, and the comparison runs without an
+ * "already done?" check.
+ */
 export function roundsOfPlan(armRounds: readonly ArmRound[], plan: LockPlan): ArmRound[] {
   const unjudged = plainHandlerArms(plan).map(({ name }) => name);
   return armRounds.filter(

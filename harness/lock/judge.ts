@@ -28,8 +28,8 @@ export interface LockCheckResults {
   /** True if the lock failed in any way, even one that no lock can prevent. Redeliveries do not count. */
   broke: boolean;
   /**
-   * The reasons why properties are inconclusive. `properties` already reflects them, but they also override passes from other
-   * rounds.
+   * The reasons why properties are inconclusive. `properties` already reflects them. They are also returned so that they still apply
+   * after merging with rounds in which those properties passed.
    */
   doubts: InconclusiveReason[];
   /** A sentence for each check that threw. */
@@ -48,14 +48,17 @@ export interface JudgeOptions extends ClassifyOptions {
   checks?: readonly Check[] | undefined;
 }
 
-/** Judges rounds of locks. It is the only judge: the same plan and events always get the same judgement. */
+/**
+ * Runs all correctness checks on a lock's recorded events. Every kind of lock run uses this function, so the same plan and events
+ * always get the same verdict.
+ */
 export function judgeLock(run: CheckedRun, options: JudgeOptions = {}): LockCheckResults {
   const { plan, armRounds } = run;
   const { scenario, checks = [] } = options;
   const rounds = armRounds.map((armRound) => lockRoundOf(armRound, plan));
   const doubts: InconclusiveReason[] = [];
   const checkErrors: string[] = [];
-  /** If a check throws, the others still count. */
+  /** Runs one check. If it throws, only its own property becomes inconclusive, and the other checks still count. */
   const guarded = <Found>(property: string, find: () => Found[]): Found[] => {
     try {
       return find();
@@ -129,8 +132,8 @@ function ownFindings(check: Check, run: CheckedRun, doubts: InconclusiveReason[]
 }
 
 /**
- * Builds the property table from the evidence alone, before violations are applied. A scenario omits the properties that it does not
- * exercise.
+ * Marks each lock property as passed or not tested, by whether the run exercised it. Violations are applied later. A single-scenario
+ * test omits the properties that it does not exercise.
  */
 function tableOf(
   rounds: readonly LockRound[],
@@ -167,7 +170,10 @@ function weighRounds(arm: string, rounds: readonly LockRound[], checker: Checker
   return weighEvidence({ arm, name: checker.property }, support, () => checker.whyNotTested?.(rounds[0]!));
 }
 
-/** True if a scenario may omit this untested property. It may not if the lock was never granted, or its keys were not traced. */
+/**
+ * True if an untested property is merely irrelevant to a failure scenario, and can be omitted. It must stay, and make the verdict
+ * UNKNOWN, if it lacks any successful acquire or the lock's keys were not traced.
+ */
 function hasNoOccasion(row: Property, rounds: readonly LockRound[], { claim }: Checker): boolean {
   if (row.state !== "not tested") return false;
   if (claim === "lock: keys") return rounds.every(({ holds }) => holds.length === 0);

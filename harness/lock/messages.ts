@@ -5,7 +5,7 @@ import { StorageError } from "../core/storage-error.ts";
 
 /** A worker's startup configuration: the plan, its identity and its server addresses. */
 export interface WorkerAssignment {
-  /** The plan without its rounds and trials, which can be large. A worker gets its jobs from the queue. */
+  /** The run's settings, without the planned jobs and faults, which can be large. A worker gets its jobs from the queue. */
   plan: Omit<LockPlan, "rounds" | "trials">;
   /** The lock or baseline that the worker runs. */
   arm: PlannedArm;
@@ -27,7 +27,10 @@ export interface WorkerAssignment {
   keyPrefix: string;
   /** How the worker marks its connections, so that the fault proxy knows whose they are. */
   mark?: ClientMark;
-  /** A second handler in the same process. It uses the same lock, with its own queue, journal and effect log. */
+  /**
+   * The configuration of a second job handler in the same process, which skips the "already done?" check for comparison. It uses the
+   * same lock, with its own queue and logs.
+   */
   plainHandler?: WorkerAssignment | undefined;
 }
 
@@ -40,7 +43,7 @@ export type ClientMark =
 
 /** What a worker process may call in the orchestrator. */
 export interface OrchestratorFunctions {
-  /** The lock gave an answer that its contract does not allow. */
+  /** Reports that a lock method returned a value that the lock adapter interface does not allow. */
   reportBreach(reason: string): void;
 }
 

@@ -72,7 +72,7 @@ export const lockPresets = [
       jobTime: ["lognormal(p50=1s, p99=6s, max=5s)"],
       rate: ["600/min"],
       faults: ["incident"],
-      // The queue is on the same Redis, so it pauses too.
+      // Put the job queue on the lock's Redis server, so that the Redis pause affects both.
       queueOn: ["lock"],
     },
   },
@@ -365,13 +365,13 @@ const bytesPerJobRun = 8_000;
 /** The number of baselines: each job runs twice without a lock, besides once with each lock. */
 const controls = 2;
 
-/** A run in virtual time with more jobs than this is divided into parts. */
+/** A simulated run with more jobs than this is split into shorter runs (parts), which are checked separately to bound memory use. */
 const maxJobsInOnePart = 36_000;
 const jobsPerPart = 3_000;
 /** The minimum length of each part of a long simulation. Faults need several seconds, even at a high job rate. */
 const shortestPartMs = 15_000;
 
-/** How many separately judged parts a long simulation is split into. It is not split if the user set `--rounds`. */
+/** How many shorter runs (parts) a long simulation is split into, to bound memory use. It is not split if the user set `--rounds`. */
 export function countParts({ virtual, rate, duration, sweep }: LockValues, hasChosenRounds: boolean): number {
   const jobs = rate === "max" ? 0 : (rate.perMinute * duration) / 60_000;
   if (!virtual || sweep || hasChosenRounds || jobs <= maxJobsInOnePart) return 1;
@@ -524,7 +524,10 @@ const rules: readonly Rule[] = [
 
 type Defaults = Partial<Record<keyof LockValues, string>>;
 
-/** The defaults of a sweep, as a user would write them. Short jobs at equal intervals leave the lock as the only thing that varies. */
+/**
+ * The option defaults for `--sweep`, in command-line syntax. Short jobs at equal intervals leave the lock as the only source of
+ * variation.
+ */
 export function chooseSweepDefaults({ sweep, virtual }: LockValues): Defaults {
   if (!sweep) return {};
   const always = { faults: "none", jobTime: "constant(1ms)", arrivals: "constant" };

@@ -7,13 +7,16 @@ import { blankSecrets } from "../../core/secrets.ts";
 import { tryOr } from "../../core/try-or.ts";
 import { reportStderr } from "./stderr.ts";
 
-/** A message to a bridge process. `run` calls the lock. `end` makes that call's work callback return, or throw the error. */
+/**
+ * A message to the subprocess that runs a lock in another language. `run` calls the lock. `end` makes that call's work callback
+ * return, or throw the error.
+ */
 type BridgeRequest = ["run", call: number, name: string, ttlMs: number] | ["end", call: number, error: string | null];
 
 const tookNs = z.number().nonnegative();
 /**
- * A message from a bridge process. `work`: the lock has invoked the work callback. `over`: the lock has returned, or has thrown the
- * error.
+ * A message from the subprocess that runs a lock in another language. `work`: the lock has invoked the work callback. `over`: the
+ * lock has returned, or has thrown the error.
  */
 const lineSchema = z.union([
   z.tuple([z.literal("ready")]),
@@ -55,7 +58,7 @@ export function startBridgeProcess(
     stderr = blankSecrets(stderr + chunk).slice(-STDERR_TAIL);
   });
   createInterface({ input: child.stderr }).on("line", reportStderr);
-  // The child's `close` handler reports a broken pipe.
+  // Ignore a broken stdin pipe, because the child's `close` handler reports its exit.
   child.stdin.on("error", () => {});
   const exited = new Promise<void>((resolve) => child.once("exit", () => resolve()));
 

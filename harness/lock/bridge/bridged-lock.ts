@@ -6,7 +6,7 @@ import { bridgeCommand, findLanguage } from "./languages.ts";
 
 type BridgedModule = Omit<ConfiguredModule, "name">;
 
-/** One call of the lock in the other process, from `run` to `over`. */
+/** One acquire-work-release call of a lock in another language, which runs in a subprocess. */
 interface BridgedCall {
   name: string;
   /** How long the latest step took in the other process: first the acquire, then the release. */
@@ -16,7 +16,7 @@ interface BridgedCall {
 
 export function describeBridgedLock(module: BridgedModule): Partial<LockCapabilities> {
   const client = findLanguage(module)?.name ?? "another language";
-  // The bridge process gets a single Redis address, so it cannot use Sentinel or Cluster.
+  // A lock in another language gets a single Redis address, so it cannot use Sentinel or Cluster.
   return { renewal: module.options?.renews === true ? "auto" : "none", client, sentinel: false, cluster: false };
 }
 
@@ -35,7 +35,10 @@ export async function createBridgedLock(
     onFailure,
   });
 
-  /** @param numeral the call's id as a string. It replaces the lock name, which two calls may share */
+  /**
+   * Has the subprocess acquire its lock, and hold it while `work` runs here.
+   * @param numeral the call's id as a string. It is passed in place of the lock name, which two calls may share
+   */
   function run(numeral: string, work: () => Promise<void>, ttlMs: number): Promise<void> {
     const number = Number(numeral);
     const call = calls.get(number)!;
@@ -62,7 +65,7 @@ export async function createBridgedLock(
   let count = 0;
   return {
     ...lock,
-    // Holdfast cannot check the bridge process for leaked handles.
+    // Skip the check for leaked timers and sockets, which cannot see into another language's process.
     staysOpen: true,
     async acquire(key, ttlMs, options) {
       const call: BridgedCall = { name: context.keyPrefix + key };

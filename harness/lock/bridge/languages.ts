@@ -5,7 +5,7 @@ import { builtFile } from "../../core/folders.ts";
 
 export const BRIDGE_GUIDE_PATH = "docs/guides/lock-in-another-language.md";
 
-/** The folder that contains a language's bridge and an example lock. */
+/** The folder with a language's example lock and its bridge, the script through which Holdfast calls a lock in that language. */
 export const shippedBridgeFolder = (name: string): string => builtFile(`workloads/bridges/${name}`);
 
 /** Detects a lock's language from its file extension. Undefined if the file implements the bridge protocol itself. */
@@ -13,7 +13,10 @@ export function findLanguage({ path, options }: Omit<ConfiguredModule, "name">):
   return options?.bridge === true ? undefined : BRIDGED_LANGUAGES.find(({ ending }) => ending === extname(path));
 }
 
-/** The program that runs a lock, with its arguments. A bridge beside the lock takes the place of the shipped one. */
+/**
+ * Builds the command line that runs a lock in another language. A `holdfast-bridge` script next to the lock overrides the bundled
+ * one.
+ */
 export function bridgeCommand(lock: Omit<ConfiguredModule, "name">): string[] {
   const language = findLanguage(lock);
   const interpreter = lock.options?.interpreter ?? language?.interpreter;

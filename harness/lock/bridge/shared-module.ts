@@ -2,7 +2,10 @@ import type { Finding } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { findLanguage } from "./languages.ts";
 
-/** A lock that is not thread-safe fails in a bridge, but works in an application that runs one job per process. Only its user knows which applies. */
+/**
+ * Warns that a failed lock in another language was called from several threads or fibers. It may not be thread-safe, yet work in an
+ * application that runs one job per process.
+ */
 export function warnOfSharedModules(
   { arms, concurrency }: Pick<LockPlan, "arms" | "concurrency">,
   findings: readonly Pick<Finding, "arm" | "inherent">[],

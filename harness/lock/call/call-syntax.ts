@@ -3,7 +3,10 @@ import { createRequire } from "node:module";
 import type * as Acorn from "acorn";
 import { remembered } from "../../core/remembered.ts";
 
-/** `default` is a keyword, so the default export has this name in the code of a step. */
+/**
+ * The variable that replaces `default` (a module's default export) when a `--call` expression is compiled, because `default` is a
+ * keyword.
+ */
 export const DEFAULT_EXPORT_ALIAS = "$default";
 
 /** A variable with the members that follow it, such as `locks.withLock`. */

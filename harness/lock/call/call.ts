@@ -11,13 +11,16 @@ import { type Exports, type Project, projectOf } from "./project.ts";
 export const readCallOption = ({ call }: Readonly<Record<string, unknown>>): string | undefined =>
   typeof call === "string" && call.includes("(") ? call : undefined;
 
-/** True: the call passes no `name`, so every job takes the same lock. */
+/** True if the `--call` expression passes no `name` to the lock, so that every job takes the same key. */
 export function hasFixedKey(options: Readonly<Record<string, unknown>>): boolean {
   const call = readCallOption(options);
   return call !== undefined && !parseCall(call).takesName;
 }
 
-/** The wrapper for `locks.ts` is `locks.holdfast.mts`. Reports call both `locks`. */
+/**
+ * The file suffix of a wrapper module that sets up the user's lock for testing: `locks.holdfast.mts` wraps `locks.ts`. Reports call
+ * both `locks`.
+ */
 export const WRAPPER_ENDING = ".holdfast.mts";
 
 export const GRANT_FLAGS = ["acquired", "granted", "locked", "ok", "success"];

@@ -15,7 +15,10 @@ export type Exports = Record<string, unknown>;
 
 /** Imports values from the project that contains a lock's file, within one process. */
 export interface Project {
-  /** Imports a name that `listImports` found. Undefined if the name is unknown, or if Holdfast supplies its value. */
+  /**
+   * Loads a value that the lock's file or its local dependencies import. Undefined if there is no such import, or if Holdfast
+   * supplies the value.
+   */
   importName(name: string): Promise<unknown>;
   /** The exports of the project's Redis library. */
   importClientLibrary(): Promise<Exports>;
@@ -39,7 +42,7 @@ const DEPTH = 3;
 
 export const readSource = (file: string): string => onDisk(() => tryOr(() => readTextFile(file), ""));
 
-/** The file that a binding leads to, unless it belongs to Node or to a package. */
+/** Resolves an import to a file in the user's project. Undefined for Node's built-in modules and installed packages. */
 export function resolveProjectFile({ specifier, from }: Omit<ImportBinding, "exported">): string | undefined {
   const file = tryOr(() => resolveFile(specifier, from), "");
   return isAbsolute(file) && !IN_PACKAGE.test(file) ? file : undefined;
@@ -94,7 +97,10 @@ export function listImports(file: string): ReadonlyMap<string, ImportBinding> {
   });
 }
 
-/** In `--call`, `redis` is a new client, unless the lock's file imports a `redis` of its own project. */
+/**
+ * True if this `--call` variable is the Redis client that Holdfast creates. That is `redis`, unless the lock's file imports a
+ * `redis` from its own project.
+ */
 export function isSuppliedClient(name: string, file: string): boolean {
   if (name !== "redis") return false;
   const binding = listImports(file).get(name);
@@ -104,7 +110,7 @@ export function isSuppliedClient(name: string, file: string): boolean {
 const toRealPath = (file: string): string => onDisk(() => tryOr(() => realpathSync(file), file));
 
 export const REDIS_LIBRARIES = ["ioredis", "redis", "@redis/client", "iovalkey", ...REST_LIBRARIES];
-/** Only node-redis takes the options of SET as an object. */
+/** Matches source code written for node-redis, the only client that takes SET options such as `{ NX: true }`. */
 const OF_NODE_REDIS = /\bNX: true|\bcondition: ["']NX/;
 const librariesByFile = new Map<string, Omit<ImportBinding, "exported">>();
 

@@ -75,7 +75,10 @@ async function greet(server: Socket, commands: readonly string[][]): Promise<voi
   }
 }
 
-/** @param replacements what is sent in place of the client's own login and database, by the name of the command */
+/**
+ * Forwards a client's Redis commands, substituting the test server's credentials and database for its own.
+ * @param replacements the bytes to send instead of a command such as AUTH or SELECT, by command name
+ */
 function forwardRequests(client: Socket, server: Socket, replacements: Readonly<Record<string, Buffer>>): void {
   const parser = new RequestParser();
   const encode = (words: string[]): Buffer =>

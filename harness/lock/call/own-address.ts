@@ -10,7 +10,7 @@ import { REST_LIBRARIES, REST_VARIABLES } from "./rest/address.ts";
  */
 export async function chooseRedisEnv(file: string): Promise<NodeJS.ProcessEnv> {
   const mayUseRest = REST_LIBRARIES.some((name) => onDisk(() => findPackageFolder(name, file)));
-  // Reading the imports needs the resolver, which is slow to load.
+  // Analyze the lock's imports only if a Redis REST client is installed, because the module resolver is slow to load.
   const usesRest =
     mayUseRest && REST_LIBRARIES.includes((await import("./imports.ts")).findClientLibrary(file).specifier);
   return { ...DEFAULT_REDIS_VARIABLES, ...(usesRest && REST_VARIABLES) };

@@ -33,7 +33,7 @@ export interface CompiledCall {
   acquire: Step;
   /** The release statement. Undefined if `acquire` takes the work callback and releases the lock itself. */
   release: Step | undefined;
-  /** False: the lock has a fixed key. */
+  /** True if `--call` passes a lock name. Otherwise every job locks the same key. */
   takesName: boolean;
   takesTtl: boolean;
   /** The expression's free variables, such as `locks.withLock` and `redis`. */
@@ -42,7 +42,10 @@ export interface CompiledCall {
 
 const calls = new Map<string, CompiledCall>();
 
-/** @throws Error that says what is wrong, and what to write */
+/**
+ * Compiles a `--call` expression into setup, acquire and release functions.
+ * @throws Error that explains the mistake and shows a valid expression
+ */
 export const parseCall = (text: string): CompiledCall => remembered(calls, text, () => compileCall(text));
 
 function refuse(problem: string): never {
@@ -100,7 +103,10 @@ function compileCall(text: string): CompiledCall {
   return { setup, preparation, acquire, release, takesName: uses(steps, "name"), takesTtl, references };
 }
 
-/** @param ofJob the names of the per-job variables, which shadow per-worker variables */
+/**
+ * Compiles one `--call` statement into a function of the worker's and the job's variables.
+ * @param ofJob the names of the per-job variables, which shadow per-worker variables
+ */
 function toFunction(code: string, variables: readonly string[], ofJob: ReadonlySet<string>): Step["run"] {
   const fromWorker = variables
     .filter((name) => !ofJob.has(name))

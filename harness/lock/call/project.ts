@@ -43,7 +43,10 @@ function findLoader(file: string): Promise<Loader> {
   return loaders[kind];
 }
 
-/** An application imports `reflect-metadata` in its entry point, and its other modules rely on that. */
+/**
+ * Loads `reflect-metadata` if the project has it. The lock may rely on the application's entry point to import it, but that never
+ * runs here.
+ */
 export function loadPolyfills(file: string): void {
   if (!isHoldfastFile(file) && findPackageFolder("reflect-metadata", file)) createRequire(file)("reflect-metadata");
 }
@@ -68,7 +71,7 @@ async function importFile(file: string): Promise<unknown> {
 /** Loads a lock, job or queue module in a real process. Falls back to the simulation's module loader if Node cannot load the file. */
 export const loadWorkload = (path: string): Promise<Exports> => loadModule(path, importFile);
 
-/** The project of a file that `loadWorkload` has loaded. */
+/** Gives access to the imports and the Redis library of a lock's file, which `loadWorkload` must have loaded. */
 export function projectOf(file: string): Project {
   const open = async () => (await import("./imports.ts")).openProject(file, await findLoader(file));
   return {

@@ -16,13 +16,13 @@ type Address = Pick<LockNode, "host" | "port">;
 
 interface Redirection {
   to: Address;
-  /** The login relay that listens at `to`, if the server needs one. */
+  /** The local proxy that adds TLS, credentials and a database number to redirected connections, if the test's Redis needs them. */
   relay?: LoginRelay | undefined;
   /** The run's own servers. Connections to them are not redirected. */
   given: readonly Address[];
   /**
-   * True if the lock is an adapter. An adapter may use other services, so only connections that appear to be for Redis are
-   * redirected.
+   * True if the lock's module implements Holdfast's adapter interface. It may use other services too, so only connections that
+   * appear to be for Redis are redirected.
    */
   isAdapter: boolean;
   /**
@@ -33,7 +33,7 @@ interface Redirection {
   /** The environment variables that point the lock at Redis. See `chooseRedisEnv`. */
   variables: NodeJS.ProcessEnv;
   onOwnAddress?(): void;
-  /** A redirected connection has sent its first command for a key. */
+  /** Called with a redirected connection's original address when it sends its first Redis command after the handshake. */
   onUse(host: string, port: number): void;
 }
 
@@ -50,14 +50,15 @@ const inLock = new AsyncLocalStorage<true>();
  */
 export function redirectLock(redirection: Redirection): void {
   current = redirection;
-  // In a shared process, the user's job would mistake the Redis variables for its own server's address.
+  // Set variables such as REDIS_URL for the lock, unless the user's job runs in this process too and would mistake them for its own
+  // server.
   const withdrawAddress = redirection.sharesProcess ? undefined : setMissingEnv(redirection.variables);
   const restoreFetch = answerRestCalls(() => (redirection.sharesProcess && !inLock.getStore() ? undefined : process));
   const stopIntercepting = interceptConnect(net.Socket.prototype, (socket, destination) => {
     if (!isOwnAddress([destination], redirection)) return undefined;
     const { host, port } = addressIn([destination]);
     redirection.onOwnAddress?.();
-    // `connect` resets the socket's `write`.
+    // Wrap the socket's `write` only on the next tick, because `connect` resets that method.
     process.nextTick(watchFirstUse, socket, () => redirection.onUse(host, port));
     redirection.relay?.admit(socket);
     return { to: { family: undefined, lookup: undefined, ...redirection.to } };
@@ -88,7 +89,7 @@ export function endRedirection(): void {
 function isOwnAddress(args: readonly unknown[], { to, given, isAdapter, sharesProcess }: Redirection): boolean {
   if (sharesProcess && !inLock.getStore()) return false;
   const { host, port } = addressIn(args);
-  // An upgrade to TLS opens no connection.
+  // Do not redirect a `tls.connect` call that only upgrades an existing socket, because it opens no new connection.
   if (port === 0 && (args[0] as tls.ConnectionOptions | undefined)?.socket) return false;
   const isSame = (other: Address) =>
     other.port === port && (other.host === host || (LOOPBACK_HOST.test(other.host) && LOOPBACK_HOST.test(host)));
@@ -97,7 +98,7 @@ function isOwnAddress(args: readonly unknown[], { to, given, isAdapter, sharesPr
 }
 
 function watchFirstUse(socket: net.Socket, onUse: () => void): void {
-  // `batchWrites` may have replaced the socket's `write` already.
+  // Wrap the socket's current `write` instead of the prototype's, because write batching may have replaced it.
   const { write } = socket;
   socket.write = (...args: unknown[]) => {
     if (hasNonHandshakeCommand(String(args[0]))) {
@@ -121,7 +122,10 @@ function callers(): string {
 export const runInLockContext = <Value>(run: () => Value): Value =>
   current?.sharesProcess ? inLock.run(true, run) : run();
 
-/** Lets `createLock` and the methods of its lock run through `runInLockContext`. */
+/**
+ * Wraps a lock so that all its code runs in a marked async context. Its connections can then be redirected without affecting the
+ * job's.
+ */
 export function bindToLockContext(createLock: CreateLock): CreateLock {
   if (!current?.sharesProcess) return createLock;
   return async (context) => {

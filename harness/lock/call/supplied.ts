@@ -11,7 +11,10 @@ type Client = EventEmitter & { connect?(): Promise<unknown> };
 const CONNECT_LIMIT_MS = 1_000;
 const ignore = (): void => {};
 
-/** `redis`: a client of the project's own library, with that library's defaults. */
+/**
+ * Creates the `redis` variable of a `--call` expression: a client from the project's own Redis library, with that library's
+ * defaults.
+ */
 export async function connectClient(context: LockContext, project: Project): Promise<object> {
   const library = await project.importClientLibrary();
   const RestClient = Object(library.VercelKV ?? library.Redis);
@@ -22,7 +25,7 @@ export async function connectClient(context: LockContext, project: Project): Pro
     client = new (library.default as new (options: object) => Client)(options);
   } else {
     const { host, port, localAddress, tls, db } = options;
-    // node-redis 3 takes the options of ioredis, and connects by itself.
+    // Pass the address both at the top level and in `socket`, because node-redis 3 reads the former, and later versions the latter.
     const socket = { host, port, localAddress, tls: tls !== undefined, ...tls };
     client = (library.createClient as (options: object) => Client)({ ...options, socket, database: db });
     client.connect?.().catch(ignore);
@@ -36,7 +39,7 @@ export async function connectClient(context: LockContext, project: Project): Pro
 export const stub: unknown = new Proxy(ignore, {
   get(_, name) {
     if (name === Symbol.toPrimitive) return () => "stub";
-    // OpenTelemetry's tracer runs the code that it traces.
+    // When stubbing an OpenTelemetry tracer, run the callback of `startActiveSpan`, because it contains the application's code.
     if (name === "startActiveSpan") return (...args: unknown[]) => (args.at(-1) as (span: unknown) => unknown)(stub);
     return name === "then" || typeof name === "symbol" ? undefined : stub;
   },
@@ -51,7 +54,7 @@ export const config = {
   get(key: string, fallback?: unknown): unknown {
     const { REDIS_URL: url, REDIS_HOST: host, REDIS_PORT: port } = process.env;
     if (key === "redis") return { url, host, port: Number(port) };
-    // `{ infer: true }` is an option for the type checker, and not a default.
+    // Do not return NestJS's `{ infer: true }` as a default value, because it is only a hint for the type checker.
     return process.env[variableOf(key)] ?? (Object(fallback).infer ? undefined : fallback);
   },
   getOrThrow(key: string, fallback?: unknown): unknown {

@@ -12,22 +12,22 @@ export type MatrixMeta = Pick<
   interrupted?: string | undefined;
   /** Verdicts that fail the run. Locks that are broken on purpose never do. */
   failOn: readonly MatrixCell["verdict"][];
-  /** The command that runs one cell again. */
+  /** Returns the command line that reruns one lock in one scenario. */
   replayOf(lock: MatrixLock, scenario: Scenario): string;
 };
 
 interface MatrixRun {
   locks: readonly MatrixLock[];
   scenarios: readonly Scenario[];
-  /** The matrix cells of this run or shard. */
+  /** The lock-scenario combinations (matrix cells) that this run or shard tests. */
   cells: readonly Cell[];
   outcomes: ReadonlyMap<string, CellOutcome>;
-  /** For a self-test: the expected outcomes of the cells. */
+  /** When Holdfast tests its own checks on known good and broken locks: the expected findings for each lock and scenario. */
   expectations?: readonly SelfTestExpectation[] | undefined;
   meta: MatrixMeta;
 }
 
-/** Makes the result of a matrix from the outcomes of its cells. Cells that did not run are left out. */
+/** Builds the result of `harness matrix` from the outcome of each lock in each scenario. Combinations that did not run are omitted. */
 export function assembleMatrixResult({
   locks,
   scenarios,
@@ -161,7 +161,7 @@ function statusOf({
   return { status: "passed", statusReason: `Every cell ran; ${rule}.` };
 }
 
-/** Why no cell at all reached a verdict. Undefined: at least one did. */
+/** Explains why no lock reached a verdict in any scenario. Undefined if at least one did. */
 function whyNoVerdict(cells: readonly MatrixCell[]): string | undefined {
   if (cells.some(({ verdict }) => verdict !== "unknown" && verdict !== "not-applicable")) return undefined;
   const example = cells.find(({ verdict }) => verdict === "unknown") ?? cells[0];
@@ -187,9 +187,9 @@ interface SelfTestOutcome {
 }
 
 /**
- * Compares the outcomes of the cells with the expected ones. The self-test passes only if the checks found every broken
- * lock. An unknown verdict for a sound lock does not matter.
- * @param outcomeOf undefined: the cell did not run
+ * Tests Holdfast's own checks by comparing their findings with the expected ones. They must catch every deliberately broken lock and
+ * blame no correct one. An unknown verdict for a correct lock does not matter.
+ * @param outcomeOf returns undefined if that lock and scenario did not run
  */
 export function judgeSelfTest(
   expectations: readonly SelfTestExpectation[],
@@ -247,7 +247,7 @@ export interface SelfTestExpectation {
   scenario: string;
   /** The checks that must report a finding. If empty, no check may report one. */
   checks: readonly string[];
-  /** True: a warning is enough. Otherwise a broken lock must violate a property. */
+  /** True if a warning counts as detecting this deliberately broken lock. Otherwise the checks must report a violation. */
   isHarmless?: boolean | undefined;
 }
 

@@ -15,7 +15,7 @@ import { type Cell, type MatrixLock, type MatrixWorkloads, whyNotApplicable } fr
 
 const DEFAULTS = resolveOptions(lockOptions, []).values;
 
-/** The plan of a cell: a lock run of one arm and one round. Pure: the same cell always gives the same plan. */
+/** Plans the jobs and faults for testing one lock in one scenario, as a single round. The same input always gives the same plan. */
 export function planOfCell({ lock, scenario, seed }: Cell, workloads: MatrixWorkloads): LockPlan {
   const plan = hasFixedKey(lock.module.options) ? withOneKey(scenario.plan(lock)) : scenario.plan(lock);
   const topology: TopologyName = plan.topology ?? (lock.capabilities.nodes > 1 ? "redlock" : "single");
@@ -114,13 +114,13 @@ interface TrialsToPlan {
   scenarios: readonly Scenario[];
   locks: readonly MatrixLock[];
   seed: number;
-  /** The number of main rounds. Trials are numbered after them. */
+  /** The number of rounds in the main comparison. The extra failure tests get the round numbers after these. */
   rounds: number;
   /** No worker runs more jobs concurrently than this. */
   maxConcurrency?: number;
 }
 
-/** Plans the trials of a lock run: each lock in each scenario that applies to it. A trial is one more round. */
+/** Plans a lock run's extra failure tests (trials): one additional round for each lock in each scenario that applies to it. */
 export function planTrials(
   { scenarios, locks, seed, rounds, maxConcurrency = Number.POSITIVE_INFINITY }: TrialsToPlan,
   workloads: MatrixWorkloads,

@@ -16,7 +16,7 @@ interface MatrixShape {
   shard?: { index: number; count: number } | undefined;
 }
 
-/** All cells in the order of the table: by lock, then by scenario, then by repetition. */
+/** Lists the test runs (cells) of the lock-by-scenario matrix, ordered by lock, then scenario, then repetition. */
 export function cellsOf({ locks, scenarios, repeat, seed, shard }: MatrixShape): Cell[] {
   const cells = locks.flatMap((lock, lockIndex) =>
     scenarios.flatMap((scenario) =>
@@ -98,11 +98,14 @@ export interface SuppliedClient {
   warning?: string;
 }
 
-/** The workloads that scenarios can name: their modules and their properties. */
+/** Looks up the queue and job implementations that failure scenarios refer to by name. */
 export interface MatrixWorkloads {
   queue(name: string): { module: ConfiguredModule; ack: readonly ("inside" | "after")[] };
   job(name: string): ModuleRef & { needsFencing: boolean };
-  /** Module that exports `scenarioRegistry`, for the process that judges. */
+  /**
+   * The path of the module that exports `scenarioRegistry`, so that the subprocess which checks results can load the failure
+   * scenarios.
+   */
   scenarios: string;
 }
 
@@ -118,7 +121,7 @@ export interface Cell {
   seed: number;
 }
 
-/** The verdict and findings of one matrix cell. */
+/** The verdict and findings for one lock in one failure scenario. */
 export interface CellOutcome {
   verdict: "held" | "broke" | "hung" | "unknown" | "not-applicable";
   /** One sentence that explains the verdict. */

@@ -4,8 +4,8 @@ import type { JudgeFunctions, JudgeRequest } from "./judge-process.ts";
 import { judgeRecordedCell } from "./judge-stored.ts";
 
 /**
- * The process that judges recorded cells. It has a lower priority than the running cells, because only their times are
- * measured.
+ * The nice value of this process, which checks finished tests. It yields the CPU to the running tests, because only they are
+ * sensitive to timing.
  */
 const NICENESS = 2;
 
@@ -13,7 +13,7 @@ setPriority(NICENESS);
 
 let last: Promise<unknown> = Promise.resolve();
 
-/** Judges matrix cells sequentially, because judging two concurrently would double the memory use and be no faster. */
+/** Checks finished tests one at a time, because checking two concurrently would double the memory use and be no faster. */
 function judge(order: JudgeRequest) {
   const judgement = last.then(() => judgeRecordedCell(order));
   last = judgement.catch(() => {});

@@ -17,7 +17,7 @@ interface CellRecord {
   durationMs: number;
 }
 
-/** Judges a matrix cell's history, and maps the result to a cell verdict. */
+/** Checks the recorded events of one lock in one scenario, and reduces the result to one verdict for the matrix table. */
 export function judgeCell({ plan, scenario, armRounds, durationMs }: CellRecord): CellOutcome {
   const { properties, findings: found, warnings, limits } = judgeLock({ plan, armRounds }, { scenario });
   const hung = onlyHung(found);

@@ -8,13 +8,13 @@ import type { Supervisor } from "../../core/supervisor/parent.ts";
 import type { CellOutcome } from "./cells.ts";
 
 /**
- * Judges cells in a process of its own. To judge a cell takes a while, and the process that runs the cells must read the traces
- * of their servers all the time.
+ * Checks finished lock-scenario tests in a subprocess. Checking is slow, and would keep the main process from reading the Redis
+ * command traces of running tests.
  */
 export interface JudgeProcess {
   /**
-   * Merges the journals of a cell, and judges it. Returns undefined if the order has no `judge`.
-   * @throws StorageError when the history cannot be written
+   * Merges a finished test's per-process event logs, and checks them. Returns undefined if the request asks only for the merge.
+   * @throws StorageError when the merged history cannot be written
    */
   judge(order: JudgeRequest): Promise<JudgedCell | undefined>;
   close(): void;
@@ -63,14 +63,14 @@ function startJudge(supervisor: Supervisor): NodeChild {
   return startNodeChild("harness/lock/matrix/entry.js", { name, supervisor, outputs: ["pipe"] });
 }
 
-/** Asks for the journals of a cell to be merged into one history, and for the history to be judged. */
+/** A request to merge the per-process event logs of one lock-scenario test into a history, and to check that history. */
 export interface JudgeRequest {
-  /** The cell's own folder, with its plan and its journals. */
+  /** The folder of one lock-scenario test, with its plan and event logs. */
   folder: string;
   header: HistoryHeader;
-  /** Absent: an error ended the cell, and its history is merged but not judged. */
+  /** The scenario to check the events against. Absent if an error ended the test, whose logs are then merged but not checked. */
   judge?: {
-    /** Module that exports `scenarioRegistry`. */
+    /** The path of the module that exports the failure scenarios as `scenarioRegistry`. */
     scenarios: string;
     scenario: string;
     durationMs: number;
@@ -79,8 +79,8 @@ export interface JudgeRequest {
 
 export interface JudgedCell {
   outcome: CellOutcome;
-  /** Describes the delay, if the machine was too busy to run the cell on time. */
+  /** Describes the delay, if the machine was too busy to run the test's jobs and faults on time. */
   late?: string | undefined;
-  /** False: a fault was not healed, or something does not answer. The next cell cannot use the servers. */
+  /** True if the next test may reuse the Redis servers. False if a fault could not be undone, or a server does not answer. */
   sound: boolean;
 }

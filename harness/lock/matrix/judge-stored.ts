@@ -14,8 +14,8 @@ import type { JudgedCell, JudgeRequest } from "./judge-process.ts";
 import { cellFolder, storedOutcome } from "./stored-cells.ts";
 
 /**
- * Judges the stored histories of a matrix again, without a new run. Cells that had not ended are left out. A cell without a
- * stored history keeps its outcome.
+ * Reruns the checks on the stored events of each lock-scenario test. Unfinished tests are omitted, and a test without stored events
+ * keeps its outcome.
  */
 export async function recheckCells(folder: string, cells: readonly Cell[]): Promise<Map<string, CellOutcome>> {
   const outcomes = new Map<string, CellOutcome>();
@@ -41,8 +41,8 @@ async function recheckCell(folder: string, cell: Cell, stored: CellOutcome): Pro
 }
 
 /**
- * Makes one history of a cell's journals and judges it.
- * @throws StorageError when the history cannot be written; the journals are as they were
+ * Merges the per-process event logs of one lock-scenario test into a history, and checks it.
+ * @throws StorageError when the history cannot be written; the logs are then unchanged
  */
 export async function judgeRecordedCell({ folder, header, judge }: JudgeRequest): Promise<JudgedCell | undefined> {
   await mergeJournals(journalsOf(folder), { to: join(folder, HISTORY_FILE), header });

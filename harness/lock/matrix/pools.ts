@@ -20,8 +20,8 @@ export interface ServerPoolOptions {
 }
 
 /**
- * Servers and proxies that cells reuse, because starting them takes longer than most cells. They are closed if
- * a cell may have left them in a wrong state.
+ * A pool of Redis servers and fault proxies, which take longer to start than most lock-scenario tests take to run. Servers that a
+ * test may have left in a bad state are closed instead of reused.
  */
 export interface ServerPool {
   take(plan: LockPlan): Promise<RunServers>;
@@ -79,7 +79,7 @@ export function createServerPool(
   };
 }
 
-/** Two plans of the same kind can use the same servers. */
+/** The pool key for a test's server setup. Tests with the same key can reuse each other's Redis servers. */
 function kindOf(plan: LockPlan, environment: ServerEnvironment): string {
   const { topology, queueOn, workers } = plan;
   return JSON.stringify([topology, queueOn, Math.max(workers, MIN_PROXY_CLIENTS), needsOwnPorts(plan), environment]);

@@ -31,30 +31,30 @@ import { cellFolder, storedOutcome, storeOutcome, storePlan } from "./stored-cel
 export interface RunCellsOptions extends ServerPoolOptions {
   cells: readonly Cell[];
   workloads: MatrixWorkloads;
-  /** The run folder. Cells that are stored in it already are not run again. */
+  /** The run folder. Lock-scenario tests whose outcomes are already stored there are not run again. */
   folder: string;
-  /** The maximum total weight of concurrently running cells. A mostly idle cell weighs 1. */
+  /** The concurrency limit for lock-scenario tests, as a sum of CPU weights. A mostly idle test weighs 1. */
   capacity: number;
-  /** How many cells may start their workers at a time. */
+  /** How many lock-scenario tests may be starting their workers at the same time. */
   startsAtOnce: number;
   signal: AbortSignal;
   onCell(progress: MatrixProgress): void;
-  /** Receives each cell's outcome by id as soon as the cell ends, so that a later error loses none. */
+  /** Receives each lock-scenario test's outcome by id as soon as it ends, so that a later error loses none. */
   outcomes: Map<string, CellOutcome>;
 }
 
 export interface MatrixProgress {
   done: number;
   of: number;
-  /** Ids of the cells that run now. */
+  /** The ids of the lock-scenario tests that are running. */
   running: readonly string[];
-  /** The cell that has just ended. */
+  /** The lock-scenario test that has just ended, with its outcome. */
   ended?: { cell: Cell; outcome: CellOutcome } | undefined;
 }
 
 /**
- * Runs matrix cells concurrently, and stores each as soon as it ends. A cell for which the machine was too busy is retried with less
- * concurrency, the last time after all others. Aborted cells have no outcome.
+ * Runs each lock in each scenario, concurrently, and stores each outcome as soon as it is known. A test for which the machine was
+ * too busy is retried with less concurrency, the last time after all others. Aborted tests have no outcome.
  */
 export async function runCells(options: RunCellsOptions): Promise<void> {
   const { cells, workloads, folder, temporaryFolder, redis, supervisor, capacity, startsAtOnce, signal } = options;
@@ -121,7 +121,8 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
       return undefined;
     }
     adaptive.wasLate(startedMs);
-    // Other work may keep the machine busy for a while. So the last try comes at the end.
+    // Defer a delayed test's last attempt until all others have started, because unrelated work may keep the machine busy for a
+    // while.
     if (tried < MAX_TRIES) return tried === MAX_TRIES - 1 ? "at the end" : "again";
     const again = "The machine was still too busy when this test was retried with fewer tests in parallel.";
     keep(cell, outcome.verdict === "unknown" ? { ...outcome, reason: `${late} ${again}` } : outcome);
@@ -144,37 +145,43 @@ export async function runCells(options: RunCellsOptions): Promise<void> {
   }
 }
 
-/** While the machine is too busy, no cell begins. The load is checked at this interval, ms. */
+/** How often to recheck the machine's load while it is too busy to start another test. */
 const POLL_MS = 100;
-/** The most attempts at a matrix cell on an overloaded machine. The last attempt counts, without its timing-dependent findings. */
+/**
+ * The most attempts at one lock-scenario test on an overloaded machine. The last attempt counts, without its timing-dependent
+ * findings.
+ */
 const MAX_TRIES = 3;
 
 interface RunCellOptions {
   plan: LockPlan;
-  /** The cell's own folder. The history of an earlier run is removed. */
+  /** The output folder of this lock-scenario test. Events recorded by an earlier attempt are deleted. */
   folder: string;
   temporaryFolder: string;
   serverPool: ServerPool;
   workers: WorkerPool;
   judge: JudgeProcess;
-  /** Module that exports `scenarioRegistry`. */
+  /** The path of the module that exports the failure scenarios as `scenarioRegistry`. */
   scenarios: string;
   supervisor: Supervisor;
-  /** Waits until this cell may start its workers and servers. Returns the function that lets the next cell start. */
+  /**
+   * Acquires a permit to start this test's workers and servers, which limits concurrent startups. Returns the function that releases
+   * it.
+   */
   enterStart(): Promise<() => void>;
   signal: AbortSignal;
 }
 
 interface CellRun {
   outcome: CellOutcome;
-  /** Describes the delay, if the machine was too busy to run the cell on time. */
+  /** Describes the delay, if the machine was too busy to run the test's jobs and faults on time. */
   late?: string | undefined;
 }
 
 /** How long workers may take to end, beyond the TTL and the longest job, ms. After that, they count as hanging. */
 const FINISH_GRACE_MS = 3_500;
 
-/** Runs one cell on servers of the pool and judges it. Its history is in its folder afterwards. */
+/** Runs one lock in one scenario on pooled Redis servers, stores its events, and checks them. */
 async function runCell(cell: Cell, options: RunCellOptions): Promise<CellRun> {
   const { plan, folder, serverPool, judge, scenarios, signal, enterStart } = options;
   for (const stale of [HISTORY_FILE, JOURNALS_FOLDER]) rmSync(join(folder, stale), { recursive: true, force: true });
@@ -204,7 +211,7 @@ async function runCell(cell: Cell, options: RunCellOptions): Promise<CellRun> {
   }
 }
 
-/** Runs the plan. The journals are merged even if an error ends the run. */
+/** Runs a test's jobs and faults. If that throws, the per-process event logs are still merged into a history. */
 async function record(
   cell: Cell,
   {
@@ -239,7 +246,8 @@ async function record(
     });
     signal.throwIfAborted();
   } catch (error) {
-    // The error of the run is more useful than an error of the merge, unless that is a storage error.
+    // Merge the event logs anyway. Ignore a merge error, so that it does not hide the test's own error, unless the disk cannot be
+    // written.
     await judge.judge({ folder, header }).catch((failure: unknown) => {
       if (failure instanceof StorageError) throw failure;
     });
@@ -254,7 +262,7 @@ function reasonOf(error: unknown): string {
   return /[.!?]$/.test(reason) ? reason : `${reason}.`;
 }
 
-/** True if nothing can be recorded or cleaned up any more. Then the next cell would fail as well. */
+/** True if an error must abort all remaining tests, because results can no longer be stored or processes cleaned up. */
 function endsTheRun(error: unknown): boolean {
   return error instanceof StorageError || (error instanceof UnavailableError && error.code === SUPERVISOR_LOST);
 }

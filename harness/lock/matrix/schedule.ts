@@ -114,17 +114,16 @@ export function takeNextTask<Item>(
   return undefined;
 }
 
-/** The cells of this many locks run at the same time. */
+/** How many different locks have their scenario tests interleaved at a time. */
 const LOCKS_AT_ONCE = 6;
 
 /**
- * The order in which cells begin.
+ * Orders the lock-scenario tests (matrix cells) for the shortest total time.
  *
- * - Some locks take turns. So the next cell of a lock can use the worker processes of the one before.
- * - The longest cell of each lock comes first, so that none of them runs alone at the end.
- * - Each lock begins at another place in the list of scenarios, so that cells of one scenario do not run at the same time.
- *   They would need the same kind of servers, and would be equally heavy.
- * - Locks that are broken on purpose come first of all. They may hang, and take longer than planned.
+ * - A few locks are interleaved, so that a lock's next test can reuse the worker processes of its previous one.
+ * - Each lock's longest test comes first, so that it does not run alone at the end.
+ * - Each lock starts at a different scenario, because tests of one scenario need the same servers and are equally heavy.
+ * - Deliberately broken locks come first of all, because they may hang and take longer than planned.
  */
 export function orderOfCells(cells: readonly Cell[]): Cell[] {
   const all = [...new Set(cells.map(({ lock }) => lock))];
@@ -143,7 +142,7 @@ function longestFirst(cells: readonly Cell[]): Cell[] {
   return [...cells].sort((a, b) => length(b) - length(a));
 }
 
-/** Keeps the first cell in place, and rotates the rest by the fraction `part` of their length. */
+/** Keeps the first test in place, and rotates the rest of the list by the fraction `part` of its length. */
 function rotated([first, ...rest]: readonly Cell[], part: number): Cell[] {
   if (first === undefined) return [];
   const from = Math.floor(rest.length * part);
@@ -155,15 +154,24 @@ function inTurns(lanes: readonly (readonly Cell[])[]): Cell[] {
   return Array.from({ length: turns }, (_, turn) => lanes.flatMap((lane) => lane[turn] ?? [])).flat();
 }
 
-/** A lock on five nodes sends five times as many commands. By measurement, its cells take 35 % more processor time. */
+/**
+ * The scheduling weight factor for a quorum lock. It sends five times as many commands, and its tests were measured to take 35% more
+ * CPU time.
+ */
 const SEVERAL_NODES = 1.35;
-/** After each run for which the machine was too busy, a cell weighs this many times more: fewer others run beside it. */
+/**
+ * Each time a test is retried because the machine was too busy, its scheduling weight grows by this factor, so that fewer tests run
+ * alongside it.
+ */
 const HEAVIER_AFTER_EACH_TRY = 1.6;
-/** A repeated cell never weighs more than this part of the capacity, so that it need not wait until all others have ended. */
+/**
+ * A retried test's scheduling weight is capped at this fraction of the concurrency limit, so that it need not wait for all others to
+ * end.
+ */
 const MAX_SHARE_OF_CAPACITY = 0.7;
 
 /**
- * The weight of a cell: how much processor time it takes, compared with one that mostly waits.
+ * The scheduling weight of a lock-scenario test: its CPU use relative to a mostly idle test.
  * @param tries how often the machine was too busy for it
  */
 export function weightOf({ scenario, lock }: Cell, tries: number, capacity: number): number {
@@ -173,10 +181,10 @@ export function weightOf({ scenario, lock }: Cell, tries: number, capacity: numb
     : Math.min(own * HEAVIER_AFTER_EACH_TRY ** tries, Math.max(own, capacity * MAX_SHARE_OF_CAPACITY));
 }
 
-/** An adaptive concurrency limit. It shrinks when the machine was too busy for a matrix cell, and then grows gradually. */
+/** An adaptive concurrency limit. It shrinks when the machine was too busy to run a test on time, and then grows gradually. */
 interface Capacity {
   capacity(): number;
-  /** Reports that a matrix cell which started at this time ran without delays. */
+  /** Reports that a test which started at this time ran without delays, so that the concurrency limit may grow. */
   wasInTime(startedMs: number): void;
   wasLate(startedMs: number): void;
 }
@@ -193,7 +201,7 @@ export function createAdaptiveCapacity(most: number, nowMs: () => number = () =>
   return {
     capacity: () => capacity,
     wasInTime(startedMs) {
-      // A cell that started before the last reduction says nothing about the current concurrency limit.
+      // Ignore a test that started before the concurrency limit was last reduced, because it says nothing about the current limit.
       if (startedMs >= changedMs) capacity = Math.min(most, capacity + GROWS_BY);
     },
     wasLate(startedMs) {
@@ -206,13 +214,13 @@ export function createAdaptiveCapacity(most: number, nowMs: () => number = () =>
 
 /** Measures how late the timers of this process are. Late timers mean that the machine is too busy. */
 interface TimerMonitor {
-  /** Was a timer too late a short while ago? Then no further cell should begin. */
+  /** True if a timer recently fired late, so that the machine is too busy to start another test. */
   areLate(): boolean;
   close(): void;
 }
 
 const TICK_EVERY_MS = 20;
-/** The timer delay at which the machine counts as busy. It is well below the 150 ms at which a cell loses its verdict. */
+/** The timer delay at which the machine counts as busy. It is well below the 150 ms delay that makes a test inconclusive. */
 const LATE_MS = 60;
 /** The machine counts as too busy until this long after the last late timer, ms. */
 const LATE_FOR_MS = 400;

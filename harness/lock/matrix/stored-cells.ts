@@ -9,7 +9,7 @@ import { cellFaultSchema, cellVerdictSchema } from "../../results/matrix-schema.
 import { PLAN_FILE, serializePlan } from "../../results/store.ts";
 import type { Cell, CellOutcome } from "./cells.ts";
 
-/** Below a matrix's folder: one folder for each cell, with its plan, history and outcome. */
+/** The subfolder of a `harness matrix` run that has one folder per lock-scenario test, with its plan, history and outcome. */
 export const CELLS_FOLDER = "cells";
 const OUTCOME_FILE = "cell.json";
 
@@ -27,10 +27,13 @@ const outcomeSchema = z.object({
 
 export const cellFolder = (folder: string, { id }: Pick<Cell, "id">): string => join(folder, CELLS_FOLDER, id);
 
-/** Writes without fsync, which would take longer than most simulated cells. A cell with an incomplete outcome file runs again. */
+/**
+ * Writes without fsync, which would take longer than most simulated tests. A test whose outcome file is incomplete simply runs
+ * again.
+ */
 const write = (file: string, text: string): void => writing(file, () => writeFileSync(file, text));
 
-/** Makes the folder of a cell, with its plan. */
+/** Creates the folder for one lock-scenario test, and writes its plan there. */
 export function storePlan(folder: string, cell: Cell, plan: LockPlan): void {
   const own = cellFolder(folder, cell);
   writing(own, () => makeFolders(own));
@@ -42,7 +45,7 @@ export function storeOutcome(folder: string, cell: Cell, outcome: CellOutcome): 
   write(join(cellFolder(folder, cell), OUTCOME_FILE), `${JSON.stringify(stored, null, 1)}\n`);
 }
 
-/** The stored outcome of a cell. Undefined: the cell has not run, or it ran with another seed. */
+/** Reads the stored outcome of one lock-scenario test. Undefined if it has not run, or ran with another seed. */
 export function storedOutcome(folder: string, cell: Cell): CellOutcome | undefined {
   const file = join(cellFolder(folder, cell), OUTCOME_FILE);
   if (!existsSync(file)) return undefined;

@@ -36,7 +36,7 @@ export function fitRounds(
     fitted.defaults.rounds = String(fewer);
     fitted.adjustments.push(`Using ${count(fewer, "round")} instead of ${rounds}, ${why}.`);
   }
-  // If a pause cannot be shortened, planning fails before this message is shown.
+  // Tell the user that the injected pauses were shortened. If one cannot be, planning fails before this message is shown.
   if (duration / fewer < neededMs)
     fitted.adjustments.push(
       `The pauses are shortened to fit rounds of ${formatDurationMs(Math.floor(duration / fewer))}.`,

@@ -1,5 +1,5 @@
 /**
- * The name that a lock gets for a key of a scenario. Real names are long, have colons, and differ only at their end.
- * A lock that cuts names short, or splits them at a colon, would pass with `k1` and `k2`.
+ * Expands a short key such as `k1` into a realistic lock name: long, with colons, and distinct only at its end. Short names would
+ * not expose a lock that truncates names or splits them at a colon.
  */
 export const lockName = (key: string): string => `billing:eu-west:customer:1000427:invoice:${key}`;

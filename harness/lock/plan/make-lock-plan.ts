@@ -24,9 +24,9 @@ const defaultClaimIntervalMs = (visibilityMs: number): number => Math.max(10, Ma
 export interface LockExperiment extends Pick<LockPlan, "seed" | "ack" | "usesDoneMarker" | "queue" | "job" | "checks"> {
   values: Omit<LockValues, "seed" | "ack" | "queue" | "job" | "lock" | "faults" | "topology" | "check">;
   locks: readonly LockChoice[];
-  /** True: one of the tested locks belongs to the queue. Then faults must reach the queue. */
+  /** True if the job queue's built-in lock is under test, so that faults must affect the queue's Redis server too. */
   lockInQueue?: boolean;
-  /** True: each lock also runs with the plain handler, unless that is the handler under test. */
+  /** True to also run each lock without the "already done?" check, for comparison. Ignored if the main run has no such check either. */
   wantsPlainHandler?: boolean;
   /** The no-op lock module that both baselines use. */
   control: ModuleRef;
@@ -98,7 +98,10 @@ export function makeLockPlan(experiment: LockExperiment): LockPlan {
   });
 }
 
-/** Practically no limit. BullMQ's default fails a job that stalls twice, which two pauses in one round can cause. */
+/**
+ * How often BullMQ lets a job stall: practically without limit. Its default fails a job that stalls twice, which two injected pauses
+ * can cause.
+ */
 const MAX_STALLED_COUNT = 1_000;
 
 /** BullMQ must redeliver a job while its worker is still paused. Otherwise no two executions overlap, and the lock is not tested. */
@@ -125,7 +128,7 @@ function planClosedLoop({ concurrency, keys, hold, retryAfter }: LockExperiment[
   return { kind: "max", inFlight: concurrency, hotKeys };
 }
 
-/** A trace costs throughput. So a run that measures cost has none. */
+/** Whether to record the lock's Redis commands. Tracing lowers throughput, so by default only runs with faults use it. */
 function isTraced({ values: { trace, rate } }: LockExperiment, faults: readonly PlannedFault[]): boolean {
   if (rate === "max") return false;
   return trace === "auto" ? faults.length > 0 : trace === "on";
@@ -160,7 +163,10 @@ type LockChoice = ModuleRef & {
   ttlMs?: number | undefined;
 };
 
-/** Plans the baselines, and then the locks. With `--ack after`, `none` has the plain handler too, so there is only one baseline. */
+/**
+ * Lists the configurations to compare: the no-lock baselines with and without the "already done?" check, and then each lock. `--ack
+ * after` has no such check, and so only one baseline.
+ */
 function planArms({ ack, usesDoneMarker = false, locks, control }: LockExperiment, withControl: boolean): PlannedArm[] {
   const look = ack === "inside" || usesDoneMarker;
   const literal: PlannedArm = {
@@ -192,7 +198,10 @@ function lockArm({ changedDefaults = [], ttlMs, ...lock }: LockChoice, look: boo
   };
 }
 
-/** The lock's name with its options: `my-lock(retries=3)`. The path of an interpreter is long, and differs between machines. */
+/**
+ * A lock's display name with its options, such as `my-lock(retries=3)`. The interpreter's path is omitted, because it is long and
+ * differs between machines.
+ */
 export function armName(lock: LockChoice): string {
   const { name, options } = lock;
   const hidden = [
@@ -210,8 +219,8 @@ interface ArrivalShape {
   perMinute: number;
   arrivals: "poisson" | "constant";
   /**
-   * True to fix the number of Poisson arrivals, and draw only their times. Matrix cells draw the count too, because a stored matrix
-   * is rebuilt from its seed.
+   * True to fix the number of Poisson arrivals, and randomize only their times. `harness matrix` keeps a random count, because its
+   * stored runs must be reproducible from their seeds.
    */
   hasFixedCount?: boolean;
   keys: "per-job" | number;
@@ -267,9 +276,9 @@ function jobTimeUs(time: JobTime, random: RandomStream): () => number {
 }
 
 /**
- * The order of the arms in each round, as indices. Two arms alternate ABBA; more follow a balanced Latin square, in which
- * every arm stands at every place, and before and after every other, equally often
- * (E. J. Williams, Australian Journal of Scientific Research A 2, 1949).
+ * The order in which the compared locks and baselines (arms) run in each round, as indices. Two alternate ABBA. More follow a
+ * balanced Latin square, in which each takes every position, and follows every other, equally often (E. J. Williams, Australian
+ * Journal of Scientific Research A 2, 1949).
  */
 export function balancedOrders(arms: number, rounds: number): number[][] {
   const square = williamsSquare(arms);
@@ -281,7 +290,7 @@ function williamsSquare(arms: number): number[][] {
     place % 2 === 1 ? (place + 1) / 2 : (arms - place / 2) % arms,
   );
   const rows = Array.from({ length: arms }, (_, shift) => zigzag.map((arm) => (arm + shift) % arms));
-  // An odd number of arms is balanced only together with the mirrored square.
+  // A Latin square of odd size is balanced only together with its mirror image, so append the reversed rows.
   return arms % 2 === 0 || arms === 1 ? rows : [...rows, ...rows.map((row) => row.toReversed())];
 }
 

@@ -3,7 +3,10 @@
 import type { LockPlan, PlannedArm } from "../../contracts/lock-plan.ts";
 import type { Handler } from "../../results/lock-schema.ts";
 
-/** The handler with which the locks of a plan are judged. */
+/**
+ * Names how the job handler under test avoids repeating a finished job: by asking the queue, by a "done" marker, or not at all
+ * (`plain`).
+ */
 export function handlerOf({ arms, usesDoneMarker }: LockPlan): Handler {
   if (!arms.some(({ look }) => look)) return "plain";
   return usesDoneMarker ? "done marker" : "redelivery check";
@@ -12,14 +15,20 @@ export function handlerOf({ arms, usesDoneMarker }: LockPlan): Handler {
 /** The name of the baseline that has neither a lock nor an "already done?" check. */
 export const PLAIN_BASELINE = "none-literal";
 
-/** Part of the plain handler's lock names and queue keys when it shares a server with the careful handler. */
+/**
+ * Prefixes the lock names and queue keys of the job handler without an "already done?" check, so that it can share a Redis server
+ * with the main handler.
+ */
 export const PLAIN_KEY_PREFIX = "plain-handler:";
 
-/** The history records the plain handler's rounds under this name. */
+/** The name under which a lock's or baseline's comparison run, without the "already done?" check, is recorded. */
 export const plainHandlerArmName = ({ name, role }: Pick<PlannedArm, "name" | "role">): string =>
   role === "lock" ? `${name}, plain handler` : PLAIN_BASELINE;
 
-/** An extra arm for each lock, whose handler has no "already done?" check. These arms are not in `plan.arms`, so they are not judged. */
+/**
+ * Plans a comparison run of each lock without the "already done?" check. These are kept out of `plan.arms`, so that they do not
+ * affect the verdict.
+ */
 export function plainHandlerArms({ arms, hasPlainHandler }: LockPlan): PlannedArm[] {
   const locks = hasPlainHandler ? arms.filter(({ role }) => role === "lock") : [];
   return locks.map((arm) => ({ ...arm, name: plainHandlerArmName(arm), role: "control", look: false }));

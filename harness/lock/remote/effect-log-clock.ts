@@ -11,9 +11,10 @@ export interface EffectLogClock {
 }
 
 /**
- * Asks the effect log for its time every 200 ms, several times in a row, and reports the quickest round trip.
- * @param now this side's monotonic clock, ns, from any zero
- * @param baseSeconds seconds since the epoch that the effect log's answers are counted from
+ * Samples the clock of the Redis server that logs job side effects, which is the common time reference for all hosts. Every 200 ms,
+ * it sends several TIME commands and reports the quickest round trip.
+ * @param now this host's monotonic clock in ns, with any origin
+ * @param baseSeconds the Unix time that is subtracted from the server's replies
  */
 export function trackEffectLogClock(
   node: LockNode,

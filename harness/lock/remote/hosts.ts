@@ -29,7 +29,7 @@ interface HostsOptions {
   token: string;
   /** True: the token was made for this run, and has to be shown to the user. */
   tellsToken: boolean;
-  /** Hosts with another build are refused, since their workers might behave in another way. */
+  /** Identifies this build of Holdfast. Remote hosts with another build are refused, because their workers might behave differently. */
   build: string;
   /** Numbers of the workers that run on joined hosts. */
   workers: readonly number[];
@@ -40,7 +40,7 @@ interface HostsOptions {
 
 /** How long a new connection may take to prove that it knows the token, ms. */
 const OPENING_LIMIT_MS = 5_000;
-/** How many clock samples each host must take from the effect log's server before its first worker starts. */
+/** How many times each host must sample the shared Redis clock, to align its timestamps, before its first worker starts. */
 const FIRST_TRIPS = 3;
 const ALIGN_LIMIT_MS = 15_000;
 

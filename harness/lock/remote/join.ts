@@ -133,7 +133,7 @@ class JoinedRun {
         );
         break;
       case "tell":
-        // The message is for the worker process, which has the same build as the orchestrator.
+        // Forward the message to the worker process unchanged. Both ends understand it, because they run the same build of Holdfast.
         this.children.get(message.child)?.port.send(message.message);
         break;
       case "signal":
@@ -206,7 +206,8 @@ class JoinedRun {
   }
 
   private async signal({ child, id, signal }: Extract<MessageToHost, { type: "signal" }>): Promise<void> {
-    // A signal may come while the tunnels of its worker are still being opened.
+    // Wait until the worker process has started, because a signal for it may arrive while its network tunnels are still being
+    // opened.
     await this.starts.get(child);
     try {
       const started = this.children.get(child);

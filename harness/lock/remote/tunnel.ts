@@ -15,7 +15,10 @@ interface TunnelTarget {
   localAddress?: string | undefined;
 }
 
-/** Where a connection of a worker to `node:2`, `queue` or `witness` goes. */
+/**
+ * Resolves the server that a remote worker asks for to a local address: a lock server (`node:2`), the `queue`, or the log of side
+ * effects (`witness`).
+ */
 export function resolveTunnelTarget(servers: RunServers, name: string, worker: number): TunnelTarget | undefined {
   const node = nodeOf(servers, name);
   if (!node) return undefined;
@@ -27,7 +30,8 @@ export function resolveTunnelTarget(servers: RunServers, name: string, worker: n
 }
 
 function nodeOf({ lockNodes, queueNodes, witnessNode }: RunServers, name: string): LockNode | undefined {
-  // Asking for the queue's own server is safe: a multi-host run has no trials, so that server exists only if the main rounds use it.
+  // Use the queue's dedicated Redis server if there is one, and otherwise the lock's. A multi-host run starts a dedicated one only
+  // if it uses it.
   if (name === "queue") return queueNodes({ queueOn: "own" }).ofWorkers;
   if (name === "witness") return witnessNode;
   return lockNodes.find((_, index) => name === `node:${index + 1}`);

@@ -51,8 +51,8 @@ export const toHostSchema = z.discriminatedUnion("type", [
   z.object({ type: z.literal("refused"), reason: z.string() }),
   z.object({ type: z.literal("welcome") }),
   /**
-   * Tells a host that the servers are running, so that it starts sampling the effect log's clock. Times are relative to the Unix
-   * time `baseSeconds`.
+   * Tells a remote host that the servers are running, so that it starts aligning its clock with the shared Redis clock. Times are
+   * relative to the Unix time `baseSeconds`.
    */
   z.object({ type: z.literal("begin"), baseSeconds: z.int() }),
   /**
@@ -150,7 +150,7 @@ export function readJsonLines(
         onLine(JSON.parse(line), () => {
           stopped = true;
           socket.off("data", take);
-          // The next reader resumes the socket.
+          // Pause the socket, so that no data is lost before the next reader attaches and resumes it.
           socket.pause();
           return after;
         });

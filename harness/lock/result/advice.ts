@@ -31,8 +31,8 @@ export function adviceOf(facts: readonly RoundFacts[], findings: readonly Findin
 type Note = Advice["notes"][number];
 
 /**
- * Estimates whether jobs overlap often enough to need a lock. One arm suffices, because all have the same jobs. Keys differ between
- * rounds, so the busiest key of any round counts.
+ * Estimates whether jobs overlap often enough to need a lock. It reads only one lock's rounds, because all locks get the same jobs.
+ * Keys differ between rounds, so the busiest key of any round counts.
  */
 function worthOf(facts: readonly RoundFacts[], jobTimesMs: readonly number[]): Advice["lockWorthIt"] {
   const ofOneArm = facts.filter(({ arm }) => arm === facts[0]?.arm);

@@ -76,7 +76,10 @@ function figuresOf(facts: RoundFacts, plan: LockPlan): ArmFigures {
 /** How many single calls a chart can show. */
 const MAX_CALLS = 1_200;
 
-/** Selects the calls for a chart. Half of them are the slowest calls. The other half is an even selection of the rest. */
+/**
+ * Downsamples the acquire calls for the latency chart: half of the points are the slowest calls, and half are spread evenly over the
+ * rest.
+ */
 function acquirePointsOf(facts: readonly RoundFacts[]): AcquirePoints {
   const all = facts.flatMap(({ acquires, round, loadStartNs }) =>
     acquires.map((acquire) => ({ ...acquire, round, atMs: (acquire.atNs - loadStartNs) / 1e6 })),

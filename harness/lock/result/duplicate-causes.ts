@@ -8,7 +8,7 @@ import { type Duplicate, duplicatesOf } from "../checks/duplicates.ts";
 /** Counts the jobs of a round that ran twice by why the queue delivered them again: a long job, the name of a fault, or no known cause. */
 export function countDuplicatesByCause(index: RoundIndex, plan: LockPlan): Record<string, number> {
   const arrivals = plan.rounds.find(({ round }) => round === index.armRound.round)?.arrivals ?? [];
-  // BullMQ's own worker renews its claim on a job, so the length of the job does not matter there.
+  // A job that outlasts the visibility timeout is redelivered, except in BullMQ, whose worker keeps renewing its claim on the job.
   const longestUs = plan.queue.name === "bullmq" ? Number.POSITIVE_INFINITY : plan.visibilityMs * 1e3;
   const longJobs = new Set(arrivals.filter(({ durationUs }) => durationUs > longestUs).map(({ job }) => job));
   const causes = duplicatesOf(index).map((duplicate) =>

@@ -36,13 +36,13 @@ export function faultRecordsOf(armRounds: readonly ArmRound[], plan: PlannedFaul
       ...record,
       arm: armRound.arm,
       round: armRound.round,
-      // A stored run may have a fault that this version does not know.
+      // Fall back to a default chart style, because a stored run may have a fault that this version does not know.
       look: faultNamed(record.name)?.style ?? { colour: "network", pattern: "solid" },
     }));
   });
 }
 
-/** A fault record without its arm, round and chart style. */
+/** What happened to one planned fault, without the lock and round that it belongs to, or its chart style. */
 type FaultFacts = Omit<FaultRecord, "arm" | "round" | "look">;
 
 function ofWindow(window: FaultWindow, startNs: number, planned: readonly PlannedFault[]): FaultFacts {

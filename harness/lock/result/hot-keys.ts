@@ -33,7 +33,7 @@ export function measureHotKeys(round: LockRound, load: Span): HotKeyFigures | un
   };
 }
 
-/** For each hold: the time from the first call of acquire, with all refusals, to the grant. */
+/** The wait for each successful lock acquisition, from the first attempt and including all refused retries, in ns. */
 export const timeGrants = ({ holds }: LockRound): number[] =>
   holds.map(({ execution, startNs }) => startNs - firstCallNs(execution));
 

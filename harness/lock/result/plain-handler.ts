@@ -1,4 +1,4 @@
-// What the result says about handlers: the plain handler's duplicates, and one duplicate for the report to draw.
+// Counts the duplicate jobs that occur without the "already done?" check, and picks one duplicate for the report to illustrate.
 import type { ArmRound } from "../../contracts/check.ts";
 import type { LockPlan } from "../../contracts/lock-plan.ts";
 import { faultWindows, intersects, isInterruption, reachesWorker } from "../../history/fault-windows.ts";
@@ -26,7 +26,10 @@ export function countPlainDuplicates(plan: LockPlan, armRounds: readonly ArmRoun
     });
 }
 
-/** Prefers a duplicate that the lock alone did not prevent, because that is the one that surprises readers. */
+/**
+ * Picks the duplicate job that the report illustrates. Prefers one that happened despite the lock, because that is what surprises
+ * readers.
+ */
 export function chooseDuplicateExample(
   { arms }: LockPlan,
   armRounds: readonly ArmRound[],

@@ -2,7 +2,10 @@ import type { CommandDetail } from "../../contracts/history.ts";
 import type { RoundIndex } from "../../history/round-index.ts";
 import type { RedisUsage } from "../../results/lock-schema.ts";
 
-/** What the lock cost its servers in a round: by their own counters, or else by the trace. Undefined: the round has neither. */
+/**
+ * The Redis commands and CPU time that a lock used in a round, from Redis's counters or else from the command trace. Undefined if
+ * neither was recorded.
+ */
 export function readRedisUsage(index: RoundIndex): RedisUsage | undefined {
   const { commands, cpuMs } = index.milestones.get("usage")?.detail ?? {};
   if (typeof commands === "number") return { commands, cpuMs: typeof cpuMs === "number" ? cpuMs : undefined };

@@ -50,7 +50,10 @@ export interface RoundFacts {
   grantsNs: readonly number[];
   /** How long each call of release took that has returned. */
   releasesNs: readonly number[];
-  /** The latencies of reference PINGs, by the lock call that they followed. Undefined if the round sent none. */
+  /**
+   * The latencies of the plain Redis PINGs sent after acquires and after releases, as a baseline for those calls. Undefined if the
+   * round sent none.
+   */
   referencesNs: Record<ReferenceDetail["beside"], readonly number[]> | undefined;
   /** The times from the planned arrival of a job to its first acknowledgement. */
   responsesNs: readonly number[];
@@ -227,8 +230,8 @@ function pauseDetector(index: RoundIndex, acquires: readonly TimedAcquire[]): (c
 }
 
 /**
- * Collects reference PING latencies, filtered like the calls that they are compared with: pauses are excluded for acquire, but not
- * for release.
+ * Collects the latencies of the plain PINGs that lock calls are compared with. They are filtered like those calls: injected pauses
+ * are excluded for acquire, but not for release.
  */
 function readReferences(
   { references }: RoundIndex,

@@ -81,7 +81,8 @@ export function whyUnderpowered({
   if (isPerformanceOnly(plan)) return undefined;
   if (!power) return NO_BASELINE_MESSAGE;
   if (power.enough) return undefined;
-  // With a fixed key, any two overlapping jobs expose a lock that does nothing, and "mutual exclusion" requires such contention.
+  // A lock with one fixed key needs no duplicates in the baseline: any two overlapping jobs would expose it, and the mutual
+  // exclusion check already requires such contention.
   if (plan.arms.some(({ lock }) => hasFixedKey(lock.options))) return undefined;
   // Do not suggest a longer `--duration` for an interrupted run, which never reached its planned duration.
   if (interrupted !== undefined)
@@ -115,7 +116,7 @@ function adviseOnNoOverlap({ roundMs, visibilityMs, profile, queue, usesDoneMark
     profile === "article" || profile === "harsh"
       ? "a shorter --visibility"
       : "stronger faults, such as `--faults default`";
-  // BullMQ renews its claim on a running job, so a long job is not redelivered there.
+  // Do not suggest longer jobs for BullMQ, which renews its claim on a running job and so does not redeliver it.
   const jobs = queue.name === "bullmq" ? "" : `, or jobs that take longer than ${timeout}`;
   return `More time may not help. Use ${faults}${jobs}.`;
 }
@@ -150,7 +151,10 @@ export function statisticalPowerOf(control: readonly RoundIndex[]): Power {
   return powerOfCounts({ concurrentDuplicatesInControl, faultWindows: faultWindowsHit });
 }
 
-/** Upper bounds for the rate of duplicates of an arm: for each job, for each job that ran during a fault, and for each fault window. */
+/**
+ * Computes 95% upper confidence bounds for a lock's duplicate rate: per job, per job that ran during a fault, and per period with an
+ * active fault.
+ */
 export function duplicateRateBounds(arm: string, rounds: readonly RoundIndex[]): Bounds {
   const perRound = rounds.map((index) => {
     const blamed = duplicatesOf(index).filter((duplicate) => duplicate.class !== "inherent");
@@ -187,7 +191,7 @@ function judgedFaults(index: RoundIndex): FaultWindow[][] {
   return severe.length > 0 ? severe : faultsOf(index, () => true);
 }
 
-/** Faults that overlap hit the same jobs, so they are one sample. */
+/** Merges overlapping faults, which hit the same jobs and so count as one statistical sample. */
 function joinOverlapping(faults: readonly FaultWindow[][]): FaultWindow[][] {
   const joined: FaultWindow[][] = [];
   let reachedNs = Number.NEGATIVE_INFINITY;
@@ -199,7 +203,7 @@ function joinOverlapping(faults: readonly FaultWindow[][]): FaultWindow[][] {
   return joined;
 }
 
-/** The windows of a round, grouped by fault. If a fault has several targets, it counts as one window. */
+/** Groups the periods in which faults were active by fault id, so that a fault with several targets counts once. */
 function faultsOf(index: RoundIndex, accept: (window: FaultWindow) => boolean): FaultWindow[][] {
   return [...groupBy(faultWindows(index).filter(accept), ({ id }) => id).values()];
 }

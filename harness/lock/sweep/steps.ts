@@ -25,15 +25,15 @@ const PRECISION = 1.1;
 const LOWEST_RATE = 1;
 const HIGHEST_RATE = 100_000;
 /**
- * The minimum jobs per sweep round. Overload shows as 5 jobs of backlog growth in half of the load, so two such rounds detect a 5%
- * shortfall.
+ * The fewest jobs per round when searching for the highest sustainable rate. Overload is detected once the backlog grows by 5 jobs
+ * over half of the load, so two such rounds detect a 5% shortfall.
  */
 const JOBS_A_ROUND = 100;
 /** Simulated sweep rounds have a fixed job count, because they need no warm-up, and their cost grows with each job. */
 const JOBS_A_VIRTUAL_ROUND = 300;
 /**
- * The minimum round length, in job durations. The first jobs must hold their locks before the backlog measurement starts in the
- * second quarter.
+ * When searching for the highest sustainable rate, a round lasts at least this many job durations, so that startup is over before
+ * the backlog is measured in its second quarter.
  */
 const JOB_TIMES_A_ROUND = 5;
 

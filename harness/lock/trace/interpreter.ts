@@ -23,13 +23,16 @@ interface InterpreterOptions {
   timeErrorNs?: number;
 }
 
-/** The number of the worker that the proxy calls `client:2`. */
+/** Parses the worker number from a fault proxy client name such as `client:2`. */
 export const workerOf = (source: string | undefined): number | undefined =>
   source?.startsWith("client:") ? Number(source.slice("client:".length)) : undefined;
 
 /** Longer texts of scripts are cut to this many characters. */
 const SCRIPT_LENGTH = 64;
-/** Longer arguments are cut to this many characters. The token may stand at the end of a long JSON value. */
+/**
+ * Traced Redis arguments are truncated to this length. It is generous, because a lock's token may be at the end of a long JSON
+ * value.
+ */
 export const MAX_ARGUMENT_LENGTH = 512;
 const ON_ALL_KEYS = new Set(["FLUSHALL", "FLUSHDB"]);
 const OF_TRANSACTIONS = new Set(["MULTI", "EXEC", "DISCARD", "UNWATCH"]);

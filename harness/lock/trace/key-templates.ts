@@ -64,7 +64,7 @@ export function findKeyCollision(lock: Pick<Lock, "redisKeys">): { names: [strin
   return undefined;
 }
 
-/** The Redis keys of a name. There are none if the lock refuses the name. */
+/** The Redis keys that a lock uses for a lock name. Empty if it rejects the name. */
 function keysFor(lock: Pick<Lock, "redisKeys">, name: string): PhysicalKey[] {
   try {
     return lock.redisKeys(name).filter(({ role = "lock" }) => role === "lock");

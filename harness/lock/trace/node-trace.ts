@@ -132,7 +132,8 @@ async function traceNode(options: NodeTraceOptions): Promise<NodeTrace> {
         const forNs = Number(nowNs - (blindSinceNs ?? lastLineNs));
         record(stamp(nowNs), { detail: { kind: "gap", node, forNs } });
       }
-      // On a busy machine, MONITOR can show a connection's commands before the proxy's report of its owner arrives.
+      // Record which worker owned each connection once more at the end, because on a busy machine MONITOR can show commands before
+      // the proxy has reported their sender.
       for (const address of seenAddresses) {
         const owners = ownersOf(address).map(({ worker, sinceNs }) => ({ worker, sinceNs: Number(sinceNs - startNs) }));
         if (owners.length > 0) record(stamp(nowNs), { detail: { kind: "owners", node, client: address, owners } });
@@ -257,7 +258,7 @@ function connectionsOf(client: Redis): OwnConnections {
  */
 interface Poller {
   saw(command: CommandDetail, key: string | undefined): void;
-  /** True if the ECHO marker belongs to a key poll that is not recorded yet. */
+  /** True if this ECHO argument, seen in MONITOR output, marks a read of the lock keys that has not been recorded yet. */
   awaits(marker: string): boolean;
   carriedOut(marker: string, place: PollTime): void;
   /** Drops the pending key polls after a gap in the trace, because their ECHO markers were lost. */
@@ -306,7 +307,7 @@ function createPoller({ client, node, isCluster, record }: PollerOptions): Polle
       polled.delete(keyIdOf(each));
       polled.set(keyIdOf(each), each);
     }
-    // A cluster refuses a transaction with keys of several slots.
+    // In Redis Cluster, poll each key separately, because a transaction cannot span hash slots.
     if (isCluster) return void (await Promise.all(keys.map((key) => pollDatabase(key.db, [key]))));
     for (const db of new Set(keys.map((key) => key.db))) {
       await pollDatabase(
@@ -415,7 +416,7 @@ interface TraceOptions {
 export async function startTrace(options: TraceOptions): Promise<TraceRecorder> {
   const { nodes, isCluster = false, templates, journal, startNs, ownersOf, byProxy } = options;
   let lastNs = 0;
-  // No two events have the same time. So the order of the server stays the same when events are sorted.
+  // Make trace timestamps strictly increasing, so that sorting by time preserves the server's command order.
   const stamp = (atNs: bigint) => {
     lastNs = Math.max(lastNs + 1, Number(atNs - startNs));
     return lastNs;

@@ -41,7 +41,7 @@ export class ProxyTrace {
     });
   }
 
-  /** Begins a round on an empty server. The scripts stay, as they do on the real one. */
+  /** Starts tracing a new round. Clears the Redis model's keys but keeps its script cache, as happens on the real server. */
   start(templates: readonly KeyTemplate[], recorder: { record: RecordTrace; stamp(atNs: bigint): number }): void {
     const { node } = this;
     this.model.start(Number.NEGATIVE_INFINITY);

@@ -10,7 +10,10 @@ interface Document {
   highestToken: number;
 }
 
-/** The effect log of a simulation: it does what the script `EFFECT` of the real one does, without a server. */
+/**
+ * Records jobs' side effects in memory during a simulation. It mirrors the Lua script `EFFECT`, which records them in Redis in a
+ * real run.
+ */
 export class SimulatedEffectLog {
   private readonly log: EffectLogEntry[] = [];
   private readonly seen = new Map<string, EffectLogEntry["outcome"]>();

@@ -18,7 +18,7 @@ export class HostedProcess extends VirtualProcess {
 /** Gives each `HostedProcess` its own `process.env`. */
 export function separateEnvironments(): void {
   const ofThread = process.env;
-  // The real environment is slow to copy.
+  // Copy `process.env` to a plain object once, because reading the real one for each simulated process is slow.
   const inherited = { ...ofThread };
   const createEnv = ({ hostname }: HostedProcess): NodeJS.ProcessEnv =>
     new Proxy(Object.assign({}, inherited, hostname && { HOSTNAME: hostname }), {

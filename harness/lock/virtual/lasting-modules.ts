@@ -6,7 +6,10 @@ import { remembered } from "../../core/remembered.ts";
 import { peekJson } from "../../core/text-file.ts";
 import { listImports, readSource } from "../call/imports.ts";
 
-/** With more JavaScript than this, evaluating a package for each process takes longer than playing a schedule. */
+/**
+ * A package with more JavaScript than this is cached across simulated processes, because evaluating it takes longer than running a
+ * schedule.
+ */
 const LARGE_BYTES = 100_000;
 /** A package with more dependencies than this counts as slow to load, even if it has little code of its own. */
 const MANY_DEPENDENCIES = 20;

@@ -75,7 +75,7 @@ function createOwnHost(): LoaderHost {
   separateEnvironments();
   answerRestCalls(() => currentSimulation().time.current);
   const outside: LoaderHost["outside"] = (work) => {
-    // The first translation of a large application takes longer than the watchdog allows a loop.
+    // Reset the infinite-loop watchdog, because transpiling a large application for the first time can exceed its time limit.
     reportProgress();
     return onDisk(work);
   };
@@ -96,7 +96,7 @@ export async function loadModuleCopies(
   await prepareLoader();
   await copyLibrariesOfBuiltIns();
   const files = [paths.lock, paths.job, paths.queue].filter((file) => file !== undefined);
-  // Node's own `import` takes real time, for which a simulated process cannot wait.
+  // Preload the built-in modules, because Node's `import` takes real time, for which a simulated process cannot wait.
   for (const file of files.filter(isHoldfastFile)) builtIns.set(file, await loadModule(file));
   const own = files.filter((file) => !isHoldfastFile(file));
   if (own.length === 0) {
@@ -133,7 +133,10 @@ interface Copy {
   variables: NodeJS.ProcessEnv;
 }
 
-/** Loads a copy of everything for one worker. The returned function loads the user's own modules again. */
+/**
+ * Loads a private copy of the user's modules and packages for one simulated worker. The returned function reloads the user's modules
+ * for each new process.
+ */
 async function loadForWorker(paths: Paths, copy: Copy): Promise<LoadWorkloads> {
   const first = new Loader(ownHost);
   const whole = await observeLoad(paths.lock, copy, () => load(paths, first));
@@ -183,7 +186,7 @@ interface LoadEffects {
 async function observeLoad(path: string, copy: Copy, loadAll: LoadWorkloads): Promise<LoadEffects> {
   const before = currentSimulation();
   const time = new VirtualTime();
-  // Packages make ids while they load, and no two workers may get the same one.
+  // Give each worker a different random stream, because packages generate ids while they load, and these must not collide.
   const random = randomStream(copy.number, "modules").float;
   const network = new VirtualNetwork(time, random);
   setSimulation({ time, random, network });

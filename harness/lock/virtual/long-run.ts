@@ -18,13 +18,17 @@ import type { JudgedPart } from "./simulation-server.ts";
 
 export interface PlannedParts {
   count: number;
-  /** Plans part 2 or later of a long simulation. Part 1 uses the run's own plan, which includes the trials. */
+  /**
+   * Plans the second or a later one of the shorter runs (parts) into which a long simulation is split. The first uses the run's main
+   * plan.
+   */
   planOf(part: number): LockPlan;
 }
 
 /**
- * Simulates and judges a long run's remaining parts on all cores. Results arrive in order, whatever the number of processes.
- * @param onPart returns true to end the run
+ * Simulates and checks, on all cores, the remaining shorter runs (parts) of a long simulation. Results arrive in order, whatever the
+ * number of processes.
+ * @param onPart returns true to end the simulation
  */
 export function runLaterParts(
   { count, planOf }: PlannedParts,
@@ -64,7 +68,7 @@ function withLatencies(arm: ArmResult, of: ArmFigures | undefined): ArmResult {
 }
 
 interface WholeRun {
-  /** The plan of the long run's first part. */
+  /** The plan of the first of the shorter runs into which a long simulation is split. */
   plan: LockPlan;
   /** How many parts the long run was split into. */
   planned: number;
@@ -91,8 +95,8 @@ export function mergePartResults(parts: readonly LockResult[], { plan, planned, 
       return { ...arm, ...addFigures(figures) };
     }),
   };
-  // One part's baseline may have too few duplicates, so test power is judged over all parts. Any other inconclusive part makes the
-  // whole run inconclusive.
+  // One segment of a long simulation may have too few no-lock duplicates for a verdict, so these are summed over all segments. A
+  // segment that is inconclusive for any other reason makes the whole run inconclusive.
   const doubts: InconclusiveReason[] = [];
   const rows = parts.flatMap(({ properties = [], power, arms }, index) =>
     properties.map((row): Property => {

@@ -110,7 +110,7 @@ export class SimulatedQueue {
         const delivery = this.deliveryOf(message, attempt, context.consumer);
         void handler(delivery).finally(() =>
           this.network.ask(this.process, () => {
-            // A consumer that was full begins to wait for a message only now.
+            // A consumer that had no free job slot starts waiting only now, so it goes to the back of the line for new messages.
             if (consumer.free === 0) this.moveToEnd(consumer);
             consumer.free += 1;
             this.serve();
@@ -164,7 +164,7 @@ export class SimulatedQueue {
     const { nowNs } = this.time;
     const overdue = [...this.pending.values()].filter((each) => each.deliveredAtNs + this.visibilityNs < nowNs);
     if (overdue.length > 0) {
-      // Each worker has its own polling times.
+      // Find each worker's next poll for overdue messages. Workers poll at different times, and the earliest gets them.
       const next = [...this.consumers]
         .map(
           ({ startedAtNs, pollsEveryNs }) =>

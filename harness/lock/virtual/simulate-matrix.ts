@@ -19,7 +19,7 @@ type RunCell = SimulationServer["runCell"];
 /** Caps the number of simulation processes, to limit memory use. */
 const MAX_PROCESSES = 4;
 
-/** Runs the cells of a matrix in virtual time, and stores each one as soon as it is judged. */
+/** Runs each lock in each failure scenario in virtual time, and stores each outcome as soon as it is known. */
 export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<void> {
   const { cells, folder, outcomes } = options;
   for (const cell of cells) {
@@ -27,7 +27,7 @@ export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<v
     if (stored) outcomes.set(cell.id, stored);
   }
   const missing = cells.filter(({ id }) => !outcomes.has(id));
-  // One process runs all matrix cells of a lock, so that the lock's code is loaded and optimized only once.
+  // One process runs all scenarios of a lock, so that the lock's code is loaded and optimized only once.
   const locks = [...new Set(missing.map(({ lock }) => lock))];
   const shares = locks.map((name) => missing.filter(({ lock }) => lock === name));
   const over = new AbortController();
@@ -43,7 +43,7 @@ export async function simulateMatrix(options: SimulatedMatrixOptions): Promise<v
   }
 }
 
-/** Simulates cells one after the other in a process of its own. */
+/** Starts a subprocess that simulates lock-scenario tests sequentially. */
 function startSimulator(options: SimulatedMatrixOptions): { simulate: Runner<Cell[], void>; end(): void } {
   const { cells, folder, signal, onCell, outcomes } = options;
   let simulation = startSimulationProcess(options);
@@ -51,7 +51,7 @@ function startSimulator(options: SimulatedMatrixOptions): { simulate: Runner<Cel
     onCell({ done: outcomes.size, of: cells.length, running, ended });
   const runCell: RunCell = (...order) =>
     simulation.call("runCell", ...order).catch((error: unknown) => {
-      // Restart the process, or the failed cell's code would keep running during the next cell.
+      // Restart the simulation process, or the failed test's code would keep running during the next test.
       simulation.end();
       if (!signal.aborted) simulation = startSimulationProcess(options);
       return unknown(`It could not be simulated: ${messageOf(error)}`);
@@ -87,7 +87,8 @@ async function simulateCell(
     header: { schema: "harness.history/1", runId: cell.id, startedAt, startedAtMonotonicNs: "0" },
     scenarios: workloads.scenarios,
     scenario: cell.scenario.name,
-    // The histories of a whole matrix have hundreds of MB. The replay command of a cell writes its history again.
+    // Store a passing test's events only if a single lock and scenario was selected, as in a replay. For all combinations they would
+    // take hundreds of MB.
     writesAnyHistory: cells.every((other) => other.lock === cell.lock && other.scenario === cell.scenario),
   });
   return { ...outcome, durationMs: Math.round(performance.now() - startedMs) };

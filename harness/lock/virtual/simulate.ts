@@ -70,8 +70,8 @@ export interface RoundToSimulate {
 }
 
 /**
- * Runs one round of one arm in virtual time, and hands over each event as soon as it is recorded. A few events have an earlier time than
- * the one before them. The same input gives the same events, to the byte.
+ * Simulates one round of a lock or no-lock baseline, and emits each event as soon as it is recorded, so a few are out of time order.
+ * The same input gives byte-identical events.
  */
 export async function streamRound(options: RoundToSimulate, onEvent: OnEvent): Promise<void> {
   const connectProducer = usesSimulatedQueue(options.plan) ? undefined : await loadProducer(options.plan);
@@ -154,7 +154,7 @@ async function runRound(
   });
   await workers.load();
   const { signal } = new AbortController();
-  // Each fault that waits for its time listens to this signal.
+  // Disable Node's listener leak warning, because every pending fault listens to this abort signal.
   setMaxListeners(0, signal);
   await Promise.race([
     workers.broken,

@@ -25,19 +25,22 @@ import type { StartProcess } from "./worker.ts";
 
 export interface JudgedPart {
   result: LockResult;
-  /** The serialized history. Only a failed part of a long run includes it. */
+  /** The recorded events as NDJSON. Included only if this segment of a long simulation failed. */
   lines?: string;
 }
 
 type CellOrder = Omit<JudgeRequest, "judge"> &
   Omit<NonNullable<JudgeRequest["judge"]>, "durationMs"> & {
-    /** If false, no history is written for a matrix cell that passed. */
+    /** True to store the recorded events even if the lock passed the scenario. */
     writesAnyHistory: boolean;
   };
 
 /** The RPC interface of the child process that runs lock simulations. Not to be confused with `SimulatedServer`, a simulated Redis. */
 export class SimulationServer {
-  /** Carries out one round of one arm of a plan, and writes its events into a file. @param index its place in `listArmRounds(plan)` */
+  /**
+   * Simulates one round of a lock or no-lock baseline, and writes its events to a file.
+   * @param index the round's position in `listArmRounds(plan)`
+   */
   async recordRound(plan: LockPlan, index: number, file: string): Promise<void> {
     // Events are kept as text, because millions of objects keep the garbage collector busy.
     const pages: string[] = [];
@@ -50,9 +53,9 @@ export class SimulationServer {
     for (const page of pages) appendFileSync(file, page);
   }
 
-  /** Carries out a plan without trials, and judges it. */
+  /** Simulates and checks one segment of a long run. Its plan must have no extra failure tests (trials). */
   async judge(plan: LockPlan, meta: LockRunMeta): Promise<JudgedPart> {
-    // The previous part's history is garbage now, and cheap to collect. V8 would wait until the heap is several times as large.
+    // Collect the previous simulation's events now, while that is cheap. V8 would wait until the heap is several times as large.
     collectGarbage();
     const armRounds = await this.recordRounds(plan);
     const { resultOfRun } = await import("../judge-run.ts");
@@ -61,7 +64,10 @@ export class SimulationServer {
     return { result, lines: armRounds.flatMap((round) => round.events.map(lineOf)).join("") };
   }
 
-  /** Carries out the plan of a cell, judges it, and writes its history. The outcome has no duration: this process has no true clock. */
+  /**
+   * Simulates one lock in one scenario, checks it, and writes its history. The outcome's duration is 0, because this process has
+   * only a virtual clock.
+   */
   async runCell(plan: LockPlan, order: CellOrder): Promise<CellOutcome> {
     const { folder, header, writesAnyHistory } = order;
     const scenario = await scenarioNamed(order.scenario, order.scenarios);

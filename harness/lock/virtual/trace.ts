@@ -9,7 +9,10 @@ import type { ArmRoundTrace } from "../run/arm-round.ts";
 import { createMonitorInterpreter, MAX_ARGUMENT_LENGTH, workerOf } from "../trace/interpreter.ts";
 import { createLockNameReader, type KeyTemplate } from "../trace/key-templates.ts";
 
-/** The command trace of a round. It has no gaps, and each command has its sender and its exact time. */
+/**
+ * Records the commands of simulated Redis servers. Unlike a real trace, it has no gaps, and knows each command's sender and exact
+ * time.
+ */
 export function traceServers(
   servers: readonly SimulatedServer[],
   { harness, proxy }: { harness: VirtualProcess; proxy: SimulatedProxy | undefined },
@@ -30,7 +33,7 @@ export function traceServers(
 
 type RecordTrace = (detail: TraceDetail, key?: string) => void;
 
-/** No two events have the same time, so that their order is kept. */
+/** Records trace events with strictly increasing timestamps, so that sorting by time preserves their order. */
 function recorder(journal: Journal): RecordTrace {
   let lastNs = 0;
   return (detail, key) => {

@@ -158,7 +158,10 @@ export function startSimulatedWorker(
 /** Caches each lock's capabilities and key collisions, which are slow to compute. One lock may run in thousands of plans. */
 const knownFacts = new WeakMap<StartProcess, ReturnType<typeof lockFactsOf> & { simulated: true }>();
 
-/** A worker that stops itself at a trigger goes no further in its code until it is resumed. */
+/**
+ * Creates the hooks by which a simulated worker triggers faults at events such as acquiring a lock. If the fault pauses the worker,
+ * its code waits there until it is resumed.
+ */
 function stoppingTriggers(process: VirtualProcess, tell: (line: TriggerLine) => void): Triggers {
   const triggers = createTriggers(
     (line) => tell(JSON.parse(line) as TriggerLine),

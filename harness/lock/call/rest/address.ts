@@ -1,7 +1,10 @@
 /** The clients that send Redis commands over HTTP. */
 export const REST_LIBRARIES = ["@upstash/redis", "@vercel/kv"];
 
-/** No name under `.invalid` resolves (RFC 6761). */
+/**
+ * Placeholder credentials for Redis REST clients. No `.invalid` host resolves (RFC 6761), so a request that escapes interception
+ * reaches no server.
+ */
 export const REST_LOGIN = { url: "https://redis.invalid", token: "holdfast" } as const;
 
 export const REST_VARIABLES = {

@@ -35,7 +35,7 @@ export function answerRestCalls(findProcess: () => object | undefined): () => vo
     const redis = takeIdle(idle) ?? connect(url);
     if (call.kind === "subscription") return await asRequest(redis, signal, subscribe(redis, call, signal));
     const reply = await asRequest(redis, signal, send(redis, call));
-    // An idle connection of `fetch` does not keep its process alive.
+    // Unref the idle Redis connection, because the idle HTTP connection that it emulates would not keep the process alive.
     redis.stream.unref();
     idle.push(redis);
     return writeRestResponse(call, headers, reply);
@@ -77,7 +77,8 @@ async function send(redis: Redis, { kind, commands }: RestCall): Promise<unknown
   const all = kind === "multi-exec" ? [["MULTI"], ...commands, ["EXEC"]] : commands;
   const replies = await Promise.all(
     all.map(([name = "", ...args]) =>
-      // ioredis reshapes the replies of some commands, such as `hgetall`, but only under their lowercase names.
+      // Uppercase the command name to get the raw reply. ioredis reshapes some replies, such as that of `hgetall`, under lowercase
+      // names.
       redis.callBuffer(name.toUpperCase(), ...args).catch((error: Error) => {
         if (error.name !== "ReplyError") throw error;
         return error;

@@ -35,7 +35,10 @@ export function readRestCall(url: URL, headers: Headers, body: string): RestCall
   return isForRedis || commands.some(isKnown) ? { kind, commands: commands.map(toWords) } : undefined;
 }
 
-/** @param reply an `Error` for an error reply. A pipeline, and a transaction that ran, have a list of replies */
+/**
+ * Encodes a Redis reply as an HTTP response of Upstash's REST API.
+ * @param reply an `Error` for an error reply, or a list of replies for a pipeline or an executed transaction
+ */
 export function writeRestResponse({ kind }: RestCall, headers: Headers, reply: unknown): Response {
   const encoding = headers.get("upstash-encoding") === "base64" ? "base64" : "utf8";
   function encode(value: unknown): unknown {

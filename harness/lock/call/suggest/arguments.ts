@@ -1,4 +1,5 @@
-// Guesses what to pass for each parameter. The guesses only decide what is tried first: a call is suggested after it has worked.
+// Guesses the arguments of the user's lock functions, in order to suggest a `--call` expression. The guesses only set the order of
+// attempts: an expression is suggested once it has worked.
 import { type Parameter, parameterNamed, readVariableUses } from "./parameters.ts";
 
 export interface ArgumentContext {
@@ -10,7 +11,10 @@ export interface ArgumentContext {
   tokens: readonly string[];
   /** Expressions that build a parameter's value from the project's own classes, by the parameter's name. */
   dependencies?: ReadonlyMap<string, string[]>;
-  /** For a release: the fields of the acquire's result, which is in `lock`. A parameter with a field's name gets that field. */
+  /**
+   * When guessing a release function's arguments: the fields of the object that acquire returned. A parameter with a field's name
+   * gets that field.
+   */
   grantFields?: readonly string[];
 }
 
@@ -79,7 +83,7 @@ export const flattenParameters = (parameters: readonly Parameter[]): Parameter[]
     guessParameterRole(parameter) === "options" ? flattenParameters(parameter.members) : [parameter],
   );
 
-/** Lists of arguments, such as `redis, name, ttlMs, work`, the likeliest first. */
+/** Guesses argument lists for a lock function, such as `redis, name, ttlMs, work`, the likeliest first. */
 export function guessArguments(given: readonly Parameter[], situation: ArgumentContext): string[] {
   const { source, offers, tokens, dependencies, grantFields = [] } = situation;
   const parameters = given.map((parameter) => withDeclaredMembers(parameter, source));
@@ -93,7 +97,8 @@ export function guessArguments(given: readonly Parameter[], situation: ArgumentC
   // A parameter named `job` or `task` that is not the work callback is taken to be the lock name.
   const job = all.find((one) => guessParameterRole(one) === "work" && one !== work && !one.isCalled);
   const name = offers.includes("name") && (find("name") ?? find(undefined) ?? job ?? find("prefix") ?? find("token"));
-  // A release may have any name for its token, such as `session` or `lease`.
+  // For a release function, also try the owner token for other parameters, because it may have any name, such as `session` or
+  // `lease`.
   const handles = situation.grantFields ? tokens : [];
 
   function guess(parameter: Parameter): string[] {
@@ -145,7 +150,8 @@ export function guessArguments(given: readonly Parameter[], situation: ArgumentC
       case "signal":
         return [NOTHING, "AbortSignal.any([])"];
       case "name":
-        // A name parameter may be only a label, as in `lock(name, resources, work)`.
+        // Also try the lock's key for a second name-like parameter, because the first may be only a label, as in `lock(name,
+        // resources, work)`.
         return [...built, required(SOME_TEXT)[0]!, ...(name ? shapes : []), ...handles];
       case "work":
         return [NOTHING, SOME_TEXT];

@@ -7,7 +7,7 @@ import { isClass, readParameters } from "./parameters.ts";
 export interface MethodOwner {
   /** The statements that create the object. */
   setup: string[];
-  /** What precedes the name of a method: `locks.`. Empty for the module. */
+  /** The source text that precedes a method's name in a call, such as `locks.`. Empty for a module's own exports. */
   prefix: string;
   /** The object whose methods are tried, or its prototype if it could not be created. */
   value: unknown;
@@ -33,7 +33,7 @@ const WORKER_ID = "String(Math.random())";
 /** The members of an object and of its prototypes. Getters are not run. */
 export function listMembers(value: unknown): [string, unknown][] {
   if (Object(value) !== value || value === Object.prototype || value === Function.prototype) return [];
-  // A Redis client has hundreds of methods that take a key.
+  // Skip Redis clients, whose hundreds of methods take a key and could be mistaken for lock functions.
   if (Object.hasOwn(value as object, "sendCommand")) return [];
   const own = Object.entries(Object.getOwnPropertyDescriptors(value))
     .filter(([name]) => /^[a-z][\w$]*$/i.test(name) && !["constructor", "prototype"].includes(name))
@@ -109,7 +109,7 @@ async function* expand(
       const setup = [...owner.setup, ...statements];
       let made = await lock.evaluate(setup, variable);
       if (typeof made === "function") {
-        // A factory returns either the lock's function, or another factory.
+        // If a factory returned a function, try it first as the lock function, and then as another factory.
         yield { setup: [...setup, `withLock = ${variable}`], prefix: "", value: { withLock: made }, hasName };
         setup.push(`${variable} = ${variable}(${guessArguments(readParameters(made) ?? [], situation)[0]})`);
         made = await lock.evaluate(setup, variable);

@@ -11,7 +11,7 @@ export interface CallTrial {
   /** Why the call held no key with the right name and TTL during the work. Undefined on success. */
   problem?: string | undefined;
   isReleased?: boolean;
-  /** The value that the call passed to `$inspect`. */
+  /** A value captured from the tried expression through its `$inspect` helper, such as what acquire returned. */
   inspected?: unknown;
 }
 
@@ -33,7 +33,7 @@ const RELEASE = /release|unlock|dispose|^free$|^(free|remove|del|clear|drop)\w*(
 const OTHER_JOB =
   /(^r|R)ead(?!y)|[sS]hared|[fF]orce|All(?![a-z])|Many|Multi|[eE]xtend|[rR]enew|[kK]eepAlive|[hH]eartbeat|^get\w*(TTL|Ttl|Info|Status|Owner|Key|Name)$|_$/;
 
-/** Marks the place in a wrapper where the user must write the release. */
+/** A placeholder in suggested code, which the user must replace because no release function was found. */
 const UNKNOWN_RELEASE = "Promise.resolve(/* release it here */)";
 const NO_RELEASE =
   "the module has no function that releases the lock. A key that is meant to stay until it expires always fails the `release` check";
@@ -173,7 +173,7 @@ function toGrant(result: unknown): string {
     typeof value === "string" && value !== "OK" && GRANT_FLAGS.includes(value.toLowerCase());
   if (result === undefined) return ".then(() => true)";
   if (isYes(result)) return `.then((result) => result === "${result}")`;
-  // In a Result such as `{ ok: true, data: false }`, `ok` only says that Redis answered.
+  // For a result such as `{ ok: true, data: false }`, read success from the payload, because `ok` only says that Redis answered.
   const payload = ["data", "value"].find((field) => Object(result).ok === true && Object(result)[field]);
   if (payload) return `.then((result) => result.${payload} && result)`;
   if (typeof result !== "object" || GRANT_FLAGS.some((flag) => Object(result)[flag] === true)) return "";
