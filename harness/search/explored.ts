@@ -11,17 +11,17 @@ import type { Violation } from "./properties.ts";
 import type { FaultCoverage, FaultSchedule } from "./strategy.ts";
 
 export interface SearchOptions {
-  /** Ends the search with the reason of the signal. */
+  /** Aborts the search, which then rejects with the signal's reason. */
   signal: AbortSignal;
   seed: number;
-  /** Processor time of all cores together. */
+  /** The search's budget of CPU time, summed over all cores. */
   timeMs: number;
   /**
-   * Whether the user set `--time`. The default time limit is ignored if `schedules` is set, and never interrupts the
-   * initial single-fault pass.
+   * Whether the user set `--time`. The default time limit is ignored if `schedules` is set, and never ends the search before each
+   * fault has been tried at each kind of command.
    */
   isTimeGiven: boolean;
-  /** `schedules` and `faults` override the simulation's own options. */
+  /** The number of schedules to run. This and `faults` override the options in the simulation's own file. */
   schedules?: number | undefined;
   faults?: readonly CommandFaultName[] | undefined;
   /** The faults to try if nobody has named any. Default: all. */
@@ -29,7 +29,7 @@ export interface SearchOptions {
   cores?: number | undefined;
   /** The shard to run. `schedules` is the total across all shards, but `timeMs` applies to each. */
   shard?: Shard | undefined;
-  /** Known findings, which do not stop the search. */
+  /** The findings that the user has accepted as known. They do not stop the search. */
   known?: readonly FindingKey[] | undefined;
   /** True: add each violation to the known findings and continue, as `harness accept` does. */
   collects?: boolean | undefined;
@@ -38,7 +38,7 @@ export interface SearchOptions {
   /** The folder to which source paths in warnings are relative. */
   cwd?: string | undefined;
   onProgress?(progress: SearchProgress): void;
-  /** Called for a violation before it is shrunk. */
+  /** Called as soon as a violation is found, before its schedule is minimized. */
   onFound?(violation: Violation): void;
   /** Called with all findings so far, whenever there is a new one. */
   onConfirmed?(findings: readonly ConfirmedViolation[]): void;

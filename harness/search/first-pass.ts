@@ -1,7 +1,7 @@
 import { count } from "../core/words.ts";
 import type { FaultCoverage } from "./strategy.ts";
 
-/** The property reported as not tested if the search did not finish its first pass, which tries each fault at each kind of command. */
+/** The name of the property that is reported as not tested if a search ends before it has tried each fault at each kind of command. */
 export const FIRST_PASS = "each fault at each kind of command";
 
 type Kinds = Pick<FaultCoverage, "kinds" | "kindsCovered">;
@@ -15,7 +15,7 @@ export const describeTooFewSchedules = (schedules: number, covered: Kinds): stri
 
 /**
  * Suggests a `--time` for a search that timed out before trying each fault once.
- * @param left the number of first-pass schedules that did not run
+ * @param left how many more schedules that would have taken
  */
 export function describeNeededTime(left: number, spent: { schedules: number; cpuMs: number }): string {
   const option = estimateTimeOption(spent.schedules + left, { schedules: spent.schedules, ms: spent.cpuMs });

@@ -7,7 +7,7 @@ import type { FaultSchedule } from "./strategy.ts";
 /** A search reports at most this many findings of one property and kind. */
 const MAX_CAUSES = 3;
 
-/** A known finding that has occurred. */
+/** A finding that the user has accepted as known, and that occurred again in this search. */
 export interface MatchedKnownFinding extends FindingKey {
   message: string;
   /** The number of the first schedule that produced this finding. */
@@ -30,7 +30,10 @@ export class KnownFindings<Run extends Observed> {
   /** Caches the latest fault-free run, because removing the fault from most schedules gives that same run. */
   private baseline: { text: string; run: Run } | undefined;
 
-  /** @param play runs a schedule, ignoring the violations that match `keys` */
+  /**
+   * @param keys the findings that the user has accepted as known
+   * @param play runs a schedule, ignoring the violations that match those findings
+   */
   constructor(keys: readonly FindingKey[], play: (schedule: FaultSchedule) => Promise<Run>) {
     this.keys = [...keys];
     this.play = play;
@@ -89,7 +92,7 @@ export class KnownFindings<Run extends Observed> {
     this.baseline = undefined;
   }
 
-  /** Whether a run's violation was added to the known findings after that run had started. */
+  /** True if a schedule stopped at a violation that has since been added to the known findings, so that its result is stale. */
   isOutdated({ violation, struck }: Observed): boolean {
     return (
       violation !== undefined &&

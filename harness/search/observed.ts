@@ -7,7 +7,7 @@ import type { Assumption, Limit } from "../verdict/property.ts";
 import type { Violation } from "./properties.ts";
 import type { FaultSchedule, ObservedTimeouts, SeenCommand } from "./strategy.ts";
 
-/** A command of a run, and when it was sent. */
+/** Identifies a command that the program under test sent, such as a Redis command, with the time at which it was sent. */
 export type TimedCommand = CommandPlace & { atMs: number };
 
 /** A request to run one schedule, with the options that control what is recorded. */
@@ -16,11 +16,14 @@ export interface RunOrder {
   /** True if every process loads its own copy of every package. */
   isFresh?: boolean | undefined;
   /**
-   * True if `group.fetch` skips a process that is still starting, instead of waiting. Needed for stored schedules without
-   * `waitsForStarts`.
+   * True if a request to a group of processes skips one that is still starting, instead of waiting for it. Older stored schedules
+   * need this to replay.
    */
   skipsStarting?: boolean | undefined;
-  /** True if each HTTP request has a connection of its own, and a closed port resets it. Stored schedules without `keepsHttpAlive` need this. */
+  /**
+   * True if each simulated HTTP request opens a new connection, which a closed port resets. Schedules stored before keep-alive was
+   * simulated need this to replay.
+   */
   closesHttp?: boolean | undefined;
   /** True if all undeclared Redis addresses map to one server, as in 0.2.0. Needed to replay stored schedules. */
   joinsAddresses?: boolean | undefined;
@@ -31,7 +34,7 @@ export interface RunOrder {
   keeps?: "commands" | "timeline" | undefined;
   /** True: add source locations to timeline entries. This captures a stack trace for every promise. */
   findsPlaces?: boolean | undefined;
-  /** A debugger stops at these calls. */
+  /** The calls in the program under test at which an attached debugger should break. */
   stopsAt?: readonly Breakpoint[] | undefined;
   /** True if the run is suspected of an infinite loop, so the steps within each event are counted. */
   isSuspect?: boolean | undefined;
@@ -41,7 +44,7 @@ export interface RunOrder {
   mostCpuMs?: number | undefined;
   /** The command order of an earlier run, which this run reproduces. Virtual time then uses the packet latency of real processes. */
   follows?: readonly TimedCommand[] | undefined;
-  /** The `TestRunSettings` of a scenario run. */
+  /** Extra settings for a race condition scenario (`TestRunSettings`). They are opaque to the search. */
   hints?: unknown;
 }
 
@@ -49,27 +52,30 @@ export interface RunOrder {
 export interface Remarks {
   /** Warnings by subject. A search keeps the first for each subject. */
   warnings: Record<string, string>;
-  /** Tolerated failures. With `needsExample`, the report adds the faults of the shortest schedule that caused the failure. */
+  /**
+   * Failures that are reported as not guaranteed instead of failing the run. With `needsExample`, the report adds the faults of the
+   * shortest schedule that caused one.
+   */
   limits: (Limit & { needsExample?: boolean })[];
   assumptions: Assumption[];
-  /** The fields that a comparison has left out as noise. */
+  /** The data fields that were ignored as noise when the outcomes of two runs were compared. */
   masked: string[];
 }
 
-/** An alternative workload that a simulation offers. A schedule selects it with `trial`. */
+/** An alternative workload that a simulation can run. A schedule selects it by naming it in its `trial` field. */
 export interface LoadOffer {
   name: string;
   /** Where to inject faults: at the kinds of commands that the default workload never sends, or at an SQL statement mid-workload. */
   aimsAt: "new kinds" | "statements";
 }
 
-/** What one run of a simulation showed. */
+/** The result of running a simulation under one fault schedule: any violation, the faults injected, and the commands sent. */
 export interface Observed {
   /** Credentials observed in the run's requests, which the reporting process must also redact. */
   seenSecrets?: string[] | undefined;
   /** Summaries of the scenarios that this simulation runs, if any. */
   scenarios?: unknown;
-  /** Alternative workloads, for simulations that can keep working while a fault is repeated. */
+  /** Other workloads that the search may select, in which the program keeps working while a fault is repeated. */
   loads?: LoadOffer[] | undefined;
   /**
    * Extra schedules that the simulation requests, such as faults at a cron tick. They cover clock skew, replacing the
@@ -82,7 +88,10 @@ export interface Observed {
   outcome?: unknown;
   remarks?: Remarks | undefined;
   violation?: Violation | undefined;
-  /** The known violations that the run skipped, each with the names of the faults injected before it. */
+  /**
+   * The violations that did not fail this run because they match known findings, each with the names of the faults injected before
+   * it.
+   */
   passedOver?: (Violation & { faults: string[] })[] | undefined;
   /** True if a known violation forced the run to end early. */
   isCutShort?: boolean | undefined;
@@ -98,11 +107,11 @@ export interface Observed {
   checked: string[];
   /** The evidence that each property was tested. A search sums it over all runs. */
   support?: Record<string, PropertyEvidence> | undefined;
-  /** For each `sim.sometimes`, whether it was reached. */
+  /** For each condition that the simulation expects to be true in some schedule (`sim.sometimes`), whether it was true in this one. */
   situations: Record<string, boolean>;
   /** The errors that ended a process after a fault. */
   crashes: string[];
-  /** The commands after the last fault. */
+  /** The commands that the program sent after the last injected fault. The search may add another fault at any of them. */
   commands: SeenCommand[];
   times?: ObservedTimeouts | undefined;
   /** True if a process has connected to Redis, even if it sent no command while faults could strike. */
@@ -110,9 +119,12 @@ export interface Observed {
   /** A hash of the run's command sequence, derived from each command's sender, kind and time. */
   shape: number;
   timeline?: RecordedTimeline | undefined;
-  /** Whether a request waited for a starting process, so that `skipsStarting` would change this run. */
+  /**
+   * True if a request waited for a process that was still starting. The run would then differ under the older behavior, which skips
+   * such processes.
+   */
   hasWaitedForStart?: boolean | undefined;
-  /** For a trial run on real processes: whether the program works. Undefined if that was not determined. */
+  /** Whether the program works when it is tried on real processes instead of in the simulation. Undefined if that was not determined. */
   works?: boolean | undefined;
   endMs: number;
 }

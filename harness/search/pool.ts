@@ -11,29 +11,32 @@ export async function withCpuMs<Outcome>(run: () => Promise<Outcome>): Promise<O
   return { cpuMs: (user + system) / 1e3, ...outcome };
 }
 
-/** A search's budget, as CPU time or as a number of schedules. The systematic first pass may exceed it. */
+/** A search's budget, as CPU time or as a number of schedules. The systematic schedules that precede the random ones may exceed it. */
 export type Budget = { timeMs: number } | { schedules: number };
 
 export interface SearchProgress {
   phase: "searching" | "measuring margins" | "running sequential baselines" | "confirming";
-  /** The number of schedules run so far, excluding those for shrinking or for measuring margins. */
+  /** The number of schedules searched so far. Excludes reruns that minimize a failure or measure how much delay a lock tolerates. */
   schedules: number;
   cpuMs: number;
   budget: Budget;
-  /** The number of schedules remaining in the search's systematic first pass, if known. */
+  /** How many more schedules it takes to try each fault at each kind of command, if known. */
   left?: number | undefined;
-  /** The estimated wall-clock time until the first pass is complete. */
+  /** The estimated wall-clock time until each fault has been tried at each kind of command. */
   remainingMs?: number | undefined;
 }
 
 export interface Campaign<Schedule, Outcome> {
   /** Returns the next schedule, or undefined if none is available now. A later outcome may produce more schedules. */
   next(): Schedule | undefined;
-  /** Gets the outcomes in the order of their schedules. Returns true to end the campaign. */
+  /** Receives each outcome, in the order in which the schedules were generated. Returns true to end the search. */
   consume(schedule: Schedule, outcome: Outcome): boolean | Promise<boolean>;
 }
 
-/** How many schedules are drawn before their outcomes are known. It must not depend on the number of cores. */
+/**
+ * How many schedules a search generates ahead of their results. It is fixed, so that a seed gives the same search on any number of
+ * cores.
+ */
 export const SCHEDULE_LOOKAHEAD = 48;
 
 interface Task<Schedule, Outcome> {

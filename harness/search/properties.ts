@@ -5,7 +5,7 @@ import { cut } from "../core/secrets.ts";
 import { callerOf } from "../traffic/places/caller.ts";
 import { findOwnPlace, findPackage, parseFrames } from "../traffic/places/places.ts";
 
-/** The properties that every simulation has. */
+/** The names of the built-in properties that are checked in every simulation. */
 export const RUNS_TO_END = "the simulation runs to its end";
 export const NO_CRASH = "no crash without faults";
 
@@ -19,13 +19,16 @@ export interface Violation {
   atMs: number;
   /** Orders the findings of one search: 0 is the most severe. Default: 0. */
   rank?: number | undefined;
-  /** The strings that identify the affected job and all other jobs. They select the timeline entries to show. */
+  /** Strings that identify the affected job (`own`) and all other jobs, so that the report's timeline can focus on the affected one. */
   jobs?: { own: string[]; others: string[] } | undefined;
   /** The time span that the report's timeline excerpt is limited to. Default: the whole run. */
   span?: { fromMs: number; untilMs: number } | undefined;
   /** The suspected causes. A violation that has all causes of an earlier finding is a duplicate of it. */
   causes?: string[] | undefined;
-  /** For scenarios: the tables and hosts that differ, and all that the actions write. They select the timeline entries to show. */
+  /**
+   * For a race condition scenario: the database tables and external hosts whose state was wrong (`harmed`), and all that were
+   * written. The report's timeline is filtered by them.
+   */
   subjects?: { harmed: string[]; written: string[] } | undefined;
 }
 
@@ -83,7 +86,10 @@ export function violationOf(error: unknown, property: string, atMs: number): Vio
 
 const causeOf = ({ cause }: Error): string => (cause instanceof Error ? ` (${cause.message})` : "");
 
-/** Wraps `node:assert` to report each call's source location. @param wantsPlace returns false while another property is being checked */
+/**
+ * Wraps `node:assert` to report each call's source location, so that each assertion can be listed as a property.
+ * @param wantsPlace returns false while an assertion runs as part of another property's check
+ */
 export function watchedAssert<Assert extends object>(
   assert: Assert,
   wantsPlace: () => boolean,

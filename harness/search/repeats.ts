@@ -14,8 +14,9 @@ export class RepeatedFaultQueue<Schedule extends { faults: CommandFault[] }> {
   private readonly known = new Set<string>();
 
   /**
-   * Queues schedules that repeat the last fault. @param kind the faulted command's kind @param commands the commands sent after that
-   * fault
+   * Queues schedules that inject this schedule's last fault again, at a later command of the same kind, such as a retry.
+   * @param kind the kind of command that the fault hit
+   * @param commands the commands sent after that fault
    */
   learn(schedule: Schedule, kind: string, commands: readonly RepeatableCommand[]): void {
     const { faults } = schedule;
@@ -23,7 +24,7 @@ export class RepeatedFaultQueue<Schedule extends { faults: CommandFault[] }> {
     const series = faults.filter(({ name, at }) => name === last.name && at.command === last.at.command);
     const struck = new Set(series.map(({ at }) => at.process));
     const same = commands.filter((command) => command.kind === kind);
-    // Repeat the fault in a new process only if every earlier repetition also hit a different process.
+    // Also try the fault on a process that it has not hit yet, but only if each earlier repetition hit a different process too.
     const inNextProcess = struck.size === series.length ? same.find(({ at }) => !struck.has(at.process)) : undefined;
     for (const next of [same[0], inNextProcess]) {
       if (!next || this.known.size >= MAX_SERIES) continue;

@@ -32,7 +32,10 @@ export function memoizeBySchedule<Schedule, Outcome>(run: (schedule: Schedule) =
   };
 }
 
-/** The round durations to which faults shrink. A fault shrunk to its exact minimum would not reproduce on real processes. */
+/**
+ * When a failing schedule is minimized, fault durations are reduced only to these round numbers. An exact minimum would not
+ * reproduce on real processes.
+ */
 const ROUND_MS = [1, 10, 100, 1e3, 1e4, 1e5, 1e6].flatMap((unit) => [10, 20, 50].map((step) => step * unit));
 
 /**

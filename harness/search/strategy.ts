@@ -33,16 +33,19 @@ export interface SeenCommand extends ZonedRunTime {
   /** Approximates a code branch, for coverage guidance: the command's kind, the preceding command, and what its Lua script did. */
   branch: string;
   traits?: readonly CommandTrait[] | undefined;
-  /** The SQL text, or in `words` the Redis arguments. Recorded only for scenarios. */
+  /**
+   * The text of an SQL statement. For a Redis command, `words` has the arguments instead. Both are recorded only for race condition
+   * scenarios.
+   */
   sql?: string | undefined;
   words?: readonly string[] | undefined;
   /** Whether a transaction is still open after this command. Known on real processes only. */
   isInTransaction?: boolean | undefined;
   /** Whether the command's transaction was explicitly made serializable. Known only on real processes. */
   isSerializable?: boolean | undefined;
-  /** For a scenario's statement outside a transaction: whether it can be paused before it commits. */
+  /** For an SQL statement outside a transaction: whether a race condition test can pause it before it commits. */
   autocommit?: Autocommit | undefined;
-  /** How many rows a scenario's statement wrote, according to its command tag. */
+  /** How many rows an SQL statement wrote, according to PostgreSQL's command tag. Recorded only for race condition scenarios. */
   rowCount?: number | undefined;
 }
 
@@ -62,7 +65,10 @@ const MAX_REMEMBERED = 50_000;
 const MAX_DRAWS = 100;
 const MAX_TARGETS = 2_000;
 const MAX_PLACES = 50;
-/** After the first pass, every Nth schedule starts the clock so that midnight falls on another command. */
+/**
+ * Once each fault has been tried at each kind of command, every Nth schedule tests a date change, by setting the clock so that
+ * midnight falls on a command.
+ */
 const MIDNIGHT_EVERY = 15;
 
 /** The fault durations to try: a short one, one just above each of the shortest TTLs and timeouts, and the whole injection window. */
@@ -154,22 +160,31 @@ export class Strategy {
   private readonly firstPass: Iterator<SystematicSchedule, undefined>;
   private readonly singles: Iterator<SystematicSchedule, undefined>;
   private readonly midnights: Iterator<SystematicSchedule, undefined>;
-  /** Maps each systematic schedule to the command that it targets. `isFirst` marks the schedules of the search's first pass. */
+  /**
+   * The command that each non-random schedule targets. `isFirst` marks the initial schedules, which try each fault at each kind of
+   * command.
+   */
   private readonly aims = new WeakMap<FaultSchedule, { command: SeenCommand; isFirst: boolean }>();
-  /** The number of pending single-fault schedules per command, and of first-pass schedules per kind. Finished entries are removed. */
+  /**
+   * How many single-fault schedules have yet to run for each command. `leftAtKind` counts the initial schedules for each kind of
+   * command. Entries are removed at zero.
+   */
   private readonly leftAtCommand = new Map<SeenCommand, number>();
   private readonly leftAtKind = new Map<string, number>();
   private readonly kinds: number;
   private readonly targets = new Map<string, Target>();
   private readonly repeats = new RepeatedFaultQueue<FaultSchedule>();
-  /** The kind of each command, by its process and its name. */
+  /** Maps a process and a command name to the command's kind, which groups the commands that one line of code sends. */
   private readonly kindAt = new Map<string, string>();
   private readonly short = new Set<CommandFaultName>();
   private readonly known = new Set<string>();
   private readonly longestMs: number;
   private readonly seed: number;
   private drawn = 0;
-  /** True if `next` has given all schedules of the first pass. */
+  /**
+   * True once the initial schedules, which try each fault at each kind of command, have all been handed out. Some may still be
+   * running.
+   */
   isFirstPassDrawn = false;
 
   /**
@@ -202,8 +217,8 @@ export class Strategy {
     // Faults that apply to every command find the most bugs, so they run first.
     const general = aimed.filter(({ variant }) => SEARCH_FAULTS[variant.name].needs === undefined);
     const special = aimed.filter((one) => !general.includes(one));
-    // Try each command-specific fault once early, so that any busy loop it causes is known before its remaining schedules are
-    // generated.
+    // Some faults apply only to certain commands. Try each of them once early, so that its later schedules can be shortened if it
+    // sends the program into a busy loop.
     const [scouts = [], ...others] = groupByOccurrence(
       [...selectForShard(shard, this.eachAtEach(special, 0, 1))],
       ({ schedule }) => writeFault(schedule.faults[0]!),
@@ -237,7 +252,10 @@ export class Strategy {
     this.short.add(name);
   }
 
-  /** Updates coverage and search targets after a schedule has run. @param commands the commands sent after its last fault */
+  /**
+   * Updates coverage after a schedule has run, and remembers the code branches that it reached as places for further faults.
+   * @param commands the commands sent after its last fault
+   */
   learn(schedule: FaultSchedule, commands: readonly SeenCommand[]): void {
     const aim = this.aims.get(schedule);
     const last = schedule.faults.at(-1);
@@ -265,7 +283,7 @@ export class Strategy {
     return this.leftAtKind.size === 0;
   }
 
-  /** How many schedules of the first pass have still to run. */
+  /** How many more schedules must run before each fault has been tried at each kind of command. */
   get leftOfFirstPass(): number {
     return [...this.leftAtKind.values()].reduce((total, left) => total + left, 0);
   }
@@ -315,7 +333,10 @@ export class Strategy {
     return { seed: this.drawSeed(), faults: [] };
   }
 
-  /** Schedules are deterministic, so repeating one would add nothing. */
+  /**
+   * Remembers a schedule, and returns false if it was generated before. Schedules are deterministic, so repeating one would add
+   * nothing.
+   */
   private isNew(schedule: FaultSchedule): boolean {
     const text = JSON.stringify(schedule);
     if (this.known.has(text)) return false;
@@ -375,7 +396,7 @@ export class Strategy {
     return { ...schedule, faults: [...schedule.faults, fault] };
   }
 
-  /** Reruns a schedule that reaches a target branch, with a different seed. */
+  /** Picks an earlier schedule that reached a known code branch, and gives it a different random seed. */
   private withOtherSeed(): FaultSchedule {
     const { places } = this.random.pick([...this.targets.values()]);
     return { ...this.random.pick(places).schedule, seed: this.drawSeed() };

@@ -11,7 +11,7 @@ const MAX_CRASHES = 3;
 /** The size of the largest fault combination to record. Larger combinations are too numerous to store. */
 const MAX_COMBINED_FAULTS = 3;
 
-/** Makes the table of properties from the runs of one simulation. */
+/** Accumulates the results of all schedules of one simulation, to report each property as passed, violated or not tested. */
 export class Tally {
   schedules = 0;
   /** Element N counts the schedules in which N faults were injected. */
@@ -27,7 +27,7 @@ export class Tally {
   /** For each property with a known violation, the first message. */
   private readonly known = new Map<string, string>();
   private hasBeenCutShort = false;
-  /** The first warning about each subject. */
+  /** The warnings to report, keyed by what they are about. Only the first for each key is kept, because many schedules repeat them. */
   private readonly warningsBySubject = new Map<string, string>();
   readonly masked = new Set<string>();
 
@@ -36,7 +36,7 @@ export class Tally {
     return [...this.faultCombinations.values()];
   }
 
-  /** The distinct tolerated failures, each with its shortest example, if any. */
+  /** The distinct failures that are reported as not guaranteed, each with the shortest fault sequence that caused it, if known. */
   get limits(): readonly Limit[] {
     return this.seenLimits.map(({ limit, example }) => {
       const faults = example.map((fault) => describeFault(fault)).join(" ");
@@ -69,7 +69,7 @@ export class Tally {
       if (!this.warningsBySubject.has(subject)) this.warningsBySubject.set(subject, text);
     for (const field of remarks?.masked ?? []) this.masked.add(field);
     this.hasBeenCutShort ||= isCutShort === true;
-    // A run that stopped at a violation did not get to its end.
+    // A schedule that stopped at a violation, new or known, does not count as having run to completion.
     const hasEnded = !violation && !isCutShort;
     for (const name of checked)
       if (name !== violation?.property && (hasEnded || name !== RUNS_TO_END))
@@ -118,7 +118,10 @@ export class Tally {
     return [...rows.values()].sort((a, b) => rank(a) - rank(b));
   }
 
-  /** Collects the evidence that each property was tested. Plain checks, `sim.sometimes` and completion use their schedule counts. */
+  /**
+   * Collects, for each property, the counts that show it was exercised. Without more specific counts, it uses the number of
+   * schedules that checked it.
+   */
   private gatherSupport(): Map<string, PropertyEvidence> {
     const all = new Map<string, PropertyEvidence>();
     const hasDoneAnything = [...this.held.keys(), ...this.situations.keys(), ...this.known.keys()].some(
@@ -147,7 +150,10 @@ export class Tally {
     return [`the other properties${listed}, because the first violation ends the run`];
   }
 
-  /** @param areCrashesFindings true: omit crashes, because they are already reported as findings */
+  /**
+   * Lists the search's warnings, including processes that crashed after a fault.
+   * @param areCrashesFindings true to omit the crashes, because they are already reported as findings
+   */
   warnings(areCrashesFindings = false): string[] {
     const assertsNothing = this.held.has(RUNS_TO_END) && [...this.held.keys()].every(isBuiltIn);
     return [
