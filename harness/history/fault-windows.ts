@@ -76,7 +76,7 @@ export function makesServerUnreachable({ effects: { server, link }, isAimedAtNod
   return server !== undefined || (link !== undefined && isAimedAtNode);
 }
 
-/** Does the fault concern this server? */
+/** True if the fault affects this Redis server. A fault that names no server may affect all of them. */
 export function reachesNode({ nodes }: Pick<FaultWindow, "nodes">, node: number): boolean {
   return nodes.length === 0 || nodes.includes(node);
 }
@@ -93,8 +93,8 @@ export function loadStartNs(index: RoundIndex): number {
 
 function readWindows(index: RoundIndex): FaultWindow[] {
   const windows = new Map<string, FaultWindow>();
-  // A fault with no recorded end was instantaneous if the round reached its `healed` milestone. Otherwise it lasts until the round
-  // ends.
+  // A fault with no recorded end was instantaneous if the round recorded that all faults were over. Otherwise the round was cut
+  // short, and the fault lasts until its last event.
   const unhealedEndNs = index.milestones.has("healed") ? undefined : endOfRoundNs(index);
   for (const event of index.faults) {
     const { id, target, action } = detailOf(event);
@@ -201,7 +201,7 @@ const AWAKE_NS = 100e6;
  */
 const STEPS_TO_LEARN = 4;
 
-/** The pause in which the worker is at this moment, or that has just ended. Of several pauses, it is the one that began last. */
+/** Finds the latest injected pause that the worker is in at `atNs`, or has not yet had time to recover from. */
 export function workerPauseAt(index: RoundIndex, workerNumber: number, atNs: number): FaultWindow | undefined {
   return workerPauses(index, workerNumber).findLast(
     ({ startNs, endNs }) =>
@@ -220,14 +220,14 @@ export interface BrokenAssumption extends Pick<FaultWindow, "nodes"> {
   event: HistoryEvent;
 }
 
-/** The broken assumptions of a round, in the order of time. */
+/** Lists, in time order, the faults that made Redis lose keys or changed its clock. Every Redis lock assumes that neither happens. */
 const brokenAssumptions = oncePerObject((index: RoundIndex): readonly BrokenAssumption[] =>
   faultWindows(index)
     .flatMap(assumptionsBrokenBy)
     .sort((a, b) => a.startNs - b.startNs),
 );
 
-/** The assumptions that faults broke between two moments, on any server. */
+/** Lists the faults that made any Redis server lose keys, or changed its clock, between two times. */
 export function brokenAssumptionsBetween(index: RoundIndex, startNs: number, endNs: number): BrokenAssumption[] {
   return brokenAssumptions(index).filter((broken) => broken.startNs <= endNs && broken.endNs >= startNs);
 }

@@ -15,7 +15,10 @@ export function journalPath(folder: string, round: number, armIndex: number, who
   return join(folder, JOURNALS_FOLDER, `round${round}-arm${armIndex + 1}-${who}.ndjson`);
 }
 
-/** An event without what the journal fills in by itself. Fields that are undefined are not written. */
+/**
+ * An event to record. The journal adds the round and the lock's name, and defaults the time and worker. Undefined fields are not
+ * written.
+ */
 export type JournalEntry = Pick<HistoryEvent, "op" | "phase"> & {
   [Field in Exclude<keyof HistoryEvent, "op" | "phase" | "round" | "arm">]?: HistoryEvent[Field] | undefined;
 };
@@ -24,14 +27,14 @@ export type JournalEntry = Pick<HistoryEvent, "op" | "phase"> & {
 export type DeliveryFields = Pick<JournalEntry, "job" | "key" | "execution" | "attempt">;
 
 /**
- * The events of one process in one round of an arm, one event a line. Entries are written together at the end of the
- * tick. `flush` writes them at once. A worker flushes before each step that others can see: an acquire, a release, an
- * effect or a lost signal.
+ * An append-only log of one process's events in one test round, with one JSON event per line. Entries are buffered until the end of
+ * the tick, or until `flush`. A worker flushes before each externally visible step, so that a kill cannot hide it: an acquire, a
+ * release, a job's side effect or a lost-lock signal.
  */
 export interface Journal {
   /** Now, in ns since the start of the run. */
   now(): number;
-  /** Does nothing once the journal is closed. */
+  /** Appends an event, with the job delivery that it belongs to. Does nothing once the journal is closed. */
   record(entry: JournalEntry, of?: DeliveryFields): void;
   /** For a hot path: records an event at the current time. Its fields are given as JSON, without the braces. */
   recordJson(fields: string): void;
@@ -168,7 +171,7 @@ export async function storeHistory(folder: string, header: Omit<HistoryHeader, "
   rmSync(join(folder, JOURNALS_FOLDER), { recursive: true, force: true });
 }
 
-/** The journals of a run folder, by name. */
+/** Lists the paths of a run's per-process event logs (journals), sorted by name. */
 export function journalsOf(folder: string): string[] {
   const journals = join(folder, JOURNALS_FOLDER);
   if (!existsSync(journals)) return [];

@@ -166,7 +166,8 @@ function splitAtFields([, ...words]: readonly string[]): { options: string[]; fi
 
 function readHSetEx(args: readonly string[], ttlMs: number | undefined): KeyChange {
   const { options, fields } = splitAtFields(args);
-  // With several fields, a condition applies to all of them together. Valkey's NX and XX apply to the key.
+  // Model HSETEX only for a single field without NX or XX. With several fields its condition covers all of them together, and
+  // Valkey's NX and XX apply to the whole key.
   if (fields.length !== 2 || options.includes("NX") || options.includes("XX")) return { kind: "unknown" };
   const onlyIf = options.includes("FNX") ? "absent" : options.includes("FXX") ? "present" : "any";
   return {

@@ -34,7 +34,7 @@ export interface KeyEntry extends Span {
   };
 }
 
-/** A command that changed an entry. */
+/** A Redis command that wrote or removed a key, hash field or set member, or changed its TTL. */
 export interface EntryChange {
   event: CommandEvent;
   /** When Redis executed the command. */
@@ -43,7 +43,7 @@ export interface EntryChange {
   worker: number | undefined;
   /** The key's remaining TTL after the command, or null if it has none. */
   ttlMs: number | null;
-  /** True: the command set this TTL. */
+  /** True if the command itself set the key's TTL, and false if it kept the existing one. */
   setsTtl: boolean;
   /** The earlier command whose TTL still applies, even after a RENAME. Undefined if this command reset the TTL, or the key has none. */
   ttlFrom?: EntryChange | undefined;
@@ -59,7 +59,7 @@ export interface KeyStates {
 }
 
 /**
- * Replays the trace of one or more servers.
+ * Reconstructs the lifetime of each Redis key by replaying the traced commands of one or more servers.
  * @param timeOf when the server ran a command, ns
  */
 export function replayKeys(trace: readonly TraceEvent[], timeOf = (event: TraceEvent) => event.atNs): KeyStates {
@@ -97,7 +97,7 @@ interface Key {
   /** The expiry time on the Redis server's clock, which is authoritative. */
   expiresMs: number;
   expiresNs: number;
-  /** The command that set this expiry. */
+  /** The Redis command that set the key's current expiry time. */
   ttlFrom?: EntryChange | undefined;
   /** The current time span in which the key's state is unknown, if any. */
   unknown?: Span | undefined;
@@ -122,7 +122,7 @@ export class ServerReplay {
   private longestTtlMs = 0;
   private nowNs = 0;
 
-  /** @param states receives the history of every key. Without it, only the current state is kept */
+  /** @param states collects the lifetime of every Redis key as commands are replayed. Without it, only the current keys are kept */
   constructor(node: number, states?: KeyStates) {
     this.node = node;
     this.states = states;

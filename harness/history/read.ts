@@ -32,7 +32,10 @@ export async function readStoredHistory(folder: string): Promise<StoredHistory> 
   return await readHistoryFiles(files, merged);
 }
 
-/** @param merged true for a merged history file, false for per-process journals */
+/**
+ * Reads a run's recorded events, grouped by round and lock.
+ * @param merged true for a finished run's single history file, false for per-process logs, which may have truncated lines
+ */
 export async function readHistoryFiles(files: readonly string[], merged: boolean): Promise<StoredHistory> {
   const rounds = collectRounds();
   const torn: TornLine[] = [];
@@ -75,10 +78,10 @@ function readBinary(file: string): StoredHistory {
   return { armRounds: rounds.rounds(), header, torn: [], merged: true, events: events.length };
 }
 
-/** Groups events by round and arm. Batches may come in any order, since each group is sorted by time at the end. */
+/** Groups events by round and by lock or baseline. Batches may come in any order, since each group is sorted by time at the end. */
 interface RoundCollector {
   add(events: readonly HistoryEvent[]): void;
-  /** By round, and within a round in the order in which the arms ran. */
+  /** Returns the event groups, ordered by round and then by when each lock or baseline ran. */
   rounds(): ArmRound[];
 }
 
@@ -118,7 +121,7 @@ function inOrder(events: readonly HistoryEvent[]): boolean {
 }
 
 export interface ReadNotes {
-  /** Absent in a process's own journal, which has no header. */
+  /** The history file's first line, which identifies the run. Absent in a per-process event log, which has no header. */
   header?: HistoryHeader;
   torn: TornLine[];
 }

@@ -52,14 +52,14 @@ export interface Incarnation {
 /** One lock's events in one round, indexed for the checks. The index is built once, in a single pass. */
 export interface RoundIndex {
   armRound: ArmRound;
-  /** By execution id, in the order of their first events. */
+  /** Each attempt to run a job, keyed by execution id and ordered by start time. */
   executions: ReadonlyMap<string, Execution>;
   /** The calls that enqueued the jobs, by job id. */
   arrivals: ReadonlyMap<string, RecordedCall>;
   /** The worker processes, keyed by `<worker>.<incarnation>`. */
   incarnations: ReadonlyMap<string, Incarnation>;
   faults: readonly HistoryEvent[];
-  /** The effect log, in its order. */
+  /** The side effects that jobs performed, in the order in which the shared effect log received them. */
   witness: readonly HistoryEvent[];
   samples: readonly HistoryEvent[];
   references: readonly HistoryEvent[];
@@ -68,7 +68,7 @@ export interface RoundIndex {
   milestones: ReadonlyMap<string, HistoryEvent>;
 }
 
-/** The index of a round. All checks share it. */
+/** Groups a round's events by job execution, worker process and kind. The result is cached, because all checks need it. */
 export const indexRound = oncePerObject((armRound: ArmRound): RoundIndex => buildIndex(armRound));
 
 type Building<Shape> = { -readonly [Name in keyof Shape]: Shape[Name] };
@@ -176,7 +176,7 @@ function holdName({ key, token, worker, incarnation = 1 }: HistoryEvent): string
   return `${worker}.${incarnation} ${key} ${token}`;
 }
 
-/** The saturation benchmark has no deliveries. There, the key and the worker identify the execution. */
+/** Builds an execution id from the lock key and the worker, for events that have none, as with `--rate max`, which runs no jobs. */
 function fallbackExecutionId({ key, worker, incarnation = 1 }: HistoryEvent): string {
   return `${key}@${worker}.${incarnation}`;
 }

@@ -79,7 +79,10 @@ export function subtractPauses(index: RoundIndex, { atNs, detail }: HistoryEvent
   return lateNs - coveredNs({ startNs: atNs - lateNs, endNs: atNs }, pauses);
 }
 
-/** The time of receipt minus the server's time, ns. The two clocks have no common zero, so only differences of this mean something. */
+/**
+ * The time at which a traced command was received, minus Redis's timestamp for it, in ns. The two clocks have different origins, so
+ * only differences between such offsets are meaningful.
+ */
 function distanceOf({ atNs, detail }: HistoryEvent): number {
   return atNs - Number(detail?.serverMs) * 1e6;
 }

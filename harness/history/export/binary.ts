@@ -88,7 +88,7 @@ export function decodeHistory(bytes: Uint8Array, source: string): WholeHistory {
   }
 }
 
-/** True if the column of a field can hold its value. Other values are written as JSON. */
+/** True if the binary format has a compact encoding for this event field and value. Other values are written as JSON. */
 function fits(name: string, value: unknown): boolean {
   if (!KNOWN.has(name)) return false;
   if (name === "atNs" || (INTEGERS as readonly string[]).includes(name)) return Number.isSafeInteger(value);

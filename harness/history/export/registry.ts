@@ -51,8 +51,8 @@ export const json: ExportFormat = {
 const FUNCTIONS: ReadonlySet<string> = new Set(["acquire", "extend", "release"]);
 
 /**
- * The operations on locks as a Jepsen history in EDN, for Knossos and similar checkers. Each execution is a process of
- * Jepsen. An operation without an end stays open. Each round of an arm is a history of its own: filter by `:arm` and
+ * Exports the lock operations as a Jepsen history in EDN, for Knossos and similar checkers. Each job execution is a Jepsen process,
+ * and a call that never returned stays open. Each round of each lock is a separate history: filter by `:arm` (the lock's name) and
  * `:round` before checking.
  */
 export const jepsen: ExportFormat = {
