@@ -5,12 +5,12 @@ import type { Property } from "./property.ts";
 export type Checklist = Readonly<Record<string, boolean>>;
 
 /**
- * What a run exercised, keyed by a plural unit such as `grants`. It may have more units than a property needs. A unit whose count
- * would be meaningless is a boolean, which reports do not show.
+ * Counts of what a run exercised, such as `{ grants: 120 }`, which show that a pass is not vacuous. There may be more entries than a
+ * property needs. Where a count would be meaningless, the entry is a boolean, which reports do not show.
  */
 export type Evidence = Readonly<Record<string, number | boolean | Checklist>>;
 
-/** The evidence for one property, with the `claim` that says which evidence it needs. */
+/** Counts of what a run exercised for one property. `claim` selects which counts must be nonzero for the property to pass. */
 export interface PropertyEvidence {
   claim: PropertyKind;
   evidence: Evidence;
@@ -18,7 +18,7 @@ export interface PropertyEvidence {
 
 type Unviolated = Exclude<Property, { state: "violated" }>;
 
-/** The most untested checklist entries that a message names. */
+/** The most test cases that a "not tested" message lists by name. */
 const MOST_NAMED = 5;
 
 /**

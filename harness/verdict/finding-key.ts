@@ -7,9 +7,15 @@ export const findingKeySchema = z.object({
   kind: z.string().optional(),
   /** The faults that the violation needs. Empty if it needs none. Absent if the run cannot tell, because its faults overlap. */
   faults: z.array(z.string()).optional(),
-  /** Distinguishes bugs with the same symptom: by the server that failed, a replica's actions, or a lock's earlier findings. */
+  /**
+   * The causes of the violation, which distinguish bugs with the same symptom: the server that failed, the replica actions involved,
+   * or the lock findings that led to it.
+   */
   causes: z.array(z.string()).optional(),
-  /** The root cause of a lock's violation, as `check: class`. If set, the key matches every symptom of that cause, in any property. */
+  /**
+   * The root cause of a lock's violation, such as `ownership: deleted`. If set, accepting this finding accepts every symptom of that
+   * cause, in any property.
+   */
   cause: z.string().optional(),
 });
 

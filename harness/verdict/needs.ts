@@ -11,7 +11,7 @@ const NOTHING_CHANGED =
  * too.
  */
 export const REQUIRED_EVIDENCE = {
-  // The evidence that lock tests need.
+  // What must have happened in a lock test before each property can pass, with the message to show if it did not.
   "lock: mutual exclusion": {
     "contested acquires":
       "No two workers competed for the same lock. Use stronger faults, such as `--faults default`, or fewer keys (--keys).",
@@ -29,7 +29,7 @@ export const REQUIRED_EVIDENCE = {
   "lock: no crash": { calls: "No worker called the lock." },
   "lock: own check": { grants: NEVER_GRANTED },
 
-  // The evidence that simulations need.
+  // What must have happened in a custom simulation before each property can pass, with the message to show if it did not.
   "simulation: end": {
     "processes or assertions":
       "The simulation started no process and asserted nothing. Start your code with sim.spawn, and say what must hold with sim.always or node:assert.",
@@ -40,7 +40,7 @@ export const REQUIRED_EVIDENCE = {
       "No schedule made this sim.sometimes condition true. Give the search more --time, or change the simulation to trigger it.",
   },
 
-  // The evidence that service tests need.
+  // What must have happened in a service test before each property can pass, with the message to show if it did not.
   "app: guarantee": { jobs: "No job had an effect." },
   "app: recovery": {
     probes: "No new job ran after a fault, so recovery was not tested. Give each job that you add a new id.",
@@ -53,14 +53,14 @@ export const REQUIRED_EVIDENCE = {
     "signs of work": "No worker completed a job, answered a request successfully, or wrote to Redis.",
   },
 
-  // The evidence that tests of scheduled jobs need.
+  // What must have happened in a cron job test before each property can pass, with the message to show if it did not.
   "app: ticks": {
     ticks: "No cron tick had an effect.",
     "later runs": "The cron job took effect only once, so the test cannot tell whether it keeps running.",
   },
   "app: recovery of ticks": { probes: "The run ended before it had tested a cron tick after a fault." },
 
-  // The evidence that scenario tests need.
+  // What must have happened in a race condition scenario before each property can pass, with the message to show if it did not.
   "scenario: serializable": { pairs: "Some pairs of actions never ran concurrently." },
   "scenario: atomic": { actions: "Some actions were never hit by a fault." },
   "scenario: idempotent": { jobs: "Some jobs were never delivered twice." },
@@ -68,7 +68,7 @@ export const REQUIRED_EVIDENCE = {
     trials: "The counterexample's pause or fault was not injected, because its target command was never sent.",
   },
 
-  // The evidence that replica tests need.
+  // What must have happened in a replica test before each property can pass, with the message to show if it did not.
   "replicas: convergence": { "synced changes": NOTHING_CHANGED },
   "replicas: right values": { "changed values": NOTHING_CHANGED },
   "replicas: late joiner": { "late joiners": NOTHING_CHANGED },
@@ -99,7 +99,7 @@ export const REQUIRED_EVIDENCE = {
 } as const satisfies Record<string, RequiredEvidence>;
 
 /**
- * A kind of property, which selects its required evidence. Reports may use another name, such as `exactly once` for `app:
- * guarantee`.
+ * Identifies a kind of property, and so what a run must exercise before it can pass. Reports may show another name, such as "exactly
+ * once" for `app: guarantee`.
  */
 export type PropertyKind = keyof typeof REQUIRED_EVIDENCE;

@@ -22,7 +22,7 @@ export const propertySchema = z.discriminatedUnion("state", [
     state: z.literal("violated"),
     /** One sentence that describes the violation. */
     message: z.string(),
-    /** The tags (`check: class`) of the findings that prove the violation. */
+    /** The kinds of finding that prove the violation, such as `ownership: deleted`. */
     findings: z.array(z.string()).optional(),
     /** For a lock: the causes and preceding faults of each violation. Absent in results before version 0.8. */
     incidents: z.array(incidentSchema).optional(),
@@ -36,7 +36,10 @@ export const propertySchema = z.discriminatedUnion("state", [
     state: z.literal("not tested"),
     /** Why the property could not be tested, and what to change. */
     message: z.string(),
-    /** The kinds of evidence that the property lacks. Absent if the run itself is inconclusive. */
+    /**
+     * What never happened in the run but is needed to test the property, such as `contested acquires`. Absent if the run itself is
+     * inconclusive.
+     */
     missing: z.array(z.string()).optional(),
   }),
 ]);
@@ -48,7 +51,7 @@ export const limitSchema = z.object({
   arm: named.arm,
   /** The property that is not guaranteed. If absent, this applies to all properties. */
   property: z.string().optional(),
-  /** One line that says what is not guaranteed, with the measured margin if there is one. */
+  /** One line that says what is not guaranteed and, if it was measured, how large a fault is still tolerated. */
   message: z.string(),
 });
 

@@ -40,7 +40,10 @@ function mergeTwo(first: Property, second: Property): Property {
   return WEIGHT[second.state] > WEIGHT[first.state] ? second : first;
 }
 
-/** A finding that was not traced, such as a crash in a benchmark, is an incident without a cause. */
+/**
+ * Lists the ways in which a property was violated. A finding whose cause was not analyzed, such as a crash in a benchmark, is listed
+ * without causes.
+ */
 export const listIncidents = ({
   incidents,
   findings = [],
