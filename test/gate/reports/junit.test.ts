@@ -4,7 +4,7 @@ import { hostileLockResult, lockResult, overlapFinding } from "../../fixtures/re
 import { hostileMatrixResult, matrixResult } from "../../fixtures/results/matrix-result.ts";
 
 describe("JUnit of a lock run", () => {
-  it("has a case for each lock and check", () => {
+  it("a lock run's JUnit report has a case for each lock and check", () => {
     const xml = reported("junit", { ...lockResult(), checks: ["exclusion", "fencing"] });
     expect(xml.match(/<testcase [^>]*/g)?.map((one) => one.replace(/ time=.*/, ""))).toEqual([
       '<testcase classname="lock run" name="verdict"',
@@ -14,17 +14,17 @@ describe("JUnit of a lock run", () => {
     expect(xml).toContain('tests="3" failures="0" errors="0" skipped="0"');
   });
 
-  it("never lets a run without a verdict pass", () => {
+  it("a lock run's JUnit report never lets a run without a verdict pass", () => {
     expect(reported("junit", lockResult({ status: "unknown" }))).toContain('<error type="unknown"');
     expect(reported("junit", lockResult({ status: "interrupted" }))).toContain('<error type="interrupted"');
   });
 
-  it("does not fail for a finding that no lock can prevent", () => {
+  it("a lock run's JUnit report does not fail for a finding that no lock can prevent", () => {
     const inherent = { ...overlapFinding(), check: "duplicates", inherent: true };
     expect(reported("junit", lockResult({ findings: [inherent] }))).toContain('failures="0"');
   });
 
-  it("stays well-formed whatever the texts are", () => {
+  it("a lock run's JUnit report is well-formed XML even with hostile text", () => {
     const xml = reported("junit", hostileLockResult());
     expect(xml).not.toMatch(/<(?!\/?(testsuites?|testcase|failure|error|skipped|system-out|\?xml)[\s>])/);
     // biome-ignore lint/suspicious/noControlCharactersInRegex: XML cannot hold them
@@ -35,7 +35,7 @@ describe("JUnit of a lock run", () => {
 const counts = (xml: string) => /<testsuites .*?(tests="\d+" failures="\d+" errors="\d+" skipped="\d+")/.exec(xml)?.[1];
 
 describe("JUnit of a matrix", () => {
-  it("has no failure if the command exits with 0, and describes failed cells in system-out", () => {
+  it("a matrix's JUnit report has no failure if the command exits with 0, and describes lock failures in system-out", () => {
     const xml = reported("junit", matrixResult());
     expect(counts(xml)).toBe('tests="25" failures="0" errors="0" skipped="4"');
     expect(xml).toMatch(
@@ -44,7 +44,7 @@ describe("JUnit of a matrix", () => {
     expect(xml).toMatch(/name="outage"[^>]*>\s*<skipped message="The scenario was not reached/);
   });
 
-  it("fails the cells that --fail-on selects, except for deliberately broken locks", () => {
+  it("a matrix's JUnit report fails the cases that --fail-on selects, except for deliberately broken locks", () => {
     const xml = reported("junit", { ...matrixResult(), status: "failed", config: { failOn: ["broke"] } });
     // Three cells that broke, and the verdict of the run.
     expect(counts(xml)).toBe('tests="25" failures="4" errors="0" skipped="4"');
@@ -52,7 +52,7 @@ describe("JUnit of a matrix", () => {
     expect(xml).toMatch(/classname="matrix broken\/release-any" name="slow-job"[^>]*>\s*<system-out>/);
   });
 
-  it("of a self-test fails what was missed or is a false alarm", () => {
+  it("the JUnit report of matrix --self-test fails missed defects and false alarms", () => {
     const expected = { scenario: "slow-job", checks: ["exclusion"], reason: "It says why." };
     const xml = reported("junit", {
       ...matrixResult(),
@@ -67,14 +67,14 @@ describe("JUnit of a matrix", () => {
     expect(counts(xml)).toBe('tests="25" failures="2" errors="1" skipped="4"');
   });
 
-  it("has errors where no cell reached a verdict", () => {
+  it("a matrix's JUnit report has errors if no lock reached a verdict in any scenario", () => {
     const base = matrixResult();
     const cells = base.cells.map((cell) => ({ ...cell, verdict: "unknown" as const, evidence: [], checks: [] }));
     const xml = reported("junit", { ...base, status: "unknown", statusReason: "No cell reached a verdict.", cells });
     expect(counts(xml)).toBe('tests="25" failures="0" errors="25" skipped="0"');
   });
 
-  it("stays well-formed whatever the texts are", () => {
+  it("a matrix's JUnit report is well-formed XML even with hostile text", () => {
     const xml = reported("junit", hostileMatrixResult());
     expect(xml).not.toMatch(/<(?!\/?(testsuites?|testcase|failure|error|skipped|system-out|\?xml)[\s>])/);
   });

@@ -10,7 +10,7 @@ test("JUnit has one case for each property: a violation fails, and what was not 
   expect(xml).toMatch(/name="mutual exclusion"[^>]*>\s*<failure type="violated"[^<]*worker 3/);
 });
 
-test("the row of a violated property opens to its events", () => {
+test("in the HTML report, a violated property's row expands to show its events", () => {
   const rows = reported("html", failedLocks()).split("<li><details");
   expect(rows.find((row) => row.includes("mutual exclusion <span"))).toContain('<ol class="events">');
 });
@@ -25,7 +25,7 @@ test("the terminal groups locks that passed all their properties", () => {
   expect(text).toContain("each: 179 hand-overs, 1,311 schedules");
 });
 
-test("an assertion judges one lock of several by its own properties, and shows them", () => {
+test("assertHolds checks only the named lock's properties, and lists them in its error", () => {
   expect(() => assertHolds(failedLocks(), "set-nx")).toThrow(/✓ ownership[^✗]*✗ mutual exclusion: violated/);
   expect(() => assertHolds(failedLocks(), "my-lock")).toThrow(/^Nothing was shown.*\? ownership: not tested/s);
   const properties = [...failedLocks().properties.slice(0, 7), ...tableOf("my-lock")];

@@ -23,7 +23,7 @@ const GOLDEN_PAGES = [
 ];
 
 describe("the registry of reporters", () => {
-  it("gives each reporter a unique name and a summary", () => {
+  it("each built-in reporter has a unique name and a summary", () => {
     const names = builtInReporters.map(({ name }) => name);
     expect(new Set(names).size).toBe(names.length);
     for (const { summary } of builtInReporters) expect(summary).toMatch(/^[A-Z].*[^.]$/);
@@ -35,42 +35,48 @@ describe("the registry of reporters", () => {
 describe.each(examples)("a result: $name", ({ name, make }) => {
   const result = make();
 
-  it("matches the result schema", () => {
+  it("each example result matches the result schema", () => {
     expect(resultSchema.parse(result)).toEqual(result);
   });
 
-  it.each(builtInReporters)("matches the golden file of the $name reporter", async ({ name: reporter, writes }) => {
-    const output = await findReporter(reporter)?.onResult?.(result, context);
-    expect(Object.keys(output?.files ?? {}).filter((file) => file !== writes)).toEqual([]);
-    const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
-    expect(text).not.toMatch(/undefined|NaN|\[object|Infinity/);
-    if (reporter === "html" && !GOLDEN_PAGES.includes(name)) return expectContent(text, result);
-    // The pages' style, script and drawings change often and are looked at in a browser; their words must not.
-    // The bytes of the result in a page depend on the version of zlib.
-    const words = reporter === "html" ? structureOf(text.replace(/(?<=data-result=")[^"]+/g, "")) : text;
-    await expect(words).toMatchFileSnapshot(golden(`${name}.${reporter}.txt`));
-  });
+  it.each(builtInReporters)(
+    "the $name reporter's output matches its golden file",
+    async ({ name: reporter, writes }) => {
+      const output = await findReporter(reporter)?.onResult?.(result, context);
+      expect(Object.keys(output?.files ?? {}).filter((file) => file !== writes)).toEqual([]);
+      const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
+      expect(text).not.toMatch(/undefined|NaN|\[object|Infinity/);
+      if (reporter === "html" && !GOLDEN_PAGES.includes(name)) return expectContent(text, result);
+      // The pages' style, script and drawings change often and are looked at in a browser; their words must not.
+      // The bytes of the result in a page depend on the version of zlib.
+      const words = reporter === "html" ? structureOf(text.replace(/(?<=data-result=")[^"]+/g, "")) : text;
+      await expect(words).toMatchFileSnapshot(golden(`${name}.${reporter}.txt`));
+    },
+  );
 });
 
 describe.each(hostile)("hostile texts in a result: $name", ({ make }) => {
   const result = make();
 
-  it.each(builtInReporters)("are escaped and truncated by the $name reporter", async ({ name: reporter }) => {
-    const output = await findReporter(reporter)?.onResult?.(result, context);
-    const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
-    expect(text.length).toBeLessThan(700_000);
-    if (reporter !== "benchmark") {
-      // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what must not be there
-      expect(/[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u202a-\u202e]/.test(text)).toBe(false);
-    }
-    if (reporter === "html") {
-      expect(text.match(/<script/g)).toHaveLength(1);
-      expect(text.includes("<img")).toBe(false);
-    }
-    if (reporter === "junit") {
-      expect(/<(?!\/?(testsuites?|testcase|failure|error|skipped|system-out|\?xml)[\s>])/.test(text)).toBe(false);
-    }
-  });
+  it.each(builtInReporters)(
+    "the $name reporter escapes and truncates hostile text in a result",
+    async ({ name: reporter }) => {
+      const output = await findReporter(reporter)?.onResult?.(result, context);
+      const text = [output?.stdout, ...Object.values(output?.files ?? {})].join("");
+      expect(text.length).toBeLessThan(700_000);
+      if (reporter !== "benchmark") {
+        // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what must not be there
+        expect(/[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u202a-\u202e]/.test(text)).toBe(false);
+      }
+      if (reporter === "html") {
+        expect(text.match(/<script/g)).toHaveLength(1);
+        expect(text.includes("<img")).toBe(false);
+      }
+      if (reporter === "junit") {
+        expect(/<(?!\/?(testsuites?|testcase|failure|error|skipped|system-out|\?xml)[\s>])/.test(text)).toBe(false);
+      }
+    },
+  );
 });
 
 /** The page has the verdict, the properties, and every section, paragraph and table cell of the report. */

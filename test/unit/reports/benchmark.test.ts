@@ -3,13 +3,13 @@ import { lockEntries } from "../../../reports/benchmark.ts";
 import { lockResult } from "../../fixtures/results/lock-result.ts";
 
 describe("figures for benchmark actions", () => {
-  it("leave out percentiles that have too few samples", () => {
+  it("the benchmark export omits percentiles that have too few samples", () => {
     const names = lockEntries(lockResult()).map(({ name }) => name);
     expect(names).toContain("set-nx: acquire P90");
     expect(names).not.toContain("set-nx: acquire P99");
   });
 
-  it("convert cycles per second to time per cycle, because smaller must be better", () => {
+  it("the benchmark export converts cycles per second to time per cycle, because smaller must be better", () => {
     const result = lockResult();
     const [, , lock] = result.arms;
     if (lock !== undefined) lock.cyclesPerSecond = 20_000;

@@ -29,7 +29,7 @@ describe("number formatting", () => {
     [0, "0 ms"],
     [null, "–"],
     [Number.NaN, "–"],
-  ])("a latency of %s ms is %s", (ms, text) => {
+  ])("a latency of %s ms is formatted as %s", (ms, text) => {
     expect(formatMs(ms)).toBe(text);
   });
 
@@ -39,7 +39,7 @@ describe("number formatting", () => {
     [90_000, "1 min 30 s"],
     [59_999_999, "16 h 40 min"],
     [259_200_000, "72 h"],
-  ])("a duration of %s ms is %s", (ms, text) => {
+  ])("a duration of %s ms is formatted as %s", (ms, text) => {
     expect(formatDuration(ms)).toBe(text);
   });
 
@@ -50,15 +50,15 @@ describe("number formatting", () => {
     [5.8e-7, "0.000058%"],
     [0.0096, "0.96%"],
     [0.000999, "0.1%"],
-  ])("a share of %s is %s", (share, text) => {
+  ])("a share of %s is formatted as %s", (share, text) => {
     expect(formatShare(share)).toBe(text);
   });
 
-  it("prints changes with a sign, and tiny changes as ±0.0%", () => {
+  it("formatChange prints changes with a sign, and tiny changes as ±0.0%", () => {
     expect([-0.017, 0.25, 0.0001, -0.0001].map(formatChange)).toEqual(["−1.7%", "+25.0%", "±0.0%", "±0.0%"]);
   });
 
-  it("formats plurals, thousands and lists", () => {
+  it("report text is formatted with correct plurals, thousands separators and lists", () => {
     expect([plural(1, "job"), plural(1200, "job"), plural(2, "key", "keys"), formatNumber(1234.5, 1)]).toEqual([
       "1 job",
       "1,200 jobs",
@@ -73,7 +73,7 @@ test("a run without a recorded duration is shown as of unknown length", () => {
   expect([0, 4_100].map(formatLength)).toEqual(["of unknown length", "4.1 s in all"]);
 });
 
-it("hides a percentile with fewer than ten samples beyond it", () => {
+it("formatPercentile hides a percentile with fewer than ten samples beyond it", () => {
   const latency = { p90Ms: 4, p99Ms: 9, p999Ms: 12 };
   expect(formatPercentile({ ...latency, count: 999 }, "p99Ms")).toBe("–");
   expect(formatPercentile({ ...latency, count: 1000 }, "p99Ms")).toBe("9.00 ms");
@@ -82,7 +82,7 @@ it("hides a percentile with fewer than ten samples beyond it", () => {
 });
 
 describe("escapeHtml", () => {
-  it("leaves no character that could open a tag, an entity or end an attribute", () => {
+  it("escapeHtml leaves no character that could open a tag, an entity or end an attribute", () => {
     fc.assert(
       fc.property(fc.string({ unit: "binary" }), (text) => {
         expect(escapeHtml(text).replace(/&(amp|lt|gt|quot|#39);/g, "")).not.toMatch(/[&<>"']/);
@@ -91,38 +91,38 @@ describe("escapeHtml", () => {
   });
 });
 
-describe("visible", () => {
-  it("escapes terminal sequences, line breaks, right-to-left overrides and lone surrogates", () => {
+describe("escapeAndTruncate", () => {
+  it("escapeAndTruncate escapes terminal sequences, line breaks, right-to-left overrides and lone surrogates", () => {
     expect(visible("a\u001b[31mb\nc\u202ed\u200b\ud800")).toBe("a\\u001b[31mb\\nc\\u202ed\\u200b\\ud800");
   });
 
-  it("leaves ordinary text of any script alone", () => {
+  it("escapeAndTruncate leaves ordinary text in any writing system unchanged", () => {
     expect(visible("Grüße 日本語 שלום 👍 café")).toBe("Grüße 日本語 שלום 👍 café");
   });
 
-  it("truncates long text and appends its original length", () => {
+  it("escapeAndTruncate truncates long text and appends its original length", () => {
     expect(visible("x".repeat(10_240), 10)).toBe(`${"x".repeat(10)}… (10,240 characters)`);
   });
 
-  it("does not cut a character in two", () => {
+  it("escapeAndTruncate never splits a surrogate pair", () => {
     expect(visible("aaa👍👍", 4)).toBe("aaa… (7 characters)");
   });
 });
 
 describe("escapeMarkdown", () => {
-  it("lets no markup, mention, reference, link or table border through", () => {
+  it("escapeMarkdown lets no markup, mention, reference, link or table border through", () => {
     expect(escapeMarkdown("a|b *c* [d](e) <f> @g `h` #1 https://x www.y ~z~ \\")).toBe(
       "a\\|b \\*c\\* \\[d\\](e) &lt;f&gt; &#64;g \\`h\\` &#35;1 https&#58;//x www&#46;y \\~z\\~ \\\\",
     );
   });
 
-  it("leaves ordinary sentences readable", () => {
+  it("escapeMarkdown leaves ordinary sentences readable", () => {
     expect(escapeMarkdown("Held (4 ×): 11.7% → 0, at 12:00.")).toBe("Held (4 ×): 11.7% → 0, at 12:00.");
   });
 });
 
 describe("escapeXml", () => {
-  it("makes characters visible that XML 1.0 cannot hold, and keeps line breaks", () => {
+  it("escapeXml makes characters visible that XML 1.0 cannot hold, and keeps line breaks", () => {
     expect(escapeXml("a\u0000<b>\n\u0008")).toBe("a\\u0000&lt;b&gt;\n\\u0008");
   });
 });

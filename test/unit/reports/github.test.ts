@@ -6,7 +6,7 @@ import { lockResult, overlapFinding } from "../../fixtures/results/lock-result.t
 import { matrixResult } from "../../fixtures/results/matrix-result.ts";
 
 describe("GitHub annotations", () => {
-  it("are an error for each violated property and none for a pass", () => {
+  it("the GitHub reporter emits an error for each violated property, and none for a pass", () => {
     const other = { ...overlapFinding(), check: "hygiene", class: "leftovers" };
     const failed = lockResult({ status: "failed", findings: [overlapFinding(), other] });
     expect(reported("github", failed).split("\n")).toEqual([
@@ -20,24 +20,24 @@ describe("GitHub annotations", () => {
     expect(github.onResult(lockResult(), context).stdout).toBe("");
   });
 
-  it("are a warning where there is no verdict", () => {
+  it("the GitHub reporter emits a warning for a run without a verdict", () => {
     expect(github.onResult(lockResult({ status: "unknown" }), context).stdout).toMatch(/^::warning /);
   });
 
-  it("of a matrix are errors only for the cells that fail the command", () => {
+  it("the GitHub reporter emits errors only for the lock scenarios that fail harness matrix", () => {
     const levels = (result: MatrixResult) => github.onResult(result, context).stdout?.match(/^::\w+/gm);
     expect(levels(matrixResult())).toEqual(Array(4).fill("::warning"));
     const failing: MatrixResult = { ...matrixResult(), status: "failed", config: { failOn: "hung" } };
     expect(levels(failing)).toEqual(["::error", "::error", "::warning", "::warning", "::warning"]);
   });
 
-  it("cannot be terminated or forged by untrusted text", () => {
+  it("GitHub annotations cannot be terminated or forged by untrusted text", () => {
     const text = renderAnnotations([{ level: "error", title: "a::b,c%", message: "x\n::set-output name=y::z\r100%" }]);
     expect(text.trimEnd().split("\n")).toHaveLength(1);
     expect(text).toMatch(/^::error title=a%3A%3Ab%2Cc%25::/);
   });
 
-  it("are limited to ten per level, and the last counts the omitted ones", () => {
+  it("GitHub annotations are limited to ten per level, and the last counts the omitted ones", () => {
     const many = Array.from({ length: 25 }, (_, index) => ({
       level: "error" as const,
       title: "t",

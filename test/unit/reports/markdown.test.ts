@@ -4,14 +4,14 @@ import { context, reported } from "../../fixtures/results/context.ts";
 import { hostileLockResult, lockResult } from "../../fixtures/results/lock-result.ts";
 
 describe("the Markdown report of a lock run", () => {
-  it("is appended to the step summary where there is one", () => {
+  it("the Markdown report is appended to GITHUB_STEP_SUMMARY if that is set", () => {
     const environment = { GITHUB_STEP_SUMMARY: "/runner/summary.md" };
     const inActions = markdown.onResult(lockResult(), { ...context, environment });
     expect(inActions?.append).toEqual({ "/runner/summary.md": `${inActions?.files?.["report.md"]}\n` });
     expect(markdown.onResult(lockResult(), context).append).toBeUndefined();
   });
 
-  it("escapes markup, table borders and code fences in untrusted text", () => {
+  it("the Markdown report escapes markup, table borders and code fences in untrusted text", () => {
     const text = reported("markdown", hostileLockResult());
     const fences = text.match(/^```/gm)?.length;
     expect(fences).toBe(4);

@@ -13,13 +13,13 @@ describe("a user's reporter module", () => {
     ["a default within a default, as CommonJS gives it", { default: { default: reporter } }],
     ["an export called reporter", { reporter }],
     ["a function that makes it", { default: () => reporter }],
-  ])("may be %s", async (_, exports) => {
+  ])("a user's reporter module may be %s", async (_, exports) => {
     const read = readReporterModule(exports);
     if (typeof read === "string") throw new Error(read);
     expect(await read.onResult?.(lockResult(), context)).toEqual({ stdout: "passed" });
   });
 
-  it("keeps its `this`", async () => {
+  it("a user's reporter that is a class instance keeps its `this`", async () => {
     class Mine {
       greeting = "hello";
       onResult() {
@@ -32,7 +32,7 @@ describe("a user's reporter module", () => {
   });
 
   it.each([[{}], [null], [{ default: 7 }], [{ default: {} }], [{ onResult: "no" }]])(
-    "says what is wrong with %j",
+    "the invalid reporter module %j is rejected with the expected interface",
     (exports) => {
       expect(readReporterModule(exports)).toContain("onResult(result, context)");
     },

@@ -40,20 +40,20 @@ test.each([
   [["reset", "reset"], [["reset"]]],
   [["reset", null], [[]]],
   [[null, "reset"], [[]]],
-])("findings with %j are accepted as %j, and only once", async (faults, expected) => {
+])("harness accept stores findings with the faults %j as %j, and never adds them twice", async (faults, expected) => {
   const { accept, readFaults } = storedRun(withFaults(...faults));
   expect(await accept()).toMatch(/^Added \d known finding.*Add a reason for each finding/s);
   expect(await accept()).toContain("has no new finding");
   expect(readFaults()).toEqual(expected);
 });
 
-test("a run without findings adds nothing", async () => {
+test("harness accept adds no entries for a run without findings", async () => {
   const { accept, readFaults } = storedRun(withFaults());
   expect(await accept()).toContain("has no finding");
   expect(readFaults()).toEqual([]);
 });
 
-test("the findings go into the file that the run has read, unless another is named", async () => {
+test("harness accept writes to the known-findings file that the run used, unless another is named", async () => {
   const { cwd, accept, readFaults } = storedRun({ ...withFaults("reset"), config: { known: "a.yaml" } });
   expect(await accept({ reason: "rare" })).toContain("Commit the file.");
   await accept({ path: join(cwd, "b.yaml") });
@@ -80,7 +80,7 @@ describe("harness accept searches for findings that the first one hides", () => 
     return { told, asked: search.mock.calls.map(([, options]) => options), paths, faults: readFaults() };
   }
 
-  test("accept repeats the search with the same seed and twice the budget", async () => {
+  test("harness accept repeats the search with the same seed and twice the budget", async () => {
     const { asked, paths, faults } = await acceptSearch(searched());
     const known = [{ faults: ["worker-kill"] }];
     expect(asked).toMatchObject([{ seed: 7, timeMs: 10, schedules: 14, isTimeGiven: false, collects: true, known }]);
@@ -91,11 +91,14 @@ describe("harness accept searches for findings that the first one hides", () => 
     [{}, { timeMs: 3 }, { timeMs: 3, isTimeGiven: true, schedules: undefined }],
     [{ search: { timeMs: 5, schedules: 1 } }, {}, { schedules: 1 }],
     [{ search: undefined }, {}, { timeMs: 20_000, schedules: undefined }],
-  ])("the stored search %j and the request %j give the search options %j", async (stored, request, options) => {
-    expect((await acceptSearch(searched(stored), request)).asked).toMatchObject([options]);
-  });
+  ])(
+    "harness accept combines the stored search %j and the request %j into the search options %j",
+    async (stored, request, options) => {
+      expect((await acceptSearch(searched(stored), request)).asked).toMatchObject([options]);
+    },
+  );
 
-  test("accept searches each failed simulation of a suite, and skips replays and passes", async () => {
+  test("harness accept searches each failed simulation of a suite, and skips replays and passes", async () => {
     const members = { a: {}, b: {}, c: { mode: "replay" }, d: { counterexample: undefined } };
     const simulations = Object.entries(members).map(([name, more]) =>
       searched({ simulation: name, folder: `simulations/${name}`, ...more }),

@@ -114,7 +114,7 @@ test.each([
   ["./nowhere.mjs", "there is no such file"],
   ["./empty.mjs", "it must export"],
   ["./broken.mjs", "no paper"],
-])("%s is refused", async (name, message) => {
+])("the invalid reporter %s is rejected when it is loaded", async (name, message) => {
   writeFileSync(join(folder, "empty.mjs"), "export {};");
   writeFileSync(join(folder, "broken.mjs"), "throw new Error('no paper');");
   await expect(loadReporters([name], folder)).rejects.toThrow(message);

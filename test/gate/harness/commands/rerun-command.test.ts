@@ -46,7 +46,7 @@ async function* drawRequests(name, makeRequest, choices, cwd = folderForTest()) 
   }
 }
 
-test("converge: the run's command yields its plan, and a finding's command yields its schedule", async () => {
+test("the rerun commands that harness converge prints reproduce the run's plan and a finding's schedule", async () => {
   const cwd = folderForTest();
   const source = `export * from ${JSON.stringify(resolve("test/fixtures/converge/register.mjs"))};`;
   mkdirSync(join(cwd, "ci"));
@@ -83,7 +83,7 @@ test.each([
   ],
   ["matrix", makeMatrixRequest, { lock, repeat: ["1", "3"] }],
   ["explore", makeExploreRequest, { lock, schedules: ["9"], skipFaults: ["worker-clock"] }],
-])("%s: the printed command yields the same plan", async (name, makeRequest, choices) => {
+])("the rerun command that harness %s prints reproduces the same plan", async (name, makeRequest, choices) => {
   const planOf = ({ plan, subject, seed, budget, skipFaults }) =>
     JSON.stringify(plan ?? { subject, seed, budget, skipFaults });
   for await (const [request, read] of drawRequests(name, makeRequest, choices))
@@ -102,7 +102,7 @@ function listValidTexts(option) {
 }
 
 test.each(["lock", "converge", "compare", "explore", "matrix", "app", "bench"])(
-  "%s: the printed command yields the same option values",
+  "the rerun command that harness %s prints reproduces the same option values",
   async (name) => {
     const command = await loadCommand(name);
     const context = { environment: {}, cwd: folderForTest() };

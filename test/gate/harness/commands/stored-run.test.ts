@@ -37,7 +37,7 @@ function findInPage(name: string, page: string, suffix = "") {
   return findResult(name + suffix, { cwd, out: "results" }).result;
 }
 
-test("an HTML report is enough to compare its run", () => {
+test("harness compare can read a run's result from its HTML report alone", () => {
   const result = lockResult();
   expect(findInPage("alone.html", reported("html", result))).toMatchObject(JSON.parse(JSON.stringify(result)));
 });

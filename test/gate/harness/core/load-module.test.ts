@@ -59,7 +59,7 @@ test.each([
   expect(await messageFor(file, text)).toMatch(message);
 });
 
-test("an error in a required file is located in that file", async () => {
+test("a module's load error points to the required file that threw it", async () => {
   writeFileSync(join(placeFolder, "config.cjs"), "\nthrow new Error('no key');");
   const message = await messageFor("requires.cjs", "require('./config.cjs');");
   expect(message).toBe("requires.cjs could not be loaded: no key (config.cjs:2)");

@@ -17,7 +17,7 @@ test("on Windows, whatever needs signals says to use WSL before it starts anythi
   expect(() => startProgram({})).toThrow(refusal);
 });
 
-test("without /proc, a program ends with the workers that its launcher started", async () => {
+test("without /proc, stopping a program also kills the workers that it started", async () => {
   const supervisor = await startSupervisor({ runId: `platform-${process.pid}` });
   pretend("darwin");
   try {

@@ -93,7 +93,7 @@ test("the shell expands a secret's variable back to the original argument", () =
   expect(execFileSync("/bin/sh", ["-c", `printf %s ${option.shellQuote(word)}`], { env, encoding: "utf8" })).toBe(word);
 });
 
-test("a plan gets its secrets back from the environment, or says which variable it needs", () => {
+test("a stored plan's redacted secrets are restored from the environment, or the error names the missing variable", () => {
   secrets.learnSecrets(["PGPASSWORD=postgres"], "env");
   const plan = { env: { PGPASSWORD: "postgres", PGUSER: "postgres" } };
   const stored = secrets.markSecretsIn(plan);
@@ -104,7 +104,7 @@ test("a plan gets its secrets back from the environment, or says which variable 
 });
 
 test.each(["/Zq81+kkT11/x=", "(Zq81kk", "hunter2", "$Zq81kk", "Zq{ab}81", "[Zq81kk"])(
-  "the value %s of a variable with a secret's name is a secret",
+  "the value %s is redacted if its environment variable has a secret-like name",
   (value) => {
     vi.stubEnv("SIGNING_SECRET", value);
     expect(secrets.blankSecrets(`got ${value} here`)).toBe("got *** here");
@@ -121,7 +121,7 @@ test("a variable's decoded URL password and each line of a private key are redac
 });
 
 test.each(["password=(.+)", "password=([a-z]+)", "password=[^ ]+", "password=(?:a|b)", "password=(old|new)"])(
-  "the pattern %s is no secret",
+  "the regular expression %s in an option is not mistaken for a secret",
   (pattern) => {
     secrets.learnSecrets([pattern], "never");
     expect(secrets.blankSecrets(pattern)).toBe(pattern);

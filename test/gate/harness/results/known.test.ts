@@ -26,7 +26,7 @@ const entry = {
 } as const;
 const judge = (change = {}, result = appResult()) => applyAccepted(result, [{ ...entry, ...change } as never]);
 
-test("a known violation stays violated, and does not fail the run", () => {
+test("a violation that is accepted as known is still reported, but does not fail the run", () => {
   const result = judge();
   expect(result).toMatchObject({ status: "passed", known: [{ outcome: "occurred" }] });
   expect(result.properties![0]).toMatchObject({ name: "exactly once", state: "violated", isKnown: true });
@@ -106,14 +106,14 @@ test("a new finding beside a known one of the same property fails the run, and c
   expect(judge({ faults: ["reset"] }, result).help).toBe(result.help);
 });
 
-test("a violation without a finding is never known, and an interrupted run stays interrupted", () => {
+test("known findings neither cover a violation that has no finding, nor change an interrupted run's status", () => {
   const result = appResult();
   result.properties!.push({ name: "check", state: "violated", message: "It failed." });
   expect(judge({}, result).status).toBe("failed");
   expect(judge({}, { ...appResult(), status: "interrupted" }).status).toBe("interrupted");
 });
 
-test("up to three known violations are named, and more are counted", () => {
+test("the verdict names up to three known violations, and only counts them if there are more", () => {
   const explain = (names) =>
     explainKnownOnly({ properties: [...names].map((name) => ({ name, state: "violated", message: "m" })) });
   expect(explain("abca")).toBe('No new finding. Known violations remain: "a", "b", "c".');
@@ -129,14 +129,14 @@ test("known findings do not change a search's own verdict, and each simulation i
   expect(suite.simulations.map(({ known }) => known?.length)).toEqual([1, undefined]);
 });
 
-test("of several locks, each has its own known findings", () => {
+test("a known finding of one lock does not cover the same violation in another lock", () => {
   const violated = (arm) => ({ name: "ownership", arm, state: "violated", message: "m" });
   const result = { ...exploreResult(), properties: [violated("a"), violated("b")] } as never;
   const judged = applyAccepted(result, [{ command: "explore", subject: "a", property: "ownership" }]);
   expect(judged.properties.map(({ isKnown }) => isKnown)).toEqual([true, undefined]);
 });
 
-test("a new defect of a lock comes before a known one, and before one that no lock can prevent", () => {
+test("a lock's new defect is listed before a known one, and before one that no lock can prevent", () => {
   const search = exploreResult();
   const [first, second] = search.findings.map(tagOf);
   const properties = [{ name: "p", arm: "my-lock", state: "violated", message: "m", findings: [first, second] }];

@@ -80,7 +80,7 @@ describe("aligning two clocks through one server", () => {
     );
   });
 
-  test("without drift, the error bound is half of the fastest round trips", () => {
+  test("without drift, the clock offset's error bound is half of the fastest round trips", () => {
     const [own, other] = [
       { zeroNs: 0, drift: 0 },
       { zeroNs: 5e12, drift: 0 },
@@ -99,13 +99,13 @@ describe("aligning two clocks through one server", () => {
     expect(boundNs).toBeLessThan(230_000 + 500_000);
   });
 
-  test("clocks cannot be aligned until both sides have a round trip", () => {
+  test("two machines' clocks cannot be aligned until each has asked the server for its time", () => {
     const trip = { sentNs: 0, serverNs: 1, receivedNs: 2 };
     expect(alignClocks([], [trip])).toBeUndefined();
     expect(alignClocks([trip], [])).toBeUndefined();
   });
 
-  test("the error bound allows for drift during a gap between round trips", () => {
+  test("the clock offset's error bound allows for drift during a gap between round trips", () => {
     const trips = tripsOf({ zeroNs: 0, drift: 0 }, { count: 5, delays: [[1_000, 1_000]], step: NEVER });
     const alignment = alignClocks(trips, trips)!;
     const bound = (toNs: number) => clockErrorBoundNs(trips, trips, alignment, { fromNs: 0, toNs });
@@ -113,7 +113,7 @@ describe("aligning two clocks through one server", () => {
   });
 });
 
-test("the fastest round trip of a burst is used", () => {
+test("clock alignment uses the fastest of several round trips to the server", () => {
   const trip = (sentNs: number, receivedNs: number) => ({ sentNs, receivedNs, serverNs: 0 });
   expect(fastestRoundTrip([trip(0, 9), trip(10, 12), trip(20, 25)])).toEqual(trip(10, 12));
   expect(fastestRoundTrip([])).toBeUndefined();

@@ -13,7 +13,7 @@ describe("upper bound", () => {
     expect(upperBound95(0, 5_184_000)).toBeCloseTo(1 - 0.05 ** (1 / 5_184_000), 12);
   });
 
-  test("at the exact upper bound, at most the observed count has probability 0.05", () => {
+  test("at the failure rate that upperBound95 returns, seeing at most the observed count has probability 0.05", () => {
     // Known: 5 of 100 is bounded by 10.225 %, 1 of 20 by 21.611 %.
     expect(upperBound95(5, 100)).toBeCloseTo(0.10225, 4);
     expect(upperBound95(1, 20)).toBeCloseTo(0.21611, 4);
@@ -26,7 +26,7 @@ describe("upper bound", () => {
     }
   });
 
-  test("the upper bound is 1 with no samples, or if every sample failed", () => {
+  test("the failure rate's 95% upper bound is 1 with no samples, or if every sample failed", () => {
     expect(upperBound95(0, 0)).toBe(1);
     expect(upperBound95(3, 3)).toBe(1);
   });
@@ -43,13 +43,13 @@ function binomialUpTo(seen: number, n: number, p: number): number {
   return sum;
 }
 
-test("the regularised beta function at known points", () => {
+test("regularisedBeta matches known values of the regularised beta function", () => {
   expect(regularisedBeta(0.5, 2, 2)).toBeCloseTo(0.5, 12);
   expect(regularisedBeta(0.3, 1, 1)).toBeCloseTo(0.3, 12);
   expect(regularisedBeta(0.2, 2, 5)).toBeCloseTo(0.34464, 5);
 });
 
-test("Student's t at known points", () => {
+test("studentT975 matches tabulated quantiles of Student's t distribution", () => {
   expect(studentT975(2)).toBeCloseTo(4.303, 3);
   expect(studentT975(10)).toBeCloseTo(2.228, 3);
 });
@@ -72,10 +72,13 @@ describe("an interval of 95% covers at least 93%", () => {
     [3, 100],
     [3, 20],
     [12, 20],
-  ])("the rate's interval keeps its coverage with %i rounds and a concentration of %i", (length, concentration) => {
-    const random = randomLcg(0.7);
-    const drawRate = randomBeta.source(random)(0.08 * concentration, 0.92 * concentration);
-    const drawRound = () => ({ seen: randomBinomial.source(random)(100, drawRate())(), n: 100 });
-    expect(coverage(0.08, () => rateOverRounds(Array.from({ length }, drawRound)).interval)).toBeGreaterThan(0.93);
-  });
+  ])(
+    "a pooled rate's 95% interval covers the true rate with %i rounds whose rates vary with a beta concentration of %i",
+    (length, concentration) => {
+      const random = randomLcg(0.7);
+      const drawRate = randomBeta.source(random)(0.08 * concentration, 0.92 * concentration);
+      const drawRound = () => ({ seen: randomBinomial.source(random)(100, drawRate())(), n: 100 });
+      expect(coverage(0.08, () => rateOverRounds(Array.from({ length }, drawRound)).interval)).toBeGreaterThan(0.93);
+    },
+  );
 });

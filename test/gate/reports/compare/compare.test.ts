@@ -26,14 +26,14 @@ const metric = (result: CompareResult, name: string): ComparedMetric => {
 };
 
 describe("pairs of rounds", () => {
-  it("of one configuration are unchanged", () => {
+  it("comparing two runs of the same configuration reports no change", () => {
     const result = unchangedComparison();
     expect(result.verdict).toBe("unchanged");
     expect(result.status).toBe("passed");
     expect(metric(result, "acquire.p50")).toMatchObject({ gated: true, verdict: "unchanged" });
   });
 
-  it("with 3 ms of added latency report a regression, with its size and interval", () => {
+  it("a comparison reports 3 ms of added latency as a regression, with its size and interval", () => {
     const result = regressedComparison();
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
     const p50 = metric(result, "acquire.p50");
@@ -44,7 +44,7 @@ describe("pairs of rounds", () => {
     expect(p50.pAdjusted).toBeLessThan(0.05);
   });
 
-  it("that became faster are an improvement", () => {
+  it("a comparison reports a faster head run as an improvement", () => {
     const result = compared(
       noisyLockResult({ seed: 1, rounds: 11 }),
       noisyLockResult({ seed: 2, rounds: 11, change: -0.4 }),
@@ -52,7 +52,7 @@ describe("pairs of rounds", () => {
     expect(result).toMatchObject({ verdict: "improved", status: "passed" });
   });
 
-  it("that are too few are inconclusive, and the reason gives the number required", () => {
+  it("a comparison with too few rounds is inconclusive, and says how many are required", () => {
     const result = compared(
       noisyLockResult({ seed: 1, rounds: 4 }),
       noisyLockResult({ seed: 2, rounds: 4, addedMs: 3 }),
@@ -62,7 +62,7 @@ describe("pairs of rounds", () => {
     expect(metric(result, "acquire.p50").note).toBe("not enough rounds");
   });
 
-  it("leave out the warm-up", () => {
+  it("a comparison excludes the warm-up rounds", () => {
     const options = { warmupRounds: 1 };
     const result = compared(
       noisyLockResult({ seed: 1, rounds: 12 }),
@@ -72,7 +72,7 @@ describe("pairs of rounds", () => {
     expect(result.rounds.base).toBe(11);
   });
 
-  it("below the absolute floor never regress, however sure the change is", () => {
+  it("a latency change below the absolute minimum is never a regression, however significant it is", () => {
     const fast = (change: number) => {
       const result = noisyLockResult({ seed: 3, rounds: 12, noise: 0.001, change: -0.9 });
       const [arm] = result.arms.filter(({ role }) => role === "lock");
@@ -86,7 +86,7 @@ describe("pairs of rounds", () => {
     expect(p50.verdict).toBe("unchanged");
   });
 
-  it("never gate p99.9, the maximum, and percentiles of too few samples", () => {
+  it("p99.9, the maximum and percentiles with too few samples cannot fail a comparison", () => {
     const gated = unchangedComparison()
       .metrics.filter((one) => one.gated)
       .map((one) => one.metric);
@@ -109,7 +109,7 @@ describe("pairs of rounds", () => {
     expect(metric(few, "acquire.p90").gated).toBe(true);
   });
 
-  it("accept custom thresholds for one metric or for a percentile", () => {
+  it("a comparison accepts custom thresholds for one metric or for a percentile", () => {
     const [base, head] = [
       noisyLockResult({ seed: 1, rounds: 11 }),
       noisyLockResult({ seed: 2, rounds: 11, change: 0.3 }),
@@ -121,7 +121,7 @@ describe("pairs of rounds", () => {
     expect(metric(loose, "response.p50").threshold).toBe(0.05);
   });
 
-  it("give UNKNOWN with --strict if they are too noisy", () => {
+  it("a comparison of noisy runs is UNKNOWN with --strict", () => {
     const loud = (seed: number) => noisyLockResult({ seed, rounds: 11, noise: 0.5 });
     expect(compared(loud(1), loud(2))).toMatchObject({ verdict: "inconclusive", status: "passed" });
     expect(compared(loud(1), loud(2), { strict: true })).toMatchObject({ verdict: "inconclusive", status: "unknown" });
@@ -140,13 +140,13 @@ describe("rounds of 20 requests", () => {
     return result;
   };
 
-  it("are enough to show a lock that became 60 ms slower", () => {
+  it("rounds of 20 requests are enough for a comparison to detect a lock that became 60 ms slower", () => {
     const result = compared(short(), short({ seed: 2, addedMs: 60 }), { warmupRounds: 1 });
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
     expect(compareHeadline(result)).toContain("acquire p50 110 times");
   });
 
-  it("pass on the tested metrics, and list the untested ones with the samples that they need", () => {
+  it("a comparison of short rounds passes on the tested metrics, and lists how many samples the others need", () => {
     const result = compared(short(), short({ seed: 2 }));
     expect(result).toMatchObject({ verdict: "unchanged", status: "passed" });
     const shown = reported("terminal", result, { width: 1000 }).replace(/\s+/g, " ");
@@ -156,7 +156,7 @@ describe("rounds of 20 requests", () => {
     expect(shown).not.toContain("every metric");
   });
 
-  it("fail if their slowest requests are far beyond the threshold, though they are too few for a small change", () => {
+  it("a comparison fails for a tail latency far beyond the threshold, even with too few requests to detect a small change", () => {
     const result = compared(short(), slowTail(2.4));
     expect(result).toMatchObject({ verdict: "regressed", status: "failed" });
     expect(metric(result, "acquire.p90")).toMatchObject({ gated: true, note: "far beyond the threshold" });
@@ -164,7 +164,7 @@ describe("rounds of 20 requests", () => {
     expect(compared(short(), slowTail(2.4), { paired: false }).status).toBe("passed");
   });
 
-  it("whose slowest requests became twice as slow are inconclusive, not unchanged, and show it in every report", () => {
+  it("a doubled tail latency with few requests makes a comparison inconclusive, and every report shows it", () => {
     const result = compared(short(), slowTail(2));
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed" });
     expect(compareHeadline(result)).toMatch(/acquire p90 \+\d+(\.\d)?%.* may be noise/);
@@ -180,7 +180,7 @@ describe("rounds of 20 requests", () => {
     expect(compared(slowTail(10), short()).verdict).toBe("unchanged");
   });
 
-  it("report a drastic slowdown even if there are too few rounds for a verdict", () => {
+  it("a comparison reports a drastic slowdown even if there are too few rounds for a verdict", () => {
     const result = compared(short({ rounds: 3 }), short({ rounds: 3, seed: 2, addedMs: 60 }));
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed" });
     expect(compareHeadline(result)).toContain("acquire p50 100 times");
@@ -189,7 +189,7 @@ describe("rounds of 20 requests", () => {
     );
   });
 
-  it("are gated by their median sample count, so one small round excludes no metric", () => {
+  it("a comparison uses the median sample count per round, so one small round excludes no metric", () => {
     const uneven = short();
     const [first] = uneven.arms.find(({ role }) => role === "lock")?.rounds ?? [];
     if (first !== undefined) first.acquire.count = 3;
@@ -204,7 +204,7 @@ it("a round without completed jobs still counts in a comparison", () => {
   expect(metric(compared(noisyLockResult({ seed: 1, rounds: 11 }), idle), "achieved").verdict).toBe("regressed");
 });
 describe("stored results", () => {
-  it("are inconclusive about a slowdown without --gate-unpaired", () => {
+  it("a comparison of stored results is inconclusive about a slowdown without --gate-unpaired", () => {
     const result = storedComparison();
     expect(result).toMatchObject({ verdict: "inconclusive", status: "passed", paired: false });
     expect(metric(result, "acquire.p50").note).toContain("regressed");
@@ -219,7 +219,7 @@ describe("stored results", () => {
     expect(gating).toMatchObject({ verdict: "regressed", status: "failed" });
   });
 
-  it("are refused if they cover different shards of a campaign", () => {
+  it("harness compare rejects results from different shards of a search", () => {
     const whole = convergeResult();
     const shard = (part: string) => ({ ...whole, config: { ...whole.config, shard: part } });
     const refused = (base: ConvergeResult, head: ConvergeResult) =>
@@ -229,7 +229,7 @@ describe("stored results", () => {
     expect(refused(shard("1/3"), shard("1/3"))).toBeUndefined();
   });
 
-  it("are refused with the difference when they are not comparable", () => {
+  it("harness compare rejects incomparable results, and names their difference", () => {
     const head = { ...lockResult(), seed: 8, config: { ...lockResult().config, workers: 8, lock: ["other"] } };
     const result = compared(lockResult(), head, { paired: false });
     expect(result.comparable).toBe(false);
@@ -245,26 +245,26 @@ describe("stored results", () => {
     ["Redis", { environment: { ...lockResult().environment, redis: { version: "6.2.1", source: "", how: "" } } }],
     ["faults", { plan: { ...lockResult().plan, faultsText: "none" } }],
     ["topology", { topology: "redlock" }],
-  ])("are refused with another %s", (what, change) => {
+  ])("harness compare rejects results that differ in %s", (what, change) => {
     expect(refusal(compared(lockResult(), { ...lockResult(), ...change }, { paired: false }).differences)).toContain(
       what,
     );
   });
 
-  it("from another machine are compared with a warning", () => {
+  it("results from different machines are compared with a warning", () => {
     const head = { ...lockResult(), environment: { ...lockResult().environment, cpu: "Another CPU" } };
     const result = compared(lockResult(), head, { paired: false });
     expect(result.comparable).toBe(true);
     expect(result.warnings[0]).toContain("The machines differ");
   });
 
-  it("of two kinds cannot be compared at all", () => {
+  it("compareResults throws for results of two different commands", () => {
     expect(() => compareResults(lockResult(), matrixResult(), { paired: false }, compareMeta)).toThrow(TypeError);
   });
 });
 
 describe("comparing correctness", () => {
-  it("fails outright on a violation that the base did not have, whatever the metrics say", () => {
+  it("a comparison fails outright on a violation that the base did not have, whatever the metrics say", () => {
     const result = brokenComparison();
     expect(result).toMatchObject({ verdict: "broke", status: "failed" });
     expect(result.correctness.filter(({ fails }) => fails).map(({ what }) => what)).toEqual([
@@ -274,7 +274,7 @@ describe("comparing correctness", () => {
     expect(result.findings).toHaveLength(1);
   });
 
-  it("reports fixed failures, and does not fail for those in both runs", () => {
+  it("a comparison reports fixed failures, and does not fail for those in both runs", () => {
     const broken = lockResult({ status: "failed", findings: [overlapFinding()] });
     expect(compared(broken, lockResult(), { paired: false }).correctness).toMatchObject([
       { change: "vanished", fails: false },
@@ -284,7 +284,7 @@ describe("comparing correctness", () => {
     expect(both.status).toBe("passed");
   });
 
-  it("fails on a lost job, even in the baseline", () => {
+  it("a comparison fails on a lost job, even in the baseline", () => {
     const head = lockResult();
     const [control] = head.arms;
     if (control !== undefined) control.jobs.lost = 2;
@@ -293,14 +293,14 @@ describe("comparing correctness", () => {
     ]);
   });
 
-  it("pairs differently named locks if each side has only one", () => {
+  it("a comparison pairs differently named locks if each run has only one", () => {
     const other = lockResult({ locks: ["my-lock"], status: "failed", findings: [overlapFinding("my-lock")] });
     const result = compared(lockResult({ status: "failed", findings: [overlapFinding()] }), other, { paired: false });
     expect(result.correctness).toMatchObject([{ change: "remained" }]);
     expect(result.metrics[0]?.name).toMatch(/^set-nx → my-lock: /);
   });
 
-  it("describes a data type's new failure, and matches failures by oracle alone", () => {
+  it("a comparison describes a CRDT's new failure, and matches failures only by the check that found them", () => {
     const found = (check: string, kind: string) => ({
       check,
       class: kind,
@@ -318,7 +318,7 @@ describe("comparing correctness", () => {
     expect(shown).toContain("✗ row-lww: An update was lost (12 times)");
   });
 
-  it("fails on a new divergence, and on a mutant that is no longer detected", () => {
+  it("a comparison fails on a new divergence, and on a deliberately broken CRDT that is no longer detected", () => {
     const sameName = (result: ReturnType<typeof failedConvergeResult>) => ({ ...result, config: {} });
     const base = sameName(
       convergeResult(failedConvergeResult().crdts.map((crdt) => ({ ...crdt, failed: {}, failures: [] }))),
@@ -336,7 +336,7 @@ describe("comparing correctness", () => {
     expect(result.correctness.filter(({ fails }) => fails)).toHaveLength(3);
   });
 
-  it("warns of a failed cell that the head did not rerun, and does not call it fixed", () => {
+  it("a comparison warns of a failed lock scenario that the head did not rerun, and does not call it fixed", () => {
     const base = matrixResult();
     const broken = base.cells.find(({ verdict }) => verdict === "broke");
     const result = compared(base, { ...base, cells: base.cells.filter((cell) => cell !== broken) }, { paired: false });
@@ -348,7 +348,7 @@ describe("comparing correctness", () => {
     );
   });
 
-  it("compares matrices cell by cell", () => {
+  it("a comparison of two matrices compares the verdict of each lock in each scenario", () => {
     const head = matrixResult();
     const changed = head.cells.map((cell) =>
       cell.lock === "set-nx" && cell.scenario === "article" ? { ...cell, verdict: "broke" as const } : cell,
@@ -364,7 +364,7 @@ describe("comparing correctness", () => {
     ]);
   });
 
-  it("fails if a deliberately broken lock is no longer detected", () => {
+  it("a comparison fails if a deliberately broken lock is no longer detected", () => {
     const head = matrixResult();
     const blind = head.cells.map((cell) =>
       cell.lock.startsWith("broken/") ? { ...cell, verdict: "held" as const } : cell,
@@ -378,7 +378,7 @@ describe("comparing correctness", () => {
 });
 
 describe("a comparison's second batch", () => {
-  it("confirms or withdraws a regression", () => {
+  it("a second batch of comparison rounds confirms or withdraws a performance regression", () => {
     const first = regressedComparison();
     expect(needsConfirmation(first)).toBe(true);
     expect(confirmComparison(first, regressedComparison(), { paired: true })).toMatchObject({
@@ -391,14 +391,14 @@ describe("a comparison's second batch", () => {
     expect(metric(back, "acquire.p50").note).toContain("a second measurement did not confirm");
   });
 
-  it("never withdraws a correctness failure", () => {
+  it("a second batch of comparison rounds never withdraws a correctness failure", () => {
     expect(needsConfirmation(brokenComparison())).toBe(false);
     expect(confirmComparison(unchangedComparison(), brokenComparison(), { paired: true }).verdict).toBe("broke");
   });
 });
 
 describe("calibration", () => {
-  it("measures the machine's noise, and suggests thresholds above it", () => {
+  it("compare --calibrate measures the machine's noise, and suggests thresholds above it", () => {
     const loud = (seed: number) => noisyLockResult({ seed, rounds: 12, noise: 0.2 });
     for (const { metric: name, noise, threshold } of calibrationOf(compared(loud(1), loud(2)))) {
       expect(threshold).toBeGreaterThanOrEqual(name.endsWith("p50") || name === "achieved" ? 0.05 : 0.1);
@@ -418,14 +418,14 @@ describe("a calibration", () => {
     return { ...result, calibration: calibrationOf(result) };
   };
 
-  it("on a quiet machine says that the default thresholds are sufficient", () => {
+  it("compare --calibrate on a quiet machine says that the default thresholds are sufficient", () => {
     expect(compareHeadline(calibrated(0.001))).toMatch(
       /^Calibrated: noise reaches ±.* the default thresholds are sufficient\.$/,
     );
     expect(thresholdFlags(calibrated(0.001))).toEqual([]);
   });
 
-  it("on a noisy machine suggests --threshold flags in the terminal, Markdown and HTML", () => {
+  it("compare --calibrate on a noisy machine suggests --threshold flags in the terminal, Markdown and HTML", () => {
     const result = calibrated(0.3);
     expect(thresholdFlags(result)).toContainEqual(expect.stringMatching(/^--threshold acquire\.p50=\d+$/));
     for (const reporter of ["terminal", "markdown", "html"])
@@ -445,14 +445,14 @@ describe("two stored runs", () => {
   };
   const stored = { paired: false };
 
-  it("in virtual time are judged, and need no second batch", () => {
+  it("a slowdown between two stored virtual-time runs fails the comparison without a confirmation run", () => {
     const result = compared(simulated(), simulated({ change: 0.5 }), stored);
     expect(result).toMatchObject({ verdict: "regressed", status: "failed", simulated: true });
     expect(needsConfirmation(result)).toBe(false);
     expect(compared(simulated(), simulated(), stored).verdict).toBe("unchanged");
   });
 
-  it("with the former and the present default for the queue are compared, but a slowdown does not fail", () => {
+  it("runs with the old and the new --queue-on default are comparable, but a slowdown between them does not fail", () => {
     const queueOn = (place: string, result: ReturnType<typeof run>) => ({
       ...result,
       config: { ...result.config, queueOn: place },
@@ -462,14 +462,14 @@ describe("two stored runs", () => {
     expect(compared({ ...base, replay: `${base.replay} --queue-on own` }, head, stored).comparable).toBe(false);
   });
 
-  it("on a real machine label their spread as a range, not as a 95% CI", () => {
+  it("a comparison of stored real-time runs labels its spread as a range, not as a 95% CI", () => {
     const result = compared(run({}), run({ change: 0.5 }), stored);
     expect(result.status).toBe("passed");
     expect(reported("terminal", result, { width: 200 })).toContain("Change (range)");
     expect(reported("markdown", result)).not.toContain("(95% CI)");
   });
 
-  it("fail for more Redis commands per job, unless the base's count varies between rounds", () => {
+  it("a comparison fails for more Redis commands per job, unless the base's count varies between rounds", () => {
     const more = compared(sending(4, 4, 4), sending(5, 5, 5), stored);
     expect(more.status).toBe("failed");
     expect(metric(more, "commands")).toMatchObject({ base: 4, head: 5, verdict: "regressed" });

@@ -132,39 +132,45 @@ const KINDS = {
 /** JSON also parts the objects that the fixtures share. */
 const copy = (result) => JSON.parse(JSON.stringify(result));
 
-test.each(compareResultSchema.shape.of.options)("a worse head of %s never gets a better exit code", (kind) => {
-  const { bases, harms } = KINDS[kind];
-  const step = fc.tuple(fc.constantFrom(...Object.keys(harms)), fc.nat(99), fc.constantFrom(1.03, 1.3, 3, 100));
-  const law = fc.property(
-    fc.nat(bases.length - 1),
-    fc.boolean(),
-    fc.array(step, { maxLength: 6 }),
-    (index, paired, steps) => {
-      const head = copy(bases[index]);
-      let before = RANK[compared(bases[index], head, { paired }).status];
-      expect(before).toBe(0);
-      for (const [name, at, factor] of steps) {
-        harms[name](head, at, factor);
-        const now = RANK[compared(bases[index], head, { paired }).status];
-        expect(now).toBeGreaterThanOrEqual(before);
-        before = now;
-      }
-    },
-  );
-  fc.assert(law, { seed: 1, numRuns: 25 * bases.length });
-});
+test.each(compareResultSchema.shape.of.options)(
+  "making the head result of %s worse never improves the comparison's exit code",
+  (kind) => {
+    const { bases, harms } = KINDS[kind];
+    const step = fc.tuple(fc.constantFrom(...Object.keys(harms)), fc.nat(99), fc.constantFrom(1.03, 1.3, 3, 100));
+    const law = fc.property(
+      fc.nat(bases.length - 1),
+      fc.boolean(),
+      fc.array(step, { maxLength: 6 }),
+      (index, paired, steps) => {
+        const head = copy(bases[index]);
+        let before = RANK[compared(bases[index], head, { paired }).status];
+        expect(before).toBe(0);
+        for (const [name, at, factor] of steps) {
+          harms[name](head, at, factor);
+          const now = RANK[compared(bases[index], head, { paired }).status];
+          expect(now).toBeGreaterThanOrEqual(before);
+          before = now;
+        }
+      },
+    );
+    fc.assert(law, { seed: 1, numRuns: 25 * bases.length });
+  },
+);
 
-test.each(compareResultSchema.shape.of.options)("every severe regression in %s prevents a pass", (kind) => {
-  const { bases, harms } = KINDS[kind];
-  for (const [index, base] of bases.entries())
-    for (const name of Object.keys(harms).filter((one) => one !== "fewer requests")) {
-      const head = copy(base);
-      harms[name](head, 0, 100);
-      expect
-        .soft(compared(base, head).status, `${name} in base ${index}`)
-        .toBe(name === "untested" ? "unknown" : "failed");
-    }
-});
+test.each(compareResultSchema.shape.of.options)(
+  "no comparison of %s results passes with a severe regression",
+  (kind) => {
+    const { bases, harms } = KINDS[kind];
+    for (const [index, base] of bases.entries())
+      for (const name of Object.keys(harms).filter((one) => one !== "fewer requests")) {
+        const head = copy(base);
+        harms[name](head, 0, 100);
+        expect
+          .soft(compared(base, head).status, `${name} in base ${index}`)
+          .toBe(name === "untested" ? "unknown" : "failed");
+      }
+  },
+);
 
 test("a comparison is UNKNOWN if the head lacks one of the same lock's properties", () => {
   const [base] = KINDS.explore.bases;

@@ -29,7 +29,7 @@ test.each([
   [{ acquire: { sleepMs: 0.02 } }, []],
   [{ acquire: { sleepMs: 0.2 }, disturbedShare: 0.9 }, ["acquire.sleep"]],
   [{ slower: 20, disturbedShare: 0.9 }, ["acquire.p50", "acquire.p90", "acquire.p99"]],
-])("a head with %j regresses in %j", (head, expected) => {
+])("comparing a lock run that changed by %j reports regressions in %j", (head, expected) => {
   const result = compareResultSchema.parse(judge({}, head));
   expect([result.status, regressed(result)]).toEqual([expected.length > 0 ? "failed" : "passed", expected]);
 });
@@ -38,11 +38,11 @@ test.each([
   [2, 5, "passed"],
   [35, 55, "passed"],
   [2, 62, "failed"],
-])("duplicates that go from %d to %d: %s", (before, after, status) => {
+])("if duplicate jobs go from %d to %d, the comparison's status is %s", (before, after, status) => {
   expect(judge({ duplicated: before }, { duplicated: after }).status).toBe(status);
 });
 
-test("timings of a disturbed run are inconclusive, and the reason says so", () => {
+test("a comparison's timings are inconclusive if the machine stalled during the benchmark, and the reason says so", () => {
   expect(judge({}, { slower: 1.65, disturbedShare: 0.9 })).toMatchObject({
     status: "passed",
     verdict: "inconclusive",
@@ -50,29 +50,32 @@ test("timings of a disturbed run are inconclusive, and the reason says so", () =
   });
 });
 
-test("a comparison that fails for an exact cost still says that its timings were disturbed", () => {
+test("a comparison that fails for an extra round trip still says that machine stalls disturbed its timings", () => {
   const notesOf = (disturbedShare) =>
     describeSensitivity(judge({}, { disturbedShare, acquire: { roundTrips: 2 } })).join(" ");
   expect(notesOf(0.9)).toContain("The machine disturbed a latency benchmark");
   expect(notesOf(0.04)).not.toContain("disturbed");
 });
 
-test("the headline names the worst change and its exact cause", () => {
+test("a comparison's headline names the worst slowdown and the extra round trip that caused it", () => {
   expect(compareHeadline(judge({}, { slower: 2, acquire: { roundTrips: 2 } }))).toMatch(
     /set-nx, Acquire p\d+ \+\d.*\. Acquire now takes 2 round trips instead of 1\.$/,
   );
 });
 
-test("a threshold can tighten a limit, or loosen it together with its exact cause", () => {
+test("--threshold can tighten a latency limit, or loosen it and so also tolerate the sleep that caused the slowdown", () => {
   expect(regressed(judge({}, { slower: 1.1 }, { "acquire.p50": 0.02 }))).toEqual(["acquire.p50"]);
   expect(judge({}, { slower: 2, acquire: { sleepMs: 1 } }, { p50: 2 }).status).toBe("passed");
 });
 
-test.each(["latency", "fullLoad", "costs"])("a head without %s does not pass", (field) => {
-  expect(compared(meteredResult(), { ...meteredResult(), [field]: undefined }, { paired: false }).status).toBe(
-    "unknown",
-  );
-});
+test.each(["latency", "fullLoad", "costs"])(
+  "a comparison is UNKNOWN if the head run lacks the measurement %s",
+  (field) => {
+    expect(compared(meteredResult(), { ...meteredResult(), [field]: undefined }, { paired: false }).status).toBe(
+      "unknown",
+    );
+  },
+);
 
 const busy = { disturbedShare: 0.9 };
 const measured = ({ failed = 0, stalled = 0, cycleMs = 0.4, referenceMs = 0.2, ...leaks } = {}) => ({
@@ -99,21 +102,24 @@ test.each([
   [{ timers: 0.1 }, [], "no new failure"],
   [{ listeners: 2 }, ["leaks.listeners"], "leaves 2 listeners attached"],
   [{ connections: 1 }, ["leaks.connections"], "leaves one connection open"],
-])("on a busy machine, a head with %j regresses in %j", (head, expected, headline) => {
-  const result = compareResultSchema.parse(judge({ ...busy, ...measured() }, { ...busy, ...measured(head) }));
-  expect([regressed(result), compareHeadline(result)]).toEqual([expected, expect.stringContaining(headline)]);
-});
+])(
+  "on a busy machine, comparing a lock run that changed by %j reports regressions in %j",
+  (head, expected, headline) => {
+    const result = compareResultSchema.parse(judge({ ...busy, ...measured() }, { ...busy, ...measured(head) }));
+    expect([regressed(result), compareHeadline(result)]).toEqual([expected, expect.stringContaining(headline)]);
+  },
+);
 
-test("stalls in the latency benchmark excuse neither the peak nor errors in the pause", () => {
+test("machine stalls in the latency benchmark hide neither lower peak throughput nor new errors during the Redis pause", () => {
   expect(regressed(judge(busy, { ...busy, keptShare: 0.525, pauseErrors: 100 }))).toEqual(["pause.errors", "fullLoad"]);
 });
 
-test("peak throughput looks worse if a leak also slows the no-lock slices", () => {
+test("a comparison flags lower peak throughput even if a timer leak also slows the no-lock measurement", () => {
   const result = judge(measured(), { machine: 2, ...measured({ timers: 1 }) });
   expect(rowOf(result, "Peak jobs/s")).toEqual(["2,800 jobs/s", "1,400 jobs/s", "−50.0%", "Looks worse"]);
 });
 
-test("a row shows the ratios from which its change is computed", () => {
+test("a comparison's peak throughput row shows the shares of no-lock throughput from which its change is computed", () => {
   const row = rowOf(judge({}, { machine: 0.8, keptShare: 0.35 }), "Peak jobs/s");
   expect(row).toEqual(["2,800 (70.0%)", "1,750 (35.0%)", expect.stringMatching(/^−50.0%/), "Worse"]);
 });
@@ -125,13 +131,16 @@ test.each([
   [{ keptShare: 0.68 }, "Peak jobs/s", "Unclear", "unchanged"],
   [{ machine: 10 }, "Acquire p50", "Unclear", "inconclusive"],
   [{ slower: 1.5, cores: 4 }, "Acquire p50", "Looks worse", "inconclusive"],
-])("with %j, %s is %s, and the comparison %s", (head, label, word, verdict) => {
-  const result = judge({}, head);
-  expect([rowOf(result, label).at(-1), result.verdict]).toEqual([word, verdict]);
-  expect(result.statusReason).not.toContain("Round trips");
-});
+])(
+  "if the head run has %j, the metric %s is shown as %s, and the comparison's verdict is %s",
+  (head, label, word, verdict) => {
+    const result = judge({}, head);
+    expect([rowOf(result, label).at(-1), result.verdict]).toEqual([word, verdict]);
+    expect(result.statusReason).not.toContain("Round trips");
+  },
+);
 
-test("a peak within the base's wide interval has not regressed", () => {
+test("peak throughput within the base run's wide confidence interval is not a regression", () => {
   const base = meteredResult();
   base.fullLoad[1].slices = { withLock: [1_800, 3_800, 1_800, 3_800], withoutLock: Array(4).fill(4_000) };
   expect(regressed(compared(base, meteredResult({ keptShare: 0.3 }), { paired: false }))).toEqual([]);

@@ -21,7 +21,7 @@ test.each([
   ["a file that has changed", run(1, "./f.yaml", stop(1)), run(2, "./f.yaml", stop(1, "3s")), true],
   ["other faults", run(1, "article", stop(1)), run(2, "none", "none"), true],
   ["targets that the user chose", run(1, stop(1), stop(1)), run(2, stop(2), stop(2)), true],
-])("decides whether runs are comparable with different seeds and %s", (_, base, head, isRefused) => {
+])("harness compare decides whether runs are comparable with different seeds and %s", (_, base, head, isRefused) => {
   expect(refusal(compared(base, head, stored).differences) !== undefined).toBe(isRefused);
 });
 
@@ -38,7 +38,7 @@ test("seed-dependent metrics are listed as not tested only if the seeds differ",
   ]);
 });
 
-test("in virtual time, a slower lock fails with another seed, unless that seed drew other faults", () => {
+test("in virtual time, a slower lock fails a comparison across seeds, unless that seed drew other faults", () => {
   const virtual = (seed, faultsText, sleepMs) => ({
     ...run(seed, "random(count=1)", faultsText, { sleepMs, hasReference: false }),
     simulated: true,
@@ -48,7 +48,7 @@ test("in virtual time, a slower lock fails with another seed, unless that seed d
   expect(heads.map(statusOf)).toEqual(["passed", "failed", "passed"]);
 });
 
-test("with a different seed, a missing divergence does not count as fixed, and a new one fails", () => {
+test("in a comparison across seeds, a missing divergence does not count as fixed, and a new one fails", () => {
   const broken = failedConvergeResult();
   const crdts = broken.crdts.map((crdt) => ({ ...crdt, failures: [], failed: {}, schedules: 1e6 }));
   const sound = { ...convergeResult(), crdts };
@@ -58,7 +58,7 @@ test("with a different seed, a missing divergence does not count as fixed, and a
   expect(compared({ ...sound, seed: broken.seed + 1 }, broken, stored).status).toBe("failed");
 });
 
-test("two searches' safety margins are compared only if their seeds match", () => {
+test("the fault durations that a lock tolerates are compared between two searches only if their seeds match", () => {
   const base = exploreResult();
   const head = { ...base, margins: base.margins.map((margin) => ({ ...margin, standsMs: margin.standsMs / 10 })) };
   const worsened = (seed) =>

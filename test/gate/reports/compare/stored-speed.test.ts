@@ -16,7 +16,7 @@ describe("two stored runs with references", () => {
     ["three round trips", { roundTrips: 3 }],
     ["a fixed sleep", { sleepMs: 5 }],
     ["no round trip", { roundTrips: 0.02 }],
-  ])("of an unchanged lock with %s pass on any two machines", (_, lock) => {
+  ])("comparing stored runs of an unchanged lock with %s passes on any two machines", (_, lock) => {
     for (const [before, after] of crossed) {
       const result = judge({ ...lock, roundTripMs: before }, { ...lock, roundTripMs: after });
       expect([result.status, result.verdict], `${before} to ${after} ms`).toEqual(["passed", "unchanged"]);
@@ -27,23 +27,26 @@ describe("two stored runs with references", () => {
     [0.4, 0.4],
     [0.4, 2.7],
     [2.7, 0.4],
-  ])("fail for a sleep of 2 ms, from a round trip of %s ms to one of %s ms", (before, after) => {
-    const result = judge({ roundTripMs: before }, { roundTripMs: after, sleepMs: 2 });
-    expect(result.status).toBe("failed");
-    expect(regressed(result)).toContain("acquire.p10");
-    expect(compareResultSchema.parse(result).metrics).toEqual(result.metrics);
-  });
+  ])(
+    "a comparison detects a 2 ms sleep in the lock when the machine's round trip changes from %s ms to %s ms",
+    (before, after) => {
+      const result = judge({ roundTripMs: before }, { roundTripMs: after, sleepMs: 2 });
+      expect(result.status).toBe("failed");
+      expect(regressed(result)).toContain("acquire.p10");
+      expect(compareResultSchema.parse(result).metrics).toEqual(result.metrics);
+    },
+  );
 
   test.each([
     ["a second round trip", { roundTrips: 2.2 }, ["acquire.p10"]],
     ["a slower release", { releaseSleepMs: 2 }, ["release.p10", "release.p50"]],
     ["a slow fifth of the calls", { tailSleepMs: 50 }, ["acquire.p90"]],
     ["a third of the throughput", { keptShare: 0.25 }, ["fullLoad"]],
-  ])("fail for %s", (_, head, expected) => {
+  ])("a comparison of stored lock runs reports a regression for %s", (_, head, expected) => {
     expect(regressed(judge({}, head))).toEqual(expected);
   });
 
-  test("fail just beyond the slowdown that they print, and not just below it", () => {
+  test("a comparison of stored runs fails just above the slowdown limit that it prints, and not just below it", () => {
     const same = judge({}, {});
     expect(describeSensitivity(same)).toEqual([
       expect.stringMatching(/Failure thresholds: acquire p10 \+0.16 ms, throughput −60%/),
@@ -51,46 +54,46 @@ describe("two stored runs with references", () => {
     expect([0.155, 0.175].map((sleepMs) => judge({}, { sleepMs }).status)).toEqual(["passed", "failed"]);
   });
 
-  test("warn of a threshold that is too low to apply", () => {
+  test("a comparison of stored runs warns of a --threshold that is too low to apply", () => {
     const warnings = (thresholds) => judge({}, {}, { thresholds }).warnings;
     expect(warnings({ p50: 0.15 })).toEqual([expect.stringContaining("not applied to acquire.p50 and release.p50")]);
     expect(warnings({ p50: 15 })).toEqual([]);
     expect(warnings({})).toEqual([]);
   });
 
-  test("are inconclusive if a metric is much worse in every round, but within its threshold", () => {
+  test("a comparison of stored runs is inconclusive if a metric is much worse in every round, but within its threshold", () => {
     const { status, verdict, metrics } = judge({}, { tailSleepMs: 1.2 });
     expect([status, verdict]).toEqual(["passed", "inconclusive"]);
     expect(metrics.filter(({ looksWorse }) => looksWorse).map(({ metric }) => metric)).toEqual(["acquire.p90"]);
   });
 
-  test("fail for a lock so slow that every call overlaps a pause", () => {
+  test("a comparison of stored runs fails for a lock so slow that every call overlaps a pause", () => {
     const head = run({ sleepMs: 4_000 });
     const lock = head.arms.at(-1);
     for (const figures of [lock, ...lock.rounds]) figures.acquireOutsideFaults = latency([]);
     expect(regressed(compared(run(), head, { paired: false }))).toEqual(["acquire.p50"]);
   });
 
-  test("call a faster lock better", () => {
+  test("a comparison of stored runs reports a faster lock as improved", () => {
     expect(judge({ sleepMs: 2 }, {}).verdict).toBe("improved");
   });
 
-  test("widen the threshold if the base has few calls, but not if the head has", () => {
+  test("a comparison widens its regression threshold if the base run has few calls, but not if the head run has", () => {
     const head = { roundTrips: 1.8, calls: 10 };
     expect([judge({ calls: 10 }, head).status, judge({}, head).status]).toEqual(["passed", "failed"]);
   });
 
-  test("let the user raise a threshold, but not lower it", () => {
+  test("for stored runs without stall records, --threshold can raise a regression limit but not lower it", () => {
     expect(judge({}, { roundTrips: 2.2 }, { thresholds: { p50: 2 } }).status).toBe("passed");
     expect(judge({}, { roundTrips: 1.3 }, { thresholds: { p50: 0.01 } }).status).toBe("passed");
   });
 
-  test("have the same verdicts with --gate-unpaired", () => {
+  test("--gate-unpaired does not change the verdict on stored runs that are normalized for machine speed", () => {
     const verdicts = [{}, { sleepMs: 200 }].map((head) => judge({}, head, { gateUnpaired: true }).verdict);
     expect(verdicts).toEqual(["unchanged", "regressed"]);
   });
 
-  test("are inconclusive for saturated workers, whose lock also slows the reference", () => {
+  test("a comparison of stored runs is inconclusive for saturated workers, where the lock also slows plain round trips", () => {
     const saturated = (options) => {
       const result = run(options);
       return { ...result, arms: result.arms.map((arm) => ({ ...arm, cyclesPerSecond: 1_000 })) };
@@ -106,24 +109,30 @@ describe("a stored run without references", () => {
     ["the base", older, {}],
     ["the head", {}, older],
     ["both", older, older],
-  ])("as %s fails for a slowdown that no machine explains", (_, base, head) => {
-    const result = judge(base, { ...head, sleepMs: 200 });
-    expect(result).toMatchObject({
-      status: "failed",
-      statusReason: expect.stringContaining("too large to be explained by different machines"),
-    });
-    expect(describeSensitivity(result)).toEqual([expect.stringContaining("grows 20-fold")]);
-  });
+  ])(
+    "with a run that timed no plain round trips as %s, a comparison fails for a slowdown that no machine explains",
+    (_, base, head) => {
+      const result = judge(base, { ...head, sleepMs: 200 });
+      expect(result).toMatchObject({
+        status: "failed",
+        statusReason: expect.stringContaining("too large to be explained by different machines"),
+      });
+      expect(describeSensitivity(result)).toEqual([expect.stringContaining("grows 20-fold")]);
+    },
+  );
 
   test.each([
     [1, 19, "passed"],
     [1, 21, "failed"],
     [0.1, 5, "passed"],
-  ])("from %s ms to %s ms has %s", (before, after, status) => {
-    expect(judge({ ...older, roundTripMs: before }, { ...older, roundTripMs: after }).status).toBe(status);
-  });
+  ])(
+    "without data on machine speed, a latency change from %s ms to %s ms gives the comparison status %s",
+    (before, after, status) => {
+      expect(judge({ ...older, roundTripMs: before }, { ...older, roundTripMs: after }).status).toBe(status);
+    },
+  );
 
-  test("does not fail for one slow round, and is never called unchanged", () => {
+  test("without data on machine speed, a comparison does not fail for one slow round, and never reports no change", () => {
     const head = run(older);
     head.arms.at(-1).rounds[0] = run({ ...older, sleepMs: 200 }).arms.at(-1).rounds[0];
     expect(compared(run(older), head, { paired: false })).toMatchObject({ status: "passed", verdict: "inconclusive" });
@@ -140,16 +149,19 @@ describe("the tail of two stored runs", () => {
     [50, 300, ["acquire.p99"]],
     [10, 0.3, []],
     [500, 30, []],
-  ])("with one acquire in %s delayed by %s ms regresses in %j", (tailEvery, tailSleepMs, expected) => {
+  ])("delaying one acquire in %s by %s ms is reported as a regression in %j", (tailEvery, tailSleepMs, expected) => {
     expect(regressed(judge(benchmark, { ...benchmark, tailEvery, tailSleepMs }))).toEqual(expected);
   });
 
-  test.each([3, 30, 300])("passes if the machine's stalls of %s ms also hit the reference", (stallMs) => {
-    const busy = { ...benchmark, stallMs };
-    expect([judge(benchmark, busy).verdict, judge(busy, benchmark).verdict]).toEqual(["unchanged", "unchanged"]);
-  });
+  test.each([3, 30, 300])(
+    "a tail latency comparison passes if machine stalls of %s ms also delay plain Redis round trips",
+    (stallMs) => {
+      const busy = { ...benchmark, stallMs };
+      expect([judge(benchmark, busy).verdict, judge(busy, benchmark).verdict]).toEqual(["unchanged", "unchanged"]);
+    },
+  );
 
-  test("is inconclusive if only one slice is slow", () => {
+  test("a tail latency comparison is inconclusive if only one time slice of the benchmark is slow", () => {
     const head = run(benchmark);
     head.latency[0].slices[0] = run({ ...benchmark, tailSleepMs: 100 }).latency[0].slices[0];
     expect(compared(run(benchmark), head, { paired: false })).toMatchObject({
@@ -158,7 +170,7 @@ describe("the tail of two stored runs", () => {
     });
   });
 
-  test("is neither tested nor shown without ten samples beyond the percentile", () => {
+  test("a tail percentile is neither compared nor shown without ten samples beyond it", () => {
     const [few, enough] = [333, 334].map((calls) => judge({ calls }, { calls }));
     expect(tested(enough)).toContain("acquire.p99");
     expect(few.metrics.find(({ metric }) => metric === "acquire.p99")).toMatchObject({
@@ -169,14 +181,14 @@ describe("the tail of two stored runs", () => {
     expect(few.leftOut).toEqual(["Not tested: p99 (too few samples)."]);
   });
 
-  test("is taken from the rounds if only one side has a benchmark, and throughput is then not tested", () => {
+  test("if only one compared run has benchmarks, tail latency comes from the job rounds, and throughput is not tested", () => {
     const result = judge({ calls: 80 }, { ...benchmark, keptShare: 0.1, tailEvery: 10, tailSleepMs: 30 });
     expect(regressed(result)).toEqual(["acquire.p95"]);
     expect(result.leftOut.join()).toContain("peak throughput (measured differently");
   });
 });
 
-test("more commands per job fail, unless redeliveries caused as many more acquires", () => {
+test("more Redis commands per job fail a comparison, unless redeliveries raised the acquires in proportion", () => {
   const withCommands = (perJob, calls) => {
     const result = run({ calls });
     for (const round of result.arms.at(-1).rounds) round.redisUsage = { commands: perJob * round.jobs.executed };

@@ -21,7 +21,7 @@ function measured() {
   return { ...lockResult(), fullLoad };
 }
 
-test("duplicates, a histogram and one throughput with its interval come first, without and with the lock", () => {
+test("a lock report starts with duplicates, a latency histogram and throughput, without and with the lock", () => {
   const { figures } = lockDocument(measured());
   expect(figures.head).toEqual(["", "no lock", "set-nx"]);
   const rows = figures.rows.map((row) => row.map((cell) => cellText(cell).trim()));
@@ -39,7 +39,7 @@ test("duplicates, a histogram and one throughput with its interval come first, w
   expect(rows).toContainEqual(["change with the lock", "–", "−20% (95% CI −100 to +107)"]);
 });
 
-test("each metric is listed under the conditions in which it was measured", () => {
+test("a lock report lists each metric under the conditions in which it was measured", () => {
   expect(labelsOf(lockDocument(meteredResult()).figures).filter((label) => !label.startsWith("histogram"))).toEqual([
     expect.stringMatching(/^With 1.5 ms jitter.*Redis pause/),
     "Duplicate jobs",
@@ -63,7 +63,7 @@ test("a report gives one value for acquire p50, and the histogram log exports th
   expect(line.split(",").at(-1)).toBe(result.latency[0].acquire.hdr);
 });
 
-test("unfiltered latencies come with a warning, and a missing peak with its option", () => {
+test("a lock report warns if machine stalls affected its latencies, and names the option that measures a missing peak throughput", () => {
   expect(lockDocument(meteredResult()).warnings).toEqual([]);
   expect(lockDocument(meteredResult({ disturbedShare: 0.5 })).warnings).toEqual([
     expect.stringContaining("unreliable"),
@@ -79,18 +79,21 @@ test.each([
   ["lock", 17, true],
   ["lock", 2_010, false],
   ["own", 17, false],
-])("with the queue on %s and a slowest call of %d ms, no call overlapped a pause: %s", (queueOn, slowestMs, saysSo) => {
-  const result = lockResult();
-  result.config = { ...result.config, queueOn };
-  result.arms.at(-1).acquireInBursts = summariseLatencies([...Array(200).fill(5e6), slowestMs * 1e6]);
-  expect(explainFigures(result).some((note) => note.startsWith("No lock request overlapped a pause"))).toBe(saysSo);
-});
+])(
+  "with --queue-on %s and a slowest acquire of %d ms, the report says that no call overlapped a pause: %s",
+  (queueOn, slowestMs, saysSo) => {
+    const result = lockResult();
+    result.config = { ...result.config, queueOn };
+    result.arms.at(-1).acquireInBursts = summariseLatencies([...Array(200).fill(5e6), slowestMs * 1e6]);
+    expect(explainFigures(result).some((note) => note.startsWith("No lock request overlapped a pause"))).toBe(saysSo);
+  },
+);
 
-test("a histogram in text shows a single call, and an empty bin", () => {
+test("a text histogram distinguishes a nearly empty bin from an empty one", () => {
   expect(writeHistogram([0.666, 0.333, 0, 0.001])).toBe("█▄·▁");
 });
 
-test("the conditions list each injected kind of fault once, and each lock's TTL", () => {
+test("a lock report lists each injected kind of fault once, and each lock's TTL", () => {
   const result = lockResult();
   result.plan.ttlMs = 15_000;
   const fault = (name, more = {}) => ({ ...result.faults[0], name, params: {}, healedAtMs: null, ...more });
@@ -116,17 +119,20 @@ test.each([
   [99, "max"],
   [999, "p90"],
   [1_000, "p99"],
-])("with %d acquires in the latency benchmark, the tail is the %s, and the rate is stated", (count, tail) => {
-  const acquire = summariseLatencies(Array(count).fill(1e6));
-  const { figures, sections } = lockDocument({
-    ...measured(),
-    latency: [{ arm: "set-nx", acquire, perSecond: 300 }],
-  });
-  expect(labelsOf(figures)).toContain(`Acquire p50 / ${tail}`);
-  expect(JSON.stringify(sections)).toContain("at 300/s");
-});
+])(
+  "with %d acquires in the latency benchmark, the report shows the %s as the tail latency, and states the rate",
+  (count, tail) => {
+    const acquire = summariseLatencies(Array(count).fill(1e6));
+    const { figures, sections } = lockDocument({
+      ...measured(),
+      latency: [{ arm: "set-nx", acquire, perSecond: 300 }],
+    });
+    expect(labelsOf(figures)).toContain(`Acquire p50 / ${tail}`);
+    expect(JSON.stringify(sections)).toContain("at 300/s");
+  },
+);
 
-test("calls that failed without a fault are on the first screen, with the first error", () => {
+test("the terminal summary shows lock calls that failed without a fault, with the first error", () => {
   const result = meteredResult();
   result.latency[0].failures = { count: 375, cycles: 1_500, first: "acquire failed: busy" };
   expect(reported("terminal", result)).toMatch(/Failed or refused calls +\S +375\n/);

@@ -20,12 +20,15 @@ test.each([
     3,
     "Without faults, the processes send 10 commands during sim.run. The search tried 29 faults at each of 3 commands, and did not finish 1 kind of command.",
   ],
-])("a search that covered %i commands of %i kinds says so", (commandsCovered, kindsCovered, sentences) => {
-  const covered = { variants: 29, commands: 10, commandsCovered, kinds: 4, kindsCovered, branches: 15 };
-  expect(describeCoverage({ ...simulationResult(), status: "passed", counterexample: undefined, covered })).toEqual([
-    `${sentences} It reached 15 different pairs of successive commands.`,
-  ]);
-});
+])(
+  "a simulation report states that its search covered %i commands of %i kinds",
+  (commandsCovered, kindsCovered, sentences) => {
+    const covered = { variants: 29, commands: 10, commandsCovered, kinds: 4, kindsCovered, branches: 15 };
+    expect(describeCoverage({ ...simulationResult(), status: "passed", counterexample: undefined, covered })).toEqual([
+      `${sentences} It reached 15 different pairs of successive commands.`,
+    ]);
+  },
+);
 
 test("a search that passed after a few schedules says how little it has tried", () => {
   const covered = { variants: 29, commands: 10, commandsCovered: 0, kinds: 4, kindsCovered: 0, branches: 2 };
@@ -39,7 +42,7 @@ test("a search that passed after a few schedules says how little it has tried", 
 test.each([
   [[1, 1], "1 schedule had one fault, 0 had two and 0 had three."],
   [[9, 1_200, 30, 20, 4, 1], "1,200 schedules had one fault, 30 had two, 20 had three, 5 had more and 9 had none."],
-])("a report says how deep the search looked: %j", (schedulesByFaults, sentence) => {
+])("a simulation report counts the schedules by their number of faults: %j", (schedulesByFaults, sentence) => {
   const failed = { ...simulationResult(), schedulesByFaults };
   for (const result of [failed, { ...failed, status: "passed", counterexample: undefined }]) {
     expect(markdown.onResult(result, context).files["report.md"]).toContain(sentence);
@@ -52,12 +55,12 @@ test.each([
   [[1, 4], "No schedule had more than one fault."],
   [[1, 4, 1], undefined],
   [[1], undefined],
-])("a pass says whether the search was shallow: %j", (schedulesByFaults, reason) => {
+])("a passing simulation report warns if the search never combined faults: %j", (schedulesByFaults, reason) => {
   const passed = { ...simulationResult(), status: "passed", counterexample: undefined, schedulesByFaults };
   expect(simulationVerdict(passed).reason).toBe(reason);
 });
 
-test("each race condition starts with its symptom and rows, and the first three show their statements", () => {
+test("a report introduces each race condition with its symptom and database rows, and shows the SQL of the first three", () => {
   const { counterexample, ...result } = simulationResult();
   const race = (action, place) => ({
     ...counterexample,
@@ -76,7 +79,7 @@ test("each race condition starts with its symptom and rows, and the first three 
   expect(stdout.match(/GET \w+/g)).toEqual(["GET first", "GET second", "GET third"]);
 });
 
-test("the kinds of faults and a counterexample are given in the fault language", () => {
+test("a simulation report writes the tested faults and the counterexample in the fault language", () => {
   const { counterexample, ...result } = simulationResult();
   const counts = { variants: 3, commands: 1, commandsCovered: 1, kinds: 1, kindsCovered: 1, branches: 1 };
   const covered = { ...counts, faults: ["redis-kill", "lose-reply", "of-tomorrow"] };

@@ -6,7 +6,7 @@ import { hostileLockResult, lockResult, overlapFinding } from "../../../fixtures
 const failed = () => lockResult({ status: "failed", lockDuplicates: 2, findings: [overlapFinding()] });
 
 describe("the HTML report of a lock run", () => {
-  it("allows nothing but its own style and script, by their hashes", () => {
+  it("the HTML report's content security policy allows only its own style and script", () => {
     const page = reported("html", lockResult());
     const policy = /http-equiv="Content-Security-Policy" content="([^"]*)"/.exec(page)?.[1]?.replaceAll("&#39;", "'");
     const sha = (tag: string) =>
@@ -18,14 +18,14 @@ describe("the HTML report of a lock run", () => {
     );
   });
 
-  it("has no inline style, no handler and no reference to anything outside", () => {
+  it("the HTML report has no inline styles, inline event handlers or external references", () => {
     const page = reported("html", failed()).replace(/<(style|script)>[\s\S]*?<\/\1>/g, "");
     expect(page).not.toMatch(/\sstyle=/);
     expect(page).not.toMatch(/\son[a-z]+=/);
     expect(page).not.toMatch(/\s(src|href|srcset|data|action)="(?!#|data:,")/);
   });
 
-  it("escapes all untrusted text", () => {
+  it("the HTML report escapes all untrusted text", () => {
     const page = reported("html", hostileLockResult());
     expect(page.match(/<script/g)).toHaveLength(1);
     expect(page).not.toContain("<img");
@@ -33,26 +33,29 @@ describe("the HTML report of a lock run", () => {
     expect(page).not.toMatch(/undefined|NaN|\[object/);
   });
 
-  it.each(["passed", "failed", "unknown", "interrupted"] as const)("says %s before anything else", (status) => {
-    const page = reported("html", lockResult({ status, findings: status === "failed" ? [overlapFinding()] : [] }));
-    expect(page.indexOf(`is-${status}"`)).toBeGreaterThan(0);
-    expect(page.indexOf(`is-${status}"`)).toBeLessThan(page.indexOf("<section"));
-  });
+  it.each(["passed", "failed", "unknown", "interrupted"] as const)(
+    "the HTML report shows the status %s before anything else",
+    (status) => {
+      const page = reported("html", lockResult({ status, findings: status === "failed" ? [overlapFinding()] : [] }));
+      expect(page.indexOf(`is-${status}"`)).toBeGreaterThan(0);
+      expect(page.indexOf(`is-${status}"`)).toBeLessThan(page.indexOf("<section"));
+    },
+  );
 
-  it("draws lanes and lists the evidence of a finding", () => {
+  it("the HTML report draws a finding's timeline and lists its evidence", () => {
     const page = reported("html", failed());
     expect(page).toContain("two holders at once: 1.5 s");
     expect(page).toContain("← the second effect of one job");
   });
 
-  it("gives every chart a data table", () => {
+  it("the HTML report gives every chart a data table", () => {
     const page = reported("html", lockResult());
     const charts = page.match(/data-rows="[^"]+"/g) ?? [];
     expect(charts.length).toBeGreaterThanOrEqual(4);
     for (const chart of charts) expect(page).toContain(chart.replace("data-rows=", "id="));
   });
 
-  it("stays small however long the run was", () => {
+  it("the HTML report stays small however long the run was", () => {
     const long = lockResult({
       rounds: 6,
       roundMs: 120_000,
@@ -61,7 +64,7 @@ describe("the HTML report of a lock run", () => {
     expect(Buffer.byteLength(reported("html", long))).toBeLessThan(1_500_000);
   });
 
-  it("is the same text for the same result", () => {
+  it("the HTML report is the same text for the same result", () => {
     expect(reported("html", failed())).toBe(reported("html", failed()));
   });
 });

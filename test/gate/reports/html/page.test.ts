@@ -6,7 +6,7 @@ import { exampleResults, hostileResults } from "../../../fixtures/results/all.ts
 const example = (name: string) => exampleResults[name]?.() as Result;
 
 describe("several reports in one file", () => {
-  it("begin with the overall verdict, and expand the failed report", () => {
+  it("a bundle of HTML reports begins with the overall verdict, and expands the failed report", () => {
     const page = renderBundleHtml([example("lock-passed"), example("compare-broken"), example("converge-passed")]);
     expect(page).toContain("<h1>3\u00a0reports: 1\u00a0failed and 2\u00a0passed.</h1>");
     expect(page.match(/<h1>/g)).toHaveLength(1);
@@ -15,7 +15,7 @@ describe("several reports in one file", () => {
       expect(page).toContain(example(name).replay);
   });
 
-  it("have unique element ids, and no broken references", () => {
+  it("a bundle of HTML reports has unique element ids, and no broken references", () => {
     const page = renderBundleHtml([
       example("matrix"),
       example("matrix"),
@@ -30,7 +30,7 @@ describe("several reports in one file", () => {
     expect(referred.filter((id) => !known.has(id))).toEqual([]);
   });
 
-  it("escape hostile text", () => {
+  it("a bundle of HTML reports escapes untrusted text", () => {
     const page = renderBundleHtml([...Object.values(hostileResults).map((make) => make())]);
     expect(page.match(/<script/g)).toHaveLength(1);
     expect(page).not.toContain("<img");

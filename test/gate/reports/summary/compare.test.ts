@@ -23,14 +23,14 @@ const empty = (status: CompareResult["status"]): CompareResult => ({
 });
 
 describe("a comparison that was interrupted before both sides had played a round", () => {
-  it("says that nothing was compared, rather than that no failure appeared", () => {
+  it("a comparison interrupted before its first round says that nothing was compared, rather than that no failure appeared", () => {
     expect(compareHeadline(empty("interrupted"))).toBe("Nothing was compared.");
     const page = reported("html", empty("interrupted"));
     for (const claim of ["New failure", "What changed", "the same configuration"])
       expect(page.includes(claim), claim).toBe(false);
   });
 
-  it("has a different headline from a finished comparison without metrics", () => {
+  it("a comparison interrupted before its first round has a different headline from a finished comparison without metrics", () => {
     expect(compareHeadline(empty("passed"))).toBe("Inconclusive: no new failure, and no metric could be tested.");
   });
 });
@@ -45,7 +45,7 @@ describe("a comparison in which something broke", () => {
     fails,
   });
 
-  it("names each lock or data type once", () => {
+  it("a failed comparison's headline names each lock or data type once", () => {
     const correctness = [
       broke("LOST-UPDATE", "row-lww"),
       broke("gone", "row-lww", false),
@@ -64,7 +64,7 @@ describe("the sides of a comparison", () => {
     environment: { ...comparison.base.environment, code: { commit, branch, dirty: false } },
   });
 
-  it("keep their labels, and add branch and commit if the commits differ", () => {
+  it("a comparison labels base and head as the user did, and adds branch and commit if the commits differ", () => {
     const stored = storedComparison();
     const [base, head] = [side(stored, "a1b2c3d4e5f6", "main"), side(stored, "e4f5a6b7c8d9", "#42")];
     expect(sideNames({ base, head })).toEqual(["main (a1b2c3d)", "main (#42 e4f5a6b)"]);
@@ -73,7 +73,7 @@ describe("the sides of a comparison", () => {
 });
 
 describe("the changes of a comparison", () => {
-  it("are listed worst first, each with its interval and verdict", () => {
+  it("a comparison's changes are listed worst first, each with its interval and verdict", () => {
     const rows = changeRows(regressedComparison());
     expect(rows[0]).toMatchObject({
       word: "Worse",
@@ -85,7 +85,7 @@ describe("the changes of a comparison", () => {
     expect(changeRows(brokenComparison())[0]).toMatchObject({ word: "New failure" });
   });
 
-  it("of a sweep have a row for each step", () => {
+  it("a comparison of two --sweep runs has a row for each swept value", () => {
     const { metrics, ...result } = regressedComparison();
     const steps = ["1 key", "8 keys"].flatMap((step) => metrics.map((metric) => ({ ...metric, step })));
     expect(changeRows({ ...result, metrics: steps }).filter(({ word }) => word === "Worse")).toHaveLength(
@@ -93,7 +93,7 @@ describe("the changes of a comparison", () => {
     );
   });
 
-  it("that are unclear say how many pairs would settle them", () => {
+  it("an inconclusive comparison says how many pairs of rounds would give a clear result", () => {
     const comparison = regressedComparison();
     const metrics = comparison.metrics.map((metric) => ({
       ...metric,
@@ -112,7 +112,7 @@ describe("a comparison without a clear result", () => {
     return { ...rest, verdict: "inconclusive", metrics: [{ ...metric, name: "yjs: schedules per second" }] };
   };
 
-  it("names the unclear metric, and counts the failures that did not recur", () => {
+  it("an inconclusive comparison's headline names the unclear metric, and counts the failures that did not recur", () => {
     const gone = {
       change: "vanished" as const,
       group: "yjs",
@@ -126,7 +126,7 @@ describe("a comparison without a clear result", () => {
     );
   });
 
-  it("shows no medians that contradict the change within the pairs", () => {
+  it("a comparison hides medians that contradict the change measured between paired rounds", () => {
     const { metrics, ...rest } = { ...unclear(), correctness: [] };
     const values = (effect: number) =>
       changeRows({ ...rest, metrics: [{ ...metrics[0]!, base: 25, head: 24, effect }] })[0]?.head;

@@ -10,7 +10,7 @@ import { passedLock } from "../../../fixtures/results/with-properties.ts";
 const options = { width: 110 };
 
 describe("the terminal report of a lock run", () => {
-  it("shows the violation, and leaves tolerated failures to the report", () => {
+  it("a lock run's terminal output shows the violation, and leaves tolerated failures to the full report", () => {
     const inherent = { ...overlapFinding(), check: "duplicates", class: "inherent", inherent: true };
     const text = reported(
       "terminal",
@@ -21,14 +21,14 @@ describe("the terminal report of a lock run", () => {
     expect(text).not.toContain("after a crash");
   });
 
-  it("shows ten causes and says how many more there are", () => {
+  it("the terminal report shows ten failure causes, and says how many more there are", () => {
     const findings = Array.from({ length: 30 }, (_, index) => ({ ...overlapFinding(), class: `kind ${index}` }));
     const text = renderCauses(causesOf(findings), createPaint(false), options.width);
     expect(text.match(/✗ set-nx/g)).toHaveLength(10);
     expect(text).toContain("20 more findings are in the report");
   });
 
-  it("ends with the failure, its cause, the fix and the report's path, within 80 columns and 24 lines", () => {
+  it("a failed lock run's output ends with the failure, its cause, the fix and the report's path, within 80 columns and 24 lines", () => {
     const failed = lockResult({ status: "failed", findings: [overlapFinding()] });
     const window = (result: typeof failed) =>
       reported("terminal", result, { ...options, width: 80 })
@@ -42,7 +42,7 @@ describe("the terminal report of a lock run", () => {
     expect(window(lockResult())).toMatch(/PASSED {2}No duplicates with set-nx[\s\S]+Report: /);
   });
 
-  it("shows the whole first screen of a run that passed in a window of 100 by 20", () => {
+  it("a passing lock run's output fits in 100 columns and 20 lines", () => {
     const lines = reported("terminal", passedLock(), { width: 100 }).split("\n");
     expect(lines.length).toBeLessThanOrEqual(20);
     expect(lines).toContainEqual(
@@ -52,18 +52,18 @@ describe("the terminal report of a lock run", () => {
     expect(lines.join("\n")).not.toMatch(/✗|Fix/);
   });
 
-  it("claims nothing about safety when there were no faults", () => {
+  it("a lock run's terminal report claims nothing about safety when there were no faults", () => {
     expect(reported("terminal", lockResult({ faults: false }), options)).toContain("says nothing about safety");
   });
 
-  it.each([40, 80, 110, 200])("keeps to %s columns", (width) => {
+  it.each([40, 80, 110, 200])("a lock run's terminal report fits in %s columns", (width) => {
     const failed = lockResult({ status: "failed", locks: ["set-nx", "my-lock"], findings: [overlapFinding()] });
     const lines = reported("terminal", failed, { ...options, width }).split("\n");
     const tooLong = lines.filter((line) => columns(line) > Math.max(width, 50) && !/^(Rerun|Report): /.test(line));
     expect(tooLong).toEqual([]);
   });
 
-  it("is plain text without colour and the same text with it", () => {
+  it("the terminal report has the same text with and without colour", () => {
     const plain = reported("terminal", lockResult(), options);
     const coloured = reported("terminal", lockResult(), { ...options, colour: true });
     expect(plain).not.toContain("\u001b");
@@ -72,7 +72,7 @@ describe("the terminal report of a lock run", () => {
     expect(words(coloured)).toEqual(words(plain));
   });
 
-  it("escapes terminal sequences in names, errors and notes", () => {
+  it("the terminal report escapes terminal sequences in names, errors and notes", () => {
     const text = reported("terminal", hostileLockResult(), options);
     // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what must not be there
     expect(text).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u202a-\u202e]/);

@@ -20,13 +20,13 @@ test.each(
     "an inconclusive comparison": storedComparison,
     "interleaved lock runs": () => compared(noisyLockResult({ seed: 1 }), noisyLockResult({ seed: 2 })),
   }),
-)("a pass of %s fits in 20 lines", (_, make) => {
+)("the terminal output of a passing %s run fits in 20 lines", (_, make) => {
   const result = make();
   expect(result.status).toBe("passed");
   expect(terminal.onResult(result, context).stdout.trimEnd().split("\n").length).toBeLessThanOrEqual(20);
 });
 
-test("the fuzzer's speed is shown, and affects the verdict only on request", () => {
+test("a comparison shows the CRDT fuzzer's speed, which affects the verdict only on request", () => {
   const compare = (options) => compared(atSpeed(1_000), atSpeed(100), { strict: true, ...options });
   for (const paired of [true, false])
     expect(terminal.onResult(compare({ paired }), context).stdout).toMatch(/100 schedules\/s +Not tested\n\nPASSED/);

@@ -9,7 +9,7 @@ test("a generated test contains the whole counterexample, including string array
   expect(new Function(`${constant} return counterexample;`)()).toEqual(counterexample);
 });
 
-test("texts that 0.4.0 emitted as objects of characters are read, and other objects are refused", () => {
+test("a counterexample accepts strings that 0.4.0 encoded as objects of characters, but rejects other objects", () => {
   const spread = (texts) => texts.map((text) => ({ ...text }));
   const { trial, bookkeeping } = counterexample;
   expect(parseKnown({ ...counterexample, trial: spread(trial), bookkeeping: spread(bookkeeping) })).toEqual(

@@ -47,7 +47,7 @@ test("known findings round-trip, with one entry for all faults of a property", (
 test.each([
   ["a byte order mark and CRLF", `\ufeff${edited.replaceAll("\n", "\r\n")}`],
   ["UTF-16", Buffer.from(`\ufeff${edited.replaceAll("\n", "\r\n")}`, "utf16le")],
-])("a file with %s keeps its comments, reasons and line ends", (_, content) => {
+])("appending to a known-findings file with %s keeps its comments, reasons and line endings", (_, content) => {
   const path = fileWith(content);
   addToKnownFile(path, "app", [found(["reset"])], "later");
   expect(readKnownFile(path)).toMatchObject([
@@ -61,7 +61,7 @@ test.each([
 });
 
 test.each(["", "# nothing yet", "schema: harness.known/1\nfindings:\n", '{"schema":"harness.known/1","findings":[]}'])(
-  "%j has no entries, and takes one",
+  "the known-findings file %j is read as empty, and a finding can be added to it",
   (content) => {
     const path = fileWith(content);
     expect(readKnownFile(path)).toEqual([]);
@@ -92,7 +92,7 @@ test.each([
   expect(readFileSync(path, "utf8")).toBe(content);
 });
 
-test("a file may begin with any number of comments and blank lines", () => {
+test("a known-findings file may begin with any number of comments and blank lines", () => {
   expect(readKnownFile(fileWith(`${"# a note\n\n".repeat(500)}${edited}`))).toHaveLength(2);
 });
 
@@ -104,13 +104,16 @@ test.each([
   expect(readKnownFile(fileWith(edited.replace(/\[.*\]/, written)))).toMatchObject([{ faults }]);
 });
 
-test.each(["[a +]", "[+ a]", "[a ++ b]"])("the faults %s are refused", (written) => {
-  expect(() => readKnownFile(fileWith(edited.replace(/\[.*\]/, written)))).toThrow(
-    "several joined with +, as in a + b",
-  );
-});
+test.each(["[a +]", "[+ a]", "[a ++ b]"])(
+  "the malformed fault list %s in a known-findings file is rejected",
+  (written) => {
+    expect(() => readKnownFile(fileWith(edited.replace(/\[.*\]/, written)))).toThrow(
+      "several joined with +, as in a + b",
+    );
+  },
+);
 
-test("findings share an entry only if subject, property and kind agree", () => {
+test("findings share a known-findings entry only if their tested program, property and kind are equal", () => {
   const path = fileWith();
   const others = [{ subject: "node b.js" }, { property: "check" }, { kind: "k" }].map((more) => found(["a"], more));
   addToKnownFile(path, "app", [found(["a"], { message: `${"x".repeat(201)}\nmore` }), found(["b"]), ...others], "");

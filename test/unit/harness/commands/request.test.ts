@@ -28,7 +28,7 @@ test("the rerun command shell-quotes only the arguments that need it", () => {
   expect(shellQuote("")).toBe("''");
 });
 
-test.each(["false", "0", "off"])("a flag that was switched off by %s stays off", (text) => {
+test.each(["false", "0", "off"])("the rerun command keeps a flag off if its environment variable was %s", (text) => {
   const options = resolveOptions(lockTable, [fromEnvironment(lockTable, { HARNESS_CONTROL: text })]);
   expect(replayCommand("lock", lockTable, options)).toBe("npx harness lock --no-control");
 });

@@ -60,7 +60,7 @@ function record(
   });
 }
 
-test("the result is stored before, during and after the work", async () => {
+test("a run's result is stored when it begins, while it runs, and when it ends", async () => {
   const seen: unknown[] = [];
   await record((run, warnings) => {
     seen.push(stored());
@@ -75,7 +75,7 @@ test("the result is stored before, during and after the work", async () => {
   ]);
 });
 
-test("the progress is stored every few seconds", async () => {
+test("a running command's progress is saved to its result every few seconds", async () => {
   vi.useFakeTimers({ toFake: ["performance"] });
   const phases: unknown[] = [];
   await record((run) => {
@@ -88,7 +88,7 @@ test("the progress is stored every few seconds", async () => {
   expect(phases).toEqual([undefined, "round 2", "round 2"]);
 });
 
-test("if the work throws, the result has the error and what was recorded", async () => {
+test("if a run throws, its result contains the error and the data recorded so far", async () => {
   const error = new Error("A thread died");
   const recorded = await record((_, warnings) => {
     warnings.push("one");
@@ -126,7 +126,7 @@ test.each<[string, (run: Run<"bench">) => void]>([
   expect(stored().statusReason).toBe(refusal.message);
 });
 
-test("the folder of an earlier run is never removed", async () => {
+test("a rejected run never removes an existing run folder that it was given", async () => {
   await record(refuse, { folder: createRunFolder({ out, kind: "bench" }) });
   expect(stored().statusReason).toBe(refusal.message);
 });

@@ -7,6 +7,9 @@ test.each([
   ["searching", { schedules: 1_200 }, "searching · 300 schedules, 25% · 0:06"],
   ["searching", { timeMs: 5_000 }, "searching · 300 schedules · 0:06"],
   ["measuring margins", { timeMs: 20_000 }, "measuring margins · 300 schedules · 0:06"],
-])("%s with the budget %j shows wall-clock time, not CPU time", (phase, budget, line) => {
-  expect(formatProgress(toSearchProgressState({ phase, schedules: 300, cpuMs: 10_000, budget }, 6_000))).toBe(line);
-});
+])(
+  "the progress line of the phase %s with the budget %j shows wall-clock time, not CPU time",
+  (phase, budget, line) => {
+    expect(formatProgress(toSearchProgressState({ phase, schedules: 300, cpuMs: 10_000, budget }, 6_000))).toBe(line);
+  },
+);

@@ -90,7 +90,7 @@ test.each([
   [{ FORCE_COLOR: "1" }, false, false, false],
   [{ TERM: "dumb" }, true, true, false],
   [{ TERM: "dumb", FORCE_COLOR: "1" }, true, true, true],
-])("%j, terminal %s, wanted %s: colours %s", (environment, isTty, wanted, colours) => {
+])("with the environment %j, TTY %s and --color %s, coloured output is %s", (environment, isTty, wanted, colours) => {
   expect(usesColour({ environment, isTty, wanted })).toBe(colours);
 });
 
@@ -100,6 +100,6 @@ test.each([
   [{ CI: "true" }, true, false],
   [{ CI: "false" }, true, true],
   [{ TERM: "dumb" }, true, false],
-])("%j, terminal %s: drawn in place %s", (environment, isTty, inPlace) => {
+])("with the environment %j and TTY %s, redrawing the progress line in place is %s", (environment, isTty, inPlace) => {
   expect(drawsInPlace({ environment, isTty })).toBe(inPlace);
 });

@@ -32,7 +32,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 const facts = (argv: string[], environment = {}) => codeFacts(argv, { cwd: join(folder, "head"), environment });
 
-test("a run is named by the branch and the commit of its folder, or of the module under test", () => {
+test("a result records the Git branch and commit of the working directory, or of the module under test", () => {
   const [base, head] = commits;
   expect(facts(["lock", "--lock", "set-nx"])).toEqual({ commit: head, branch: "feature", dirty: false });
   expect(facts(["lock", "--lock", "../base/lock.ts(retries=3)"])).toEqual({ commit: base, branch: null, dirty: false });

@@ -9,7 +9,7 @@ test.each([
     "my-lock.ts(retries=3, fast=true, every=2s, name='a b')",
     { place: "my-lock.ts", isFile: true, options: { retries: 3, fast: true, every: "2s", name: "a b" } },
   ],
-])("%s", (text, parsed) => {
+])("parseWorkloadText splits %s into a name or path and its options", (text, parsed) => {
   expect(parseWorkloadText(text)).toEqual(parsed);
 });
 
@@ -19,7 +19,7 @@ test("a workload option whose name ends in Ms accepts a duration unit", () => {
   expect(() => parseWorkloadText("x(renewEveryMs=soon)")).toThrow('"soon" is not a valid duration');
 });
 
-test("an option without a value is refused", () => {
+test("a lock option without a value, as in set-nx(retries), is rejected", () => {
   expect(() => parseWorkloadText("set-nx(retries)")).toThrow('"retries" is not a valid option; write name=value.');
 });
 

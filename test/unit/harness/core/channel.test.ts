@@ -65,7 +65,7 @@ function twoLinePorts(): [Port, Port] {
   return [port(there, back), port(back, there)];
 }
 
-test.each(["threads", "lines"] as const)("both sides call each other over %s", async (kind) => {
+test.each(["threads", "lines"] as const)("both ends of an RPC channel can call each other over %s", async (kind) => {
   const { calls, back, heard } = open(kind);
   expect(await Promise.all([calls.call("divide", 6, 3), calls.call("sumLater", 1, 2, 3)])).toEqual([2, 6]);
   back.notify("heard", "one");
@@ -73,32 +73,38 @@ test.each(["threads", "lines"] as const)("both sides call each other over %s", a
   expect(heard).toEqual(["one", "two"]);
 });
 
-test.each(["threads", "lines"] as const)("an error keeps its name, message and code over %s", async (kind) => {
-  const { calls } = open(kind);
-  const byZero = await calls.call("divide", 1, 0).catch((error: unknown) => error);
-  expect(byZero).toMatchObject({ name: "RangeError", message: "division by zero", code: "BY_ZERO" });
-  expect((byZero as Error).stack).toContain("channel.test.ts");
-  const refused = await calls.call("refuse").catch((error: unknown) => error);
-  expect(refused).toBeInstanceOf(HarnessError);
-  expect(refused).toMatchObject({ name: "UsageError", message: "write a number", code: "NO_NUMBER", exitCode: 64 });
-});
+test.each(["threads", "lines"] as const)(
+  "an error thrown by a remote call keeps its name, message and code over %s",
+  async (kind) => {
+    const { calls } = open(kind);
+    const byZero = await calls.call("divide", 1, 0).catch((error: unknown) => error);
+    expect(byZero).toMatchObject({ name: "RangeError", message: "division by zero", code: "BY_ZERO" });
+    expect((byZero as Error).stack).toContain("channel.test.ts");
+    const refused = await calls.call("refuse").catch((error: unknown) => error);
+    expect(refused).toBeInstanceOf(HarnessError);
+    expect(refused).toMatchObject({ name: "UsageError", message: "write a number", code: "NO_NUMBER", exitCode: 64 });
+  },
+);
 
-test("an unserializable argument or result rejects the call", async () => {
+test("an RPC call rejects if its argument or result cannot be serialized", async () => {
   const { calls } = open("threads");
   await expect(calls.call("makeFunction")).rejects.toThrow("could not be cloned");
   await expect(calls.call("divide", (() => 1) as never, 1)).rejects.toThrow("could not be cloned");
   expect(await calls.call("divide", 1, 1)).toBe(1);
 });
 
-test.each(["threads", "lines"] as const)("closing the port rejects pending and later calls over %s", async (kind) => {
-  const { calls } = open(kind);
-  const waiting = calls.call("neverReturn");
-  end?.();
-  await expect(waiting).rejects.toThrow(kind === "threads" ? "closed its message port" : "the stream ended");
-  await expect(calls.call("divide", 1, 1)).rejects.toThrow();
-});
+test.each(["threads", "lines"] as const)(
+  "closing an RPC channel's port rejects pending and later calls over %s",
+  async (kind) => {
+    const { calls } = open(kind);
+    const waiting = calls.call("neverReturn");
+    end?.();
+    await expect(waiting).rejects.toThrow(kind === "threads" ? "closed its message port" : "the stream ended");
+    await expect(calls.call("divide", 1, 1)).rejects.toThrow();
+  },
+);
 
-test("a channel that is closed twice keeps the first reason", async () => {
+test("an RPC channel that is closed twice keeps the first reason", async () => {
   const { calls } = open("threads");
   const waiting = calls.call("neverReturn");
   calls.close(new Error("it took too long"));

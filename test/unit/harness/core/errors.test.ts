@@ -8,7 +8,7 @@ test("each kind of error carries the exit code that the command ends with", () =
   expect(new UsageError("a")).toBeInstanceOf(HarnessError);
 });
 
-test("anything thrown has a message", () => {
+test("a message can be extracted from any thrown value, even one that is not an Error", () => {
   expect(messageOf(new TypeError("no such key"))).toBe("no such key");
   expect(messageOf("plain")).toBe("plain");
   expect(messageOf({ code: 3 })).toBe('{"code":3}');

@@ -39,7 +39,7 @@ beforeEach(() => {
 });
 
 describe("cacheFolder", () => {
-  it("takes HOLDFAST_CACHE, else XDG_CACHE_HOME, else the home folder", () => {
+  it("cacheFolder uses HOLDFAST_CACHE, or else XDG_CACHE_HOME, or else the home folder", () => {
     const env = { HOLDFAST_CACHE: join(base, "a/b"), XDG_CACHE_HOME: join(base, "xdg"), HOME: join(base, "home") };
     expect(cacheFolder(env)).toBe(join(base, "a/b"));
     expect(cacheFolder({ ...env, HOLDFAST_CACHE: "" })).toBe(join(base, "xdg/holdfast"));

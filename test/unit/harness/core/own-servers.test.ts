@@ -46,7 +46,7 @@ test.each([
   ["DB_HOST=db.invalid\nDB_PORT=3306", {}],
   ["DB_HOST=db.invalid\nDB_CONNECTION=mysql", {}],
   ["SMTP_HOST=mail.invalid\nPORT=3000\nREDIS_EXPORTER_PORT=9121\nREDIS_KEY=orders:2024\nA=mysql://db.invalid", {}],
-])("%j is redirected to the test servers", (text, expected) => {
+])("the server address in the .env file %j is redirected to the test servers", (text, expected) => {
   expect(redirect(projectWith({ ".env": text }))).toEqual(expected);
 });
 
@@ -86,11 +86,14 @@ test.each([
   "A=prisma+postgres://proxy.invalid/?x=1",
   "KV_REST_API_URL=https://kv.invalid",
   "A=Host=db.invalid;Database=shop",
-])("%s is refused by name, unless it is left empty", (line) => {
-  const [name] = line.split("=");
-  expect(check(projectWith({ ".env": line }))).toThrow(`${name} in .env`);
-  expect(check(projectWith({ ".env": line }, { environment: { [name]: "" } }))).not.toThrow();
-});
+])(
+  "the address %s, which cannot be redirected to a test server, is rejected unless its variable is emptied",
+  (line) => {
+    const [name] = line.split("=");
+    expect(check(projectWith({ ".env": line }))).toThrow(`${name} in .env`);
+    expect(check(projectWith({ ".env": line }, { environment: { [name]: "" } }))).not.toThrow();
+  },
+);
 
 test.each([
   ["set -a; . ./.env; psql", true],
@@ -100,12 +103,15 @@ test.each([
   ["dotenv -e .env -- prisma migrate deploy", false],
   ["node --env-file=.env migrate.js", false],
   [". ./venv/bin/activate; alembic upgrade head", false],
-])("whether the script %j lets a .env file override the environment: %s", (migrate, isRefused) => {
-  const files = { ".env": `DIRECT_URL=${OWN}`, "package.json": JSON.stringify({ scripts: { migrate } }) };
-  const checking = check(projectWith(files, { commands: ["npm run migrate"] }));
-  if (isRefused) expect(checking).toThrow("DIRECT_URL in .env");
-  else expect(checking).not.toThrow();
-});
+])(
+  "the npm script %j is rejected for letting a .env file override the test servers' addresses: %s",
+  (migrate, isRefused) => {
+    const files = { ".env": `DIRECT_URL=${OWN}`, "package.json": JSON.stringify({ scripts: { migrate } }) };
+    const checking = check(projectWith(files, { commands: ["npm run migrate"] }));
+    if (isRefused) expect(checking).toThrow("DIRECT_URL in .env");
+    else expect(checking).not.toThrow();
+  },
+);
 
 // biome-ignore-start lint/suspicious/noTemplateCurlyInString: These are references of a .env file.
 test.each([
@@ -115,7 +121,7 @@ test.each([
   ["Zq4${ABSENT:-93dk20x}", "Zq493dk20x"],
   ["Zq5\\$PART81", "Zq5$PART81"],
   ["Zq6k2810x${SESSION_SECRET}", "Zq6k2810x"],
-])("the secret %s is hidden as it is written, and as %s", (written, expanded) => {
+])("the .env secret %s is redacted both as written and in its expanded form %s", (written, expanded) => {
   const files = { ".env": `NESTED=x7$PART\nSESSION_SECRET=${written}`, ".env.local": "PART=kk29dk1" };
   learnProjectSecrets(projectWith(files).cwd);
   expect(blankSecrets(`using ${written} or ${expanded}`)).toBe("using *** or ***");
@@ -129,7 +135,7 @@ test.each([
   ["npx prisma migrate deploy", "prisma"],
   ["NODE_OPTIONS=--inspect node server.js", "a command that sets NODE_OPTIONS"],
   ['NODE_OPTIONS="$NODE_OPTIONS --inspect" node server.js', undefined],
-])("in `%s`, the programs that bypass the guard are: %s", (command, names) => {
+])("in `%s`, the programs reported as able to reach the user's real servers are: %s", (command, names) => {
   expect(describeUnguarded({ commands: [command], cwd: "/nowhere" })?.match(/: (.*) can connect/)[1]).toBe(names);
 });
 
@@ -139,6 +145,9 @@ test.each([
   ["Operation not permitted", { "/proc/sys/kernel/apparmor_restrict_unprivileged_userns": "1" }, "userns=0"],
   ["Operation not permitted", { "/proc/sys/kernel/apparmor_restrict_unprivileged_userns": "0" }, "security policy"],
   ["No space left on device", { "/proc/sys/user/max_user_namespaces": "0" }, "user.max_user_namespaces="],
-])("a private network that fails with `%s` under %j is explained", (failure, files, advice) => {
-  expect(explainNamespaceFailure(failure, (path) => files[path])).toContain(advice);
-});
+])(
+  "if creating a network namespace fails with `%s` given the system files %j, the error suggests a fix",
+  (failure, files, advice) => {
+    expect(explainNamespaceFailure(failure, (path) => files[path])).toContain(advice);
+  },
+);

@@ -6,7 +6,7 @@ const draw = (...from: Parameters<typeof randomStream>) => {
   return Array.from({ length: 20 }, () => stream.whole(0, 1_000_000));
 };
 
-test("a stream depends on its seed and its purpose alone", () => {
+test("a random stream depends only on its seed and its purpose label", () => {
   expect(draw(7, "arrivals", 1)).toEqual(draw(7, "arrivals", 1));
   const streams = [
     draw(7, "arrivals", 1),

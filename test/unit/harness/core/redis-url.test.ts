@@ -21,7 +21,7 @@ describe("parseRedisUrl", () => {
       { host: "localhost", port: 0, path: "/tmp/a b.sock", username: "ann", password: "pw", db: 4 },
     ],
     ["redis+unix:///s", { host: "localhost", port: 0, path: "/s", db: 0 }],
-  ])("reads %s", (url, address) => {
+  ])("parseRedisUrl reads %s", (url, address) => {
     expect(parseRedisUrl(url)).toEqual(address);
   });
 
@@ -43,13 +43,13 @@ describe("parseRedisUrl", () => {
     ["redis://ann@host", /a username but no password/],
     ["redis://:a%zz@host", /%25/],
     ["unix://tmp/redis.sock", /must start with \//],
-  ])("refuses %s, with the reason and the way to write it", (url, reason) => {
+  ])("parseRedisUrl rejects %s, with the reason and the expected format", (url, reason) => {
     expect(() => parseRedisUrl(url)).toThrow(UsageError);
     expect(() => parseRedisUrl(url)).toThrow(reason);
     expect(() => parseRedisUrl(url)).toThrow("unix:///path/to/socket?db=0");
   });
 
-  it("never shows the password of an address that it refuses", () => {
+  it("parseRedisUrl never shows the password of a URL that it rejects", () => {
     for (const url of ["redis://:hunter2@host/x", "redis://ann:hunter2#@host", "hunter2@host", "http://a:hunter2@h"]) {
       const refused = () => parseRedisUrl(url);
       expect(refused).toThrow(UsageError);
@@ -66,7 +66,7 @@ describe("redactRedisUrl", () => {
     ["redis://secret@host", "redis://***@host"],
     ["secret@host", "***@host"],
     ["redis://host?password=secret&db=1", "redis://host?password=***&db=1"],
-  ])("shows %s as %s", (url, shown) => {
+  ])("redactRedisUrl shows %s as %s", (url, shown) => {
     expect(redactRedisUrl(url)).toBe(shown);
   });
 });

@@ -3,16 +3,16 @@ import { runCommand } from "../../../../harness/core/run-command.ts";
 
 const sh = (script, options) => runCommand("/bin/sh", ["-c", script], options);
 
-test("a program gets its input and its folder, and its output and exit code come back unchanged", async () => {
+test("runCommand passes stdin and the working directory, and returns the output and exit code unchanged", async () => {
   const ran = await sh("cat; pwd >&2; exit 3", { input: "ä\n", cwd: "/" });
   expect(ran).toEqual({ exitCode: 3, stdout: "ä\n", stderr: "/\n" });
 });
 
-test("a given environment replaces that of this process", async () => {
+test("runCommand's env option replaces the inherited environment", async () => {
   expect((await runCommand("/usr/bin/env", [], { env: { ONLY: "1" } })).stdout).toBe("ONLY=1\n");
 });
 
-test("a missing program, a signal and a timeout have the exit codes of a shell", async () => {
+test("runCommand returns a shell's exit codes for a missing program, a signal and a timeout", async () => {
   expect(await runCommand("/no/such/program", [])).toMatchObject({
     exitCode: 127,
     stderr: expect.stringContaining("ENOENT"),
@@ -21,7 +21,7 @@ test("a missing program, a signal and a timeout have the exit codes of a shell",
   expect((await sh("trap '' TERM; exec sleep 600", { timeoutMs: 50 })).exitCode).toBe(124);
 });
 
-test("the supervisor owns the program while it runs, and this process gets no signal handler", async () => {
+test("runCommand registers its child for cleanup while it runs, and installs no signal handler", async () => {
   const handlers = process.listenerCount("SIGTERM");
   const own = vi.fn(() => process.listenerCount("SIGTERM"));
   const supervisor = { childEnv: { RUN: "r1" }, own, disown: vi.fn() };

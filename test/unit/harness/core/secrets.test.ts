@@ -14,7 +14,7 @@ test.each([
   ["as JSON inside JSON", (password: string) => JSON.stringify(JSON.stringify(password).slice(1, -1))],
   ["in a query", (password: string) => String(new URLSearchParams({ p: password })).slice(2)],
   ["percent-encoded twice", (password: string) => encodeURIComponent(encodeURIComponent(password))],
-])("a password that is known is blanked %s", (_how, spelled) => {
+])("a Redis URL's password is redacted from error messages %s", (_how, spelled) => {
   const password = 'p/a:s+s "w@rd" \\ ä^.*\n';
   parseRedisUrl(`redis://ann:${encodeURIComponent(password)}@127.0.0.1:6379`);
   const message = messageOf(new Error(`connecting to redis://ann:${spelled(password)}@127.0.0.1:6379 failed`));

@@ -4,7 +4,7 @@ import { forgetSeenSecrets, learnFields, learnHeaders } from "../../../../harnes
 
 afterEach(forgetSeenSecrets);
 
-test("cookies and credentials are hidden, and other headers and attributes are not", () => {
+test("HTTP cookies and credentials are redacted, but other headers and cookie attributes are not", () => {
   learnHeaders([
     ["authorization", "Bearer made-up-bearer"],
     ["x-api-key", "made-up-key"],

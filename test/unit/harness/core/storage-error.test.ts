@@ -14,7 +14,7 @@ import {
 const refusal = (code: string) => Object.assign(new Error(`${code}: refused, write`), { code });
 
 test.each(["ENOSPC", "EACCES", "EROFS", "EMFILE", "ENOENT", "EDQUOT"])(
-  "%s while something is written: 69, with the path and what to do",
+  "a write that fails with %s gives exit code 69, with the path and the next step",
   (code) => {
     const refused = () =>
       writing("/results/history.ndjson", () => {

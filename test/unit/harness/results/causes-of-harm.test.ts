@@ -7,7 +7,7 @@ function finding(tag, fix, causedBy) {
   return { check, class: kind, arm: "lock", count: 1, kind: "violation", evidence: [], causedBy, diagnosis };
 }
 
-test("two defects each keep their own fix, whichever caused the duplicate", () => {
+test("two lock defects each keep their own suggested fix, whichever of them caused the duplicate job", () => {
   const findings = [
     finding("exclusion: broken promise", "the renewal", "ownership: replaced"),
     finding("ownership: replaced", "the renewal"),

@@ -32,7 +32,7 @@ test.each([
   ["another kind of fault", overlap(["worker-pause"]), "failed"],
   ["another cause", overlap([DOWN], "ownership: deleted"), "failed"],
   ["an untraced finding", violated("valid grant", NO_KEY), "failed"],
-])("judges a run that has an accepted cause and %s", (_, row, status) => {
+])("known findings and comparisons agree on a run that has an accepted defect and %s", (_, row, status) => {
   const head = applyAccepted(failingOpen(row), accept(failingOpen()));
   expect(head.status).toBe(status);
   expect(compareCorrectness(failingOpen(), head).some(({ fails }) => fails)).toBe(status === "failed");
@@ -42,7 +42,7 @@ test.each([
   [undefined, [DOWN], 0],
   [undefined, [], 1],
   [[], [], 0],
-])("entries with the faults %j cover a finding with %j, with %d warnings", (faults, needed, length) => {
+])("known-findings entries with the faults %j cover a finding with %j, with %d warnings", (faults, needed, length) => {
   const entries = ["mutual exclusion", "valid grant"].map((property) => ({
     command: "explore",
     subject: "a",
@@ -58,16 +58,19 @@ test.each([
   [["add()"], "failed"],
   [["add()", "clock"], "failed"],
   [["remove()", "restart"], "failed"],
-])("after accepting replicas that diverge by add() and a restart, a failure that needs %j: %s", (needs, status) => {
-  const diverged = (...all) => ({
-    ...failingOpen(),
-    kind: "converge",
-    properties: [violated("convergence", "DIVERGED: they differ")],
-    crdts: [{ name: "a", failures: [["add()", "restart"], ...all].map((needs) => ({ oracle: "DIVERGED", needs })) }],
-  });
-  expect(applyAccepted(diverged(needs), accept(diverged())).status).toBe(status);
-});
+])(
+  "after a divergence caused by add() and a restart is accepted, a failure that needs %j gives the status %s",
+  (needs, status) => {
+    const diverged = (...all) => ({
+      ...failingOpen(),
+      kind: "converge",
+      properties: [violated("convergence", "DIVERGED: they differ")],
+      crdts: [{ name: "a", failures: [["add()", "restart"], ...all].map((needs) => ({ oracle: "DIVERGED", needs })) }],
+    });
+    expect(applyAccepted(diverged(needs), accept(diverged())).status).toBe(status);
+  },
+);
 
-test("a service's finding without a route is accepted only under its fault", () => {
+test("accepting a service's finding that has no HTTP route covers only the fault that caused it", () => {
   expect(accept({ ...simulationResult(), isWarm: true }, "app")).toMatchObject([{ faults: ["worker-kill"] }]);
 });

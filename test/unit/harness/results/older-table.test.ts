@@ -23,7 +23,7 @@ test.each([
   expect(verdictOf(withPropertyTable(stored).properties)).toBe(stored.status);
 });
 
-test("migration skips zoo results and results that already have a property table", () => {
+test("migration of old results skips those of converge --zoo and results that already have a property table", () => {
   for (const result of [passedLock(), zooResult()]) expect(withPropertyTable(result)).toBe(result);
 });
 
@@ -40,12 +40,12 @@ test("a migrated finding fails only its own lock, and others pass only if the ba
   ]);
 });
 
-test("a finding that no lock can prevent migrates to not guaranteed", () => {
+test("migrating an old result lists a failure that no lock can prevent as not guaranteed", () => {
   const { properties, limits } = withPropertyTable(lockResult({ findings: [{ ...overlapFinding(), inherent: true }] }));
   expect([verdictOf(properties), limits.length]).toEqual(["passed", 1]);
 });
 
-test("migration adds the lease expiry caveat for a lock without fencing", () => {
+test("migrating an old result adds the lease expiry caveat for a lock without fencing", () => {
   const limits = (change) => withPropertyTable({ ...lockResult(), trials: [{ ...shortLeaseTrial, ...change }] }).limits;
   expect(limits({})[0].message).toMatch(/Renew the lock while the job runs, and use fencing tokens\.$/);
   expect(limits({ renewed: true })[0].message).toMatch(/\. Use fencing tokens\.$/);

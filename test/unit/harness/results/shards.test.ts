@@ -4,7 +4,7 @@ import { assertSameRun, completeShards } from "../../../../harness/results/shard
 const part = (index: number, count: number, source = `part-${index + 1}`) => ({ shard: { index, count }, source });
 
 describe("shards to merge", () => {
-  test("are sorted by index", () => {
+  test("shards to merge are sorted by index", () => {
     expect(completeShards([part(2, 3), part(0, 3), part(1, 3)]).map(({ source }) => source)).toEqual([
       "part-1",
       "part-2",
@@ -19,11 +19,11 @@ describe("shards to merge", () => {
     [[part(0, 20)], /and 11 more are missing/],
     [[part(0, 2), part(1, 2), part(1, 2, "copy")], /Shard 2\/2 is given twice: part-2 and copy/],
     [[part(0, 2), part(1, 3)], /shard 1\/2 and part-2 is shard 2\/3. The number of shards must be the same/],
-  ])("%j is refused", (parts, message) => {
+  ])("merging the invalid set of shards %j is rejected", (parts, message) => {
     expect(() => completeShards(parts)).toThrow(message);
   });
 
-  test("must have the same settings, and the error names the first difference", () => {
+  test("shards to merge must have the same settings, and the error names the first difference", () => {
     const parts = [
       { source: "a", seed: 1, ops: undefined },
       { source: "b", seed: 2, ops: 60 },

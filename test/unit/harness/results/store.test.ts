@@ -31,14 +31,14 @@ const plan = planOf();
 const early = assembleLockResult({ plan, armRounds: [] }, {}, { ...meta, interrupted: "not yet run" });
 
 describe("run folder", () => {
-  test("is named by kind, UTC time and a short id", () => {
+  test("a run folder is named by kind, UTC time and a short id", () => {
     const first = createRunFolder({ out: join(out, "deep", "er"), kind: "lock", startedAt });
     expect(first.id).toMatch(/^lock-20260102T030405Z-[0-9a-f]{6}$/);
     expect(first.path).toBe(join(out, "deep", "er", first.id));
     expect(readdirSync(first.path)).toEqual([]);
   });
 
-  test("latest points to the newest readable run, and a run that never started leaves no folder", () => {
+  test("the symlink latest points to the newest readable run, and a run that never started leaves no folder", () => {
     const latest = () => readlinkSync(join(out, "latest"));
     const first = createRunFolder({ out, kind: "lock", startedAt });
     expect(latest).toThrow(/ENOENT/);
@@ -54,7 +54,7 @@ describe("run folder", () => {
     expect(readdirSync(out)).toEqual([]);
   });
 
-  test("stores the plan deterministically, and returns its hash", () => {
+  test("a run folder stores the plan deterministically, and returns its hash", () => {
     const folder = createRunFolder({ out, kind: "lock", startedAt });
     const { file, sha256: hash } = folder.writePlan(plan);
     const text = readFileSync(join(folder.path, file), "utf8");
@@ -62,7 +62,7 @@ describe("run folder", () => {
     expect(hash).toBe(sha256(text));
   });
 
-  test("stores each phase's result atomically, leaving no partial file", () => {
+  test("a run folder stores each phase's result atomically, leaving no partial file", () => {
     const folder = createRunFolder({ out, kind: "lock", startedAt });
     folder.writeResult(early);
     expect(readResult(folder.path)).toMatchObject({ status: "interrupted", statusReason: "Not yet run." });
@@ -71,7 +71,7 @@ describe("run folder", () => {
     expect(readdirSync(folder.path)).toEqual(["result.json"]);
   });
 
-  test("refuses a result with NaN or Infinity rather than write it", () => {
+  test("serializing a result throws if it contains NaN or Infinity", () => {
     for (const durationMs of [Number.NaN, Number.POSITIVE_INFINITY]) {
       expect(() => resultText({ ...early, durationMs })).toThrow();
     }
@@ -94,7 +94,7 @@ describe("run folder", () => {
 });
 
 describe("reading results", () => {
-  test("a missing file, invalid JSON, another document and a damaged result each get a specific error", () => {
+  test("when a result is read, a missing file, invalid JSON, another document and a damaged result each get a specific error", () => {
     expect(() => readResult(join(out, "nothing"))).toThrow(/There is no result at .*nothing/);
     expect(() => parseResult("{", "r.json")).toThrow(/r\.json cannot be read as a result/);
     expect(() => parseResult("{}", "r.json")).toThrow(/r\.json is not a result: it is a document without the "schema"/);
@@ -116,7 +116,7 @@ describe("checking a stored run again", () => {
     ...execution({ worker: 2, attempt: 2, acquire: [90, 100], release: [300] }),
   ];
 
-  test("recovers an interrupted run's findings from its journals, and keeps it interrupted", async () => {
+  test("rechecking an interrupted run recovers its findings from its journals, and keeps it interrupted", async () => {
     const folder = createRunFolder({ out, kind: "lock", startedAt });
     folder.writePlan(plan);
     folder.writeResult(early);
@@ -166,7 +166,7 @@ describe("checking a stored run again", () => {
       return (await recheck(folder.path, [])).result;
     };
 
-    test("a complete history causes no warning", async () => {
+    test("rechecking a stored run with a complete history gives no warning", async () => {
       expect((await checked(`${lines.join("\n")}\n`)).statusReason).not.toContain("history");
     });
 
@@ -176,15 +176,18 @@ describe("checking a stored run again", () => {
       [`${events.join("\n")}\n`, "its first line is missing"],
       [`${lines.join("\n")}\n{"atNs":7`, "its last line was cut off"],
       [`${lines.slice(0, -1).join("\n")}\n`, `it has only ${events.length - 1} of the run's ${events.length} events`],
-    ])("a damaged history gives UNKNOWN with a reason and no findings: %#", async (text, reason) => {
-      const result = await checked(text);
-      expect(result).toMatchObject({ status: "unknown", findings: [] });
-      expect(result.statusReason).toContain(reason);
-      expect(headline(result)).toBe("No verdict.");
-    });
+    ])(
+      "rechecking a stored run with a damaged history gives UNKNOWN with a reason and no findings: %#",
+      async (text, reason) => {
+        const result = await checked(text);
+        expect(result).toMatchObject({ status: "unknown", findings: [] });
+        expect(result.statusReason).toContain(reason);
+        expect(headline(result)).toBe("No verdict.");
+      },
+    );
   });
 
-  test("a plan that is broken or missing is named", async () => {
+  test("reading a stored run whose plan is damaged or missing gives an error that names the file", async () => {
     const folder = createRunFolder({ out, kind: "lock", startedAt });
     await expect(readStoredRun(folder.path)).rejects.toThrow(/There is no plan at .*plan\.json/);
     writeFileSync(join(folder.path, "plan.json"), JSON.stringify({ ...plan, ack: "sometimes" }));

@@ -15,7 +15,7 @@ describe("lock runs of one round each", () => {
   const runs = [oneRound(1), oneRound(2), oneRound(3)] as const;
   const united = uniteRounds([...runs]) as LockResult;
 
-  it("merge into one valid result with a round for each run", () => {
+  it("single-round lock runs merge into one valid result with a round for each run", () => {
     expect(resultSchema.safeParse(united).error).toBeUndefined();
     expect(united.plan.rounds).toBe(3);
     expect(armOf(united).rounds.map(({ round }) => round)).toEqual([1, 2, 3]);
@@ -25,13 +25,13 @@ describe("lock runs of one round each", () => {
     expect(new Set(united.faults.map(({ round }) => round))).toEqual(new Set([1, 2, 3]));
   });
 
-  it("have their counts summed exactly", () => {
+  it("merging lock runs sums their job counts exactly", () => {
     const offered = runs.reduce((sum, run) => sum + armOf(run).jobs.offered, 0);
     expect(armOf(united).jobs.offered).toBe(offered);
     expect(armOf(united).acquire.count).toBe(runs.reduce((sum, run) => sum + armOf(run).acquire.count, 0));
   });
 
-  it("merge into the same latency distribution as a single recording", () => {
+  it("single-round lock runs merge into the same latency distribution as a single recording", () => {
     const withValues = (values: number[]): LockResult => {
       const run = oneRound(1);
       const arm = armOf(run);
@@ -46,7 +46,7 @@ describe("lock runs of one round each", () => {
     expect(latencyAtPercentiles(armOf(both).acquire.hdr, places)).toEqual(latencyAtPercentiles(whole.hdr, places));
   });
 
-  it("keep the worst status, and sum the findings of each kind", () => {
+  it("merging lock runs keeps the worst status, and sums the findings of each kind", () => {
     const failed = (seed: number) => oneRound(seed, { status: "failed", findings: [overlapFinding()] });
     const result = uniteRounds([oneRound(1), failed(2), failed(3)]) as LockResult;
     expect(result).toMatchObject({ status: "failed", findings: [{ check: "exclusion", count: 8 }] });
@@ -55,7 +55,7 @@ describe("lock runs of one round each", () => {
 });
 
 describe("convergence runs", () => {
-  it("merge with one speed sample per run, and without duplicate failures", () => {
+  it("runs of harness converge merge with one speed sample per run, and without duplicate failures", () => {
     const united = uniteRounds([convergeResult(), convergeResult()]);
     expect(united.kind === "converge" && united.crdts[0]?.speeds).toHaveLength(2);
     const failed = failedConvergeResult();
@@ -67,7 +67,7 @@ describe("convergence runs", () => {
   });
 });
 
-it("benchmarks get a round from each run", () => {
+it("merging runs of harness bench gives each benchmark one round per run", () => {
   const united = uniteRounds([benchResult(), benchResult(), benchResult()]);
   expect(united.kind === "bench" && united.benchmarks.every(({ rounds }) => rounds.length === 3)).toBe(true);
 });

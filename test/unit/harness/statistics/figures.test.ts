@@ -57,11 +57,11 @@ describe("is a lock worth it", () => {
     expect(worthIt(10, 1000)).toBe(true);
   });
 
-  test("keys with a single job have no contention", () => {
+  test("lockWorthIt reports no contention if each key has a single job", () => {
     expect(lockWorthIt({ jobTimesMs: [50], jobsPerKey: [1, 1, 1], overMs: 1000 }).productPerKey).toBe(0);
   });
 
-  test("there is no lock advice without measurements", () => {
+  test("lockWorthIt makes no recommendation without measured jobs", () => {
     expect(lockWorthIt({ jobTimesMs: [], jobsPerKey: [], overMs: 1000 })).toMatchObject({
       product: null,
       worthIt: null,
@@ -77,7 +77,7 @@ test("the suggested TTL is 1.5 times the p99.9 job time", () => {
   expect(ttlAdvice([])).toEqual({ jobTimeP999Ms: null, suggestedTtlMs: null });
 });
 
-test("rounds for a comparison: 9 for 7 gated metrics, 10 for 14, 1 for none", () => {
+test("a comparison needs 9 rounds to test 7 metrics, 10 for 14, and 1 for none", () => {
   expect(roundsForComparison(7)).toBe(9);
   expect(roundsForComparison(14)).toBe(10);
   expect(roundsForComparison(0)).toBe(1);

@@ -5,7 +5,7 @@ import { latencyAtPercentiles, mergeLatencies, summariseLatencies } from "../../
 
 const milliseconds = (...values: number[]) => values.map((value) => value * 1e6);
 
-test("percentiles of known values, within the three digits that the histogram keeps", () => {
+test("summariseLatencies returns the percentiles of known values to three significant digits", () => {
   const summary = summariseLatencies(Array.from({ length: 1000 }, (_, index) => (index + 1) * 1e6));
   expect(summary.count).toBe(1000);
   for (const [field, expected] of [
@@ -32,7 +32,7 @@ test("merged histograms equal the histogram of all values", () => {
   expect(mergeLatencies(parts)).toEqual(summariseLatencies(values));
 });
 
-test("the encoding is the one that HdrHistogram's plain implementation writes, with a conversion ratio of 1", () => {
+test("a latency histogram's encoding is the one that HdrHistogram's plain implementation writes, with a conversion ratio of 1", () => {
   const plain = build({
     lowestDiscernibleValue: 1,
     highestTrackableValue: 86_400e9,
@@ -55,7 +55,7 @@ test("latencies outside the histogram's range are clamped", () => {
   expect(summary.maxMs! / 86_400_000).toBeCloseTo(1, 2);
 });
 
-test("latencies rise with the percentile", () => {
+test("latencyAtPercentiles returns latencies that rise with the percentile", () => {
   const { hdr } = summariseLatencies(milliseconds(1, 2, 3, 4, 100));
   const curve = latencyAtPercentiles(hdr, [0, 50, 90, 100]).map(({ valueMs }) => Math.round(valueMs));
   expect(curve).toEqual([1, 3, 100, 100]);

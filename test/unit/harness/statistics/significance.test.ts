@@ -79,7 +79,7 @@ describe("the shift between two samples", () => {
     );
   });
 
-  it("finds a shift of the whole sample", () => {
+  it("the estimated shift between two samples equals the constant added to every value", () => {
     const first = [1, 2, 3, 4, 5, 6, 7, 8];
     const second = first.map((value) => value + 10);
     expect(shiftBetween(first, second).estimate).toBe(10);

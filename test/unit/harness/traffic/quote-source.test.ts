@@ -10,7 +10,7 @@ test.for([
   ["const options = { password: env.PW || 'abc' };", "|| '***' }"],
   ['const apiKey: string = "abc";', '= "***";'],
   ['const key = "orders", lockKey = "lock:orders";', 'key = "orders", lockKey = "lock:orders";'],
-])("the line %s is quoted with %s", ([line, shown]) => {
+])("when a report quotes the source line %s, secret redaction leaves %s", ([line, shown]) => {
   const cwd = mkdtempSync(join(tmpdir(), "holdfast-quote-"));
   onTestFinished(() => rmSync(cwd, { recursive: true }));
   writeFileSync(join(cwd, "a.ts"), line);

@@ -35,13 +35,13 @@ test.each<[string, string, RunResult, RunResult]>([
   ["a lock with fewer rounds", "Not tested", brokenLock, shortLock],
   ["a lock with fewer parts", "Not tested", { ...brokenLock, parts: { planned: 9, done: 5, shown: 5 } }, lock],
   ["a cell without a verdict", "Not tested", matrix("broke"), matrix("unknown")],
-])("a failure of the base, against %s: %s", (_, word, base, head) => {
+])("compared with %s, a failure of the base run is reported as %s", (_, word, base, head) => {
   const result = compared(base, head, { paired: false, strict: true });
   expect(new Set(changeRows({ ...result, metrics: [] }).map((row) => row.word))).toEqual(new Set([word]));
   if (word === "Not tested") expect(result.status).toBe("unknown");
 });
 
-test("a matrix cell that never failed is not reported as fixed", () => {
+test("a comparison does not report a lock scenario as fixed if it never failed", () => {
   expect(compared(matrix("unknown"), matrix("held")).correctness).toEqual([]);
   expect(compared(matrix("held"), matrix("unknown")).correctness).toMatchObject([{ change: "unknown" }]);
 });
@@ -50,7 +50,7 @@ test.each<[string, string, RunResult]>([
   ["explore", "unknown", search(1)],
   ["converge", "unknown", convergeResult()],
   ["lock", "passed", lock],
-])("a head of %s without a verdict is %s, and never passes with --strict", (_, status, base) => {
+])("comparing a head run of %s that has no verdict gives %s, and never passes with --strict", (_, status, base) => {
   const head = { ...base, status: "unknown" as const };
   expect(compared(base, head, { paired: false })).toMatchObject({ verdict: "inconclusive", status });
   expect(compared(base, head, { paired: false, strict: true }).status).toBe("unknown");
@@ -75,26 +75,29 @@ test.each([
   [withJobs({ lost: 2 }), ["appeared! set-nx: Jobs were lost: none → 2"]],
   [withJobs({ duplicated: 5, inherentDuplicates: 2 }), ["appeared! set-nx: Jobs ran more than once: none → 3"]],
   [withJobs({ duplicated: 2, inherentDuplicates: 2 }), []],
-])("lists a lock's new failures: %#", (head, expected) => {
+])("a comparison lists a lock's new failures: %#", (head, expected) => {
   expect(rows(lock, head)).toEqual(expected);
 });
 
 test.each([
   [{ lost: 1 }, "lost work", "Jobs were lost"],
   [{ duplicated: 1 }, "duplicates", "Jobs ran more than once"],
-])("the job count %j gets its own row only if none of the lock's findings reports it", (jobs, check, what) => {
-  const hasRow = (...findings) => rows(lock, withJobs(jobs, findings)).some((row) => row.includes(`: ${what}:`));
-  expect(hasRow(finding(), finding({ check }))).toBe(false);
-  expect(hasRow(finding(), finding({ check, arm: "none" }))).toBe(true);
-});
+])(
+  "in a comparison, the job count %j gets its own row only if none of the lock's findings reports it",
+  (jobs, check, what) => {
+    const hasRow = (...findings) => rows(lock, withJobs(jobs, findings)).some((row) => row.includes(`: ${what}:`));
+    expect(hasRow(finding(), finding({ check }))).toBe(false);
+    expect(hasRow(finding(), finding({ check, arm: "none" }))).toBe(true);
+  },
+);
 
-test("a duplicate that no lock can prevent does not hide others, and duplicates of a baseline are expected", () => {
+test("in a comparison, an unpreventable duplicate job does not hide others, and the no-lock baseline's duplicates are ignored", () => {
   expect(rows(lock, withJobs({ duplicated: 1 }, [finding({ check: "duplicates", inherent: true })]))).toHaveLength(1);
   const baselines = (duplicated) => ({ ...lock, arms: withJobs({ duplicated }, [], "none").arms.slice(0, -1) });
   expect(rows(baselines(0), baselines(9))).toEqual([]);
 });
 
-test("a failure counts as fixed only if each of its faults was injected again", () => {
+test("in a comparison, a failure counts as fixed only if each of its faults was injected again", () => {
   const base = withFindings(finding());
   expect(rows(base, base)).toEqual(["remained set-nx: c: k: once → once"]);
   expect(rows(base, lock)).toEqual(["vanished set-nx: c: k: once → none"]);
@@ -104,7 +107,7 @@ test("a failure counts as fixed only if each of its faults was injected again", 
   expect(rows({ ...base, faults: missed }, { ...lock, faults: missed })[0]).toMatch(/^vanished/);
 });
 
-test("locks are told apart by name, unless each side has one", () => {
+test("a comparison matches findings by lock name, unless each run has only one lock", () => {
   const run = (locks, arm) => ({ ...lockResult({ rounds: 1, locks }), findings: [finding({ arm })] });
   const changes = (base, head) => rows(base, head).map((row) => row.split(":")[0]);
   expect(changes(run(["a"], "a"), run(["b"], "b"))).toEqual(["remained b"]);
@@ -113,7 +116,7 @@ test("locks are told apart by name, unless each side has one", () => {
   expect(changes(run(["b"], "b"), run(["a", "b"], "a"))).toEqual(["vanished b", "appeared! a"]);
 });
 
-test("results of programs without trials are compared by check and class", () => {
+test("old results of harness app, which record no fault per finding, are compared by check and finding class", () => {
   const older = (...findings) => ({ ...appResult(), trials: undefined, findings });
   const lost = finding({ arm: "app", count: 2, evidence: [] });
   expect(rows(older(lost), { ...appResult(), findings: [{ ...lost, class: "other" }] })).toEqual([
@@ -122,7 +125,7 @@ test("results of programs without trials are compared by check and class", () =>
   ]);
 });
 
-test("a defect counts as fixed only if the head's search ran as far, with the same faults", () => {
+test("in a comparison, a defect counts as fixed only if the head's search ran as far, with the same faults", () => {
   const base = { ...exploreResult(), config: { skipFaults: ["worker-kill"] } };
   const change = (schedules, skipFaults, findings = []) =>
     rows(base, { ...search(schedules), config: { skipFaults }, findings })[0]!.replace(/ .*: /, " ");
@@ -132,7 +135,7 @@ test("a defect counts as fixed only if the head's search ran as far, with the sa
     expect(unsure).toBe("unknown found → not tested there");
 });
 
-test("a divergence counts as fixed only if its schedule ran again", () => {
+test("in a comparison, a divergence counts as fixed only if its schedule ran again", () => {
   const run = (...crdts) => ({ kind: "converge", status: "passed", crdts });
   const crdt = (schedules, more = {}) => ({ name: "a", schedules, failed: {}, failures: [], ...more });
   const failures = [
@@ -172,12 +175,15 @@ test.each([
   [true, undefined, "broke", undefined],
   [true, "broke", "held", "appeared!"],
   [true, "held", "broke", "vanished"],
-])("a cell of a lock that is broken on purpose (%s), from %s to %s: %s", (onPurpose, was, is, change) => {
-  const expected = change ? [`${change} a: s0: ${was ?? "not run"} → ${is}`] : [];
-  expect(rows(cells(onPurpose, was), cells(onPurpose, is))).toEqual(expected);
-});
+])(
+  "for a lock that is deliberately broken (%s), a matrix verdict that goes from %s to %s is reported as %s",
+  (onPurpose, was, is, change) => {
+    const expected = change ? [`${change} a: s0: ${was ?? "not run"} → ${is}`] : [];
+    expect(rows(cells(onPurpose, was), cells(onPurpose, is))).toEqual(expected);
+  },
+);
 
-test("a compared matrix cell lists its failed checks", () => {
+test("a comparison of matrices lists the checks that a lock failed in a scenario", () => {
   const head = cells(false, "broke");
   head.cells[0].checks = ["x", "y"];
   expect(rows(cells(false), head)[0]).toContain("a: s0 (x, y):");
@@ -189,7 +195,7 @@ test.each([
     "The head run did not include 5 matrix cells that failed in the base run: a in s2, a in s3, a in s4, a in s5, a in s6.",
   ],
   [7, expect.stringMatching(/a in s6, and 2 more\.$/)],
-])("%d broken cells that did not run again are a warning", (count, warning) => {
+])("a comparison warns of %d failed lock scenarios that the head did not rerun", (count, warning) => {
   const base = { ...matrixResult(), ...cells(false, "broke", "held", ...Array(count).fill("broke")) };
   const head = { ...matrixResult(), ...cells(false, "broke") };
   expect(compared(base as never, head as never).warnings).toEqual([warning]);

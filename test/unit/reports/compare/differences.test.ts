@@ -33,7 +33,7 @@ test.each([
   ["simulation", "bail", "bail"],
   ["app", "bailLater", "bailLater!"],
   ["app", "neverbail", "neverbail!"],
-])("in runs of %s, another %s is %s", (kind, key, expected) => {
+])("when runs of %s are compared, a different value of the option %s is %s", (kind, key, expected) => {
   const [base, head] = [results[kind], withOption(results[kind], key, "other")];
   expect([names(base, head), names(head, base)]).toEqual(Array(2).fill(expected ? [expected] : []));
   expect(names(base, head, () => true)).toEqual([]);
@@ -54,11 +54,11 @@ test.each([
   ["CPU", lock, on({ cpu: "other" })],
   ["cores", lock, on({ cores: 99 })],
   [undefined, on({ node: "20.1.0", redis: { version: "7.2.0" } }), on({ node: "20.9.0", redis: { version: "7.4.1" } })],
-])("detects a difference between two runs: %s", (expected, base, head) => {
+])("a comparison detects a difference between two runs: %s", (expected, base, head) => {
   expect(names(base, head)).toEqual(expected ? [expected] : []);
 });
 
-test("a difference shows both values, and the refusal lists only blocking differences", () => {
+test("a comparison shows both values of each differing setting, and its rejection lists only the blocking ones", () => {
   const base = { ...withOption(lock, "keys", null), tool: { version: "1" } };
   const head = { ...withOption(withOption(lock, "keys", [1]), "x", "y"), tool: { version: "2", commit: "c" } };
   const differences = differencesOf(base, head);
@@ -77,12 +77,12 @@ test.each([
   [{ generator: 1, replay: "converge" }, "regions"],
   [{ generator: 1, replay: "converge --regions 3" }, "regions!"],
   [{ generator: 2, replay: "converge" }, "regions!"],
-])("three regions in a result with %j, against the default: %s", (more, expected) => {
+])("comparing a stored --regions 3 (with %j) against the default reports the difference as %s", (more, expected) => {
   const head = withOption(converge, "regions", undefined);
   expect(names({ ...withOption(converge, "regions", 3), ...more }, head)).toContain(expected);
 });
 
-test("different machines cause a warning, except in virtual time", () => {
+test("comparing runs from different machines gives a warning, except in virtual time", () => {
   const head = on({ cpu: "other", cores: 99 });
   const warnings = (base, other) => compared(base, other, stored).warnings.map((text) => /\((\w+):/.exec(text)[1]);
   expect(warnings(lock, head)).toEqual(["CPU", "cores"]);
@@ -92,7 +92,7 @@ test("different machines cause a warning, except in virtual time", () => {
   expect(warnings(simulate(lock), { ...simulate(head), seed: 1 })).toEqual([]);
 });
 
-test("locks are paired by name, unless each side has only one", () => {
+test("a comparison pairs metrics by lock name, unless each run has only one lock", () => {
   const run = (...locks) => lockResult({ rounds: 1, locks });
   const pairs = (base, head) => {
     const { metrics, spectra } = compared(base, head, stored);
@@ -108,7 +108,7 @@ test("locks are paired by name, unless each side has only one", () => {
   for (const sides of [pairs(lock, silent), pairs(silent, lock)]) expect(sides).not.toContain("set-nx: acquire");
 });
 
-test("judged metrics come first, the worst at the top", () => {
+test("a comparison lists the tested metrics first, with the worst at the top", () => {
   const benchmark = (name, rounds) => ({ group: "g", name, unit: "ms", better: "lower", p50: 1, rounds });
   const run = (values) => ({
     ...app,
@@ -149,12 +149,12 @@ test("the comparison carries the evidence of new findings only, and of at most 4
   }
 });
 
-test("a swept option's configured value does not count as a difference", () => {
+test("a comparison ignores the configured value of the option that --sweep varies", () => {
   const sweep = (workers) => ({ ...lock, config: { ...lock.config, workers }, sweep: { of: "workers", points: [] } });
   expect(compared(sweep(4), sweep(2), stored).differences).toEqual([]);
 });
 
-test("sweeps of one option are shown side by side, whatever the length of their rounds", () => {
+test("two --sweep runs over the same option are compared side by side, even if their round lengths differ", () => {
   const sweep = (of, roundMs) => ({ ...lock, plan: { ...lock.plan, roundMs }, sweep: { of, points: [] } });
   const [base, head] = [sweep("keys", 1), sweep("keys", 2)];
   expect(compared(base, head, stored)).toMatchObject({

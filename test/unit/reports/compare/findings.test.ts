@@ -24,7 +24,7 @@ test.each([
   ["the property was not tested", passedApp({}, "not tested"), ["Not tested"]],
   ["it has another class", appWith({ class: "other" }), ["In both"]],
   ["another fault did the harm", appWith({ fault: "reset" }), ["New failure", "Fixed"]],
-])("classifies an app finding of the base run if, in the head run, %s", (_, head, expected) => {
+])("a comparison classifies an app finding of the base run if, in the head run, %s", (_, head, expected) => {
   expect([...new Set(words(app, head))]).toEqual(expected);
 });
 
@@ -49,7 +49,7 @@ test.each([
   ["an older result lacks the fault", passedSearch(["reset"], { struck: undefined }), "Not tested"],
   ["the fault struck at each kind of command", passedSearch(["worker-kill"]), "Fixed"],
   ["it struck at some", passedSearch(["worker-kill"], { covered: covered(["worker-kill"], 1) }), "Not tested"],
-])("classifies a simulation finding of the base run if, in the head run, %s", (_, head, word) => {
+])("a comparison classifies a simulation finding of the base run if, in the head run, %s", (_, head, word) => {
   expect(words(search, head)).toEqual([word]);
 });
 
@@ -63,7 +63,7 @@ test("a finding that the base did not test for fails the comparison, unless it i
 
 const rows = (base, head) => compared(base, head, { paired: false }).correctness;
 
-test("a row names the finding once, with its state on each side", () => {
+test("a comparison lists each finding once, with its state in the base and the head run", () => {
   const row = { group: "app", what: '"exactly once" (duplicates) with worker-stop', fails: false };
   const twice = { ...app, findings: [...app.findings, ...app.findings] };
   const moved = (result) => ({ ...result, program: ["node", "head/worker.js"] });
@@ -75,13 +75,13 @@ test("a row names the finding once, with its state on each side", () => {
   ]);
 });
 
-test("a finding that needs an extra fault is not new, but one that no longer needs any fault is", () => {
+test("in a comparison, a finding that needs an extra fault is not new, but one that no longer needs any fault is", () => {
   const anyFault = appWith({ fault: null });
   expect(rows(anyFault, app)).toMatchObject([{ change: "remained" }]);
   expect(rows(app, anyFault)).toMatchObject([{ change: "remained" }, { change: "appeared" }]);
 });
 
-test("simulations are told apart by name, unless each side has one", () => {
+test("a comparison matches simulations by name, unless each run has only one", () => {
   const named = (simulation, result) => ({ ...result, simulation });
   const passed = passedSearch(["worker-kill"]);
   const suite = (...simulations) => ({ ...search, simulations });

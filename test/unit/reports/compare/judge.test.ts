@@ -28,11 +28,11 @@ describe("eight pairs of rounds", () => {
     [111, "higher", "improved"],
     [90, "higher", "regressed"],
     [92, "higher", "unchanged"],
-  ])("100 against %d, where %s is better, is %s", (value, better, verdict) => {
+  ])("a metric that goes from 100 to %d, where %s is better, is judged %s", (value, better, verdict) => {
     expect(judge(pair(flat(8), near(8, value), { better }))).toMatchObject({ verdict, note: null, looksWorse: false });
   });
 
-  test("give the medians, the change, its interval and the p-values", () => {
+  test("comparing eight pairs of rounds gives a metric's medians, change, interval and p-values", () => {
     const metric = judge(pair(flat(8), near(8, 150), { overall: 7 }));
     expect(metric).toMatchObject({ name: "a: p90", gated: true, base: 100, threshold: 0.1, isRange: undefined });
     expect([metric.p, metric.pAdjusted]).toEqual([2 / 256, 2 / 256]);
@@ -44,7 +44,7 @@ describe("eight pairs of rounds", () => {
     [[50, 200, 60, 190, 70, 180, 80, 170]],
     [[99, 98, 101, 102, 130, 135, 140, 100.5]],
     [[101, 102, 99, 98, 70, 75, 72, 99.5]],
-  ])("%j are too noisy", (head) => {
+  ])("a metric whose head rounds are %j is inconclusive because of noise", (head) => {
     expect(judge(pair(flat(8), head))).toMatchObject({
       verdict: "inconclusive",
       note: "too noisy to tell",
@@ -52,13 +52,13 @@ describe("eight pairs of rounds", () => {
     });
   });
 
-  test("the floor of a metric raises its threshold", () => {
+  test("a metric's minimum absolute change raises its relative regression threshold", () => {
     expect(judge(pair(flat(8), near(8, 140), { floor: 50 }))).toMatchObject({ threshold: 0.5, verdict: "unchanged" });
     expect(judge(pair(flat(8, 0), flat(8, 0), { floor: 50 })).threshold).toBe(0.1);
   });
 });
 
-test("only rounds that both sides have form pairs, in their order and without the warm-up", () => {
+test("a comparison pairs only the rounds that both runs have, in order and without the warm-up", () => {
   const rounds = (...numbers) => ({ rounds: new Map(numbers.map((round) => [round, 10 * round])) });
   const uneven = pair([], [], rounds(4, 2, 1, 3), rounds(1, 4, 5, 2));
   expect(judge(uneven, { ...paired, warmupRounds: 1 })).toMatchObject({ baseRounds: [20, 40], headRounds: [20, 40] });
@@ -73,13 +73,13 @@ test.each([
   [stored, 1, 4],
   [stored, 2, 5],
   [simulated, 2, 2],
-])("with %j, %d metrics need %d rounds", (options, metrics, needed) => {
+])("with the options %j, comparing %d metrics needs %d rounds", (options, metrics, needed) => {
   const tested = flat(metrics).map((_, index) => pair(flat(3 + index), flat(3 + index)));
   const untested = pair([1], [1], { gated: false });
   expect(judgeMetrics([...tested, untested] as never, options).rounds).toEqual({ base: 3, head: 3, needed });
 });
 
-test("six pairs are enough for one metric, and not for two", () => {
+test("six pairs of rounds can show a significant regression if one metric is tested, but not if two are", () => {
   const slower = pair(flat(6), near(6, 150));
   expect(judge(slower).verdict).toBe("regressed");
   expect(judgeMetrics([slower, slower] as never, paired).metrics[0]).toMatchObject({
@@ -89,7 +89,7 @@ test("six pairs are enough for one metric, and not for two", () => {
 });
 
 describe("stored runs of a real machine", () => {
-  test("show the range of their rounds, and each run's overall value", () => {
+  test("a comparison of stored runs shows the range of their rounds, and each run's overall value", () => {
     const metric = judge(pair([100, 200], [300, 400], { overall: 7 }), stored);
     expect(metric).toMatchObject({ isRange: true, base: 7, head: 7 });
     expect([metric.lo, metric.hi]).toEqual([expect.closeTo(0.5), expect.closeTo(3)]);
@@ -99,7 +99,7 @@ describe("stored runs of a real machine", () => {
     [150, "regressed"],
     [900, "regressed"],
     [50, "improved"],
-  ])("100 against %d only looks %s without --gate-unpaired", (value, verdict) => {
+  ])("between stored runs, a change from 100 to %d only looks %s unless --gate-unpaired is set", (value, verdict) => {
     const changed = pair(near(8, 100), near(8, value));
     expect(judge(changed, stored)).toMatchObject({
       verdict: "inconclusive",
@@ -115,11 +115,14 @@ test.each([
   [[100, 100], [199, 300], false],
   [[100], [900], false],
   [[100, 100], [900], false],
-])("too few rounds, %j against %j: looks worse is %s", (base, head, looksWorse) => {
-  expect(judge(pair(base, head), stored)).toMatchObject({ note: "not enough rounds", looksWorse });
-});
+])(
+  "with too few rounds for a test, a metric that goes from %j to %j is flagged as looking worse: %s",
+  (base, head, looksWorse) => {
+    expect(judge(pair(base, head), stored)).toMatchObject({ note: "not enough rounds", looksWorse });
+  },
+);
 
-test("too few pairs have no interval", () => {
+test("a metric's change has no confidence interval if there are too few pairs of rounds", () => {
   expect(judge(pair([100, 100], [900, 901]))).toMatchObject({ verdict: "inconclusive", lo: null, hi: null });
 });
 
@@ -134,7 +137,7 @@ test.each([
   [[221], "regressed", "far beyond the threshold"],
   [[219], "inconclusive", "not enough rounds"],
   [[230, 9_000], "regressed", "far beyond the threshold"],
-])("in virtual time, 100 against %j is %s", (head, verdict, note) => {
+])("in virtual time, a metric that goes from 100 to %j is judged %s", (head, verdict, note) => {
   expect(judge(pair(flat(head.length), head), simulated)).toMatchObject({
     verdict,
     note,
@@ -142,7 +145,7 @@ test.each([
   });
 });
 
-test("in virtual time, few pairs use their median and range, and many use a rank-based interval", () => {
+test("a virtual-time comparison uses the median and range for few rounds, and a rank-based interval for many", () => {
   const few = judge(pair(flat(3), [100, 100, 800]), simulated);
   expect(few).toMatchObject({ effect: 0, lo: 0, hi: expect.closeTo(7) });
   expect(judge(pair(flat(8), [...flat(7), 25_600]), simulated).effect).toBe(0);
@@ -151,7 +154,7 @@ test("in virtual time, few pairs use their median and range, and many use a rank
 describe("a metric that is not gated", () => {
   const few = { gated: false, requests: { perRound: 20, needed: 50 } };
 
-  test("has a note with the reason, and only the base's sample count decides gating", () => {
+  test("only the base run's sample count decides whether a metric is tested, and an untested metric has a note with the reason", () => {
     const many = { gated: true, requests: { perRound: 90, needed: 50 } };
     expect(judge(pair(flat(8), flat(8), many, few)).gated).toBe(true);
     expect(judge(pair(flat(8), flat(8), few, many))).toMatchObject({
@@ -162,7 +165,7 @@ describe("a metric that is not gated", () => {
     });
   });
 
-  test("fails only far beyond its threshold, and never if no number of requests would gate it", () => {
+  test("an undersampled metric fails a comparison only far beyond its threshold, and an informational one never does", () => {
     expect(judge(pair(flat(8), near(8, 221), few))).toMatchObject({ gated: true, verdict: "regressed" });
     expect(judge(pair(flat(8), near(8, 219), few))).toMatchObject({ gated: false, looksWorse: true });
     expect(judge(pair(flat(8), near(8, 900), { gated: false }))).toMatchObject({
@@ -177,7 +180,7 @@ describe("a metric that is not gated", () => {
     ["is unchanged", pair(flat(8), flat(8)), true],
     ["of another lock regressed", pair(flat(8), near(8, 150), { group: "b" }), true],
   ])(
-    "is flagged as worse unless a gated metric already reports the slowdown: the gated metric %s",
+    "an undersampled metric is flagged as worse unless a tested metric already reports the slowdown: the tested metric %s",
     (name, gated, isShown) => {
       const { metrics } = judgeMetrics([gated, pair(flat(8), near(8, 150), few)] as never, paired);
       expect(metrics.map(({ looksWorse }) => looksWorse)).toEqual([name === "looks worse", isShown]);
@@ -193,7 +196,7 @@ test.each([
   [[2, 2.21], [3, 3], undefined],
   [[2], [3.5], "regressed"],
   [[2.5], [4], undefined],
-])("a count of %j against %j is %s", (base, head, verdict) => {
+])("a per-round count that goes from %j to %j is judged %s", (base, head, verdict) => {
   expect(judge(pair(base, head, { isCount: true }), stored)).toMatchObject(
     verdict ? { verdict, gated: true, p: null } : { gated: false, note: "not tested: the count varies between rounds" },
   );

@@ -21,32 +21,35 @@ test.each([
   [{ "worker-stop": 0 }, stop, "passed", "Better: margin for worker-stop 0 s → 0.9 s."],
   [{ "worker-kill": 9_000 }, { "worker-kill": 5_000 }, "passed", "Better: wait after worker-kill 9 s → 5 s."],
   [stop, { ...stop, "worker-kill": 5_000 }, "failed", "Worse: wait after worker-kill about 1 s → 5 s."],
-])("compares the safety margins %o and %o", (base, head, status, headline) => {
-  const result = compare(search(base), search(head));
-  expect([result.status, compareHeadline(result)]).toEqual([status, headline]);
-});
+])(
+  "a comparison judges a change in a lock's tolerated fault durations from %o to %o",
+  (base, head, status, headline) => {
+    const result = compare(search(base), search(head));
+    expect([result.status, compareHeadline(result)]).toEqual([status, headline]);
+  },
+);
 
-test("a safety margin that only one search measured causes a warning, not a failure", () => {
+test("a tolerated fault duration that only one of two compared searches measured causes a warning, not a failure", () => {
   expect(compare(search({ ...stop, "redis-pause": 900 }), search(stop))).toMatchObject({
     status: "passed",
     warnings: ["Not compared: the head run did not measure the lock's tolerance for redis-pause."],
   });
 });
 
-test("a new defect fails, but not one that no lock can prevent", () => {
+test("a new lock defect fails a comparison, unless no lock can prevent it", () => {
   const head = exploreResult();
   expect(compare(search(stop), head)).toMatchObject({ verdict: "broke", status: "failed", warnings: [] });
   const defects = head.defects.filter(({ inherent }) => inherent);
   expect(compare(search(stop), { ...head, defects })).toMatchObject({ status: "passed", findings: [] });
 });
 
-test("a defect is not new just because the lock was renamed", () => {
+test("in a comparison, a defect is not new just because the lock was renamed", () => {
   const base = exploreResult();
   const head = { ...base, lock: "new", findings: base.findings.map((finding) => ({ ...finding, arm: "new" })) };
   expect(compare(base, head)).toMatchObject({ status: "passed", findings: [] });
 });
 
-test("warns that a shorter search may have missed the other search's defect", () => {
+test("a comparison warns that a shorter search may have missed the other search's defect", () => {
   const short = search(stop);
   short.tried.schedules = 50;
   expect(compare(short, exploreResult()).warnings[0]).toContain(
@@ -54,7 +57,7 @@ test("warns that a shorter search may have missed the other search's defect", ()
   );
 });
 
-test("a margin at which nothing broke is a lower bound, and a search without margins has none to compare", () => {
+test("a comparison shows a tolerated fault duration as a lower bound if the lock never failed, and skips unmeasured ones", () => {
   const open = search({ "worker-stop": 2_000 });
   open.margins[0]!.breaksMs = null;
   expect(compare(open, search(stop)).correctness).toMatchObject([{ base: "2 s or more", head: "0.9 s", fails: true }]);
@@ -68,8 +71,11 @@ test.each([
   [72, [], 2],
   [73, [], 0],
   [72, exploreResult().defects.slice(0, 1), 1],
-])("warns only of defects that a search of %d schedules could have missed: %#", (schedules, defects, warnings) => {
-  const short = { ...exploreResult(), defects };
-  short.tried.schedules = schedules;
-  expect(compare(short, exploreResult()).warnings).toHaveLength(warnings);
-});
+])(
+  "a comparison warns only of defects that a search of %d schedules could have missed: %#",
+  (schedules, defects, warnings) => {
+    const short = { ...exploreResult(), defects };
+    short.tried.schedules = schedules;
+    expect(compare(short, exploreResult()).warnings).toHaveLength(warnings);
+  },
+);

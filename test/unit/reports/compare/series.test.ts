@@ -23,7 +23,7 @@ const lock = (rounds, role = "lock") => ({
   arms: [{ name: "a", role, jobs: rounds[0].jobs, rounds }],
 });
 
-test("a percentile is gated if a round has enough requests for it, and a round without a value is left out", () => {
+test("a percentile can fail a comparison only if rounds have enough requests for it, and rounds without a value are skipped", () => {
   const acquire = { count: 50, p50Ms: 1, p90Ms: 2, p99Ms: 3, p999Ms: 4, maxMs: 5 };
   const median = { ...none, count: 50, p50Ms: 6 };
   const result = lock([
@@ -44,7 +44,7 @@ test("a percentile is gated if a round has enough requests for it, and a round w
   expect(needed).toEqual([10, 50, 500, undefined, undefined, 10, 10, undefined]);
 });
 
-test("throughput is the share of done jobs, or without jobs the cycles; a baseline counts if there is no lock", () => {
+test("throughput is compared as the share of completed jobs or as lock cycles, using the baseline if there is no lock", () => {
   const jobs = { ...template.jobs, offered: 4, executed: 3 };
   expect(lines(lock([round(1, { jobs, cyclesPerSecond: 9 })], "control"))).toEqual([
     "a|achieved|share of jobs done||higher|true|0|1,0.75",
@@ -54,7 +54,7 @@ test("throughput is the share of done jobs, or without jobs the cycles; a baseli
   ]);
 });
 
-test("a data type is compared by its speed, unless it is broken on purpose or has none", () => {
+test("a CRDT's search speed is compared, unless it is deliberately broken or was not timed", () => {
   const crdts = [
     { name: "a", schedulesPerSecond: 5, speeds: [4, 0, 6] },
     { name: "b", schedulesPerSecond: 5, speeds: [] },
@@ -75,14 +75,14 @@ test("a benchmark is compared by its rounds, or else by its median", () => {
   ]);
 });
 
-test("a run of a program has no metrics", () => {
+test("a result of harness app has no performance metrics to compare", () => {
   expect(seriesOf(appResult())).toEqual([]);
 });
 
 const median = { ...none, count: 50, p50Ms: 6 };
 const redisUsage = { commands: 8 };
 
-test("under contention, commands are not an exact count, and starvation is not gated", () => {
+test("under lock contention, Redis commands are not compared as an exact count, and starvation is not tested statistically", () => {
   const hotKeys = { fairness: 0.5, longestStarvationMs: 9 };
   const figures = { cyclesPerSecond: 7, hotKeys, redisUsage, grant: { ...none, count: 2 } };
   const result = lock([round(1, figures), round(2)]);
@@ -100,7 +100,7 @@ test("under contention, commands are not an exact count, and starvation is not g
   );
 });
 
-test("a sweep's metrics are each round's knee and each lock's figures at its sustained rates", () => {
+test("a rate sweep is compared by each round's highest sustained rate, and by each lock's metrics at sustained rates", () => {
   const jobs = { ...template.jobs, offered: 2, executed: 2 };
   const figures = (grewBy) => ({ jobs, response: median, redisUsage, backlog: { grewBy, arrived: 100 } });
   const point = (name, role, value, ...growths) => ({

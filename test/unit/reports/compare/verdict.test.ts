@@ -49,14 +49,14 @@ test.each([
     "inconclusive passed unknown",
     /^Not enough rounds: 8 pairs after the warm-up\. Detecting a change in 1 metric requires 9\. Use --pairs 10\.$/,
   ],
-])("%j gives the verdict, the status and the status with --strict: %s", (given, expected, reason) => {
+])("a comparison with %j has this verdict, status, and status with --strict: %s", (given, expected, reason) => {
   const { verdict, status, statusReason } = conclude(comparison(given), paired);
   const strictly = conclude(comparison(given), { ...paired, strict: true }).status;
   expect(`${verdict} ${status} ${strictly}`).toBe(expected);
   expect(statusReason).toMatch(reason);
 });
 
-test("stored runs get no advice about pairs", () => {
+test("a noisy comparison of stored runs does not suggest more pairs of rounds", () => {
   const explain = (more) => conclude(comparison({ metrics: [open(noisy)], ...more }), { paired: false }).statusReason;
   expect(explain({})).toBe("Too noisy to tell: p50.");
   expect(explain({ rounds: { base: 3, head: 5, needed: 4 } })).toMatch(
@@ -78,11 +78,11 @@ test.each([
   [{ metrics: [metric("regressed"), metric("regressed", { metric: "commands" })] }, false],
   [{ simulated: true }, false],
   [{ verdict: "broke" }, false],
-])("a regression with %j needs a second batch: %s", (more, isNeeded) => {
+])("a regression with %j must be confirmed by more rounds: %s", (more, isNeeded) => {
   expect(needsConfirmation(comparison({ verdict: "regressed", ...more }))).toBe(isNeeded);
 });
 
-test("a second batch confirms only the same metric of the same lock", () => {
+test("a confirmation run confirms a regression only in the same metric of the same lock", () => {
   const confirm = (...again) =>
     confirmComparison(
       comparison({
@@ -105,7 +105,7 @@ test("a second batch confirms only the same metric of the same lock", () => {
   expect(confirm(metric("inconclusive", { looksWorse: true })).metrics[0]).toMatchObject({ looksWorse: true });
 });
 
-test("calibration suggests twice the noise as the threshold for each gated metric with an interval", () => {
+test("compare --calibrate suggests twice the noise as the threshold of each tested metric with an interval", () => {
   const noise = (lo, hi, more = {}) => metric("unchanged", { lo, hi, ...more });
   const without = [noise(null, 1), noise(1, null), noise(1, 1, { gated: false }), noise(1, 1, { isRange: true })];
   const metrics = [noise(-0.101, 0.02), noise(-0.01, 0.02), ...without];

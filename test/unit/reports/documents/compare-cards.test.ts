@@ -28,7 +28,7 @@ test("a comparison page shows duplicates, histograms and throughput above the ta
   expect(places).toEqual(places.toSorted((a, b) => a - b));
 });
 
-test("no legend is a path, no axis repeats a label, and a name keeps its comma", () => {
+test("a comparison's HTML report has no file paths in legends, no repeated axis labels, and no line break before a name's comma", () => {
   const legends = page.match(/<ul class="legend">.*?<\/ul>/g);
   expect(legends.filter((legend) => !legend.includes("Base") || legend.includes("report.html"))).toEqual([]);
   for (const drawing of page.match(/<svg viewBox="0 0 \d{3,}.*?<\/svg>/gs)) {
@@ -44,7 +44,7 @@ test("a Markdown comparison shows the headline charts' figures as a table", () =
   expect(rows).toContainEqual(["Peak jobs/s", "3,800", "3,800"]);
 });
 
-test("the report of a run has acquire and release as multiples of a round trip, if it has references", () => {
+test("a lock report shows acquire and release as multiples of a plain Redis round trip, if that was measured", () => {
   const cellOf = (hasReference) =>
     comparisonTable(referencedLockResult({ hasReference }))
       .rows.find(([label]) => label.text.includes("as multiples"))
@@ -52,7 +52,7 @@ test("the report of a run has acquire and release as multiples of a round trip, 
   expect([cellOf(true)?.text, cellOf(false)]).toEqual(["1.1 × / 1.3 ×", undefined]);
 });
 
-test("histograms share their bins, and each adds up to one", () => {
+test("binLatencies gives all histograms the same bins, and each histogram's shares add up to one", () => {
   const { edgesMs, shares } = binLatencies([latency([1, 1, 1, 20]), latency(Array(20_000).fill(100))], 2);
   expect(edgesMs.map(Math.round)).toEqual([1, 10, 100]);
   expect(shares).toEqual([
@@ -62,7 +62,7 @@ test("histograms share their bins, and each adds up to one", () => {
   expect(binLatencies([{ ...latency([1]), hdr: "damaged" }], 2)).toBeUndefined();
 });
 
-test("machine drift between slices does not widen the interval of the lock's throughput cost", () => {
+test("a change in machine speed during the benchmark does not widen the interval of the lock's throughput cost", () => {
   const drifting = summariseThroughput({ withLock: [50, 500, 200], withoutLock: [100, 1_000, 400] });
   expect(drifting).toEqual({ withLock: 250, withoutLock: 500, change: -0.5, interval: [-0.5, -0.5] });
   // The residuals are ±10, so the standard error is 5.77 %, and t is 3.18.

@@ -11,7 +11,7 @@ test.each([
   [1, 1, "No other fault is needed."],
   [2, 2, "No other fault is needed."],
   [2, 3, "The search had injected 3 faults, and the failure needs 2 of them."],
-])("a defect needs %i of %i faults: %s", (needed, faultsBefore, sentence) => {
+])("if a lock defect needs %i of %i faults, the report says: %s", (needed, faultsBefore, sentence) => {
   const result = exploreResult();
   const defect = { ...result.defects[0]!, faultsBefore, steps: Array<string>(needed).fill("A worker died.") };
   expect(causeOfDefect(result, defect).steps?.at(-1)).toContain(sentence);
@@ -82,19 +82,22 @@ test.each([
     [finding("exclusion", "expired hold"), finding("validity", "short lease")],
   ],
   ["Two workers held the same lock at the same time", [finding("exclusion", "broken promise")]],
-])("the title of a defect: %s", (title, findings) => {
+])("a lock defect's findings are combined into the title: %s", (title, findings) => {
   expect(causeInSchedule(findings).title).toBe(title);
 });
 
 test.each([
   [1, "job"],
   [2, "worker"],
-])("if worker %d deletes the key that worker 1 wrote, it is the lock of another %s", (deleter, owner) => {
-  const commandOf = (worker) => ({ op: "trace", detail: { kind: "command", worker } });
-  const evidence = [commandOf(1), { op: "acquire", phase: "ok", worker: 1 }, commandOf(deleter)];
-  const { title } = causeInSchedule([{ ...finding("ownership", "deleted", evidence), kind: "violation" }]);
-  expect(title).toBe(`A worker deleted the lock of another ${owner}`);
-});
+])(
+  "if worker %d deletes the key that worker 1 wrote, the finding calls it the lock of another %s",
+  (deleter, owner) => {
+    const commandOf = (worker) => ({ op: "trace", detail: { kind: "command", worker } });
+    const evidence = [commandOf(1), { op: "acquire", phase: "ok", worker: 1 }, commandOf(deleter)];
+    const { title } = causeInSchedule([{ ...finding("ownership", "deleted", evidence), kind: "violation" }]);
+    expect(title).toBe(`A worker deleted the lock of another ${owner}`);
+  },
+);
 
 test("a finding about two jobs of one worker does not speak of another worker", () => {
   const { evidence } = heldBy(2, 2);
@@ -110,7 +113,7 @@ test("a finding about two jobs of one worker does not speak of another worker", 
   }
 });
 
-test("the fix of the gravest defect asks for a new search, because one defect can hide another", () => {
+test("the suggested fix for a lock's worst defect asks for a new search, because one defect can hide another", () => {
   const result = exploreResult();
   expect(result.defects.map((defect) => /search again/.test(causeOfDefect(result, defect).fix ?? ""))).toEqual([
     true,
@@ -120,7 +123,7 @@ test("the fix of the gravest defect asks for a new search, because one defect ca
 });
 
 test.each(["terminal", "markdown", "html", "junit"])(
-  "%s tells the first violation, and below it what follows",
+  "the %s report shows the root violation first, and its consequences below",
   async (name) => {
     const base = exploreResult();
     const [overlap, deleted] = base.findings;

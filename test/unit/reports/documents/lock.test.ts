@@ -12,17 +12,17 @@ const tonesOf = (cells: ReturnType<typeof row>) =>
   cells?.slice(0, 3).map((cell) => (typeof cell === "object" ? cell.tone : undefined));
 
 describe("the table without / with lock", () => {
-  it("has a column for each arm", () => {
+  it("a lock report's job table has a column for each lock and baseline", () => {
     const { head, rows } = comparisonTable(lockResult());
     expect(head.map(cellText)).toEqual(["In the rounds", "none-literal", "none", "set-nx"]);
     expect(rows.every(({ length }) => length === 4)).toBe(true);
   });
 
-  it("marks a lock's duplicates as bad, but not a baseline's", () => {
+  it("a lock report's job table marks a lock's duplicates as bad, but not a baseline's", () => {
     expect(tonesOf(row("Duplicate jobs", lockResult({ lockDuplicates: 1 })))).toEqual(["plain", "plain", "bad"]);
   });
 
-  it("does not mark duplicates that no lock can prevent", () => {
+  it("a lock report's job table does not mark duplicates as bad if no lock can prevent them", () => {
     const result = lockResult({ lockDuplicates: 1 });
     const lock = result.arms.find(({ role }) => role === "lock");
     if (lock === undefined) throw new Error("no lock arm");
@@ -31,7 +31,7 @@ describe("the table without / with lock", () => {
     expect(row("that no lock prevents", result)).toBeDefined();
   });
 
-  it("omits rows for events that did not occur", () => {
+  it("a lock report's job table omits rows for events that did not occur", () => {
     expect(row("Dropped by policy")).toBeUndefined();
     expect(row("p50 outside pauses", lockResult({ faults: false }))).toBeUndefined();
   });

@@ -12,7 +12,7 @@ const operations: Operation[] = [
 const phases: Phase[] = ["invoke", "ok", "fail", "info"];
 
 describe("an excerpt of the history in words", () => {
-  it("says once what all events share, and counts time from the first", () => {
+  it("a finding's event list states the shared round, key and job once, and counts time from the first event", () => {
     const { common, events } = describeEvidence(overlapFinding().evidence as Evidence[]);
     expect(common).toEqual(["round 2", "key webhook:r2-41", "job r2-41"]);
     expect(events[0]).toMatchObject({
@@ -29,14 +29,14 @@ describe("an excerpt of the history in words", () => {
     });
   });
 
-  it("names the incarnation of a worker that was replaced", () => {
+  it("a finding's event list distinguishes a restarted worker from its earlier process", () => {
     const { events } = describeEvidence([
       { atNs: 0, round: 1, arm: "a", op: "lost", phase: "info", worker: 2, incarnation: 3 },
     ]);
     expect(events[0]?.actor).toBe("worker 2.3");
   });
 
-  it("shows Redis commands in their usual syntax, with tokens and scripts abbreviated", () => {
+  it("a finding's event list shows Redis commands in their usual syntax, with tokens and scripts abbreviated", () => {
     const on = (detail: Record<string, unknown>) =>
       describeEvidence([
         { atNs: 0, round: 1, arm: "a", op: "trace", phase: "info", worker: 0, detail: { node: 2, ...detail } },
@@ -56,7 +56,7 @@ describe("an excerpt of the history in words", () => {
     expect(on({ kind: "state", physicalKey: "lock:k1", value: null, pttlMs: -2 })).toBe("node 2 has no lock:k1");
   });
 
-  it("has words for every operation and phase", () => {
+  it("describeEvent has a description for every history operation and phase", () => {
     for (const op of operations) {
       for (const phase of phases) {
         const text = describeEvent({ atNs: 0, round: 1, arm: "a", op, phase, worker: 1 });

@@ -13,7 +13,7 @@ const found = (check: string, kind: string, count = 1, more: Partial<ShownFindin
 });
 
 describe("the causes of findings", () => {
-  it("merge one incident's findings, with the worst symptom as title and the expired lease as reason", () => {
+  it("one incident's findings are merged, with the worst symptom as the title and the expired lease as the reason", () => {
     const causes = causesOf([
       found("exclusion", "expired hold", 101),
       found("duplicates", "concurrent", 92),
@@ -28,7 +28,7 @@ describe("the causes of findings", () => {
     expect(cause?.findings.map(({ check }) => check)).toEqual(["exclusion", "duplicates", "late effects"]);
   });
 
-  it("name the lock's defect if a check detected it", () => {
+  it("the reported cause of a mutual exclusion violation names the lock's defect if a check detected it", () => {
     const [cause, ...others] = causesOf([found("exclusion", "broken promise"), found("ownership", "deleted")]);
     expect(others).toEqual([]);
     expect(cause?.title).toBe("Two workers held the same lock at the same time");
@@ -36,18 +36,18 @@ describe("the causes of findings", () => {
     expect(cause?.fix).toBe("Compare the token and delete the key in one Lua script.");
   });
 
-  it("have no fix if no lock can prevent the failure", () => {
+  it("a finding has no suggested fix if no lock can prevent the failure", () => {
     expect(causesOf([found("validity", "no majority")])[0]?.fix).toBeDefined();
     expect(causesOf([found("validity", "no majority", 1, { inherent: true })])[0]?.fix).toBeUndefined();
   });
 
-  it("stay apart for two locks, and for findings that have nothing to do with each other", () => {
+  it("grouping findings by cause keeps different locks and unrelated findings apart", () => {
     const other = { arm: "my-lock" };
     expect(causesOf([found("exclusion", "expired hold"), found("duplicates", "concurrent", 1, other)])).toHaveLength(2);
     expect(causesOf([found("exclusion", "expired hold"), found("hygiene", "leftovers")])).toHaveLength(2);
   });
 
-  it("list failures first, and keep the stored text of a check that no longer exists", () => {
+  it("grouping findings by cause lists failures first, and keeps the stored text of a check that no longer exists", () => {
     const causes = causesOf([found("duplicates", "inherent", 2, { inherent: true }), found("old check", "old kind")]);
     expect(causes.map(({ title }) => title)).toEqual([
       "old check: old kind",

@@ -6,7 +6,7 @@ import { lockResult, overlapFinding } from "../../../fixtures/results/lock-resul
 const evidence = overlapFinding().evidence as Evidence[];
 
 describe("the lanes of a finding", () => {
-  it("has a lane for each execution, with holds from the grant to the call of release", () => {
+  it("a finding's timeline has a row for each job execution, with the lock held from the grant to the release call", () => {
     const { lanes, endMs } = laneDiagram(evidence);
     expect(lanes.map(({ worker, execution }) => [worker, execution])).toEqual([
       [1, "r2-41/1@1.1"],
@@ -18,17 +18,17 @@ describe("the lanes of a finding", () => {
     expect(endMs).toBe(3120);
   });
 
-  it("finds where two lock holds overlap", () => {
+  it("a finding's timeline shows when two workers held the lock at the same time", () => {
     expect(laneDiagram(evidence).overlaps).toEqual([{ fromMs: 1503.6, toMs: 3000.6 }]);
   });
 
-  it("includes the span of a worker pause", () => {
+  it("a finding's timeline includes the span of a worker pause", () => {
     expect(laneDiagram(evidence).faults).toEqual([
       { name: "worker-stop", target: "worker:1", worker: 1, fromMs: 402, toMs: 1602 },
     ]);
   });
 
-  it("leaves a hold open if the excerpt lacks its end, and infers no overlap from it", () => {
+  it("a finding's timeline leaves a lock hold open if its end is missing, and infers no overlap from it", () => {
     const { lanes, overlaps } = laneDiagram(evidence.filter(({ op }) => op !== "release"));
     expect(lanes.map(({ holds: [hold] }) => hold)).toMatchObject([
       { open: true, toMs: 3000.4 },
@@ -37,7 +37,7 @@ describe("the lanes of a finding", () => {
     expect(overlaps).toEqual([]);
   });
 
-  it("takes the end of a hold from the check, wherever the excerpt ends", () => {
+  it("a finding's timeline ends a lock hold when the check says it ended, wherever the event excerpt ends", () => {
     const ends = new Map([
       [1, 2_013.6],
       [3, 9_000],
@@ -53,7 +53,7 @@ describe("the lanes of a finding", () => {
     expect(laneDiagram(told).overlaps).toEqual([{ fromMs: 1503.6, toMs: expect.closeTo(2013.6, 6) }]);
   });
 
-  it("ends a hold exactly at the lost signal, but treats a worker's crash only as an upper bound", () => {
+  it("a finding's timeline ends a lock hold exactly when the lock is reported lost, but treats a crash only as an upper bound", () => {
     const grant = evidence[2] as Evidence;
     const end = (event: Partial<Evidence>) =>
       laneDiagram([grant, { ...grant, atNs: grant.atNs + 5e6, ...event }]).lanes[0]?.holds[0];
@@ -62,7 +62,7 @@ describe("the lanes of a finding", () => {
     expect(end({ op: "effect", phase: "invoke" })).toMatchObject({ open: true });
   });
 
-  it("uses the check's lease end if the lock library reports none", () => {
+  it("a finding's timeline uses the lease expiry that the check computed if the lock library reports none", () => {
     const { validUntilMs: _, ...grant } = evidence[2] as Evidence;
     const [hold] = laneDiagram([{ ...grant, promiseEndsAtNs: grant.atNs + 7e6 }]).lanes[0]?.holds ?? [];
     expect(hold?.claimEndsMs).toBe(7);
@@ -76,7 +76,7 @@ const finding = overlapFinding();
 const firstNs = finding.evidence[0]?.atNs ?? 0;
 
 describe("faults around a finding", () => {
-  it("come from the finding's arm and round, and are clipped to the excerpt's time range", () => {
+  it("a finding's timeline shows the faults of its own lock and round, clipped to its time range", () => {
     if (round === undefined) throw new Error("the fixture has a second round");
     // The load began 1 s before the first event: the pause from 1.2 s to 3.2 s begins 0.2 s after it.
     round.loadStartNs = firstNs - 1e9;
@@ -90,7 +90,7 @@ describe("faults around a finding", () => {
     expect(near[1]?.toMs).toBe(3120);
   });
 
-  it("are clipped to the excerpt's time range for a matrix cell too", () => {
+  it("a matrix finding's timeline clips faults to its time range", () => {
     const at = (ms: number) => firstNs + ms * 1e6;
     const faults = [
       { name: "worker-stop", target: "worker:2", fromNs: at(-50), toNs: at(400) },
@@ -104,7 +104,7 @@ describe("faults around a finding", () => {
     expect(cellFaultsNear(faults, { evidence: [] })).toEqual([]);
   });
 
-  it("are omitted if the load's start time is unknown", () => {
+  it("a finding's timeline shows no faults if the load's start time is unknown", () => {
     expect(faultsNear(lockResult(), finding)).toEqual([]);
   });
 });

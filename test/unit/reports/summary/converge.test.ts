@@ -22,7 +22,7 @@ import {
 } from "../../../fixtures/results/converge-result.ts";
 
 describe("a convergence report's sentences", () => {
-  it("say which data types converged or failed, and which mutants went undetected", () => {
+  it("a converge headline says which CRDTs converged or failed, and which deliberate defects went undetected", () => {
     expect(convergeHeadline(convergeResult())).toBe("document converged in all 214,300 schedules.");
     expect(convergeHeadline(failedConvergeResult())).toContain(
       "row-lww: an update was lost (in 7,204 of 214,300 schedules).",
@@ -32,13 +32,13 @@ describe("a convergence report's sentences", () => {
     );
   });
 
-  it("do not say that a data type converged if no step of it ran", () => {
+  it("a converge headline does not claim that a CRDT converged if no step ran", () => {
     const result = convergeResult();
     const crdts = result.crdts.map((crdt) => ({ ...crdt, schedules: 1, events: 0 }));
     expect(convergeHeadline({ ...result, status: "unknown", crdts })).toBe("No verdict.");
   });
 
-  it("name the latency cost of a data type that avoids conflicts by waiting", () => {
+  it("a converge report names the latency cost of a data type that avoids conflicts by waiting", () => {
     const result = convergeResult();
     const [crdt] = result.crdts;
     if (crdt === undefined) throw new Error("the fixture has a data type");
@@ -49,14 +49,14 @@ describe("a convergence report's sentences", () => {
     ]);
   });
 
-  it("list a situation that never occurred once for all data types", () => {
+  it("a converge report lists an untested situation once for all data types", () => {
     expect(describeCoverageGaps(failedConvergeResult())).toEqual([
       "document and row-lww: not tested, because there was no schedule in which a collection ran during a partition.",
     ]);
     expect(describeCoverageGaps(zooResult())).toEqual([]);
   });
 
-  it("name the oracles by how often they found something", () => {
+  it("a converge report lists the failed checks, most frequent first", () => {
     const [, crdt] = failedConvergeResult().crdts;
     if (crdt === undefined) throw new Error("the fixture has two data types");
     expect(formatFailedOracleCounts(crdt)).toBe("LOST-UPDATE (7,204 schedules), CAUSALITY (311)");
@@ -64,7 +64,7 @@ describe("a convergence report's sentences", () => {
 });
 
 describe("counterexamples", () => {
-  it("say in which step the value went wrong, and what was expected", () => {
+  it("CRDT counterexamples say in which step the value went wrong, and what was expected", () => {
     expect(describeFailingStep(lostUpdate())).toBe(
       "When cai receives the state of fra, mug.stock changes from 8 to 10. Expected: mug.stock is 8.",
     );
@@ -78,7 +78,7 @@ describe("counterexamples", () => {
     expect(pickFeaturedCounterexample(zooResult())).toBeUndefined();
   });
 
-  it("show many operations in a row as one step", () => {
+  it("a CRDT counterexample collapses many similar consecutive operations into one step", () => {
     const step = (kind: string, text: string) => ({ kind, region: 0, text });
     const inserts = Array.from({ length: 300 }, (_, at) => step("operation", `fra inserts ${at} at 0 of list`));
     const adds = Array.from({ length: 5 }, () => step("operation", 'fra adds "x" to tags'));
@@ -95,7 +95,7 @@ describe("counterexamples", () => {
     ]);
   });
 
-  it("of different oracles come before more of the same", () => {
+  it("a converge report shows one counterexample of each failed check before any repeats", () => {
     const [crdt] = convergeResult().crdts;
     if (crdt === undefined) throw new Error("the fixture has a data type");
     const failures = ["A", "A", "B", "A", "C"].map((oracle, index) => ({ ...lostUpdate(), oracle, index }));
@@ -107,7 +107,7 @@ describe("counterexamples", () => {
     ]);
   });
 
-  it("of one oracle are both shown if their fields differ", () => {
+  it("a converge report shows two counterexamples of the same check if they affect different fields", () => {
     const failures = ["stock", "stock", "title"].map((about) => ({ ...lostUpdate(), about }));
     const { first } = counterexamplesOf([{ ...convergeResult().crdts[0]!, failures }]);
     expect(first.map(({ failure }) => failure.about)).toEqual(["stock", "title"]);
@@ -117,11 +117,11 @@ describe("counterexamples", () => {
 describe("a campaign's resources", () => {
   const shard = { shard: "1/3", id: "one", durationMs: 1, cpu: "x", cores: 2 };
 
-  it("are given as threads for a single process", () => {
+  it("a converge report states the number of threads for a local run", () => {
     expect(describeConvergeSetup(convergeResult())).toContain("2 threads");
   });
 
-  it("are given as shards and agents for a distributed run", () => {
+  it("a converge report states the numbers of shards and agents for a distributed run", () => {
     const merged = { ...convergeResult(), shards: [shard, { ...shard, id: "two" }, { ...shard, id: "three" }] };
     expect(describeConvergeSetup(merged)).toContain("merged from 3 shards");
     expect(describeConvergeSetup(merged)).not.toContain("thread");
@@ -158,14 +158,14 @@ it.each([
   ["3", "4", [": 3 → 4"]],
   ["{a: 1, b", "{a: 1}", [": {a: 1, b → nothing", "a: nothing → 1"]],
   ["{a: 1}", "{a: 1}", []],
-])("lists the fields that change from %s to %s", (before, after, expected) => {
+])("diffReplicaValues lists the fields that change from %s to %s", (before, after, expected) => {
   const shown = diffReplicaValues(before, after).map(
     (change) => `${change.place}: ${change.before ?? "nothing"} → ${change.after ?? "nothing"}`,
   );
   expect(shown).toEqual(expected);
 });
 
-it("the first operation of a replica does not change its other, empty fields", () => {
+it("a report does not show a replica's untouched empty fields as changed by its first operation", () => {
   const steps = [{ kind: "operation", region: 0, text: "fra sets map.a to 0", value: '{count: 0, map: Map{"a": 0}}' }];
   expect(changesOfStep({ steps }, 0)).toEqual([{ place: "map.a", before: undefined, after: "0" }]);
 });
@@ -178,7 +178,7 @@ it("a data type is shown as passed only if the run has a verdict", () => {
   expect(shown("unknown")).not.toContain("passed");
 });
 
-it("a passing report attributes its counterexample to the baseline", () => {
+it("a passing converge report attributes its counterexample to the last-writer-wins baseline", () => {
   const faults = [{ fault: "partition", baseline: 3, subject: 0 }];
   const baseline = { name: "row-lww", schedules: 10, writes: 4, faults, example: lostUpdate() };
   const { sections } = convergeDocument({ ...convergeResult(), baseline });

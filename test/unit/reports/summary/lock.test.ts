@@ -4,13 +4,13 @@ import { adviceSentences, footnotes, headline, trialSentences } from "../../../.
 import { lockResult, shortLeaseTrial as trial } from "../../../fixtures/results/lock-result.ts";
 
 describe("a lock report's headline", () => {
-  it("of a passing run says that there were no duplicates", () => {
+  it("the headline of a passing lock run says that there were no duplicates", () => {
     expect(headline(lockResult())).toMatch(
       /^No duplicates with set-nx plus the "already done\?" check\. All checks passed\.$/,
     );
   });
 
-  it("of --preset incident says how often one job ran", () => {
+  it("the headline of --preset incident says how often one job ran", () => {
     const incident = { ...lockResult(), config: { ...lockResult().config, preset: "incident" } };
     expect(headline(incident)).toContain("Without a lock, one job ran 3 times, and ");
   });
@@ -34,7 +34,7 @@ describe("the headline of a failure", () => {
     return { ...result, status: "failed" as const, arms: [...arms, other], findings: [finding(count)] };
   };
 
-  it("gives a share of the jobs only if all duplicates came from the rounds", () => {
+  it("a failed lock run's headline says N of M jobs only if no duplicate came from an extra failure scenario", () => {
     expect(headline(failed(2))).toMatch(/ \(2 of \d+ jobs\)\.$/);
     // One of the three was seen in a trial.
     expect(headline(failed(3))).toMatch(/ \(3 times\)\.$/);
@@ -47,20 +47,20 @@ describe("a lock report's trial notes", () => {
     return { ...result, plan: { ...result.plan, ttlMs: 15_000 }, trials: [{ ...trial, ...change }] };
   };
 
-  it("say that their duplicate was intended and is excluded from the counts", () => {
+  it("a lock report says that a duplicate caused deliberately by a failure scenario is excluded from the counts", () => {
     expect(trialSentences(tried())[0]).toContain(
       "as this trial intends. As a result, 1 job ran twice, which the duplicate counts exclude",
     );
   });
 
-  it("say that no schedule ran in virtual time, rather than that nothing was found", () => {
+  it("a lock report says so if its virtual-time search ran no schedule, instead of claiming that nothing was found", () => {
     const explored = [{ arm: "set-nx", schedules: 0, mistakes: [], command: "npx harness explore" }];
     expect(trialSentences({ ...lockResult(), explored })).toEqual([
       "Virtual time, set-nx: no schedule ran within the time limit. To search longer: npx harness explore",
     ]);
   });
 
-  it("report a defect as reproduced if it occurred on real processes elsewhere in the run", () => {
+  it("a lock report calls a simulated defect reproduced if it occurred anywhere in the run on real processes", () => {
     const found = { check: "exclusion", class: "broken promise", arm: "set-nx", count: 1, message: "", evidence: [] };
     const defect = { tag: "exclusion: broken promise", title: "Two workers held the same lock at the same time" };
     const said = (findings: LockResult["findings"]) => trialSentences({ ...tried({ defect }), findings })[0];
@@ -83,7 +83,7 @@ describe("a lock report's advice", () => {
     return adviceSentences(result).find((one) => one.topic === topic)?.text;
   };
 
-  it("cites the run's duplicates, and mentions key overlap only if jobs share keys", () => {
+  it("the advice on whether to use a lock cites the run's duplicates, and mentions key overlap only if jobs share keys", () => {
     expect(advise("Worth a lock")).toMatch(/^Without a lock, .* made 45 jobs run twice\. .* idempotent\.$/);
     expect(advise("Worth a lock", { productPerKey: 0.5 })).toMatch(
       /45 jobs.* overlaps 0.5 others .* need a lock if this overlap exceeds/,
@@ -94,7 +94,7 @@ describe("a lock report's advice", () => {
     );
   });
 
-  it("says that the lock hold time includes delays from faults", () => {
+  it("the TTL advice says that the lock hold time includes delays from faults", () => {
     expect(advise("TTL")).toContain("held the lock for up to 4.21 s, including delays from faults");
   });
 });
@@ -105,7 +105,7 @@ describe("a lock report's footnotes", () => {
     return { ...result, arms: result.arms.map((arm) => ({ ...arm, jobs: { ...arm.jobs, ...change(arm.jobs) } })) };
   };
 
-  it("say how many rows an idempotent job's duplicates damaged", () => {
+  it("a lock report's footnotes say how many rows an idempotent job's duplicates damaged", () => {
     expect(footnotes(lockResult()).join(" ")).not.toContain("idempotent");
     const unharmed = footnotes(withArms(() => ({ harmedRows: 0 }))).join(" ");
     expect(unharmed).toMatch(/is idempotent: \d+ jobs ran more than once .*, so this job needs no lock\./);
@@ -114,7 +114,7 @@ describe("a lock report's footnotes", () => {
     );
   });
 
-  it("list the library defaults that a lock adapter overrides", () => {
+  it("a lock report's footnotes list the library defaults that a lock adapter overrides", () => {
     const result = lockResult();
     const changedDefaults = [
       { option: "retryCount", libraryDefault: 10, used: 0, why: "one attempt" },
@@ -130,7 +130,7 @@ describe("a lock report's footnotes", () => {
   });
 });
 
-it("a renewal trial reports a lock's own longer lease, rather than claiming renewal", () => {
+it("a lock report says that a lock chose a longer TTL itself, instead of claiming that it renewed its lease", () => {
   const trial = { scenario: "slow-network", verdict: "held", ttlMs: 1_900, givenTtlMs: 30_000, outlivedLeases: 0 };
   expect(trialSentences({ arms: [], trials: [trial] })).toEqual([
     "Renewal of a lease of 1.9 s: no renewal was seen, and the lock used its own lease of 30 s.",

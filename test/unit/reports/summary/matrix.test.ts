@@ -29,32 +29,35 @@ const said = (result: MatrixResult) => matrixSentences(result).join(" ");
 const headline = (rows: Record<string, readonly CellVerdict[]>, status?: Status) => said(matrixOf(rows, status));
 
 describe("a matrix's summary", () => {
-  it.each([["not-applicable"], ["unknown"]] as const)("praises no lock whose cells are all %s", (verdict) => {
-    expect(headline({ a: [verdict] }, "unknown")).toBe("Every test was inconclusive for every lock.");
-    expect(headline({ a: ["broke"], b: [verdict] })).toMatch(/^a failed in 1 of 1 case\. No verdict for b\./);
-    const held = matrixOf({ a: ["held"], b: [verdict] });
-    expect(said(held)).toMatch(/^1 lock passed every test that reached a verdict\. No verdict for b\./);
-    expect(spokenVerdict(held).word).toBe("finished");
-  });
+  it.each([["not-applicable"], ["unknown"]] as const)(
+    "a matrix summary does not say that a lock passed if its verdict is %s in every scenario",
+    (verdict) => {
+      expect(headline({ a: [verdict] }, "unknown")).toBe("Every test was inconclusive for every lock.");
+      expect(headline({ a: ["broke"], b: [verdict] })).toMatch(/^a failed in 1 of 1 case\. No verdict for b\./);
+      const held = matrixOf({ a: ["held"], b: [verdict] });
+      expect(said(held)).toMatch(/^1 lock passed every test that reached a verdict\. No verdict for b\./);
+      expect(spokenVerdict(held).word).toBe("finished");
+    },
+  );
 
-  it("says how many cells have no verdict", () => {
+  it("a matrix summary says how many lock/scenario pairs have no verdict", () => {
     expect(headline({ a: ["broke", "held"], b: ["held", "unknown"] })).toBe(
       "b passed every test that reached a verdict. a failed in 1 of 2 cases. 1 cell has no verdict.",
     );
   });
 
-  it("lists the best lock first, and omits deliberately broken locks that were detected", () => {
+  it("a matrix summary lists the best lock first, and omits deliberately broken locks that were detected", () => {
     const result = matrixOf({ a: ["broke", "hung", "held"], b: ["broke", "held"], "broken/x": ["broke", "held"] });
     expect(said(result)).toBe("No lock passed every case. b failed in 1 of 2 cases and a in 2 of 3.");
   });
 
-  it("gives the most frequent cause of failure and its fix", () => {
+  it("a matrix summary gives the most frequent cause of failure and its fix", () => {
     const { reason, fix } = spokenVerdict(matrixResult());
     expect(reason).toMatch(/Look at this first, in \S+: Two workers held the same lock/);
     expect(fix).toMatch(/^Renew the lock/);
   });
 
-  it("ranks a lock's own defect above more frequent failures that all locks share", () => {
+  it("a matrix summary ranks a lock's own defect above more frequent failures that all locks share", () => {
     const result = matrixOf({ a: ["broke", "broke", "broke"] });
     const kinds = [
       { check: "exclusion", class: "broken assumption" },
@@ -67,13 +70,13 @@ describe("a matrix's summary", () => {
     expect(mainCause(result)?.root.class).toBe("no TTL");
   });
 
-  it("does not count a deliberately broken lock without a verdict as missed", () => {
+  it("a matrix summary does not count a deliberately broken lock without a verdict as missed", () => {
     expect(headline({ "broken/x": ["unknown"], "broken/y": ["broke"] })).toBe(
       "The checks found 1 of 1 lock that is broken on purpose. No verdict for broken/x.",
     );
   });
 
-  it("counts a warning as found if the self-test expects it", () => {
+  it("a matrix summary counts a deliberate defect as detected if it caused the warning that --self-test expects", () => {
     const result = matrixOf({ "broken/x": ["held"] });
     const { lock, scenario } = result.cells[0]!;
     const said = (verdict) =>
@@ -82,7 +85,7 @@ describe("a matrix's summary", () => {
     expect(said("missed")[0]).toContain("found 0 of 1");
   });
 
-  it("is the same in every report", () => {
+  it("a matrix summary is the same in every report format", () => {
     const result = matrixOf({ a: ["unknown"], b: ["not-applicable"] }, "unknown");
     for (const { name } of builtInReporters) {
       const text = reported(name, result);
@@ -97,7 +100,7 @@ describe("a matrix's summary", () => {
     }
   });
 
-  it("omits the timeline legend if there is no evidence", () => {
+  it("a matrix's HTML report omits the timeline legend if there is no evidence", () => {
     const page = reported("html", matrixOf({ a: ["unknown"] }, "unknown"));
     expect(page.includes("two hold one lock</li>")).toBe(false);
     expect(reported("html", matrixResult()).includes("two hold one lock</li>")).toBe(true);

@@ -10,17 +10,23 @@ test("the coverage line counts all schedules, including those that did not test 
   expect(propertyTableOf({ properties, findings: [] }).groups[0].tested).toBe("79 schedules, 1,245 contested acquires");
 });
 
-test.each([[["a"]], [["a", "b"]]])("the table of an interrupted run of %j does not look like a pass", (arms) => {
-  const properties = arms.map((arm) => ({ arm, name: "jobs", state: "held", tested: { jobs: 3 } }));
-  const listRows = (status) =>
-    propertyTableOf({ status, properties, findings: [] }).groups.map(({ rows }) =>
-      rows.map(({ name, state }) => `${name}: ${state}`),
-    );
-  expect(listRows("passed")).toEqual(arms.map(() => ["jobs: held"]));
-  expect(listRows("interrupted").flat()).toEqual([...arms.map(() => "jobs: held"), "the rest of the run: not tested"]);
-});
+test.each([[["a"]], [["a", "b"]]])(
+  "the property table of an interrupted run of %j does not look like a pass",
+  (arms) => {
+    const properties = arms.map((arm) => ({ arm, name: "jobs", state: "held", tested: { jobs: 3 } }));
+    const listRows = (status) =>
+      propertyTableOf({ status, properties, findings: [] }).groups.map(({ rows }) =>
+        rows.map(({ name, state }) => `${name}: ${state}`),
+      );
+    expect(listRows("passed")).toEqual(arms.map(() => ["jobs: held"]));
+    expect(listRows("interrupted").flat()).toEqual([
+      ...arms.map(() => "jobs: held"),
+      "the rest of the run: not tested",
+    ]);
+  },
+);
 
-test("the stored name of the sequential baseline is not shown", () => {
+test("reports display the stored property name calm run as sequential baseline", () => {
   const properties = [{ name: "calm run", state: "held", tested: { "calm runs": 2 } }];
   expect(propertyTableOf({ status: "passed", findings: [], properties }).groups).toMatchObject([
     { rows: [{ name: "sequential baseline" }], tested: "2 sequential baselines" },

@@ -22,7 +22,7 @@ it("a verdict adds the reason if the headline lacks it", () => {
   expect(spoken("compare-regressed").reason).toBeDefined();
 });
 
-it("a matrix with a failed cell is reported as finished, not passed", () => {
+it("a matrix in which a lock failed a scenario is reported as finished, not passed", () => {
   expect(spoken("matrix").word).toBe("finished");
 });
 

@@ -8,7 +8,7 @@ function reportOf(failures: ReturnType<typeof lostUpdate>[]): string {
   return reported("terminal", { ...result, crdts: [document!, { ...broken!, failures }] }, { width: 110 });
 }
 
-it("draws one counterexample, and names one of each other kind", () => {
+it("harness converge prints one counterexample in full, and names one for each other kind of failure", () => {
   const kinds = ["LOST-UPDATE", "LOST-UPDATE", "CAUSALITY", "CAUSALITY", "LOST-UPDATE"];
   const text = reportOf(kinds.map((oracle, index) => ({ ...lostUpdate(), oracle, index })));
   expect(text.match(/✗ row-lww: .*/g)).toEqual([
@@ -18,7 +18,7 @@ it("draws one counterexample, and names one of each other kind", () => {
   expect(text.match(/fra {3}cai {3}tok/g)).toHaveLength(1);
 });
 
-it("draws the last steps of a long counterexample, with the one that failed", () => {
+it("harness converge prints the last steps of a long counterexample, including the one that failed", () => {
   const { steps, failedAt, ...failure } = lostUpdate();
   const before = Array.from({ length: 100 }, (_, at) => ({ kind: "send", region: at % 2, text: `message ${at}` }));
   const text = reportOf([{ ...failure, steps: [...before, ...steps], failedAt: 100 + failedAt }]);

@@ -10,8 +10,8 @@ import {
   wrap,
 } from "../../../../reports/terminal/text.ts";
 
-describe("columns", () => {
-  it("counts wide characters as two columns, and ignores combining marks and colour codes", () => {
+describe("terminalWidthOf", () => {
+  it("terminalWidthOf counts wide characters as two columns, and ignores combining marks and colour codes", () => {
     expect([columns("abc"), columns("日本"), columns("e\u0301"), columns("\u001b[31mred\u001b[39m")]).toEqual([
       3, 4, 1, 3,
     ]);
@@ -19,7 +19,7 @@ describe("columns", () => {
 });
 
 describe("wrap", () => {
-  it("keeps every word and never exceeds the line width", () => {
+  it("wrapping terminal text keeps every word and never exceeds the line width", () => {
     fc.assert(
       fc.property(fc.array(fc.string({ unit: fc.constantFrom("a", "b", "日") }), { maxLength: 30 }), (words) => {
         const lines = wrap(words.join(" "), 20);
@@ -30,7 +30,7 @@ describe("wrap", () => {
   });
 });
 
-it("pads by columns, not by characters", () => {
+it("padEnd and padStart pad by terminal columns, not by characters", () => {
   expect([padEnd("日", 4), padStart("\u001b[1m1\u001b[22m", 3)]).toEqual(["日  ", "  \u001b[1m1\u001b[22m"]);
 });
 
@@ -46,7 +46,7 @@ describe("a terminal table", () => {
   };
   const lines = (width: number) => renderTable(table, createPaint(false), width).split("\n");
 
-  it("wraps its text columns in a narrow terminal", () => {
+  it("a table wraps its text columns in a narrow terminal", () => {
     expect(lines(80)).toHaveLength(3);
     expect(lines(50).slice(2)).toEqual([
       "set-nx   1,200   a worker held the lock for longer",
@@ -54,11 +54,11 @@ describe("a terminal table", () => {
     ]);
   });
 
-  it("continues below, repeating the first column, if wrapping is not enough", () => {
+  it("a terminal table that is too wide even when wrapped continues below, repeating its first column", () => {
     expect(lines(20).filter((line) => line.startsWith("Lock"))).toEqual(["Lock      Runs", "Lock     What happened"]);
   });
 
-  it("uses its narrow form only if wrapping is not enough", () => {
+  it("a terminal table falls back to fewer columns only if wrapping is not enough", () => {
     const both = { ...table, narrow: { head: ["Lock"], align: "l", rows: [["short"]] } };
     const render = (width: number) => renderTable(both, createPaint(false), width).split("\n");
     expect(render(50)).toEqual(lines(50));

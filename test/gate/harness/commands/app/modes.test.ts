@@ -109,7 +109,7 @@ test("every option of harness app has a sample value in this test", () => {
 });
 
 describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
-  test("--dry-run shows the mode with its defaults and faults", async () => {
+  test("harness app --dry-run shows the selected mode with its defaults and faults", async () => {
     expect(await dryRun(withQueue(mode))).toMatchObject({
       mode: name,
       workers: Number(mode.defaults.workers ?? 3),
@@ -119,7 +119,7 @@ describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
     expect(await dryRun({ ...makeValid(mode), workers: "5" })).toMatchObject({ workers: 5 });
   });
 
-  test("a mode rejects unsupported options and faults by name, and accepts ignored ones", async () => {
+  test("each mode of harness app rejects unsupported options and faults by name, and accepts ignored ones", async () => {
     // These options choose another mode.
     const choosers = ["tests", ...(mode.isVirtual ? [] : ["start", "bullmq"])];
     for (const key of mode.refuses.flatMap(({ options }) => options).filter((key) => !choosers.includes(key)))
@@ -134,7 +134,7 @@ describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
     expect(await findRefusal({ ...makeValid(mode), topology: "single", faults: "none", http: "false" })).toBe("");
   });
 
-  test("no usage error suggests an option that would then be rejected", async () => {
+  test("no usage error of harness app suggests an option that would then be rejected", async () => {
     const changes = [
       {},
       ...Object.entries(SAMPLES).map(([key, text]) => ({ [key]: text })),
@@ -161,7 +161,7 @@ describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
     expect(followed).toBeGreaterThan(0);
   });
 
-  test("the help names the mode", () => {
+  test("harness app --help lists each mode with its summary", () => {
     expect(formatHelp(appCommand, "", 200, false)).toMatch(new RegExp(`${name} +${mode.summary}`));
   });
 
@@ -169,14 +169,17 @@ describe.each(MODES.map((mode) => [mode.name, mode]))("%s", (name, mode) => {
     [{ env: "MAIL={effects}/send" }, node, "--env MAIL contains {effects}"],
     [{}, [...node, "{effects}"], "A command contains {effects}"],
     [{ role: "api=node worker.mjs {effects}" }, node, "A command contains {effects}"],
-  ])("{effects} in %j %j needs --effect-http", async (options, command, problem) => {
-    expect(await findRefusal({ ...makeValid(mode), ...options }, command)).toContain(problem);
-    if (mode.work === "jobs")
-      expect(await findRefusal({ ...choose(mode), ...options, effectHttp: "path" }, command)).toBe("");
-  });
+  ])(
+    "harness app rejects the {effects} placeholder in %j %j unless --effect-http is set",
+    async (options, command, problem) => {
+      expect(await findRefusal({ ...makeValid(mode), ...options }, command)).toContain(problem);
+      if (mode.work === "jobs")
+        expect(await findRefusal({ ...choose(mode), ...options, effectHttp: "path" }, command)).toBe("");
+    },
+  );
 });
 
-test("reused processes support four faults, and virtual time has smaller defaults", async () => {
+test("harness app --scenario supports four faults on real processes, and --virtual has smaller defaults", async () => {
   expect((await dryRun({ scenario })).possibleFaults.toSorted()).toEqual([
     "redeliver",
     "reset",
@@ -210,7 +213,7 @@ test.each([
   [{ virtual, effect, onlyFaults: "redis-kill" }, "use refuse, which in this mode injects"],
   [{ virtual, tests: "npm test" }, "--tests does not work in virtual time. Leave out --virtual"],
   [{ effect, bullmq: "q", data: '{"url":"{effects}"}' }, "--data contains {effects}"],
-])("%j is refused", async (options, text) => {
+])("harness app rejects the options %j with an explanation", async (options, text) => {
   expect(await findRefusal(options)).toContain(text);
 });
 

@@ -22,7 +22,7 @@ describe("finding the configuration file", () => {
     ["harness.config.cjs", "module.exports = { out: 'o', lock: { workers: 6, ttl: '15s' } };"],
     ["harness.config.json", '{ "out": "o", "lock": { "workers": 6, "ttl": "15s" } }'],
     ["package.json", '{ "name": "x", "harness": { "out": "o", "lock": { "workers": 6, "ttl": "15s" } } }'],
-  ])("%s", async (name, text) => {
+  ])("the configuration file %s is found and loaded", async (name, text) => {
     write(name, text);
     const file = await read();
     expect(file?.path).toBe(join(folder, name));
@@ -49,7 +49,7 @@ describe("finding the configuration file", () => {
 });
 
 describe("the configuration file's contents", () => {
-  test("lists and structured faults are converted to option strings", async () => {
+  test("a configuration file's lists and structured faults are converted to option strings", async () => {
     write(
       "harness.config.json",
       '{ "seed": 7, "lock": { "lock": ["a", "b"], "faults": [{ "name": "redis-pause", "for": "2s" }], "allowFaultsOnExternal": true } }',
@@ -73,13 +73,13 @@ describe("the configuration file's contents", () => {
     ['{ "lock": { "workers": null } }', "lock.workers must be a string"],
     ['["lock"]', "it must be an object"],
     ["{ not json", "harness.config.json does not load:"],
-  ])("%s is refused", async (text, message) => {
+  ])("the invalid configuration %s is rejected with a usage error", async (text, message) => {
     write("harness.config.json", text);
     await expect(read()).rejects.toThrow(message);
     await expect(read()).rejects.toThrow(UsageError);
   });
 
-  test("a null default export is rejected with the expected format", async () => {
+  test("a configuration file that exports null is rejected with the expected format", async () => {
     write("harness.config.mjs", "export default null;");
     await expect(read(folder, "harness.config.mjs")).rejects.toThrow(
       "it must be an object, such as { lock: { workers: 4 } }.",

@@ -21,7 +21,7 @@ describe("configuration file options that conflict with the command line", () =>
     expect(config).not.toHaveProperty("time");
   });
 
-  test("--agents ignores the configured time, threads and journal", async () => {
+  test("harness converge --agents ignores the configured time, threads and journal", async () => {
     const agents = ["redis://127.0.0.1:1"];
     const made = await request({ agents, schedules: ["64"] }, { time: ["10s"], threads: ["2"], journal: ["j"] });
     expect(made.plan.timeMs).toBeUndefined();
@@ -29,7 +29,7 @@ describe("configuration file options that conflict with the command line", () =>
     expect(made.agents).toMatchObject({ shards: 16 });
   });
 
-  test("configured limits do not conflict with --index, --exhaustive or --zoo", async () => {
+  test("search limits from the configuration file do not conflict with --index, --exhaustive or --zoo", async () => {
     const limits = { time: ["10s"], schedules: ["100"], ops: ["20"], crdt: ["pn-counter"] };
     expect((await request({ index: ["7"] }, limits)).plan).toMatchObject({ index: 7 });
     const { plan } = await request({ exhaustive: ["true"], depth: ["3"] }, limits);
@@ -42,7 +42,7 @@ describe("configuration file options that conflict with the command line", () =>
     expect((await request({}, { depth: ["6"], shards: ["4"] })).plan.exhaustive).toBeUndefined();
   });
 
-  test("conflicting options on the command line are still rejected", async () => {
+  test("harness converge rejects conflicting options if both are on the command line", async () => {
     const agents = ["redis://127.0.0.1:1"];
     await expect(request({ agents, schedules: ["64"], time: ["10s"] })).rejects.toThrow("remove --time");
     await expect(request({ zoo: ["true"], crdt: ["document"] })).rejects.toThrow("document is not one of them");
@@ -52,7 +52,7 @@ describe("configuration file options that conflict with the command line", () =>
   });
 });
 
-test("two modules with one name are told apart by their paths, and one that is named twice runs once", async () => {
+test("two CRDT modules with the same name are told apart by their paths, and a module listed twice runs once", async () => {
   const cwd = mkdtempSync(join(tmpdir(), "holdfast-names-"));
   onTestFinished(() => rmSync(cwd, { recursive: true }));
   for (const folder of ["one", "two"]) {

@@ -60,7 +60,7 @@ test("benchmark ratios are paired by round, so changes in machine speed cancel o
   expect([ratio, ...(range ?? [])]).toEqual([1.5, 1.5, 1.5].map((value) => expect.closeTo(value, 6)));
 });
 
-test("an abort keeps the completed measurements, and a failing benchmark yields no result", async () => {
+test("aborting harness bench keeps the completed measurements, and a failing benchmark yields no result", async () => {
   const controller = new AbortController();
   const options = { rounds: 3, timeMs: 5, signal: controller.signal };
   const { benchmarks } = await runBenchmarks([named("a"), named("b")], {

@@ -4,11 +4,14 @@ import { expect, test } from "vitest";
 import { findResult } from "../../../../../harness/commands/stored-run.ts";
 import { folderForTest } from "../../../../support/run-harness.ts";
 
-test.each(["result.json", "."])("a result of 3 GB, named as %s, is refused with the limit", (named) => {
-  const cwd = folderForTest();
-  writeFileSync(join(cwd, "result.json"), "");
-  truncateSync(join(cwd, "result.json"), 3e9);
-  expect(() => findResult(named, { cwd, out: cwd })).toThrow(
-    expect.objectContaining({ exitCode: 64, message: expect.stringMatching(/3,000 MB, and the limit is \d+ MB/) }),
-  );
-});
+test.each(["result.json", "."])(
+  "harness compare rejects a 3 GB result passed as %s, and states the size limit",
+  (named) => {
+    const cwd = folderForTest();
+    writeFileSync(join(cwd, "result.json"), "");
+    truncateSync(join(cwd, "result.json"), 3e9);
+    expect(() => findResult(named, { cwd, out: cwd })).toThrow(
+      expect.objectContaining({ exitCode: 64, message: expect.stringMatching(/3,000 MB, and the limit is \d+ MB/) }),
+    );
+  },
+);

@@ -19,7 +19,7 @@ afterAll(() => rmSync(cwd, { recursive: true, force: true }));
 const side = (text: string, common?: string) => readSide(text, common, cwd);
 
 describe("a BASE or HEAD argument of compare --run", () => {
-  it("a comparison side can be quoted options, for harness lock by default", () => {
+  it("the base or head of compare --run can be quoted options, for harness lock by default", () => {
     expect(side("--lock set-nx --ttl 2s")).toMatchObject({
       kind: "lock",
       args: ["--lock", "set-nx", "--ttl", "2s"],
@@ -29,21 +29,21 @@ describe("a BASE or HEAD argument of compare --run", () => {
     expect(side("converge --crdt document").kind).toBe("converge");
   });
 
-  it("a comparison side can be a configuration file, with or without options", () => {
+  it("the base or head of compare --run can be a configuration file, with or without options", () => {
     expect(side("fast.config.json --ttl 2s").args).toEqual(["--config", join(cwd, "fast.config.json"), "--ttl", "2s"]);
   });
 
-  it("a comparison side can be a Holdfast checkout or its bin.js", () => {
+  it("the base or head of compare --run can be a Holdfast checkout or its bin.js", () => {
     const bin = join(cwd, "base", "dist", "harness", "cli", "bin.js");
     expect(side("base")).toMatchObject({ bin, foreign: true, args: [] });
     expect(side(`${bin} converge --regions 4`)).toMatchObject({ bin, kind: "converge", args: ["--regions", "4"] });
   });
 
-  it("positional arguments of a bench side are benchmark names", () => {
+  it("compare --run treats the positional arguments after bench as benchmark names", () => {
     expect(side("base bench clock measure")).toMatchObject({ kind: "bench", args: ["clock", "measure"] });
   });
 
-  it("--common options precede each side's own options", () => {
+  it("compare --run puts the --common options before the base's or head's own options", () => {
     expect(side("base", "lock --rate 600").args).toEqual(["--rate", "600"]);
     expect(side("--ttl 2s", "base --rate 600")).toMatchObject({
       foreign: true,
@@ -60,7 +60,7 @@ describe("a BASE or HEAD argument of compare --run", () => {
     ["--no-control", undefined, "The comparison sets --control itself."],
     ["lock --ttl 1s", "converge", "--common selects the command converge, but this argument selects lock"],
     ["nowhere", undefined, '"nowhere" is not recognized. Expected a build'],
-  ])("%s is refused", (text, common, message) => {
+  ])("compare --run rejects the invalid base or head argument %s", (text, common, message) => {
     expect(() => side(text, common)).toThrow(message);
   });
 });
@@ -75,7 +75,7 @@ it("two stored results may be compared if they have the same rate, in whatever u
   expect(refused("1201")).toContain("rate: 1200/min vs. 1201");
 });
 
-it("base and head alternate in ABBA order", () => {
+it("compare --run alternates base and head in ABBA order", () => {
   expect([1, 2, 3].map((number) => orderOf(number)[0])).toEqual(["base", "head", "base"]);
 });
 
@@ -86,11 +86,11 @@ describe("splitWords", () => {
     ["--job-time 'constant(3s)' --lock=\"my lock\"", ["--job-time", "constant(3s)", "--lock=my lock"]],
     ["a\\ b '' \"\"", ["a b", "", ""]],
     [`--faults "latency(delay=3ms), jitter(base='1ms')"`, ["--faults", "latency(delay=3ms), jitter(base='1ms')"]],
-  ])("%j", (text, words) => {
+  ])("the command line %j is split into words as a shell would split it", (text, words) => {
     expect(splitWords(text)).toEqual(words);
   });
 
-  it("refuses a quote that is not closed", () => {
+  it("splitting a command line into words throws for an unclosed quote", () => {
     expect(() => splitWords("--lock 'a")).toThrow("is not closed");
   });
 });

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { readConfigFile } from "../../../../../harness/commands/config/config-file.ts";
 import { folderForTest } from "../../../../support/run-harness.ts";
 
-test("a command gets the shared options and its own section, but not another command's", async () => {
+test("a command gets the configuration file's shared options and its own section, but not another command's", async () => {
   const cwd = folderForTest();
   writeFileSync(
     join(cwd, "harness.config.json"),

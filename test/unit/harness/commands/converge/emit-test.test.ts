@@ -60,7 +60,7 @@ describe("an emitted test", () => {
     ["jest", "a.test.js", 'const { resolve } = require("node:path");', PATH_OF_MODULE],
     ["jest", "a.test.ts", 'import { resolve } from "node:path";', PATH_OF_MODULE],
     ["jest", "a.test.mjs", 'import { fileURLToPath } from "node:url";', URL_OF_MODULE],
-  ])("a %s test named %s locates the user's module relative to itself", ([runner, name, imported, place]) => {
+  ])("a generated %s test named %s locates the user's module relative to itself", ([runner, name, imported, place]) => {
     const testFile = { runner, name: `/project/test/${name}` };
     const text = formatTestFile(testFile, [
       makeReplicaTest(counterexample, steps, generateModulePathCode("/project/my type.ts", testFile)),
@@ -70,7 +70,7 @@ describe("an emitted test", () => {
   });
 });
 
-test("emitted tests never replace a file: somebody may have added to it", () => {
+test("--emit-test never overwrites a file, which may contain the user's edits", () => {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-emitted-"));
   const path = join(folder, "register.test.ts");
   try {

@@ -14,19 +14,22 @@ const schedule = {
 const regressionTest = ({ runner, ...defect }) =>
   formatTestFile(nameTestFile("defect-1", runner), [makeDefectTest(defect)]);
 
-test.for(["vitest", "node:test"] as const)("a test for %s names the lock, the defect and the schedule", (runner) => {
-  const title = "my-lock: Two workers held the same lock";
-  const defect = { tag: "ownership: deleted", seed: 3, foundAfter: 12 };
-  const text = regressionTest({ runner, lock: "./my-lock.ts", title, schedule: parseSchedule(schedule), defect });
-  expect(text).toContain(`from "${runner}"`);
-  expect(text).toContain(`test("${title}"`);
-  const [, literal] = /schedule = (\{[\s\S]*?\n {2}\});/.exec(text) ?? [];
-  expect(new Function(`return ${literal}`)()).toEqual(schedule);
-  expect(parseKnownDefect(new Function(`return ${/defect = (.*?);/s.exec(text)?.[1]}`)())).toEqual(defect);
-  expect(text).toContain("schedule, defect }");
-});
+test.for(["vitest", "node:test"] as const)(
+  "a generated regression test for %s names the lock, the defect and the schedule",
+  (runner) => {
+    const title = "my-lock: Two workers held the same lock";
+    const defect = { tag: "ownership: deleted", seed: 3, foundAfter: 12 };
+    const text = regressionTest({ runner, lock: "./my-lock.ts", title, schedule: parseSchedule(schedule), defect });
+    expect(text).toContain(`from "${runner}"`);
+    expect(text).toContain(`test("${title}"`);
+    const [, literal] = /schedule = (\{[\s\S]*?\n {2}\});/.exec(text) ?? [];
+    expect(new Function(`return ${literal}`)()).toEqual(schedule);
+    expect(parseKnownDefect(new Function(`return ${/defect = (.*?);/s.exec(text)?.[1]}`)())).toEqual(defect);
+    expect(text).toContain("schedule, defect }");
+  },
+);
 
-test("a defect that no check can find is refused, because its test would always pass", () => {
+test("a regression test's unknown defect tag is rejected, because the test would always pass", () => {
   expect(() => parseKnownDefect({ tag: "ownership: delete", seed: 1, foundAfter: 1 })).toThrow("tag: no check");
 });
 
@@ -35,11 +38,11 @@ test("an invalid schedule is rejected with the path of the bad field", () => {
   expect(() => parseSchedule({ ...schedule, jobs: [{ key: "k1" }] })).toThrow("jobs.0.atMs");
 });
 
-test("a schedule without its defect is refused, because a lock with other commands would pass it untried", async () => {
+test("explore() rejects a schedule without its defect, because a changed lock would pass without being tested", async () => {
   await expect(explore({ lock: "broken-get-then-del", schedule })).rejects.toThrow("`schedule` and `defect`");
 });
 
-test("an emitted test skips the same faults as the search that wrote it", () => {
+test("a generated regression test skips the same faults as the search that wrote it", () => {
   const given = {
     title: "",
     schedule: parseSchedule(schedule),

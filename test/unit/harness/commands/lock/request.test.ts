@@ -14,7 +14,7 @@ const request = (flags: OptionSource["texts"] = {}) =>
 /** What the plan leaves for the pause between two rounds, in which workers connect and servers are emptied, ms. */
 const PAUSE_MS = 1_000;
 
-test("the default run is planned to take no longer than 90 s", async () => {
+test("the default lock run is planned to take no longer than 90 s", async () => {
   const { plan } = await request();
   const plannedRounds = orderArmRounds(plan, true);
   expect(plannedRounds.map(({ arm }) => arm.name)).toEqual(expect.arrayContaining(["none", "set-nx"]));
@@ -32,7 +32,7 @@ test("the default faults need no extra permission on an external Redis server", 
   );
 });
 
-test("a key sweep runs one acquire loop per worker, and no failure trials", async () => {
+test("--sweep keys runs one acquire loop per worker, and no extra failure scenarios", async () => {
   const { sweep, searchedLocks, replay } = await request({ sweep: ["keys=8,1"] });
   const plan = sweep!.planOf({ ...sweep!.first, value: 8 });
   expect(sweep!.first.value).toBe(1);
@@ -41,7 +41,7 @@ test("a key sweep runs one acquire loop per worker, and no failure trials", asyn
   expect(replay).toBe("npx harness lock --sweep keys=8,1 --seed 1");
 });
 
-test("a sweep of the rate has one baseline and no faults, and begins at the given rate", async () => {
+test("--sweep rate has one no-lock baseline and no faults, and begins at the given rate", async () => {
   const { plan } = await request({ sweep: ["rate"], rate: ["100/s"] });
   expect(plan.arms.map(({ name }) => name)).toEqual(["none", "set-nx"]);
   expect(plan.rounds.map(({ arrivals, faults }) => [arrivals.length, faults.length])).toEqual([
@@ -72,14 +72,17 @@ test.each([
   ["pause", "redis-pause", {}],
   ["pause", "partition", { redis: ["redis://127.0.0.1:1"] }],
   ["clockOffset", "worker-clock", {}],
-])("%s 0 leaves out %s, and the other faults keep their times and targets", async (flag, name, flags) => {
-  const all = await faultsOf(flags);
-  expect(all[0]!.map((fault) => fault.name)).toContain(name);
-  const others = all.map((faults) => faults.filter((fault) => fault.name !== name));
-  expect(await faultsOf({ ...flags, [flag]: ["0"] })).toEqual(others);
-});
+])(
+  "setting %s to 0 removes the fault %s, and the other faults keep their times and targets",
+  async (flag, name, flags) => {
+    const all = await faultsOf(flags);
+    expect(all[0]!.map((fault) => fault.name)).toContain(name);
+    const others = all.map((faults) => faults.filter((fault) => fault.name !== name));
+    expect(await faultsOf({ ...flags, [flag]: ["0"] })).toEqual(others);
+  },
+);
 
-test("a long pause makes the rounds longer, and the worker still stops after it", async () => {
+test("a long --pause lengthens the rounds, and the worker pause still follows the Redis pause", async () => {
   const { plan } = await request({ pause: ["20s"] });
   expect(plan.roundMs).toBe(23_000);
   expect(plan.rounds[0]!.faults.slice(2)).toMatchObject([
@@ -89,7 +92,7 @@ test("a long pause makes the rounds longer, and the worker still stops after it"
   await expect(request({ pause: ["20s"], duration: ["15s"] })).rejects.toThrow("that fits one round is 22s");
 });
 
-test("a fault size option applies to a profile that is combined with other faults", async () => {
+test("--pause resizes the pause of a fault profile even if the profile is combined with other faults", async () => {
   const [faults] = await faultsOf({ pause: ["1s"], faults: ["incident, worker-kill(at=1s)"] });
   expect(faults).toContainEqual(expect.objectContaining({ name: "redis-pause", forMs: 1_000 }));
 });
@@ -101,7 +104,7 @@ test.each([
   [{ clockOffset: ["1m"], preset: ["incident"] }, "write worker-clock(offset=+60s, target=worker:any) in --faults"],
   [{ jitter: ["5ms"], rate: ["max"] }, "--rate max measures only performance, without faults: remove either --jitter"],
   [{ pause: ["1s"], sweep: ["rate"] }, "--sweep measures only performance, without faults: remove either --pause"],
-])("a fault size option is rejected if it affects none of the chosen faults: %j", async (flags, way) => {
+])("an option that sizes a fault is rejected if it affects none of the chosen faults: %j", async (flags, way) => {
   await expect(request(flags)).rejects.toThrow(way);
 });
 
@@ -112,14 +115,17 @@ test.each([
   [{ duration: ["15s"], pause: ["5s"] }, 2, 7_500, 5_000, /2 rounds instead of 3/],
   [{ duration: ["10s"], rounds: ["5"] }, 5, 2_000, 800, /pauses are shortened/],
   [{ duration: ["1s"] }, 1, 1_000, 400, /1 round instead of 3.*pauses are shortened/],
-])("%j gives %d rounds of %d ms with a pause of %d ms", async (flags, rounds, roundMs, pauseMs, note) => {
-  const { plan, adjustments } = await request(flags);
-  const pause = plan.rounds[0].faults.find(({ name }) => name === "redis-pause");
-  expect([plan.rounds.length, plan.roundMs, pause.forMs]).toEqual([rounds, roundMs, pauseMs]);
-  expect(adjustments.join(" ")).toMatch(note);
-});
+])(
+  "harness lock with %j plans %d rounds of %d ms with a Redis pause of %d ms",
+  async (flags, rounds, roundMs, pauseMs, note) => {
+    const { plan, adjustments } = await request(flags);
+    const pause = plan.rounds[0].faults.find(({ name }) => name === "redis-pause");
+    expect([plan.rounds.length, plan.roundMs, pause.forMs]).toEqual([rounds, roundMs, pauseMs]);
+    expect(adjustments.join(" ")).toMatch(note);
+  },
+);
 
-test("a user's server is saturated only with their consent", async () => {
+test("the throughput benchmark runs on the user's own Redis only with --allow-saturation", async () => {
   const redis = ["redis://127.0.0.1:1"];
   expect((await request({ redis })).benchmarks).toEqual(["latency"]);
   expect((await request({ redis, allowSaturation: ["true"] })).benchmarks).toEqual(["latency", "throughput"]);
@@ -130,7 +136,7 @@ const handlersOfRound = (plan) =>
     .filter(({ round }) => round.round === 1)
     .map(({ arm, plainHandler }) => [arm.name, plainHandler?.arm.name]);
 
-test("both handlers of a built-in lock share their workers, but those of a user's lock do not", async () => {
+test("runs with and without the already-done check share workers for a built-in lock, but not for a user's lock", async () => {
   const { plan } = await request();
   expect(handlersOfRound(plan)).toEqual([
     ["none", "none-literal"],
@@ -144,7 +150,7 @@ test("both handlers of a built-in lock share their workers, but those of a user'
   ]);
 });
 
-test("BullMQ gets a done marker, unless --ack after is explicit, and the user's queue options win", async () => {
+test("with BullMQ, the job handler marks jobs as done unless --ack after is set, and the user's queue options are kept", async () => {
   const { plan } = await request({ queue: ["bullmq(lockDurationMs=700)"] });
   expect(plan).toMatchObject({ ack: "after", usesDoneMarker: true, hasPlainHandler: true });
   expect(plan.queue.options).toMatchObject({ lockDurationMs: 700, stalledIntervalMs: 200 });

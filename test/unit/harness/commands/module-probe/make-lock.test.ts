@@ -34,7 +34,7 @@ test("a lock library may put its own key prefix before the run's prefix", async 
   expect(made.flaw).toBeUndefined();
 });
 
-test("the probe accepts a valid lock, reads its capabilities and closes it", async () => {
+test("test-loading a lock module accepts a valid lock, reads its capabilities and closes it", async () => {
   let isClosed = false;
   const close = async () => {
     isClosed = true;
@@ -62,11 +62,11 @@ test.each([
           .unref();
       }),
   ],
-])("the probe does not reject a createLock that %s", async (_what, createLock) => {
+])("test-loading a lock module does not reject a createLock that %s", async (_what, createLock) => {
   expect(await make(createLock)).toEqual({});
 });
 
-test("the probe does not reject a lock whose close() hangs", async () => {
+test("test-loading a lock module does not reject a lock whose close() hangs", async () => {
   expect((await make(() => ({ ...lock, close: () => new Promise(() => {}) }))).flaw).toBeUndefined();
 });
 

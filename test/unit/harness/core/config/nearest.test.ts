@@ -13,11 +13,11 @@ test.each([
   expect(nearestName(written, names)).toBe(meant);
 });
 
-test("no name is suggested if none is similar", () => {
+test("nearestName suggests no correction for a typo if no name is similar", () => {
   expect(nearestName("xyz", names)).toBeUndefined();
 });
 
-test("the hint suggests the nearest name, or else lists all names", () => {
+test("didYouMean suggests the nearest name, or else lists all names", () => {
   expect(didYouMean("jiter", names)).toBe(' Did you mean "jitter"?');
   expect(didYouMean("xyz", ["a1", "b2"])).toBe(" There is: a1, b2.");
   expect(didYouMean("xyz", [])).toBe("");

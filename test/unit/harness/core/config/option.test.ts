@@ -33,7 +33,7 @@ const file: OptionSource = {
   texts: { workers: ["6"], commandTimeout: ["1s"], ack: ["after"] },
 };
 
-test("flag goes before environment, file and default, and each value keeps its origin", () => {
+test("a flag overrides the environment, the configuration file and the default, and each value records its origin", () => {
   const environment = { HARNESS_WORKERS: "5", HARNESS_COMMAND_TIMEOUT: "2s", HARNESS_LOCK: "a, b(c=1, d=2)" };
   const resolved = resolveOptions(table, [fromFlags({ workers: ["8"] }), fromEnvironment(table, environment), file]);
   expect(resolved.values).toEqual({
@@ -62,7 +62,7 @@ test("a repeatable option takes comma lists everywhere, unless its values hold c
   });
 });
 
-test("an empty variable counts as absent", () => {
+test("an empty HARNESS_* environment variable leaves its option at the default", () => {
   expect(resolveOptions(table, [fromEnvironment(table, { HARNESS_WORKERS: " " })]).values.workers).toBe(4);
 });
 
@@ -84,6 +84,6 @@ test("flag and environment variable names are derived from the option's key", ()
   expect(variableName("commandTimeout")).toBe("HARNESS_COMMAND_TIMEOUT");
 });
 
-test("lists split at commas outside parentheses", () => {
+test("splitList splits only at commas outside parentheses", () => {
   expect(splitList("a, b(c, d) ,, e")).toEqual(["a", "b(c, d)", "e"]);
 });

@@ -25,7 +25,7 @@ const file = (texts: OptionSource["texts"]): OptionSource => ({
 });
 const resolve = (...sources: OptionSource[]) => withoutOverridden(table, resolveOptions(table, sources), overrides);
 
-test("a search limit resets a conflicting limit from a source of lower precedence", () => {
+test("--schedules resets a time limit that comes from the configuration file", () => {
   const { values, texts, origins } = resolve(fromFlags({ schedules: ["64"] }), file({ time: ["10s"], regions: ["4"] }));
   expect(values).toEqual({ schedules: 64, time: undefined, regions: 4 });
   expect(texts.time).toBeUndefined();
@@ -38,7 +38,7 @@ test("environment variables override the configuration file, and flags override 
   expect(resolve(fromFlags({ time: ["5s"] }), environment).values).toMatchObject({ schedules: undefined, time: 5_000 });
 });
 
-test("search limits from the same source both apply", () => {
+test("--schedules and --time both apply if they come from the same source", () => {
   const both = { schedules: ["64"], time: ["10s"] };
   for (const source of [fromFlags(both), file(both)]) {
     expect(resolve(source).values).toMatchObject({ schedules: 64, time: 10_000 });

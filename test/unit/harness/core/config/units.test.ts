@@ -27,7 +27,7 @@ describe("durations", () => {
     ["5m", 300_000],
     ["72h", 259_200_000],
     ["0", 0],
-  ])("%s is %d ms", (text, ms) => {
+  ])("parseDurationMs reads %s as %d ms", (text, ms) => {
     expect(parseDurationMs(text)).toBe(ms);
   });
 
@@ -37,7 +37,7 @@ describe("durations", () => {
     expect(() => parseDurationMs("-5s")).toThrow('"-5s": this duration cannot have a sign; write 5s.');
   });
 
-  test("a clock may be moved by ten years, and no further", () => {
+  test("parseDurationMs accepts a clock offset of up to ten years, and rejects a larger one", () => {
     expect(parseDurationMs("-3650d", { signed: true })).toBe(-315_360_000_000);
     for (const text of ["+3651d", "-3651d", "1e300h"]) {
       expect(() => parseDurationMs(text, { signed: true })).toThrow(
@@ -54,7 +54,7 @@ describe("durations", () => {
     ["1s2", '"1s2" is not a valid duration'],
     ["30d", '"30d" is too long: the maximum is 144h.'],
     ["99999999999999999h", "is too long"],
-  ])("%s is refused", (text, message) => {
+  ])("parseDurationMs rejects %s", (text, message) => {
     expect(() => parseDurationMs(text)).toThrow(message);
     expect(() => parseDurationMs(text)).toThrow(UnitError);
   });
@@ -70,7 +70,7 @@ describe("durations", () => {
     [259_200_000, "72h"],
     [0, "0s"],
     [-5_000, "-5s"],
-  ])("%d ms is written %s", (ms, text) => {
+  ])("formatDurationMs writes %d ms as %s", (ms, text) => {
     expect(formatDurationMs(ms)).toBe(text);
   });
 
@@ -91,7 +91,7 @@ describe("rates", () => {
     ["1200/min", 1200],
     ["72000/h", 1200],
     ["0.5/s", 30],
-  ])("%s is %d a minute", (text, perMinute) => {
+  ])("parseRate reads %s as %d jobs per minute", (text, perMinute) => {
     expect(parseRate(text)).toEqual({ perMinute });
     expect(parseRate(formatRate({ perMinute }))).toEqual({ perMinute });
   });
@@ -101,7 +101,7 @@ describe("rates", () => {
     expect(formatRate("max")).toBe("max");
   });
 
-  test.each(["0", "-3", "fast", "20/week", "20 s", "1e99", "100001/s"])("%s is refused", (text) => {
+  test.each(["0", "-3", "fast", "20/week", "20 s", "1e99", "100001/s"])("parseRate rejects %s", (text) => {
     expect(() => parseRate(text)).toThrow(UnitError);
   });
 });

@@ -88,7 +88,7 @@ describe("cleanUp", () => {
   });
 });
 
-it("processes, folders and commands can be registered and unregistered", () => {
+it("processes, folders and commands can be registered for cleanup, and unregistered", () => {
   const register = emptyRegister();
   updateRegister(register, { type: "own", pid: 7, startTime: "first" });
   updateRegister(register, { type: "own", pid: 8, startTime: "x" });
@@ -106,7 +106,7 @@ it("processes, folders and commands can be registered and unregistered", () => {
   expect([...register.commands.values()]).toEqual([["umount", "y"]]);
 });
 
-it("a reused PID is registered with its latest start time", () => {
+it("a reused PID is registered for cleanup with its latest start time", () => {
   const register = emptyRegister();
   updateRegister(register, { type: "own", pid: 7, startTime: "first" });
   updateRegister(register, { type: "own", pid: 7, startTime: "second" });

@@ -16,7 +16,7 @@ import {
 describe("parseProcStat", () => {
   const tail = "S 1 2 2 0 -1 4194560 100 0 0 0 1 2 0 0 20 0 1 0 987654 1 2";
 
-  it("finds state and start time behind a name with spaces and parentheses", () => {
+  it("parseProcStat finds state and start time behind a name with spaces and parentheses", () => {
     expect(parseProcStat(`42 (a) b (c) ${tail}`)).toEqual({ startTime: "987654", zombie: false });
   });
 
@@ -62,23 +62,26 @@ describe.each(["linux", "darwin"] as const)("identify, as on %s", (platform) => 
   );
 });
 
-it.runIf(process.platform === "linux")("finds the processes of exactly this run", async () => {
-  const runId = `marked-test-${process.pid}`;
-  const start = (id: string) => spawn("sleep", ["60"], { env: { ...process.env, [RUN_ID_VARIABLE]: id } });
-  const children = [start(runId), start(`${runId}0`)];
-  try {
-    await Promise.all(children.map((child) => once(child, "spawn")));
-    expect(markedProcesses(runId).map(({ pid }) => pid)).toEqual([children[0]!.pid]);
-  } finally {
-    for (const child of children) child.kill("SIGKILL");
-  }
-  await Promise.all(children.map((child) => child.exitCode ?? child.signalCode ?? once(child, "exit")));
-  expect(markedProcesses(runId)).toEqual([]);
-});
+it.runIf(process.platform === "linux")(
+  "the scan for a run's processes finds only those with exactly its run id",
+  async () => {
+    const runId = `marked-test-${process.pid}`;
+    const start = (id: string) => spawn("sleep", ["60"], { env: { ...process.env, [RUN_ID_VARIABLE]: id } });
+    const children = [start(runId), start(`${runId}0`)];
+    try {
+      await Promise.all(children.map((child) => once(child, "spawn")));
+      expect(markedProcesses(runId).map(({ pid }) => pid)).toEqual([children[0]!.pid]);
+    } finally {
+      for (const child of children) child.kill("SIGKILL");
+    }
+    await Promise.all(children.map((child) => child.exitCode ?? child.signalCode ?? once(child, "exit")));
+    expect(markedProcesses(runId)).toEqual([]);
+  },
+);
 
 const canMark = spawnSync("prlimit", ["--version"]).status === 0;
 
-it.runIf(canMark)("finds a daemon without environment whose parent is gone", async () => {
+it.runIf(canMark)("the scan for a run's processes finds an orphaned daemon with an empty environment", async () => {
   const runId = `daemon-test-${process.pid}`;
   const script = "env -i setsid sleep 60 >/dev/null 2>&1 & echo $!";
   const shell = withProcessMarker(runId, () => spawn("sh", ["-c", script], { stdio: ["ignore", "pipe", "ignore"] }));
@@ -120,7 +123,7 @@ test("a process that reuses an exited process's PID is not signalled, nor is its
   await untilGone(leader.pid!, member);
 });
 
-test("a running child's whole process group is killed", async () => {
+test("killing a running child also kills its whole process group", async () => {
   const { leader, member } = await startGroup();
   killGroupOf(leader);
   await untilGone(leader.pid!, member);

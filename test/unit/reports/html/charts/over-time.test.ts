@@ -6,7 +6,7 @@ describe("downsampling a time series", () => {
   const [, , lock] = lockResult({ rounds: 3, roundMs: 10_000 }).arms;
   if (lock === undefined) throw new Error("the fixture has a lock arm");
 
-  it("preserves the total counts and the worst p99", () => {
+  it("downsampling a chart's time series preserves the total counts and the worst p99", () => {
     const { points, stepMs } = rebin(lock, 30);
     const sum = (list: { offered: number }[]) => list.reduce((total, { offered }) => total + offered, 0);
     expect(points.length).toBeLessThanOrEqual(30);
@@ -17,7 +17,7 @@ describe("downsampling a time series", () => {
     expect(worst(points)).toBe(worst(lock.series));
   });
 
-  it("leaves a short series alone", () => {
+  it("downsampling a chart's time series leaves a short series alone", () => {
     expect(rebin(lock, 100_000).points).toEqual(lock.series);
   });
 });

@@ -7,7 +7,7 @@ const evidence = overlapFinding().evidence as Evidence[];
 const withoutFaults = evidence.filter(({ op }) => op !== "fault");
 const pause = { name: "redis-pause", target: "node:1", worker: undefined, fromMs: 100, toMs: 2000 };
 
-it("a timeline labels each global fault in its own row above the lanes", () => {
+it("a timeline labels each fault that affects all workers in its own row above the workers' rows", () => {
   const { text } = eventTimeline(withoutFaults, "x", [pause, { ...pause, name: "failover" }]);
   const rows = [
     ...text.matchAll(/window-label" x="[\d.]+%" y="(\d+)" text-anchor="\w+">(redis-pause|failover) node:1/g),
@@ -37,7 +37,7 @@ it("a timeline labels a worker's last command, even right after another command"
   expect(text.match(/\d [A-Z]+(?=<)/g)).toEqual(["1 GET", "3 DEL"]);
 });
 
-it("a timeline lane is labelled with its job and delivery number", () => {
+it("a worker's row in a timeline is labelled with its job and delivery number", () => {
   const { text } = eventTimeline(
     withoutFaults.map((event) => ({ ...event, execution: "j2/3@2.1" })),
     "x",
